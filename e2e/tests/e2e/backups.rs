@@ -1,5 +1,7 @@
 //! `weir backup` and `weir restore` against a broker and a directory.
 
+mod guards;
+
 use std::path::PathBuf;
 
 use async_nats::{Client, HeaderMap, jetstream};
@@ -263,8 +265,11 @@ async fn sequences_that_were_used_again_are_copied_again() {
     site.stream(json!({"storage": "memory"})).await;
     site.publish(1..=7).await;
     let contents = site.contents().await;
-    assert_eq!(site.segments(&site.back_up("").await).0, 7);
-    site.restore("--replace").await.unwrap();
+    let id = site.back_up("").await;
+    assert_eq!(site.segments(&id).0, 7);
+    site.restore(&format!("--replace --backup {id}"))
+        .await
+        .unwrap();
     assert_eq!(site.contents().await, contents);
 }
 

@@ -47,10 +47,30 @@ impl Account {
         })
     }
 
-    /// An account without JetStream has none.
-    pub(crate) async fn stream_names(&self) -> Result<Vec<String>> {
+    /// `None` if the account has no JetStream.
+    pub(crate) async fn stream_names(&self) -> Result<Option<Vec<String>>> {
         let names = self.api.list("STREAM.NAMES", "streams").await;
-        Ok(unless(NOT_ENABLED_FOR_ACCOUNT, names)?.unwrap_or_default())
+        unless(NOT_ENABLED_FOR_ACCOUNT, names)
+    }
+
+    /// The first page of the streams whose subjects overlap this one.
+    pub(crate) async fn streams_on(&self, subject: &str) -> Result<Vec<String>> {
+        let body = serde_json::json!({"subject": subject});
+        let mut page: Value = self.api.call("STREAM.NAMES", &body).await?;
+        let names: Option<Vec<String>> = serde_json::from_value(page["streams"].take())?;
+        Ok(names.unwrap_or_default())
+    }
+
+    /// The account's usage and limits.
+    pub(crate) async fn info(&self) -> Result<Value> {
+        self.api.call("INFO", &Value::Null).await
+    }
+
+    /// Whether `info` is from the connected server itself, and that is in no cluster.
+    pub(crate) fn is_standalone(&self, info: &Value) -> bool {
+        let server = self.api.client.server_info();
+        let domain = info["domain"].as_str().unwrap_or_default();
+        server.cluster.is_none() && server.jetstream && server.domain.unwrap_or_default() == domain
     }
 
     pub(crate) async fn stream(&self, name: &str) -> Result<Option<StreamInfo>> {

@@ -15,10 +15,10 @@ use migrate::progress::{Progress, say};
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use crate::Account;
 use crate::account::StreamInfo;
 use crate::format::{CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, STATE_ENTRY, Segment, Stream};
 use crate::repository::Uploads;
+use crate::{Account, Repository};
 
 const CHUNK_BYTES: usize = 512 * 1024;
 const WINDOW_BYTES: usize = 8 * 1024 * 1024;
@@ -47,12 +47,19 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    pub fn of(stream: &Stream, live: SequenceSet) -> Stored {
-        Stored {
-            created: stream.created.clone(),
-            through_seq: stream.last_seq,
-            live,
-            segments: stream.segments.clone(),
+    /// Nothing if the stream's index is unreadable.
+    pub async fn read(repository: &Repository, stream: &Stream) -> Stored {
+        match repository.index(stream).await {
+            Ok(index) => Stored {
+                created: stream.created.clone(),
+                through_seq: stream.last_seq,
+                live: index.live,
+                segments: stream.segments.clone(),
+            },
+            Err(error) => {
+                say(&stream.label(), format_args!("copying in full: {error:#}"));
+                Stored::default()
+            }
         }
     }
 
@@ -213,6 +220,9 @@ async fn pass(
                     "invalid snapshot: an entry follows the messages"
                 );
                 reader.discard();
+                if entry.seq > 0 {
+                    seen.overlap = Some(entry);
+                }
                 continue;
             }
             segment.add(&entry, &mut reader);
@@ -237,7 +247,10 @@ async fn pass(
         Err(_) => seen.live.last(),
     };
     if ended.is_ok() || through_seq > stored.through_seq {
-        if seen.lacks_proof || !seen.live.is_subset_until(stored.through_seq, &stored.live) {
+        if seen.lacks_proof
+            || !seen.live.is_subset_until(stored.through_seq, &stored.live)
+            || !is_stored(seen.overlap.as_ref(), &stored.segments, uploads).await?
+        {
             return Ok(Outcome::Diverged);
         }
         (stored.through_seq, stored.live) = (through_seq, seen.live);
@@ -246,6 +259,20 @@ async fn pass(
         Ok(()) => Outcome::Complete(Box::new(info), seen.consumers),
         Err(error) => Outcome::Interrupted(error),
     })
+}
+
+/// Whether the repository has this very message. Two histories that have a message in common agree on all earlier ones.
+/// Times alone prove nothing: a mirror's are those of its origin, and clocks go back.
+async fn is_stored(
+    message: Option<&Entry>,
+    segments: &[Segment],
+    uploads: &mut Uploads,
+) -> Result<bool> {
+    let Some(message) = message else {
+        return Ok(true);
+    };
+    let found = uploads.message(segments, message.seq).await?;
+    Ok(found.as_ref() == Some(message))
 }
 
 async fn begin(account: &Account, name: &str, after_seq: u64) -> Result<(StreamInfo, Subscriber)> {
@@ -290,8 +317,10 @@ struct Seen {
     consumers: Vec<(String, Box<RawValue>)>,
     live: SequenceSet,
     has_diverged: bool,
-    /// Messages were listed, and none has shown by its time that they are the stored ones.
+    /// Messages were listed, and none was sent that could show that they are the stored ones.
     lacks_proof: bool,
+    /// The last message that the repository should already have.
+    overlap: Option<Entry>,
 }
 
 impl Seen {
@@ -307,6 +336,7 @@ impl Seen {
             live: SequenceSet::default(),
             has_diverged: false,
             lacks_proof: false,
+            overlap: None,
         }
     }
 

@@ -1,107 +1,143 @@
 //! One backup: every stream, the keys, and then the manifest.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use migrate::progress::say;
+use serde_json::Value;
 
 use crate::capture::{Stored, capture};
-use crate::format::{Manifest, Object, Stream, new_id, now_ns};
-use crate::lock::Lock;
+use crate::format::{Manifest, Missing, Object, Selection, Stream, new_id, now_ns};
 use crate::repository::Uploads;
-use crate::{Account, Repository};
+use crate::safety::protected_series;
+use crate::{Account, Repository, history, listed, order};
 
 /// A stream is copied in full again once its segments hold this many times its messages.
 const AMPLIFICATION_MAX: u64 = 2;
 /// The same once this many of its segments are small, as frequent backups leave them.
 const SMALL_SEGMENTS_MAX: usize = 1000;
 const SMALL_SEGMENT_BYTES: u64 = 1024 * 1024;
+/// Spares the other streams of an unreachable account their timeouts.
+const NO_RESPONSE: &str = "its account stopped responding";
 
 #[derive(Debug, Default)]
 pub struct Request {
     pub series: String,
     pub source: String,
-    /// All if empty.
-    pub streams: Vec<String>,
+    /// Its `keys` must say whether there are any.
+    pub selection: Selection,
+    /// Selected accounts that could not be reached.
+    pub unreachable: Vec<Missing>,
+    /// Selected accounts that are known to have no JetStream.
+    pub without_jetstream: Vec<String>,
     /// Reuse nothing of earlier backups.
     pub full: bool,
     /// From [`seal`](crate::keys::seal).
     pub keys: Option<Vec<u8>>,
 }
 
-/// A backup that fails leaves no manifest, and its objects go with the next [`prune`](crate::prune).
+/// An account or stream that cannot be read becomes one of the manifest's `missing` parts, which the caller must report. A
+/// backup that fails altogether leaves no manifest, and its objects go with the next [`prune`](crate::prune).
 pub async fn create(
     repository: &Repository,
     accounts: &[Account],
     request: Request,
 ) -> Result<Manifest> {
-    let lock = Lock::take(&repository.store).await?;
+    ensure!(
+        protected_series(&request.series).is_none(),
+        "the name of series {} is reserved for the backups that restores take",
+        request.series
+    );
+    repository.lock().await?;
     let manifest = create_locked(repository, accounts, request).await;
-    lock.release().await;
+    repository.unlock().await;
     manifest
 }
 
 async fn create_locked(
     repository: &Repository,
     accounts: &[Account],
-    request: Request,
+    mut request: Request,
 ) -> Result<Manifest> {
     let (id, started_ns) = (new_id(), now_ns());
-    let parents = reusable_streams(repository, &request).await?;
+    let mut parents = previous_streams(repository, &request).await?;
+    let (found, mut missing) = survey(accounts, &mut request, &parents).await;
+    if request.full {
+        parents.clear();
+    } else if !parents.is_empty() {
+        let sizes = repository.sizes().await?;
+        parents.retain(|_, stream| {
+            is_compact(stream) && stream.objects().all(|object| exists(&sizes, object))
+        });
+    }
     let mut uploads = Uploads::new(repository, &id);
     let mut streams = Vec::new();
-    for account in accounts {
-        let names = account.stream_names().await;
-        let mut names = names.with_context(|| format!("account {}", account.name))?;
-        names.retain(|name| request.streams.is_empty() || request.streams.contains(name));
-        names.sort();
-        names.dedup();
-        for name in names {
-            let label = format!("{}/{name}", account.name);
-            let mut base = Stored::default();
-            if let Some(parent) = parents.get(&label) {
-                match repository.index(parent).await {
-                    Ok(index) => base = Stored::of(parent, index.live),
-                    Err(error) => say(&label, format_args!("copying in full: {error:#}")),
-                }
+    let mut silent = BTreeSet::new();
+    for (account, name) in found {
+        if silent.contains(&account.name) {
+            missing.push(Missing::stream(&account.name, &name, NO_RESPONSE));
+            continue;
+        }
+        let label = format!("{}/{name}", account.name);
+        let base = match parents.get(&label) {
+            Some(parent) => Stored::read(repository, parent).await,
+            None => Stored::default(),
+        };
+        match capture(account, &name, base, &mut uploads).await {
+            Ok(Some(stream)) => {
+                say(
+                    &label,
+                    format_args!("{} messages backed up", stream.messages),
+                );
+                streams.push(stream);
             }
-            let stream = capture(account, &name, base, &mut uploads).await;
-            match stream.with_context(|| format!("stream {label}"))? {
-                Some(stream) => {
-                    say(
-                        &label,
-                        format_args!("{} messages backed up", stream.messages),
-                    );
-                    streams.push(stream);
+            Ok(None) => say(&label, "deleted during the backup"),
+            Err(error) if uploads.has_failed => return Err(error),
+            Err(error) => {
+                say(&label, format_args!("failed: {error:#}"));
+                missing.push(Missing::stream(&account.name, &name, error));
+                if account.stream_names().await.is_err() {
+                    silent.insert(&account.name);
                 }
-                None => say(&label, "deleted during the backup"),
             }
         }
     }
-    for name in &request.streams {
-        ensure!(
-            streams.iter().any(|stream| stream.name == *name),
-            "stream {name} does not exist"
-        );
+    for name in request.selection.streams.iter().flatten() {
+        // An account that is missing as a whole may have it.
+        let may_be = |it: &Missing| it.stream.as_ref().is_none_or(|stream| stream == name);
+        if streams.iter().all(|it| it.name != *name) && !missing.iter().any(may_be) {
+            missing.push(Missing {
+                account: None,
+                stream: Some(name.clone()),
+                reason: "it does not exist".to_owned(),
+            });
+        }
     }
+    ensure!(
+        missing.is_empty() || !streams.is_empty(),
+        "nothing was backed up: {}",
+        listed(&missing)
+    );
     let keys = match request.keys {
         Some(sealed) => Some(uploads.add(sealed.into()).await?),
         None => None,
     };
     uploads.wait_until(0).await?;
-    let manifest = Manifest {
+    streams.sort_by_cached_key(Stream::label);
+    let mut manifest = Manifest {
         id,
         series: request.series,
         source: request.source,
         history: None,
-        selection: None,
-        missing: Vec::new(),
+        selection: Some(request.selection),
+        missing,
         started_ns,
         finished_ns: now_ns(),
         written_bytes: uploads.bytes,
         keys,
         streams,
     };
+    manifest.history = Some(history::identify(repository, &manifest).await?);
     let sizes = repository.sizes().await?;
     if let Some(object) = manifest.objects().find(|object| !exists(&sizes, object)) {
         bail!("object {} disappeared during the backup", object.name);
@@ -110,26 +146,94 @@ async fn create_locked(
     Ok(manifest)
 }
 
-/// The streams of the series' latest backup that are worth building on, by label.
-async fn reusable_streams(
+/// The selected streams in the order to save them, and the parts that cannot be read.
+async fn survey<'a>(
+    accounts: &'a [Account],
+    request: &mut Request,
+    previous: &HashMap<String, Stream>,
+) -> (Vec<(&'a Account, String)>, Vec<Missing>) {
+    let mut missing = std::mem::take(&mut request.unreachable);
+    let mut disabled = std::mem::take(&mut request.without_jetstream);
+    let (mut found, mut has_jetstream) = (Vec::new(), false);
+    for account in accounts {
+        match account.stream_names().await {
+            Ok(Some(names)) => {
+                has_jetstream = true;
+                let mut names: BTreeSet<String> = names.into_iter().collect();
+                if let Some(selected) = &request.selection.streams {
+                    names.retain(|name| selected.contains(name));
+                }
+                found.extend(configs(account, names, &mut missing).await);
+            }
+            Ok(None) => disabled.push(account.name.clone()),
+            Err(error) => missing.push(Missing::account(&account.name, error)),
+        }
+    }
+    // An account without JetStream is normal beside others, unless it used to have streams.
+    for name in &disabled {
+        if previous.values().any(|stream| stream.account == *name) {
+            let reason = "JetStream is not enabled, but it had streams; if that is intended, start a new series";
+            missing.push(Missing::account(name, reason));
+        } else if !has_jetstream && request.keys.is_none() {
+            missing.push(Missing::account(name, "JetStream is not enabled"));
+        }
+    }
+    let nodes = found.iter();
+    let nodes = nodes.map(|(account, name, config)| (&*account.name, &**name, config));
+    let ranks = order::for_backup(&nodes.collect::<Vec<_>>());
+    let mut ranked: Vec<_> = ranks.into_iter().zip(found).collect();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    let ordered = ranked
+        .into_iter()
+        .map(|(_, (account, name, _))| (account, name));
+    (ordered.collect(), missing)
+}
+
+async fn configs<'a>(
+    account: &'a Account,
+    names: BTreeSet<String>,
+    missing: &mut Vec<Missing>,
+) -> Vec<(&'a Account, String, Value)> {
+    let (mut found, mut is_silent) = (Vec::new(), false);
+    for name in names {
+        if is_silent {
+            missing.push(Missing::stream(&account.name, &name, NO_RESPONSE));
+            continue;
+        }
+        match account.stream(&name).await {
+            Ok(info) => found.extend(info.map(|info| (account, name, info.config))),
+            Err(error) => {
+                missing.push(Missing::stream(&account.name, &name, error));
+                is_silent = account.stream_names().await.is_err();
+            }
+        }
+    }
+    found
+}
+
+/// The latest copy of each stream by label, back to the last complete backup of the same source and names.
+async fn previous_streams(
     repository: &Repository,
     request: &Request,
 ) -> Result<HashMap<String, Stream>> {
-    if request.full {
-        return Ok(HashMap::new());
-    }
+    let mut streams = HashMap::new();
     for id in repository.ids().await?.iter().rev() {
         if let Ok(manifest) = repository.manifest(id).await
             && (&manifest.series, &manifest.source) == (&request.series, &request.source)
+            && manifest
+                .selection
+                .iter()
+                .all(|it| it.has_same_names(&request.selection))
         {
-            let sizes = repository.sizes().await?;
-            let streams = manifest.streams.into_iter().filter(|stream| {
-                is_compact(stream) && stream.objects().all(|object| exists(&sizes, object))
-            });
-            return Ok(streams.map(|stream| (stream.label(), stream)).collect());
+            for stream in manifest.streams {
+                streams.entry(stream.label()).or_insert(stream);
+            }
+            if manifest.missing.is_empty() {
+                break;
+            }
         }
     }
-    Ok(HashMap::new())
+    Ok(streams)
 }
 
 fn exists(sizes: &HashMap<String, u64>, object: &Object) -> bool {

@@ -6,8 +6,8 @@
 //! locks/ID          while a backup or restore runs
 //! ```
 //!
-//! A manifest names every object that its backup needs, so no backup depends on another's manifest. Objects are never
-//! changed.
+//! A manifest names every object that its backup needs, so no backup depends on another's manifest. Data objects are
+//! never changed.
 
 use std::collections::BTreeSet;
 
@@ -164,6 +164,10 @@ impl Manifest {
         serde_json::from_str(text).context(CORRUPT)
     }
 
+    pub fn history(&self) -> &str {
+        self.history.as_deref().unwrap_or(&self.source)
+    }
+
     pub fn messages(&self) -> u64 {
         self.streams.iter().map(|stream| stream.messages).sum()
     }
@@ -197,6 +201,12 @@ pub(crate) fn checksum(bytes: &[u8]) -> String {
 
 pub(crate) fn now_ns() -> i64 {
     i64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX)
+}
+
+/// RFC 3339, in whole seconds.
+pub fn time_text(time_ns: i64) -> String {
+    let time = Timestamp::from_nanosecond(time_ns.into()).unwrap_or_default();
+    format!("{time:.0}")
 }
 
 /// Such as `20260301T020000.123Z-9f3a61c0`.

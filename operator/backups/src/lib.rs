@@ -1,8 +1,9 @@
 //! Incremental backups of JetStream accounts to object storage or a directory, as an ordinary NATS client.
 //!
 //! - [`format`]: what is stored. [`Repository`]: reading and writing it, with checksums.
-//! - [`create`]: one backup; `capture` copies one stream.
-//! - [`verify`], then [`Restore`]; `replay` sends one stream.
+//! - [`create`]: one backup; `capture` copies one stream, in the `order` of mirrors and sources. `history` links it to
+//!   earlier ones.
+//! - `catalog` chooses a backup. [`verify`], then [`Restore`]; `safety` saves what it replaces, and `replay` sends one stream.
 //! - [`prune`]: retention, and deletion of what no backup needs. `lock` keeps that away from running backups.
 //! - [`keys`]: encryption of the keys that a backup carries.
 //!
@@ -10,18 +11,26 @@
 
 mod account;
 mod capture;
+mod catalog;
 mod create;
 pub mod format;
+mod history;
 pub mod keys;
 mod lock;
+mod order;
 mod prune;
 mod replay;
 mod repository;
 mod restore;
+mod safety;
+mod selection;
+mod storage;
 
 pub use account::Account;
+pub use catalog::{Chosen, Selector, Summary};
 pub use create::{Request, create};
 pub use migrate::Login;
-pub use prune::{Pruned, Retention, prune};
-pub use repository::{Repository, Selector, verify};
-pub use restore::{Conflict, Existing, Restore, RestoreOptions, Restored, Until};
+pub use prune::{Expiry, Pruned, Retention, prune};
+pub use repository::{Repository, verify};
+pub use restore::{Conflict, Existing, Plan, Planned, Restore, RestoreOptions, Restored, Until};
+pub use selection::{Wanted, listed};

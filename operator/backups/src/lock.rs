@@ -4,40 +4,46 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use objects::Store;
 use tokio::task::JoinHandle;
 
 use crate::format::{new_id, now_ns};
+use crate::storage::Storage;
 
 const LOCKS: &str = "locks";
 const RENEW_EVERY: Duration = Duration::from_secs(60);
 /// After this, the holder counts as dead. It also covers clock skew between machines.
 const EXPIRY: Duration = Duration::from_secs(15 * 60);
+/// Bounds the delay of an exit.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An object that holds the time of its last renewal. If it is dropped without [`Lock::release`], it expires.
 pub(crate) struct Lock {
-    store: Store,
+    store: Storage,
     name: String,
     renewal: JoinHandle<()>,
 }
 
 impl Lock {
-    pub async fn take(store: &Store) -> Result<Lock> {
+    /// Not yet written, so that a caller that is interrupted in [`Lock::write`] can still release it.
+    pub fn new(store: &Storage) -> Lock {
         let name = format!("{LOCKS}/{}", new_id());
-        let written = store.put(&name, now_ns().to_string().into()).await;
-        written.with_context(|| format!("cannot write {name}"))?;
-        let renewal = tokio::spawn(renew(store.clone(), name.clone()));
-        let store = store.clone();
-        Ok(Lock {
-            store,
+        Lock {
+            renewal: tokio::spawn(renew(store.clone(), name.clone())),
+            store: store.clone(),
             name,
-            renewal,
-        })
+        }
+    }
+
+    pub async fn write(&self) -> Result<()> {
+        let name = &self.name;
+        let written = self.store.put(name, now_ns().to_string().into()).await;
+        written.with_context(|| format!("cannot write {name}"))
     }
 
     pub async fn release(self) {
         self.renewal.abort();
-        self.store.delete(&self.name).await.ok();
+        let deletion = self.store.delete(&self.name);
+        tokio::time::timeout(RELEASE_TIMEOUT, deletion).await.ok();
     }
 }
 
@@ -47,7 +53,7 @@ impl Drop for Lock {
     }
 }
 
-async fn renew(store: Store, name: String) {
+async fn renew(store: Storage, name: String) {
     loop {
         tokio::time::sleep(RENEW_EVERY).await;
         // A backup whose lock expired notices missing objects before it writes its manifest.
@@ -56,7 +62,7 @@ async fn renew(store: Store, name: String) {
 }
 
 /// Whether any lock is held. Deletes those that expired.
-pub(crate) async fn is_held(store: &Store) -> Result<bool> {
+pub(crate) async fn is_held(store: &Storage) -> Result<bool> {
     for object in store.list(LOCKS).await.context("cannot list the locks")? {
         let bytes = match store.get(&object.name).await {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,

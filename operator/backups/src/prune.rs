@@ -3,10 +3,12 @@
 use std::fmt;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _};
 
+use crate::catalog::Summary;
 use crate::format::now_ns;
+use crate::safety::protected_series;
 use crate::{Repository, lock};
 
 const DELETIONS_AT_ONCE: usize = 16;
@@ -18,9 +20,24 @@ pub struct Retention {
     pub keep_within: Option<Duration>,
 }
 
+/// The backups to expire.
+#[derive(Debug, Default)]
+pub struct Expiry {
+    pub series: String,
+    pub retention: Retention,
+    /// Only those that the backup with this ID supersedes.
+    pub superseded_by: Option<String>,
+    /// IDs to delete whatever their series, even if they are unreadable.
+    pub deleted: Vec<String>,
+    pub is_dry_run: bool,
+}
+
 #[derive(Debug, Default)]
 pub struct Pruned {
+    /// The backups of the series, the oldest first, and whether each stays.
+    pub series: Vec<(Summary, bool)>,
     pub backups: usize,
+    pub is_dry_run: bool,
     pub bytes: u64,
     /// Whether the deletion of data was left to the next run, because the repository is in use.
     pub is_postponed: bool,
@@ -35,51 +52,93 @@ impl Retention {
     }
 }
 
-/// Applies retention to a series: to the backups of one source, or to all.
-pub async fn prune(
-    repository: &Repository,
-    series: &str,
-    source: Option<&str>,
-    retention: Retention,
-) -> Result<Pruned> {
-    let mut pruned = Pruned::default();
-    let mut newer = 0;
-    for id in repository.ids().await?.iter().rev() {
+/// Whether a newer backup counts towards the retention of an older one: it holds the same data, and no less of them.
+fn supersedes(newer: &Summary, older: &Summary) -> bool {
+    if (&newer.source, &newer.history) != (&older.source, &older.history) {
+        return false;
+    }
+    if newer.series != older.series {
+        return protected_series(&older.series) == Some(&*newer.series) && newer.missing.is_empty();
+    }
+    let is_same_selection = match older.is_inferred {
+        true => newer.selection.covers(&older.selection),
+        false => newer.selection == older.selection,
+    };
+    let mut missing = newer.missing.iter();
+    is_same_selection && missing.all(|part| older.missing.iter().any(|it| it.is_same_part(part)))
+}
+
+/// Whether each backup stays. They come oldest first. Pure.
+fn decide(backups: &[Summary], expiry: &Expiry, now_ns: i64) -> Vec<bool> {
+    let stays = |(at, backup): (usize, &Summary)| {
+        let newer = backups[at + 1..].iter().filter(|it| supersedes(it, backup));
+        let newer: Vec<_> = newer.map(|it| &it.id).collect();
+        let age_ns = u64::try_from(now_ns.saturating_sub(backup.finished_ns)).unwrap_or(0);
+        let count = u32::try_from(newer.len()).unwrap_or(u32::MAX);
+        expiry.superseded_by.iter().any(|id| !newer.contains(&id))
+            || expiry.retention.keeps(count, Duration::from_nanos(age_ns))
+    };
+    backups.iter().enumerate().map(stays).collect()
+}
+
+/// Applies retention to a series and its safety backups, separately for each source, history and selection.
+pub async fn prune(repository: &Repository, expiry: &Expiry) -> Result<Pruned> {
+    let ids = repository.ids().await?;
+    for id in &expiry.deleted {
+        ensure!(ids.contains(id), "there is no backup {id}");
+    }
+    let mut expired = expiry.deleted.clone();
+    // First, so that unreadable backups can be deleted one at a time.
+    for id in expired.iter().filter(|_| !expiry.is_dry_run) {
+        repository.forget(id).await?;
+    }
+    let mut backups = Vec::new();
+    for id in ids.iter().filter(|id| !expiry.deleted.contains(id)) {
         let manifest = repository.find_manifest(id).await;
-        let Some(manifest) =
-            manifest.context("retention stops until this backup is readable or deleted")?
-        else {
-            continue;
-        };
-        if manifest.series != series || source.is_some_and(|source| source != manifest.source) {
-            continue;
-        }
-        let age_ns = u64::try_from(now_ns().saturating_sub(manifest.finished_ns)).unwrap_or(0);
-        if !retention.keeps(newer, Duration::from_nanos(age_ns)) {
-            repository.forget(id).await?;
-            pruned.backups += 1;
-        }
-        newer += 1;
+        let manifest =
+            manifest.context("retention stops until this backup is readable or deleted")?;
+        let own = manifest.filter(|it| {
+            it.series == expiry.series || protected_series(&it.series) == Some(&*expiry.series)
+        });
+        backups.extend(own.as_ref().map(Summary::of));
     }
-    match collect_garbage(repository).await? {
-        Some(bytes) => pruned.bytes = bytes,
-        None => pruned.is_postponed = true,
+    let stays = decide(&backups, expiry, now_ns());
+    let series: Vec<_> = backups.into_iter().zip(stays).collect();
+    for (backup, _) in series.iter().filter(|(_, stays)| !stays) {
+        if !expiry.is_dry_run {
+            repository.forget(&backup.id).await?;
+        }
+        expired.push(backup.id.clone());
     }
-    Ok(pruned)
+    let assumed_gone = expiry.is_dry_run.then_some(&*expired);
+    let bytes = collect_garbage(repository, assumed_gone).await?;
+    Ok(Pruned {
+        series,
+        backups: expired.len(),
+        is_dry_run: expiry.is_dry_run,
+        bytes: bytes.unwrap_or(0),
+        is_postponed: bytes.is_none(),
+    })
 }
 
 /// The order makes this safe. A backup that starts after the locks were checked writes no object of the listing, and
 /// builds on a manifest that is read here, unless another run has deleted that since.
-async fn collect_garbage(repository: &Repository) -> Result<Option<u64>> {
+///
+/// A dry run names the backups that would be gone, and only counts.
+async fn collect_garbage(
+    repository: &Repository,
+    dry_run: Option<&[String]>,
+) -> Result<Option<u64>> {
     let mut unused = repository.sizes().await?;
     let before = repository.ids().await?;
-    if lock::is_held(&repository.store).await? {
+    if dry_run.is_none() && lock::is_held(&repository.store).await? {
         return Ok(None);
     }
     let mut ids = repository.ids().await?;
     ids.extend(before);
     ids.sort();
     ids.dedup();
+    ids.retain(|id| !dry_run.unwrap_or_default().contains(id));
     for id in ids {
         let Some(manifest) = repository.find_manifest(&id).await? else {
             return Ok(None);
@@ -91,6 +150,9 @@ async fn collect_garbage(repository: &Repository) -> Result<Option<u64>> {
     // A destination that others also write to loses nothing of theirs.
     unused.retain(|name, _| is_ours(name));
     let bytes = unused.values().sum();
+    if dry_run.is_some() {
+        return Ok(Some(bytes));
+    }
     let deletions = futures::stream::iter(unused.into_keys()).map(|name| async move {
         let deleted = repository.store.delete(&name).await;
         deleted.with_context(|| format!("cannot delete {name}"))
@@ -116,10 +178,74 @@ fn is_ours(name: &str) -> bool {
 
 impl fmt::Display for Pruned {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} backups expired, ", self.backups)?;
+        let (backups, bytes) = (self.backups, self.bytes);
+        let kept = self.series.iter().filter(|(_, stays)| *stays).count();
+        if self.is_dry_run {
+            return write!(
+                f,
+                "{backups} backups would expire, {kept} would remain, {bytes} bytes would be deleted"
+            );
+        }
+        write!(f, "{backups} backups expired, {kept} remain, ")?;
         match self.is_postponed {
             true => f.write_str("and unused data stay until no other backup or restore runs"),
-            false => write!(f, "{} bytes were deleted", self.bytes),
+            false => write!(f, "{bytes} bytes were deleted"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::{Missing, Selection};
+
+    fn backup(change: impl FnOnce(&mut Summary)) -> Summary {
+        let mut summary = Summary {
+            series: "s".to_owned(),
+            ..Summary::default()
+        };
+        change(&mut summary);
+        summary
+    }
+
+    fn keep_last(backups: &[&Summary]) -> Vec<bool> {
+        let mut expiry = Expiry::default();
+        expiry.retention.keep_last = Some(1);
+        let backups: Vec<Summary> = backups.iter().copied().cloned().collect();
+        decide(&backups, &expiry, 0)
+    }
+
+    #[test]
+    fn a_backup_expires_only_those_of_the_same_data() {
+        let full = backup(|_| {});
+        let one_stream = backup(|it| it.selection.streams = Selection::named(&["A".to_owned()]));
+        let incomplete = backup(|it| it.missing = vec![Missing::account("a", "down")]);
+        let with_keys = backup(|it| it.selection.keys = true);
+        let other_history = backup(|it| it.history = "other".to_owned());
+        let other_source = backup(|it| it.source = "other".to_owned());
+        let safety = backup(|it| it.series = "s.before-restore".to_owned());
+        for other in [
+            &one_stream,
+            &incomplete,
+            &with_keys,
+            &other_history,
+            &other_source,
+            &safety,
+        ] {
+            assert_eq!(
+                keep_last(&[&full, other, other]),
+                [true, false, true],
+                "{other:?}"
+            );
+        }
+        assert_eq!(keep_last(&[&with_keys, &one_stream, &full]), [true; 3]);
+        let released = Summary {
+            is_inferred: true,
+            ..one_stream
+        };
+        assert_eq!(
+            keep_last(&[&released, &incomplete, &safety, &full]),
+            [false, false, false, true]
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use backup::{BackupReader, BackupWriter, Entry, Item};
+use backup::{BackupReader, BackupWriter, Entry, Item, SequenceSet};
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use migrate::endpoint::parse;
@@ -42,6 +42,17 @@ impl Messages {
     }
 }
 
+pub(crate) fn count_through(set: &SequenceSet, last_seq: u64) -> u64 {
+    let runs = set.runs().take_while(|run| *run.start() <= last_seq);
+    runs.map(|run| last_seq.min(*run.end()) - run.start() + 1)
+        .sum()
+}
+
+/// An estimate for this many of the stream's messages.
+pub(crate) fn bytes_of(stream: &Stream, messages: u64) -> u64 {
+    (u128::from(stream.bytes) * u128::from(messages) / u128::from(stream.messages.max(1))) as u64
+}
+
 /// Restores the stream up to `last_seq`. A restore that fails leaves no stream.
 pub(crate) async fn replay(
     repository: &Repository,
@@ -50,13 +61,8 @@ pub(crate) async fn replay(
     index: &Index,
     last_seq: u64,
 ) -> Result<StreamInfo> {
-    let runs = index.live.runs().take_while(|run| *run.start() <= last_seq);
-    let messages: u64 = runs
-        .map(|run| last_seq.min(*run.end()) - run.start() + 1)
-        .sum();
-    let bytes =
-        u128::from(stream.bytes) * u128::from(messages) / u128::from(stream.messages.max(1));
-    let mut state = json!({"messages": messages, "bytes": bytes as u64});
+    let messages = count_through(&index.live, last_seq);
+    let mut state = json!({"messages": messages, "bytes": bytes_of(stream, messages)});
     let body = json!({"config": index.config, "state": state});
     let begun: Value = account
         .api

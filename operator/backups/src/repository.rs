@@ -1,16 +1,23 @@
 //! Reads and writes the objects of a repository, and checks them.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use backup::Entry;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
 use migrate::progress::Progress;
-use objects::Store;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
-use crate::format::{Index, Manifest, Object, Stream, checksum};
+use crate::format::{Index, Manifest, Object, Segment, Stream, checksum};
+use crate::lock::Lock;
+use crate::replay::Messages;
+use crate::storage::Storage;
 
 const MANIFESTS: &str = "backups";
 const DATA: &str = "data";
@@ -19,26 +26,51 @@ const TRANSFERS_MAX: usize = 3;
 
 #[derive(Clone)]
 pub struct Repository {
-    pub(crate) store: Store,
-}
-
-/// Which backup to use.
-#[derive(Clone, Debug, Default)]
-pub struct Selector {
-    pub id: Option<String>,
-    /// Needed if there is no ID and the repository has several series.
-    pub series: Option<String>,
-    /// Without an ID: the first backup that started at or after this time, instead of the latest.
-    pub covering_ns: Option<i64>,
+    pub(crate) store: Storage,
+    lock: Arc<Mutex<Option<Lock>>>,
 }
 
 impl Repository {
     pub fn open(options: &objects::Options) -> Result<Repository> {
-        let store = Store::open(options).with_context(|| format!("cannot open {}", options.url))?;
-        Ok(Repository { store })
+        let store = Storage::open(options);
+        Ok(Repository {
+            store: store.with_context(|| format!("cannot open {}", options.url))?,
+            lock: Arc::default(),
+        })
     }
 
-    /// Of all complete backups, the oldest first.
+    /// For a dry run: from now on the repository is only read, and whatever is written goes to this directory.
+    pub fn divert_changes(&mut self, directory: &Path) -> Result<()> {
+        Ok(self.store.divert_changes(directory)?)
+    }
+
+    /// Runs a backup or restore until it ends or the process gets SIGINT or SIGTERM, and then releases its lock.
+    pub async fn session<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
+        let outcome = tokio::select! {
+            outcome = work => outcome,
+            _ = interrupt.recv() => Err(anyhow!("interrupted")),
+            _ = terminate.recv() => Err(anyhow!("terminated")),
+        };
+        self.unlock().await;
+        outcome
+    }
+
+    /// Keeps data from being deleted until [`Repository::unlock`].
+    pub(crate) async fn lock(&self) -> Result<()> {
+        let mut lock = self.lock.lock().await;
+        let lock = lock.get_or_insert_with(|| Lock::new(&self.store));
+        lock.write().await
+    }
+
+    pub(crate) async fn unlock(&self) {
+        if let Some(lock) = self.lock.lock().await.take() {
+            lock.release().await;
+        }
+    }
+
+    /// Of all backups with a manifest, the oldest first.
     pub async fn ids(&self) -> Result<Vec<String>> {
         let objects = self
             .store
@@ -74,49 +106,6 @@ impl Repository {
         Ok(Some(manifest))
     }
 
-    /// An unreadable manifest that may be the wanted one is an error: an older backup is never chosen in its place.
-    pub async fn select(&self, selector: &Selector) -> Result<Manifest> {
-        if let Some(id) = &selector.id {
-            return self.manifest(id).await;
-        }
-        let mut chosen = None;
-        let mut is_final = false;
-        let mut series = BTreeSet::new();
-        for id in self.ids().await?.iter().rev() {
-            let manifest = match self.find_manifest(id).await {
-                Ok(Some(manifest)) => manifest,
-                Err(error) if !is_final => return Err(error),
-                _ => continue,
-            };
-            if selector
-                .series
-                .as_ref()
-                .is_some_and(|wanted| *wanted != manifest.series)
-            {
-                continue;
-            }
-            series.insert(manifest.series.clone());
-            let covers = selector
-                .covering_ns
-                .is_some_and(|time_ns| manifest.started_ns >= time_ns);
-            if chosen.is_none() || covers {
-                chosen = Some(manifest);
-            }
-            is_final = !covers;
-            if is_final && selector.series.is_some() {
-                break;
-            }
-        }
-        ensure!(
-            series.len() <= 1,
-            "the repository has the series {series:?}; name a series or a backup ID"
-        );
-        chosen.with_context(|| match &selector.series {
-            Some(series) => format!("the repository has no complete backup of series {series}"),
-            None => "the repository has no complete backup".to_owned(),
-        })
-    }
-
     /// The encrypted keys of a backup.
     pub async fn keys(&self, manifest: &Manifest) -> Result<Bytes> {
         let id = &manifest.id;
@@ -134,7 +123,7 @@ impl Repository {
     }
 
     /// Deletes a manifest. The data go with the next [`prune`](crate::prune).
-    pub async fn forget(&self, id: &str) -> Result<()> {
+    pub(crate) async fn forget(&self, id: &str) -> Result<()> {
         let deleted = self.store.delete(&manifest_name(id)).await;
         deleted.with_context(|| format!("cannot delete backup {id}"))
     }
@@ -183,6 +172,20 @@ impl Repository {
         parsed.map_err(|error| anyhow!("object {} is corrupt: {error}", stream.index.name))
     }
 
+    /// The stored message with this sequence, even if it was deleted since.
+    pub(crate) async fn message(&self, segments: &[Segment], seq: u64) -> Result<Option<Entry>> {
+        let Some(segment) = segment_of(segments, seq) else {
+            return Ok(None);
+        };
+        let mut messages = Messages::of(&self.read(&segment.object).await?);
+        while let Some(message) = messages.read()? {
+            if message.seq == seq {
+                return Ok(Some(message));
+            }
+        }
+        Ok(None)
+    }
+
     pub(crate) async fn verify_streams(&self, id: &str, streams: &[&Stream]) -> Result<()> {
         let objects = streams.iter().flat_map(|stream| stream.objects());
         let total = objects.map(|object| object.bytes).sum();
@@ -209,6 +212,11 @@ pub async fn verify(repository: &Repository, manifest: &Manifest) -> Result<()> 
     repository.verify_streams(&manifest.id, &streams).await
 }
 
+fn segment_of(segments: &[Segment], seq: u64) -> Option<&Segment> {
+    let mut segments = segments.iter();
+    segments.rfind(|segment| (segment.first_seq..=segment.last_seq).contains(&seq))
+}
+
 fn manifest_name(id: &str) -> String {
     format!("{MANIFESTS}/{id}.json")
 }
@@ -219,21 +227,24 @@ fn refused(id: &str) -> String {
 
 /// Writes the objects of one backup in the background.
 pub(crate) struct Uploads {
-    store: Store,
+    repository: Repository,
     id: String,
     count: u64,
     running: JoinSet<Result<()>>,
     pub bytes: u64,
+    /// An upload has failed, so no stream of this backup is safe.
+    pub has_failed: bool,
 }
 
 impl Uploads {
     pub fn new(repository: &Repository, id: &str) -> Uploads {
         Uploads {
-            store: repository.store.clone(),
+            repository: repository.clone(),
             id: id.to_owned(),
             count: 0,
             running: JoinSet::new(),
             bytes: 0,
+            has_failed: false,
         }
     }
 
@@ -246,7 +257,7 @@ impl Uploads {
             bytes: content.len() as u64,
             checksum: checksum(&content),
         };
-        let (store, name) = (self.store.clone(), object.name.clone());
+        let (store, name) = (self.repository.store.clone(), object.name.clone());
         self.running.spawn(async move {
             let written = store.put(&name, content).await;
             written.with_context(|| format!("cannot write {name}"))
@@ -254,11 +265,20 @@ impl Uploads {
         Ok(object)
     }
 
+    /// Like [`Repository::message`], but the segment may still be uploading, and an unreadable one has no messages.
+    pub async fn message(&mut self, segments: &[Segment], seq: u64) -> Result<Option<Entry>> {
+        if segment_of(segments, seq).is_some_and(|it| it.object.name.contains(&self.id)) {
+            self.wait_until(0).await?;
+        }
+        Ok(self.repository.message(segments, seq).await.unwrap_or(None))
+    }
+
     /// Until no more than this many are running.
     pub async fn wait_until(&mut self, running_max: usize) -> Result<()> {
         while self.running.len() > running_max
             && let Some(outcome) = self.running.join_next().await
         {
+            self.has_failed |= !matches!(outcome, Ok(Ok(())));
             outcome??;
         }
         Ok(())

@@ -1,4 +1,8 @@
-//! A restore: [`Restore::prepare`] verifies the backup and finds conflicts, and only [`Restore::run`] changes anything.
+//! A restore: [`Restore::prepare`] verifies the backup and makes a [`Plan`], and only [`Restore::run`] changes streams.
+
+mod capacity;
+mod moment;
+mod plan;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use migrate::endpoint::code;
@@ -6,15 +10,20 @@ use migrate::progress::say;
 use serde_json::{Value, json};
 
 use crate::account::StreamInfo;
-use crate::format::{Index, Manifest, Stream};
-use crate::lock::Lock;
-use crate::replay::{Messages, replay};
-use crate::{Account, Repository};
+use crate::format::{Index, Stream};
+use crate::replay::replay;
+use crate::safety::Safety;
+use crate::{Repository, Wanted, listed};
+use plan::Step;
+
+pub use plan::{Plan, Planned};
 
 /// Stream metadata with [`RestoreOptions::run_id`].
 const RUN_KEY: &str = "weir.dev/restore";
 /// An operator may create the stream again between its deletion and the restore.
 const ATTEMPTS_MAX: u32 = 5;
+/// Failed streams after which no others are tried.
+const FAILURES_MAX: usize = 10;
 const NAME_EXISTS: u64 = 10130;
 
 /// The last message to restore.
@@ -26,21 +35,24 @@ pub enum Until {
 
 #[derive(Clone, Debug, Default)]
 pub struct RestoreOptions {
-    /// Only this account of the backup.
-    pub account: Option<String>,
+    pub wanted: Wanted,
     /// Whether a single account may be restored into a single target of another name.
     pub may_rename: bool,
-    /// All if empty.
-    pub streams: Vec<String>,
+    pub existing: Existing,
     pub until: Option<Until>,
+    /// The user chose the backup, so no later one is used in its place.
+    pub is_backup_named: bool,
+    /// Replace streams without backing them up first.
+    pub skips_safety_backup: bool,
     pub replicas: Option<u32>,
     /// Marks the restored streams, so that another attempt with the same ID continues after them.
     pub run_id: Option<String>,
 }
 
 /// What to do about [`Conflict`]s.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Existing {
+    #[default]
     Refuse,
     Skip,
     Replace,
@@ -55,11 +67,13 @@ pub struct Conflict {
     pub messages: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Restored {
     pub streams: u64,
     /// After the streams' limits were applied.
     pub messages: u64,
+    /// The backup of the streams that were replaced.
+    pub safety_backup_id: Option<String>,
 }
 
 pub struct Restore<'a> {
@@ -67,103 +81,117 @@ pub struct Restore<'a> {
     options: &'a RestoreOptions,
     steps: Vec<Step<'a>>,
     done: Restored,
+    safety: Safety,
+    plan: Plan,
 }
 
-struct Step<'a> {
-    account: &'a Account,
-    stream: &'a Stream,
-    last_seq: u64,
-    copies_others: bool,
-    conflict: Option<Conflict>,
-}
-
-impl<'a> Restore<'a> {
-    pub async fn prepare(
-        repository: &'a Repository,
-        manifest: &'a Manifest,
-        accounts: &'a [Account],
-        options: &'a RestoreOptions,
-    ) -> Result<Restore<'a>> {
-        let streams = selected(manifest, options)?;
-        let targets = streams
-            .iter()
-            .map(|stream| target(stream, &streams, accounts, options));
-        let targets = targets.collect::<Result<Vec<_>>>()?;
-        repository.verify_streams(&manifest.id, &streams).await?;
-        let mut steps = Vec::new();
-        let mut done = Restored::default();
-        for (stream, account) in streams.into_iter().zip(targets) {
-            let last_seq = last_seq(repository, stream, options.until).await?;
-            let existing = account.stream(&stream.name).await?;
-            if let (Some(found), Some(run_id)) = (&existing, &options.run_id)
-                && found.config["metadata"][RUN_KEY] == **run_id
-                && found.state.last_seq >= last_seq
-            {
-                done.add(found);
-                continue;
-            }
-            let config = repository.index(stream).await?.config;
-            steps.push(Step {
-                account,
-                stream,
-                last_seq,
-                copies_others: config["mirror"].is_object() || config["sources"].is_array(),
-                conflict: existing.filter(is_used).map(|found| Conflict {
-                    stream: format!("{}/{}", account.name, stream.name),
-                    created: found.created,
-                    messages: found.state.messages,
-                }),
-            });
-        }
-        // Their origins come first, so that they continue where they were.
-        steps.sort_by_key(|step| step.copies_others);
-        Ok(Restore {
-            repository,
-            options,
-            steps,
-            done,
-        })
+impl Restore<'_> {
+    pub fn plan(&self) -> &Plan {
+        &self.plan
     }
 
-    pub fn conflicts(&self) -> Vec<Conflict> {
-        self.steps
-            .iter()
-            .filter_map(|step| step.conflict.clone())
-            .collect()
-    }
-
-    /// `adapt` may change each stream's and each consumer's metadata.
-    pub async fn run(self, existing: Existing, adapt: impl Fn(&mut Value)) -> Result<Restored> {
-        if let (Existing::Refuse, Some(conflict)) = (existing, self.conflicts().first()) {
+    /// Carries out the plan, whose losses the caller has accepted. `adapt` may change each stream's and each consumer's
+    /// metadata. After a failure it goes on with the streams that replace nothing.
+    pub async fn run(mut self, adapt: impl Fn(&mut Value)) -> Result<Restored> {
+        self.plan.check()?;
+        if let (Existing::Refuse, Some(conflict)) =
+            (self.options.existing, self.plan.conflicts().next())
+        {
             bail!("stream {} already exists", conflict.stream);
         }
-        // Credentials that can only read are enough for a restore.
-        let lock = Lock::take(&self.repository.store).await.ok();
-        let restored = self.run_steps(existing, adapt).await;
-        if let Some(lock) = lock {
-            lock.release().await;
-        }
-        restored
-    }
-
-    async fn run_steps(&self, existing: Existing, adapt: impl Fn(&mut Value)) -> Result<Restored> {
-        let mut done = self.done;
-        for step in &self.steps {
-            let label = step.stream.label();
-            if step.conflict.is_some() && existing == Existing::Skip {
-                say(&label, "exists, skipped");
+        let steps = std::mem::take(&mut self.steps);
+        let unsaved = steps.iter().filter(|step| {
+            self.needs_saving(step)
+                && self
+                    .safety
+                    .stream(step.account, &step.stream.name)
+                    .is_none()
+        });
+        let unsaved: Vec<_> = unsaved.map(|step| (step.account, &step.stream)).collect();
+        let saved = self.safety.save(self.repository, &unsaved).await;
+        saved.context("nothing was restored")?;
+        let (mut errors, mut left_out) = (Vec::new(), Vec::new());
+        for step in &steps {
+            let label = step.label();
+            if !errors.is_empty() && (step.conflict.is_some() || errors.len() >= FAILURES_MAX) {
+                left_out.push(label);
                 continue;
             }
-            let index = self.adapted_index(step.stream, &adapt).await?;
-            let info = self.restore(step, &index).await;
-            let info = info.with_context(|| format!("stream {label}"))?;
-            say(
-                &label,
-                format_args!("{} messages restored", info.state.messages),
-            );
-            done.add(&info);
+            match self.run_step(step, &adapt).await {
+                Ok(info) => {
+                    say(
+                        &label,
+                        format_args!("{} messages restored", info.state.messages),
+                    );
+                    self.done.add(&info);
+                }
+                Err(error) => {
+                    errors.push(format!("stream {label}: {error:#}"));
+                    left_out.push(label);
+                }
+            }
         }
-        Ok(done)
+        self.done.safety_backup_id = self.safety.id().map(str::to_owned);
+        if errors.is_empty() {
+            return Ok(self.done);
+        }
+        let undo = self
+            .safety
+            .id()
+            .map(|id| format!("; backup {id} has the former streams"));
+        bail!(
+            "{} streams were restored, but not {}{}: {}",
+            self.done.streams,
+            listed(left_out),
+            undo.unwrap_or_default(),
+            errors.join("; ")
+        )
+    }
+
+    fn needs_saving(&self, step: &Step<'_>) -> bool {
+        step.conflict.is_some() && !self.options.skips_safety_backup
+    }
+
+    async fn run_step(
+        &mut self,
+        step: &Step<'_>,
+        adapt: impl Fn(&mut Value),
+    ) -> Result<StreamInfo> {
+        let (account, name) = (step.account, &step.stream.name);
+        let index = self.adapted_index(&step.stream, adapt).await?;
+        // The streams before this one may have taken long.
+        if self.needs_saving(step)
+            && let Some(live) = account.stream(name).await?
+            && self
+                .safety
+                .stream(account, name)
+                .map(|saved| saved.last_seq)
+                != Some(live.state.last_seq)
+        {
+            self.safety
+                .save(self.repository, &[(account, &step.stream)])
+                .await?;
+        }
+        let error = match self.restore(step, &index).await {
+            Ok(info) => return Ok(info),
+            Err(error) => error,
+        };
+        match (
+            self.safety.stream(account, name),
+            account.stream(name).await,
+        ) {
+            (Some(former), Ok(None)) => {
+                let put_back = async {
+                    let index = self.repository.index(former).await?;
+                    replay(self.repository, account, former, &index, former.last_seq).await
+                };
+                Err(match put_back.await {
+                    Ok(_) => error.context("the former stream was put back"),
+                    Err(_) => error.context("the former stream was deleted"),
+                })
+            }
+            _ => Err(error),
+        }
     }
 
     async fn adapted_index(&self, stream: &Stream, adapt: impl Fn(&mut Value)) -> Result<Index> {
@@ -206,7 +234,7 @@ impl<'a> Restore<'a> {
             match replay(
                 self.repository,
                 step.account,
-                step.stream,
+                &step.stream,
                 index,
                 step.last_seq,
             )
@@ -230,84 +258,6 @@ impl Restored {
         self.streams += 1;
         self.messages += info.state.messages;
     }
-}
-
-fn selected<'a>(manifest: &'a Manifest, options: &RestoreOptions) -> Result<Vec<&'a Stream>> {
-    let id = &manifest.id;
-    let mut streams: Vec<&Stream> = manifest.streams.iter().collect();
-    if let Some(account) = &options.account {
-        streams.retain(|stream| stream.account == *account);
-        ensure!(
-            !streams.is_empty(),
-            "backup {id} has no stream of account {account}"
-        );
-    }
-    for name in &options.streams {
-        ensure!(
-            streams.iter().any(|stream| stream.name == *name),
-            "backup {id} has no stream {name}"
-        );
-    }
-    streams.retain(|stream| options.streams.is_empty() || options.streams.contains(&stream.name));
-    ensure!(
-        streams.len() == 1 || !matches!(options.until, Some(Until::Sequence(_))),
-        "a restore up to a sequence needs exactly one stream, but {} are selected",
-        streams.len()
-    );
-    Ok(streams)
-}
-
-fn target<'a>(
-    stream: &Stream,
-    all: &[&Stream],
-    accounts: &'a [Account],
-    options: &RestoreOptions,
-) -> Result<&'a Account> {
-    if let [only] = accounts
-        && options.may_rename
-        && all.iter().all(|other| other.account == stream.account)
-    {
-        return Ok(only);
-    }
-    let account = accounts
-        .iter()
-        .find(|account| account.name == stream.account);
-    account.with_context(|| {
-        format!(
-            "account {} of the backup has no target; provide it, or select one account",
-            stream.account
-        )
-    })
-}
-
-async fn last_seq(repository: &Repository, stream: &Stream, until: Option<Until>) -> Result<u64> {
-    match until {
-        None => {}
-        Some(Until::Sequence(seq)) => {
-            ensure!(
-                seq <= stream.last_seq,
-                "stream {} ends at sequence {} in this backup",
-                stream.label(),
-                stream.last_seq
-            );
-            return Ok(seq);
-        }
-        Some(Until::TimeNs(time_ns)) => {
-            if let Some(segment) = stream
-                .segments
-                .iter()
-                .find(|segment| segment.newest_ns > time_ns)
-            {
-                let mut messages = Messages::of(&repository.read(&segment.object).await?);
-                while let Some(message) = messages.read()? {
-                    if message.time_ns > time_ns {
-                        return Ok(message.seq.saturating_sub(1));
-                    }
-                }
-            }
-        }
-    }
-    Ok(stream.last_seq)
 }
 
 fn is_used(stream: &StreamInfo) -> bool {

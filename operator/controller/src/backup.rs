@@ -7,6 +7,7 @@
 //! `taking`, `restoring` and `schedule` are the three controllers. `target` finds accounts and credentials, `keys`
 //! turns Secrets into a bundle and back, and `run` is the status that Backups and Restores share.
 
+mod approval;
 mod job;
 mod keys;
 mod plan;
@@ -35,6 +36,9 @@ use crate::drive::drive;
 use crate::misread;
 use crate::secrets::MANAGED_BY;
 use crate::stop::Stop;
+
+pub(crate) use restoring::{Progress, progress_for};
+pub(crate) use target::{host_of, seed_place};
 
 pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
     let mut all = Vec::new();

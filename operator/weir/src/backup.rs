@@ -8,10 +8,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use backups::format::Manifest;
-use backups::{Request, Retention, Selector, keys};
+use backups::format::{Manifest, Missing, Selection, time_text};
+use backups::{Expiry, Repository, Request, Retention, Selector, keys, listed};
 use clap::{Args, Subcommand};
-use k8s_openapi::jiff::Timestamp;
 
 use crate::output::print;
 use crate::table::table;
@@ -23,7 +22,7 @@ const DEFAULT_SERIES: &str = "default";
 pub enum Command {
     /// Take a backup. It stores only what the previous backup of its series lacks.
     Create(Box<Create>),
-    /// List the complete backups, or the streams of one.
+    /// List the backups, or the streams of one.
     List {
         #[command(flatten)]
         location: Location,
@@ -47,6 +46,9 @@ pub enum Command {
         /// Also delete this backup, even if it is unreadable.
         #[arg(long, value_name = "ID")]
         delete: Vec<String>,
+        /// Show which backups would expire and which would remain, and delete nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -74,7 +76,7 @@ pub struct Series {
     /// Backups of one series build on each other and expire together.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_SERIES)]
     series: String,
-    /// Keep this many backups of the series. Default: all, unless --keep-within is given.
+    /// Keep this many backups of the series, for each source and selection. Default: all, unless --keep-within is given.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     keep_last: Option<u32>,
     /// Keep the backups of this period, such as 30d, and those of --keep-last. The latest is always kept.
@@ -93,21 +95,26 @@ pub struct Choice {
 }
 
 impl Series {
-    fn retention(&self) -> Retention {
-        Retention {
+    fn expiry(&self) -> Expiry {
+        let retention = Retention {
             keep_last: self.keep_last,
             keep_within: self
                 .keep_within
                 .map(|period| Duration::from_nanos(period.as_nanos())),
+        };
+        Expiry {
+            series: self.series.clone(),
+            retention,
+            ..Expiry::default()
         }
     }
 }
 
 impl Choice {
-    fn selector(self, covering_ns: Option<i64>) -> Selector {
+    fn selector(&self, covering_ns: Option<i64>) -> Selector {
         Selector {
-            id: self.backup,
-            series: self.series,
+            id: self.backup.clone(),
+            series: self.series.clone(),
             covering_ns,
         }
     }
@@ -126,28 +133,53 @@ pub async fn run(command: Command) -> Result<()> {
         } => list_streams(&location.open()?.manifest(&id).await?),
         Command::Verify { location, choice } => {
             let repository = location.open()?;
-            let manifest = repository.select(&choice.selector(None)).await?;
+            let manifest = repository.latest(&choice.selector(None)).await?;
             backups::verify(&repository, &manifest).await?;
+            ensure_complete(&manifest)?;
             print(format!("Backup {} is intact.\n", manifest.id))
         }
         Command::Prune {
             location,
             series,
             delete,
+            dry_run,
         } => {
-            let repository = location.open()?;
-            let ids = repository.ids().await?;
-            for id in &delete {
-                ensure!(ids.contains(id), "there is no backup {id}");
-            }
-            for id in &delete {
-                repository.forget(id).await?;
-            }
-            let pruned =
-                backups::prune(&repository, &series.series, None, series.retention()).await?;
-            print(format!("{pruned}.\n"))
+            let expiry = Expiry {
+                deleted: delete,
+                is_dry_run: dry_run,
+                ..series.expiry()
+            };
+            prune(&location.open()?, &expiry).await
         }
     }
+}
+
+fn ensure_complete(manifest: &Manifest) -> Result<()> {
+    ensure!(
+        manifest.missing.is_empty(),
+        "backup {} is incomplete: it has {} streams, but lacks {}",
+        manifest.id,
+        manifest.streams.len(),
+        listed(&manifest.missing)
+    );
+    Ok(())
+}
+
+async fn prune(repository: &Repository, expiry: &Expiry) -> Result<()> {
+    let pruned = backups::prune(repository, expiry).await?;
+    if expiry.is_dry_run {
+        let rows = pruned.series.iter().map(|(backup, stays)| {
+            [
+                backup.id.clone(),
+                backup.streams.to_string(),
+                backup.messages.to_string(),
+                if *stays { "keep" } else { "expire" }.to_owned(),
+            ]
+        });
+        let head = ["ID", "STREAMS", "MESSAGES", "ACTION"];
+        print(table("", head, &rows.collect::<Vec<_>>()))?;
+    }
+    print(format!("{pruned}.\n"))
 }
 
 async fn create(options: Create) -> Result<()> {
@@ -157,30 +189,60 @@ async fn create(options: Create) -> Result<()> {
         }
         _ => None,
     };
-    let accounts = options.servers.connect().await?;
+    let (mut accounts, mut unreachable) = (Vec::new(), Vec::new());
+    for (name, account) in options.servers.connect().await? {
+        match account {
+            Ok(account) => accounts.push(account),
+            Err(error) => unreachable.push(Missing::account(&name, error.root_cause())),
+        }
+    }
+    ensure!(
+        !accounts.is_empty(),
+        "nothing was backed up: {}",
+        listed(&unreachable)
+    );
     let repository = options.location.open_or_create()?;
     let series = &options.series;
     let request = Request {
         series: series.series.clone(),
-        source: String::new(),
-        streams: options.stream,
+        selection: Selection {
+            accounts: options.servers.selection()?,
+            streams: Selection::named(&options.stream),
+            tenants: true,
+            keys: keys.is_some(),
+        },
+        unreachable,
         full: options.full,
         keys,
+        ..Request::default()
     };
-    let manifest = backups::create(&repository, &accounts, request).await?;
-    print(format!(
-        "Backup {} is complete: {} streams, {} messages, {} bytes written.\n",
-        manifest.id,
-        manifest.streams.len(),
-        manifest.messages(),
-        manifest.written_bytes
-    ))?;
-    if series.keep_last.is_some() || series.keep_within.is_some() {
-        let pruned =
-            backups::prune(&repository, &series.series, Some(""), series.retention()).await?;
-        print(format!("{pruned}.\n"))?;
-    }
-    Ok(())
+    let work = async {
+        let manifest = backups::create(&repository, &accounts, request).await?;
+        if manifest.missing.is_empty() {
+            print(format!(
+                "Backup {} is complete: {} streams, {} messages, {} bytes written.\n",
+                manifest.id,
+                manifest.streams.len(),
+                manifest.messages(),
+                manifest.written_bytes
+            ))?;
+        }
+        if manifest.history() == manifest.id {
+            eprintln!(
+                "weir: warning: no stream continues the earlier backups of the series, so this one never expires them"
+            );
+        }
+        let mut pruned = Ok(());
+        if series.keep_last.is_some() || series.keep_within.is_some() {
+            let expiry = Expiry {
+                superseded_by: Some(manifest.id.clone()),
+                ..series.expiry()
+            };
+            pruned = prune(&repository, &expiry).await;
+        }
+        ensure_complete(&manifest).and(pruned)
+    };
+    repository.session(work).await
 }
 
 async fn list(location: &Location) -> Result<()> {
@@ -192,10 +254,7 @@ async fn list(location: &Location) -> Result<()> {
             Ok(manifest) => rows.push([
                 id,
                 manifest.series.clone(),
-                format!(
-                    "{:.0}",
-                    Timestamp::from_nanosecond(manifest.finished_ns.into())?
-                ),
+                time_text(manifest.finished_ns),
                 manifest.streams.len().to_string(),
                 manifest.messages().to_string(),
                 manifest
@@ -205,6 +264,12 @@ async fn list(location: &Location) -> Result<()> {
                     .to_string(),
                 manifest.written_bytes.to_string(),
                 if manifest.keys.is_some() { "yes" } else { "no" }.to_owned(),
+                if manifest.missing.is_empty() {
+                    "yes"
+                } else {
+                    "no"
+                }
+                .to_owned(),
             ]),
             Err(error) => {
                 unreadable += 1;
@@ -213,7 +278,7 @@ async fn list(location: &Location) -> Result<()> {
         }
     }
     let head = [
-        "ID", "SERIES", "FINISHED", "STREAMS", "MESSAGES", "BYTES", "WRITTEN", "KEYS",
+        "ID", "SERIES", "FINISHED", "STREAMS", "MESSAGES", "BYTES", "WRITTEN", "KEYS", "COMPLETE",
     ];
     print(table("", head, &rows))?;
     ensure!(unreadable == 0, "{unreadable} backups are unreadable");
@@ -231,5 +296,7 @@ fn list_streams(manifest: &Manifest) -> Result<()> {
         ]
     });
     let head = ["ACCOUNT", "STREAM", "MESSAGES", "FIRST", "LAST"];
-    print(table("", head, &rows.collect::<Vec<_>>()))
+    print(table("", head, &rows.collect::<Vec<_>>()))?;
+    let mut missing = manifest.missing.iter();
+    missing.try_for_each(|part| print(format!("Missing: {part}\n")))
 }

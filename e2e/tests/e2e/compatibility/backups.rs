@@ -80,7 +80,10 @@ async fn repository() {
 
         content::resume_events(&client).await;
         let expected = as_restored(inventory::take(&client).await);
-        weir(format!("backup create {site} --keep-last 2")).await;
+        weir(format!(
+            "backup create {site} --passphrase-file {PASSPHRASE} --keep-last 2"
+        ))
+        .await;
         weir(format!("restore {site} --replace")).await;
         assert_streams(&client, &expected).await;
         // Retention has kept what the incremental backup needs of the expired one.

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::backup::{JobSettings, Phase};
+use api::backup::JobSettings;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{Pod, PodSpec, Secret};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec, Secret};
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams, LogParams, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
@@ -15,6 +15,7 @@ use sha2::{Digest as _, Sha256};
 use super::Kind;
 use super::plan::{self, Plan, Report};
 use super::run::{Halt, beside};
+use super::target::not_found;
 use crate::context::{Context, MANAGER};
 use crate::pod::{Extensions, container_security_context};
 use crate::secrets::{MANAGED_BY, is_missing};
@@ -72,7 +73,7 @@ impl<'a, K: Kind> Stage<'a, K> {
         }
     }
 
-    /// The report of the Job once it has succeeded, or `None` if it has not been started.
+    /// The report of the Job once it has succeeded or left an incomplete backup for the last time, or `None` if it has not been started.
     pub async fn outcome(&self) -> Result<Option<Report>, Halt> {
         let Some(job) = beside::<Job>(self.context, self.owner)
             .get_opt(&self.name)
@@ -95,54 +96,43 @@ impl<'a, K: Kind> Stage<'a, K> {
         let name = &self.name;
         let error = match report {
             Some(report) if report.error.is_none() => return Ok(Some(report)),
+            Some(report) if report.is_incomplete && failure.is_some() => return Ok(Some(report)),
             report => report.and_then(|report| report.error),
         };
-        let detail = error.or_else(|| pods.last().and_then(trouble_of));
-        let detail = detail.map(|text| format!(": {text}")).unwrap_or_default();
+        let problem = error.or_else(|| pods.last().and_then(trouble_of));
         Err(match failure {
             Some(failure) => {
                 let reason = failure.reason.as_deref().unwrap_or_default();
+                let detail = problem.map(|text| format!(": {text}")).unwrap_or_default();
                 Halt::failed("JobFailed", format!("Job {name} failed ({reason}){detail}"))
             }
             None if is_complete => Halt::failed(
                 "JobFailed",
                 format!("the pod of Job {name} is gone, and with it its report"),
             ),
-            None if pods.is_empty() => {
-                self.running(": it has no pod yet; if this lasts, see its Events")
-            }
-            None => self.running(&detail),
+            None if pods.is_empty() => self.running(Some(
+                "it has no pod yet; if this lasts, see its Events".to_owned(),
+            )),
+            None => self.running(problem),
         })
     }
 
-    fn running(&self, detail: &str) -> Halt {
-        Halt::At(
-            Phase::Running,
-            "Running",
-            format!("Job {} is running{detail}", self.name),
-        )
+    fn running(&self, problem: Option<String>) -> Halt {
+        let job = self.name.clone();
+        Halt::Running { job, problem }
     }
 
     /// Returns what there is to say afterwards.
     pub async fn start(&self, plan: &Plan, files: Files) -> Halt {
         match self.create(plan, files).await {
-            Ok(()) => self.running(""),
+            Ok(()) => self.running(None),
             Err(halt) => halt,
         }
     }
 
     async fn create(&self, plan: &Plan, mut files: Files) -> Result<(), Halt> {
         let secrets = beside::<Secret>(self.context, self.owner);
-        // A pod whose Secret is missing would hang without a reason in its status.
-        for (name, key) in named_secrets(self.settings) {
-            let data = secrets.get_opt(name).await?.and_then(|secret| secret.data);
-            if data.is_none_or(|data| !data.contains_key(key)) {
-                return Err(Halt::pending(
-                    "SecretNotFound",
-                    format!("Secret {name} does not exist or has no entry {key}"),
-                ));
-            }
-        }
+        check_references(self.context, self.owner, self.settings).await?;
         let bytes = serde_json::to_vec(plan).map_err(kube::Error::SerdeError)?;
         let parts = bytes.chunks(PLAN_PART_BYTES);
         let job = self
@@ -313,6 +303,32 @@ const S3_KEYS: [(&str, &str); 2] = [
     ("AWS_ACCESS_KEY_ID", "accessKeyId"),
     ("AWS_SECRET_ACCESS_KEY", "secretAccessKey"),
 ];
+
+/// A pod whose Secret or volume is missing would hang until the Job's timeout.
+pub async fn check_references(
+    context: &Context,
+    owner: &impl kube::Resource,
+    settings: &JobSettings,
+) -> Result<(), Halt> {
+    let secrets = beside::<Secret>(context, owner);
+    for (name, key) in named_secrets(settings) {
+        let data = secrets.get_opt(name).await?.and_then(|secret| secret.data);
+        if data.is_none_or(|data| !data.contains_key(key)) {
+            return Err(Halt::pending(
+                "SecretNotFound",
+                format!("Secret {name} does not exist or has no entry {key}"),
+            ));
+        }
+    }
+    if let Some(volume) = &settings.repository.volume {
+        let claims = beside::<PersistentVolumeClaim>(context, owner);
+        if claims.get_metadata_opt(&volume.claim_name).await?.is_none() {
+            let name = &volume.claim_name;
+            return Err(not_found(format!("PersistentVolumeClaim {name}")));
+        }
+    }
+    Ok(())
+}
 
 /// The Secret entries that the pod needs.
 fn named_secrets(settings: &JobSettings) -> Vec<(&str, &str)> {

@@ -155,6 +155,7 @@ pub async fn collect(
             ..ObjectMeta::default()
         };
         secret.labels_mut().remove(names::PROTECTED_LABEL);
+        secret.labels_mut().remove(names::PROTECTED_BY_LABEL);
         bundle.insert(format!("secrets/{name}.json"), json!(secret).to_string());
     }
     let index = Index {

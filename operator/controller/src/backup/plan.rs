@@ -26,6 +26,9 @@ pub struct Plan {
     pub server: String,
     /// Names and credentials.
     pub accounts: Vec<(String, String)>,
+    /// Names of the accounts that the Job need not connect to.
+    #[serde(default)]
+    pub without_jetstream: Vec<String>,
     pub work: Work,
 }
 
@@ -37,10 +40,17 @@ pub enum Work {
         /// `NAMESPACE/UID` of the Cluster or Account.
         source: String,
         keys: Option<backups::keys::Bundle>,
+        /// Accounts for which no credentials could be made.
+        #[serde(default)]
+        unreachable: Vec<backups::format::Missing>,
     },
+    /// In these two, the spec has the backup that an earlier Job chose, and `""` for the Restore's own namespace.
     FetchKeys(Box<api::backup::RestoreSpec>),
     Restore {
         spec: Box<api::backup::RestoreSpec>,
+        /// Whether the user set `backupId`.
+        #[serde(default)]
+        is_backup_named: bool,
         run_id: String,
         approval: Option<String>,
         /// The namespace and installation that the streams' resources are in now.
@@ -58,8 +68,11 @@ pub struct Report {
     pub streams: Option<u64>,
     pub messages: Option<u64>,
     pub written_bytes: Option<u64>,
-    /// Nothing was restored, and this value approves replacing the streams in `note`.
+    /// The backup was written, but lacks what `error` says.
+    pub is_incomplete: bool,
+    /// Nothing was restored, and this value approves what `note` says.
     pub approval: Option<String>,
+    pub safety_backup_id: Option<String>,
     /// The backup is good, but retention failed as `note` says.
     pub retention_failed: bool,
     pub note: String,

@@ -3,19 +3,21 @@
 use std::sync::Arc;
 
 use api::backup::{Phase, RESTORED_ANNOTATION, RunStatus};
+use api::cluster::Cluster;
 use api::{APPROVE_ANNOTATION, Restore};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
+use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use serde_json::json;
 
 use super::job::{self, Files, Stage};
 use super::keys;
 use super::plan::{self, Plan, Work};
-use super::run::{self, Halt};
-use super::target::{Target, clusters};
+use super::run::{self, Halt, beside};
+use super::target::{Target, clusters, not_found};
 use crate::context::Context;
 use crate::topology::clusters::ClusterView;
 
@@ -38,12 +40,10 @@ async fn advance(
         restore_keys(restore, context, status).await?;
         status.keys_restored = Some(true);
     }
-    restore_streams(restore, context, status).await?;
+    let note = restore_streams(restore, context, status).await?;
     release_cluster(restore, context).await?;
-    Ok(format!(
-        "backup {} is restored",
-        status.backup_id.as_deref().unwrap_or_default()
-    ))
+    let id = status.backup_id.as_deref().unwrap_or_default();
+    Ok(format!("backup {id} is restored{note}"))
 }
 
 fn is_approved(restore: &Restore, value: &str) -> bool {
@@ -55,7 +55,44 @@ fn is_approved(restore: &Restore, value: &str) -> bool {
 fn pinned(restore: &Restore, status: &RunStatus) -> Box<api::backup::RestoreSpec> {
     let mut spec = Box::new(restore.spec.clone());
     spec.backup_id = status.backup_id.clone().or(spec.backup_id);
+    if spec.job.cluster_ref.is_some() {
+        let namespaces = namespaces(restore).into_iter();
+        let is_other = |name: &String| Some(name) != restore.metadata.namespace.as_ref();
+        let relative = namespaces.map(|name| Some(name).filter(is_other).unwrap_or_default());
+        spec.namespaces = relative.collect();
+    }
     spec
+}
+
+fn namespaces(restore: &Restore) -> Vec<String> {
+    match restore.spec.namespaces.is_empty() {
+        true => restore.namespace().into_iter().collect(),
+        false => restore.spec.namespaces.clone(),
+    }
+}
+
+async fn find_target(restore: &Restore, context: &Context) -> Result<Target, Halt> {
+    let own = restore.namespace().unwrap_or_default();
+    let mut target = Target::find(context, &own, &restore.spec.job).await?;
+    let wanted = &restore.spec.namespaces;
+    if wanted.is_empty() || restore.spec.job.cluster_ref.is_none() {
+        return Ok(target);
+    }
+    let tenants = target.tenants(context).await?;
+    let accounts = &mut target.accounts;
+    accounts.extend(tenants);
+    accounts.retain(|account| wanted.contains(&account.namespace().unwrap_or_default()));
+    let is_empty = |name: &&String| {
+        accounts
+            .iter()
+            .all(|it| it.namespace().as_ref() != Some(name))
+    };
+    match wanted.iter().find(is_empty) {
+        Some(name) => Err(not_found(format!(
+            "an Account of namespace {name} on this Cluster"
+        ))),
+        None => Ok(target),
+    }
 }
 
 async fn restore_keys(
@@ -71,6 +108,7 @@ async fn restore_keys(
             repository: settings.repository.clone(),
             server: String::new(),
             accounts: Vec::new(),
+            without_jetstream: Vec::new(),
             work: Work::FetchKeys(pinned(restore, status)),
         };
         let transport = STANDARD.encode(rand::random::<[u8; 32]>());
@@ -106,11 +144,12 @@ async fn restore_keys(
     .await
 }
 
+/// Returns the end of the final message.
 async fn restore_streams(
     restore: &Restore,
     context: &Context,
     status: &mut RunStatus,
-) -> Result<(), Halt> {
+) -> Result<String, Halt> {
     let settings = &restore.spec.job;
     let approval = status.approval.clone();
     if approval
@@ -136,10 +175,11 @@ async fn restore_streams(
     status.job = Some(stage.name.clone());
     let Some(report) = stage.outcome().await? else {
         let namespace = restore.namespace().unwrap_or_default();
-        let target = Target::find(context, &namespace, settings).await?;
+        let target = find_target(restore, context).await?;
         await_brokers(context, &target).await?;
         let work = Work::Restore {
             spec: pinned(restore, status),
+            is_backup_named: restore.spec.backup_id.is_some(),
             run_id: restore.uid().unwrap_or_default(),
             approval,
             namespace,
@@ -150,12 +190,11 @@ async fn restore_streams(
     };
     run::record(status, &report);
     let Some(needed) = report.approval else {
-        return Ok(());
+        return Ok(report.note);
     };
     let message = format!(
-        "nothing is restored yet: to delete and replace the streams in its way, annotate this Restore with {APPROVE_ANNOTATION}={needed}; \
-         it found {}",
-        report.note
+        "to go on, annotate this Restore with {APPROVE_ANNOTATION}={needed}; the log of Job {} has the whole plan. {}",
+        stage.name, report.note
     );
     status.approval = Some(needed);
     Err(Halt::At(
@@ -215,4 +254,73 @@ async fn release_cluster(restore: &Restore, context: &Context) -> kube::Result<(
             .await?;
     }
     Ok(())
+}
+
+/// How far the Restore is that a Cluster is bootstrapped from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// It is still to end, does not exist, or is another Cluster's.
+    Awaited,
+    Completed,
+    Failed,
+}
+
+/// A Restore that has ended does nothing more, so a Cluster that was created again must look for itself.
+pub async fn progress_for(
+    cluster: &Cluster,
+    name: &str,
+    context: &Context,
+) -> kube::Result<Progress> {
+    let restores = beside::<DeserializeGuard<Restore>>(context, cluster);
+    let restore = restores.get_opt(name).await?.and_then(|found| found.0.ok());
+    Ok(restore.map_or(Progress::Awaited, |it| progress(&it, &cluster.name_any())))
+}
+
+fn progress(restore: &Restore, cluster: &str) -> Progress {
+    let points = restore.spec.job.cluster_ref.as_ref();
+    let status = restore.status.as_ref();
+    let status = status.filter(|_| points.is_some_and(|points| points.name == cluster));
+    match status.map(|status| status.phase) {
+        Some(Phase::Completed) => Progress::Completed,
+        Some(Phase::Failed) => Progress::Failed,
+        _ => Progress::Awaited,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn restore(namespaces: &[&str], phase: &str) -> Restore {
+        serde_json::from_value(json!({
+            "metadata": {"name": "r", "namespace": "own"},
+            "spec": {"clusterRef": {"name": "main"}, "repository": {}, "namespaces": namespaces},
+            "status": {"phase": phase},
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn only_its_own_completed_restore_releases_a_cluster() {
+        assert_eq!(
+            progress(&restore(&[], "Completed"), "main"),
+            Progress::Completed
+        );
+        assert_eq!(
+            progress(&restore(&[], "Completed"), "other"),
+            Progress::Awaited
+        );
+        assert_eq!(
+            progress(&restore(&[], "Running"), "main"),
+            Progress::Awaited
+        );
+    }
+
+    #[test]
+    fn tenants_are_restored_only_on_request() {
+        let wanted =
+            |namespaces| pinned(&restore(namespaces, "Pending"), &RunStatus::default()).namespaces;
+        assert_eq!(wanted(&[]), [""]);
+        assert_eq!(wanted(&["shop", "own"]), ["shop", ""]);
+    }
 }

@@ -25,6 +25,11 @@ const POLL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub enum Halt {
     At(Phase, &'static str, String),
+    /// A Job that has not ended, and why its pod does not start or its last attempt failed.
+    Running {
+        job: String,
+        problem: Option<String>,
+    },
     Kubernetes(kube::Error),
 }
 
@@ -59,6 +64,7 @@ pub fn record(status: &mut RunStatus, report: &Report) {
     status.backup_time = time.map(Time);
     (status.streams, status.messages) = (report.streams, report.messages);
     status.written_bytes = report.written_bytes;
+    status.safety_backup_id.clone_from(&report.safety_backup_id);
 }
 
 pub fn now(context: &Context) -> Timestamp {
@@ -73,9 +79,16 @@ pub async fn conclude<K: Kind>(
     mut status: RunStatus,
     outcome: Result<String, Halt>,
 ) -> kube::Result<Action> {
+    status.problem = None;
     let (phase, reason, message) = match outcome {
         Ok(message) => (Phase::Completed, "Completed", message),
         Err(Halt::At(phase, reason, message)) => (phase, reason, message),
+        Err(Halt::Running { job, problem }) => {
+            let detail = problem.as_ref().map(|text| format!(": {text}"));
+            status.problem = problem;
+            let message = format!("Job {job} is running{}", detail.unwrap_or_default());
+            (Phase::Running, "Running", message)
+        }
         Err(Halt::Kubernetes(error)) => return Err(error),
     };
     let is_stalled = matches!(phase, Phase::Failed | Phase::AwaitingApproval);

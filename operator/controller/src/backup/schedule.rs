@@ -18,7 +18,8 @@ use kube::runtime::reflector::Store;
 use kube::{Resource as _, ResourceExt as _};
 
 use super::job::child_name;
-use super::run::{self, beside};
+use super::run::{self, Halt, beside};
+use super::taking;
 use crate::cluster::conditions::{self, Claim};
 use crate::context::{Context, MANAGER};
 use crate::explain::chain;
@@ -30,7 +31,14 @@ const SCHEDULE_LABEL: &str = "weir.dev/schedule";
 /// Backup resources that are kept for each schedule. The repository has its own retention.
 const HISTORY: usize = 10;
 const RESYNC: Duration = Duration::from_secs(60);
+/// While backups cannot start. The Accounts and Secrets that they wait for are not watched.
+const BLOCKED_RESYNC: Duration = Duration::from_secs(5);
+/// A pod may need this long for its volume and image.
+const START_GRACE: SignedDuration = SignedDuration::from_mins(2);
 const METRICS_EVERY: Duration = Duration::from_secs(2);
+
+/// The reason and message of whatever keeps Backups from starting.
+type Obstacle = Option<(&'static str, String)>;
 
 pub async fn reconcile(scheduled: ScheduledBackup, context: Arc<Context>) -> kube::Result<Action> {
     let now = run::now(&context);
@@ -50,17 +58,22 @@ pub async fn reconcile(scheduled: ScheduledBackup, context: Arc<Context>) -> kub
         .iter()
         .map(|backup| backup.status.clone().unwrap_or_default())
         .collect();
-    let (status, due) = decide(&scheduled, &runs, now);
+    let obstacle = match taking::check(&context, &scheduled, &scheduled.spec.backup.job).await {
+        Err(Halt::At(_, reason, message)) if !scheduled.spec.suspend => Some((reason, message)),
+        Err(Halt::Kubernetes(error)) => return Err(error),
+        _ => None,
+    };
+    let (status, due) = decide(&scheduled, &runs, &obstacle, now);
     if let Some(due) = due
         && let Err(error) = create_backup(&scheduled, &context, due).await
     {
         // As if a Backup were pending: the run stays due, and the deadline for the alert is reported.
         runs.push(RunStatus::default());
-        run::write_status(&context, &scheduled, &decide(&scheduled, &runs, now).0).await?;
-        let (about, note) = (
-            scheduled.object_ref(&()),
-            format!("cannot create a Backup: {}", chain(&error)),
-        );
+        let note = format!("cannot create a Backup: {}", chain(&error));
+        let refusal = Some(("RequestRefused", note.clone()));
+        let status = decide(&scheduled, &runs, &refusal, now).0;
+        run::write_status(&context, &scheduled, &status).await?;
+        let about = scheduled.object_ref(&());
         context
             .event(&about, EventType::Warning, "RequestRefused", &note)
             .await;
@@ -83,13 +96,15 @@ pub async fn reconcile(scheduled: ScheduledBackup, context: Arc<Context>) -> kub
     let waits = times
         .filter(|time| time.0 > now)
         .map(|time| time.0.duration_since(now).unsigned_abs());
-    Ok(Action::requeue(waits.fold(RESYNC, Duration::min)))
+    let resync = obstacle.map_or(RESYNC, |_| BLOCKED_RESYNC);
+    Ok(Action::requeue(waits.fold(resync, Duration::min)))
 }
 
 /// The new status, and the time that a Backup is to be created for now. Runs that were missed become one. Pure.
 fn decide(
     scheduled: &ScheduledBackup,
     runs: &[RunStatus],
+    obstacle: &Obstacle,
     now: Timestamp,
 ) -> (ScheduledBackupStatus, Option<Timestamp>) {
     let spec = &scheduled.spec;
@@ -99,6 +114,7 @@ fn decide(
     {
         status.last_successful_time.clone_from(&good.backup_time);
         status.last_backup_id.clone_from(&good.backup_id);
+        status.excluded_accounts.clone_from(&good.excluded_accounts);
     }
     let created = scheduled.creation_timestamp().map_or(now, |time| time.0);
     let schedule = parse(spec);
@@ -131,18 +147,27 @@ fn decide(
     status.next_schedule_time = next.filter(|_| !spec.suspend).map(Time);
     status.overdue_time = overdue.filter(|_| !spec.suspend).map(Time);
 
-    let last_good = match &status.last_successful_time {
+    let mut last_good = match &status.last_successful_time {
         Some(time) => format!("the last good backup is from {}", time.0),
         None => "there is no good backup yet".to_owned(),
     };
+    if !status.excluded_accounts.is_empty() {
+        let names = backups::listed(&status.excluded_accounts);
+        last_good += &format!(", and without includeTenants it leaves out the Accounts {names}");
+    }
+    let blocked = obstacle.clone().or_else(|| {
+        let why = runs.iter().find_map(|run| why_stuck(run, now))?;
+        Some(("BackupBlocked", why.to_owned()))
+    });
     let failed = runs
         .iter()
         .rfind(|run| run.phase.is_final())
         .filter(|run| run.phase == Phase::Failed);
-    let (is_ready, reason, message) = match (&schedule, failed) {
-        (Err(message), _) => (false, "InvalidSpec", (*message).to_owned()),
+    let (is_ready, reason, message) = match (&schedule, blocked, failed) {
+        (Err(message), ..) => (false, "InvalidSpec", (*message).to_owned()),
         _ if spec.suspend => (true, "Suspended", last_good),
-        (_, Some(failed)) => {
+        (_, Some((reason, why)), _) => (false, reason, format!("{why}; {last_good}")),
+        (_, _, Some(failed)) => {
             let why = failed
                 .conditions
                 .first()
@@ -166,6 +191,14 @@ fn decide(
         now,
     );
     (status, due)
+}
+
+/// The message of a Backup that cannot start, or whose pod does not.
+fn why_stuck(run: &RunStatus, now: Timestamp) -> Option<&str> {
+    let condition = run.conditions.first()?;
+    let is_late = now.duration_since(condition.last_transition_time.0) >= START_GRACE;
+    let is_stuck = run.phase == Phase::Pending || (run.problem.is_some() && is_late);
+    is_stuck.then_some(&condition.message)
 }
 
 fn parse(spec: &ScheduledBackupSpec) -> Result<Schedule, &'static str> {
@@ -256,6 +289,14 @@ pub async fn export_metrics(
 mod tests {
     use super::*;
 
+    fn decide(
+        scheduled: &ScheduledBackup,
+        runs: &[RunStatus],
+        now: Timestamp,
+    ) -> (ScheduledBackupStatus, Option<Timestamp>) {
+        super::decide(scheduled, runs, &None, now)
+    }
+
     fn at(time: &str) -> Timestamp {
         format!("2026-03-01T{time}:00Z").parse().unwrap()
     }
@@ -293,6 +334,28 @@ mod tests {
         );
         scheduled.status = Some(status);
         assert_eq!(decide(&scheduled, &[], at("05:11")).1, None);
+    }
+
+    #[test]
+    fn a_schedule_that_cannot_run_is_not_ready() {
+        let ready = |runs: &[RunStatus], obstacle: Obstacle, now| {
+            let (mut status, _) = super::decide(&hourly("@hourly"), runs, &obstacle, at(now));
+            let ready = status.conditions.remove(0);
+            format!("{} {}: {}", ready.status, ready.reason, ready.message)
+        };
+        let typo = Some(("SecretNotFound", "no Secret".to_owned()));
+        assert!(ready(&[], typo, "00:31").starts_with("False SecretNotFound: no Secret"));
+
+        let mut stuck = [run(Phase::Pending, "01:00")];
+        assert!(ready(&stuck, None, "01:00").starts_with("True"));
+        let claim = Claim::new(READY, false, "Waiting", "the cause");
+        stuck[0].conditions = conditions::merge(&[], vec![claim], None, at("01:00"));
+        assert!(ready(&stuck, None, "01:00").starts_with("False BackupBlocked: the cause"));
+        stuck[0].phase = Phase::Running;
+        assert!(ready(&stuck, None, "01:30").starts_with("True"));
+        stuck[0].problem = Some("unschedulable".to_owned());
+        assert!(ready(&stuck, None, "01:01").starts_with("True"));
+        assert!(ready(&stuck, None, "01:02").starts_with("False BackupBlocked"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::Backup;
-use api::backup::{Phase, RunStatus};
+use api::backup::{JobSettings, Phase, RunStatus};
 use kube::Resource as _;
 use kube::ResourceExt as _;
 use kube::runtime::controller::Action;
@@ -15,6 +15,8 @@ use super::plan::Work;
 use super::run::{self, Halt};
 use super::target::Target;
 use crate::context::Context;
+
+const EXCLUDED_ACCOUNTS_MAX: usize = 100;
 
 pub async fn reconcile(backup: Backup, context: Arc<Context>) -> kube::Result<Action> {
     let mut status = backup.status.clone().unwrap_or_default();
@@ -52,14 +54,68 @@ async fn advance(
                 .event(&about, EventType::Warning, "RetentionFailed", &report.note)
                 .await;
         }
-        return Ok(format!(
-            "backup {} is complete; {}",
-            report.backup_id.unwrap_or_default(),
-            report.note
-        ));
+        if let Some(error) = report.error {
+            return Err(Halt::failed("Incomplete", error));
+        }
+        let id = report.backup_id.unwrap_or_default();
+        return Ok(match status.excluded_accounts.is_empty() {
+            true => format!("backup {id} is complete; {}", report.note),
+            false => format!(
+                "backup {id} is complete for this namespace, but without includeTenants it leaves out the Accounts {}; {}",
+                backups::listed(&status.excluded_accounts),
+                report.note
+            ),
+        });
     }
     let namespace = backup.namespace().unwrap_or_default();
-    let mut target = Target::find(context, &namespace, &settings.job).await?;
+    let mut target = find_target(context, &namespace, &settings.job).await?;
+    let is_cluster = settings.job.cluster_ref.is_some();
+    let (mut unreachable, mut tenants) = (Vec::new(), Vec::new());
+    if is_cluster {
+        unreachable = target.set_aside_keyless(context, &settings.job).await?;
+        tenants = target.tenants(context).await?;
+        tenants.retain(|account| account.public_key().is_some());
+    }
+    // Before the tenants are added, whose keys stay in their namespaces.
+    let keys = match settings.job.passphrase_secret_ref {
+        Some(_) => Some(keys::collect(context, &target, is_cluster).await?),
+        None => None,
+    };
+    if settings.include_tenants && !tenants.is_empty() {
+        target.accounts.append(&mut tenants);
+        unreachable.extend(target.set_aside_keyless(context, &settings.job).await?);
+    }
+    let excluded = tenants.iter().take(EXCLUDED_ACCOUNTS_MAX);
+    status.excluded_accounts = excluded.map(|account| target.name_of(account)).collect();
+    let work = Work::Backup {
+        settings: Box::new(settings.clone()),
+        series: settings.series.clone().unwrap_or_else(|| backup.name_any()),
+        source: format!("{namespace}/{}", target.uid),
+        keys,
+        unreachable,
+    };
+    let (plan, files) = target.plan(context, &settings.job, work).await?;
+    Err(stage.start(&plan, files).await)
+}
+
+/// Why a Backup with these settings could not start now.
+pub async fn check(
+    context: &Context,
+    owner: &impl kube::Resource,
+    settings: &JobSettings,
+) -> Result<(), Halt> {
+    let namespace = owner.meta().namespace.as_deref().unwrap_or_default();
+    let target = find_target(context, namespace, settings).await?;
+    target.tls_files(context, settings).await?;
+    job::check_references(context, owner, settings).await
+}
+
+async fn find_target(
+    context: &Context,
+    namespace: &str,
+    settings: &JobSettings,
+) -> Result<Target, Halt> {
+    let mut target = Target::find(context, namespace, settings).await?;
     if let Some(restore) = &target.cluster.awaited_restore {
         return Err(Halt::pending(
             "AwaitingRestore",
@@ -70,23 +126,11 @@ async fn advance(
     target
         .accounts
         .retain(|account| account.public_key().is_some());
-    let is_cluster = settings.job.cluster_ref.is_some();
-    if target.accounts.is_empty() && !is_cluster {
+    if target.accounts.is_empty() && settings.cluster_ref.is_none() {
         return Err(Halt::pending(
             "AccountNotReady",
             "the account has not been created on the brokers yet",
         ));
     }
-    let keys = match settings.job.passphrase_secret_ref {
-        Some(_) => Some(keys::collect(context, &target, is_cluster).await?),
-        None => None,
-    };
-    let work = Work::Backup {
-        settings: Box::new(settings.clone()),
-        series: settings.series.clone().unwrap_or_else(|| backup.name_any()),
-        source: format!("{namespace}/{}", target.uid),
-        keys,
-    };
-    let (plan, files) = target.plan(context, &settings.job, work).await?;
-    Err(stage.start(&plan, files).await)
+    Ok(target)
 }

@@ -1,11 +1,13 @@
 //! The accounts that a Backup or Restore is about, and how its Job reaches them.
 //!
-//! Only Accounts of the resource's own namespace count, and their credentials are made from seeds in that namespace.
+//! Accounts of other namespaces count only for a Cluster of the resource's own namespace, whose owner has their data
+//! anyway. Their seeds never leave the operator.
 
 use std::time::Duration;
 
-use api::Account;
 use api::backup::JobSettings;
+use api::{Account, ManagementPolicy};
+use backups::format::Missing;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DynamicObject, ListParams};
 use kube::core::DeserializeGuard;
@@ -14,7 +16,7 @@ use kube::{Api, ResourceExt as _};
 use super::Kind;
 use super::job::{Files, timeout};
 use super::plan::{self, Plan, Work};
-use super::run::Halt;
+use super::run::{Halt, beside};
 use crate::cluster::certificates::{Certificates, Listener};
 use crate::cluster::names;
 use crate::context::Context;
@@ -57,11 +59,29 @@ pub fn seed_place(account: &Account) -> (String, String) {
     }
 }
 
-fn not_found(what: String) -> Halt {
+pub fn not_found(what: String) -> Halt {
     Halt::pending(
         "ReferenceNotUsable",
         format!("{what} does not exist; create it or correct the reference"),
     )
+}
+
+/// The namespace and name of the Cluster that an Account names, or that it has been on since it was created.
+pub fn host_of(account: &Account) -> Option<(String, String)> {
+    if let Some(points) = &account.spec.cluster_ref {
+        let namespace = points.namespace.clone().or(account.namespace())?;
+        return Some((namespace, points.name.clone()));
+    }
+    let (namespace, name) = account.status.as_ref()?.cluster.as_ref()?.split_once('/')?;
+    Some((namespace.to_owned(), name.to_owned()))
+}
+
+/// Unless the operator sets the account's limits, the spec does not tell.
+fn may_have_jetstream(account: &Account) -> bool {
+    let spec = &account.spec;
+    spec.jetstream_limits.is_some()
+        || !spec.jetstream_tiers.is_empty()
+        || spec.management_policy != ManagementPolicy::Full
 }
 
 impl Target {
@@ -73,16 +93,13 @@ impl Target {
         let local = clusters(context, namespace)
             .list(&ListParams::default())
             .await?;
-        // An Account without clusterRef is on the oldest Cluster of its namespace.
+        // Otherwise an Account is on the oldest Cluster of its namespace.
         let oldest = local
             .iter()
             .min_by_key(|cluster| cluster.creation_timestamp());
-        let cluster_of = |account: &Account| match &account.spec.cluster_ref {
-            Some(points) => Some((
-                points.namespace.as_deref().unwrap_or(namespace).to_owned(),
-                points.name.clone(),
-            )),
-            None => oldest.map(|cluster| (namespace.to_owned(), cluster.name_any())),
+        let cluster_of = |account: &Account| {
+            let oldest = oldest.map(|cluster| (namespace.to_owned(), cluster.name_any()));
+            host_of(account).or(oldest)
         };
         let mut accounts = list::<Account>(context, namespace).await?;
         let id = match (&settings.cluster_ref, &settings.account_ref) {
@@ -129,42 +146,103 @@ impl Target {
         })
     }
 
+    /// The Accounts of other namespaces that the Cluster hosts.
+    pub async fn tenants(&self, context: &Context) -> kube::Result<Vec<Account>> {
+        let host = Some((self.cluster.namespace.clone(), self.cluster.name.clone()));
+        let mut tenants = Vec::new();
+        for scope in context.scopes() {
+            let api = scope.api::<DeserializeGuard<Account>>();
+            let all = api.list(&ListParams::default()).await?.into_iter();
+            tenants.extend(all.filter_map(|account| account.0.ok()));
+        }
+        tenants.retain(|account| {
+            let namespace = account.namespace().unwrap_or_default();
+            namespace != self.namespace
+                && self.cluster.allows(&namespace)
+                && host_of(account) == host
+                && account.metadata.deletion_timestamp.is_none()
+        });
+        Ok(tenants)
+    }
+
+    /// What backups call an account.
+    pub fn name_of(&self, account: &Account) -> String {
+        match account.namespace().filter(|it| *it != self.namespace) {
+            Some(namespace) => format!("{namespace}/{}", account.name_any()),
+            None => account.name_any(),
+        }
+    }
+
+    /// Removes and returns the accounts whose seed is unusable, so that they do not hold up the others.
+    pub async fn set_aside_keyless(
+        &mut self,
+        context: &Context,
+        settings: &JobSettings,
+    ) -> Result<Vec<Missing>, Halt> {
+        let mut missing = Vec::new();
+        for account in std::mem::take(&mut self.accounts) {
+            match self.credentials(context, settings, &account).await {
+                Ok(_) => self.accounts.push(account),
+                Err(Halt::At(_, _, why)) => {
+                    missing.push(Missing::account(&self.name_of(&account), why))
+                }
+                Err(halt) => return Err(halt),
+            }
+        }
+        Ok(missing)
+    }
+
+    async fn credentials(
+        &self,
+        context: &Context,
+        settings: &JobSettings,
+        account: &Account,
+    ) -> Result<String, Halt> {
+        let (secret, key) = seed_place(account);
+        let found = beside::<Secret>(context, account).get_opt(&secret).await?;
+        let seed = found.and_then(|found| found.data?.remove(&key));
+        let seed = seed.map(|seed| String::from_utf8_lossy(&seed.0).into_owned());
+        let lifetime = timeout(settings) + CREDS_MARGIN;
+        let creds =
+            reconcile::backup_creds(&seed.unwrap_or_default(), lifetime, &context.environment);
+        creds.map_err(|_| {
+            let name = self.name_of(account);
+            Halt::pending(
+                "SecretNotFound",
+                format!("Secret {secret} has no valid seed of Account {name}"),
+            )
+        })
+    }
+
     pub async fn plan(
         &self,
         context: &Context,
         settings: &JobSettings,
         work: Work,
     ) -> Result<(Plan, Files), Halt> {
-        let secrets = Api::<Secret>::namespaced(context.client.clone(), &self.namespace);
-        let mut accounts = Vec::new();
+        let (mut accounts, mut without_jetstream) = (Vec::new(), Vec::new());
         for account in &self.accounts {
-            let (name, (secret, key)) = (account.name_any(), seed_place(account));
-            let seed = secrets
-                .get_opt(&secret)
-                .await?
-                .and_then(|found| found.data?.remove(&key));
-            let seed = seed.map(|seed| String::from_utf8_lossy(&seed.0).into_owned());
-            let lifetime = timeout(settings) + CREDS_MARGIN;
-            let creds =
-                reconcile::backup_creds(&seed.unwrap_or_default(), lifetime, &context.environment);
-            let unusable = |_| {
-                Halt::pending(
-                    "SecretNotFound",
-                    format!("Secret {secret} has no valid seed of Account {name}"),
-                )
-            };
-            accounts.push((name.clone(), creds.map_err(unusable)?));
+            let name = self.name_of(account);
+            match may_have_jetstream(account) {
+                true => accounts.push((name, self.credentials(context, settings, account).await?)),
+                false => without_jetstream.push(name),
+            }
         }
         let plan = Plan {
             repository: settings.repository.clone(),
             server: self.cluster.url(),
             accounts,
+            without_jetstream,
             work,
         };
         Ok((plan, self.tls_files(context, settings).await?))
     }
 
-    async fn tls_files(&self, context: &Context, settings: &JobSettings) -> Result<Files, Halt> {
+    pub async fn tls_files(
+        &self,
+        context: &Context,
+        settings: &JobSettings,
+    ) -> Result<Files, Halt> {
         let (cluster, mut files) = (&self.cluster, Files::new());
         if !cluster.encrypts {
             return Ok(files);

@@ -4,19 +4,18 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use api::backup::{BackupSettings, RestoreSpec};
-use backups::format::Manifest;
+use backups::format::{Manifest, Missing, Selection};
 use backups::{
-    Account, Existing, Login, Repository, Request, Restore, RestoreOptions, Retention, Selector,
-    Until, keys,
+    Account, Chosen, Existing, Expiry, Login, Repository, Request, Restore, RestoreOptions,
+    Retention, Selector, Until, Wanted, keys, listed,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use sha2::{Digest as _, Sha256};
-use tokio::signal::unix::{SignalKind, signal};
 
+use super::approval;
 use super::plan::{self, Plan, Report, Work};
 
 /// Kubernetes keeps 4096 bytes of a termination message, and JSON may need six for a character.
@@ -25,13 +24,8 @@ const TEXT_CHARS_MAX: usize = 600;
 const KEYS_LINE_BYTES: usize = 3072;
 
 pub async fn run() -> Result<()> {
-    // The first process of a container has no default signal handlers.
-    let mut terminate = signal(SignalKind::terminate())?;
     let mut report = Report::default();
-    let outcome = tokio::select! {
-        outcome = work(&mut report) => outcome,
-        _ = terminate.recv() => Err(anyhow::anyhow!("the pod was terminated")),
-    };
+    let outcome = start(&mut report).await;
     let shortened = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect();
     report.error = outcome
         .as_ref()
@@ -43,22 +37,29 @@ pub async fn run() -> Result<()> {
     outcome
 }
 
-async fn work(report: &mut Report) -> Result<()> {
+async fn start(report: &mut Report) -> Result<()> {
     let mut bytes = Vec::new();
     for part in (0..).map_while(|number| file(&format!("{}-{number}", plan::PLAN_FILE))) {
         bytes.extend(std::fs::read(part)?);
     }
     let plan: Plan = serde_json::from_slice(&bytes).context("invalid plan")?;
     let repository = open(&plan.repository)?;
+    repository.session(work(plan, &repository, report)).await
+}
+
+async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Result<()> {
     let login = Login {
         urls: vec![plan.server],
         ca: file(plan::CA_FILE),
         identity: file(plan::CERTIFICATE_FILE).zip(file(plan::KEY_FILE)),
         ..Login::default()
     };
-    let mut accounts = Vec::new();
+    let (mut accounts, mut refused) = (Vec::new(), Vec::new());
     for (name, creds) in &plan.accounts {
-        accounts.push(Account::with_creds(name, &login, creds).await?);
+        match Account::with_creds(name, &login, creds).await {
+            Ok(account) => accounts.push(account),
+            Err(error) => refused.push(Missing::account(name, error.root_cause())),
+        }
     }
     match plan.work {
         Work::Backup {
@@ -66,26 +67,41 @@ async fn work(report: &mut Report) -> Result<()> {
             series,
             source,
             keys,
+            mut unreachable,
         } => {
             let keys = keys.map(|bundle| keys::seal(&bundle, &text(plan::PASSPHRASE_FILE)?));
+            unreachable.extend(refused);
             let request = Request {
                 series,
                 source,
-                streams: settings.job.streams.clone(),
+                selection: Selection {
+                    accounts: None,
+                    streams: Selection::named(&settings.job.streams),
+                    tenants: settings.include_tenants,
+                    keys: keys.is_some(),
+                },
+                unreachable,
+                without_jetstream: plan.without_jetstream,
                 full: settings.full,
                 keys: keys.transpose()?,
             };
-            let manifest = backups::create(&repository, &accounts, request).await?;
+            let manifest = backups::create(repository, &accounts, request).await?;
             identify(report, &manifest);
             report.streams = Some(manifest.streams.len() as u64);
             report.messages = Some(manifest.messages());
             report.written_bytes = Some(manifest.written_bytes);
-            expire(&repository, &manifest, &settings, report).await;
+            expire(repository, &manifest, &settings, report).await;
+            // As an error, so that the Job tries again.
+            if !manifest.missing.is_empty() {
+                report.is_incomplete = true;
+                let (id, missing) = (&manifest.id, listed(&manifest.missing));
+                bail!("backup {id} is incomplete: it lacks {missing}");
+            }
         }
         Work::FetchKeys(spec) => {
-            let manifest = select(&repository, &spec, report).await?;
+            let manifest = choose(repository, &spec, report).await?.manifest;
             // No Cluster is to start from a backup whose messages turn out to be corrupt.
-            backups::verify(&repository, &manifest).await?;
+            backups::verify(repository, &manifest).await?;
             let bundle = keys::open(
                 &repository.keys(&manifest).await?,
                 &text(plan::PASSPHRASE_FILE)?,
@@ -97,27 +113,46 @@ async fn work(report: &mut Report) -> Result<()> {
         }
         Work::Restore {
             spec,
+            is_backup_named,
             run_id,
             approval,
             namespace,
             installation,
         } => {
-            let manifest = select(&repository, &spec, report).await?;
-            let options = restore_options(&spec, run_id);
-            let restore = Restore::prepare(&repository, &manifest, &accounts, &options).await?;
-            let conflicts = restore.conflicts();
-            let needed = approval_of(&manifest, &conflicts);
-            if !conflicts.is_empty() && approval.as_ref() != Some(&needed) {
-                let named: Vec<_> = conflicts.iter().map(ToString::to_string).collect();
-                report.note = format!("{} existing streams: {}", named.len(), named.join(", "));
-                report.approval = Some(needed);
+            let chosen = choose(repository, &spec, report).await?;
+            let options = restore_options(&spec, is_backup_named, run_id);
+            let disabled = plan.without_jetstream.iter();
+            refused.extend(disabled.map(|name| Missing::account(name, "JetStream is not enabled")));
+            // Only those that the backup has streams for matter.
+            let restore = match Restore::prepare(repository, &chosen, &accounts, &options).await {
+                Err(error) if !refused.is_empty() => {
+                    bail!("{error:#}; cannot use {}", listed(&refused))
+                }
+                prepared => prepared?,
+            };
+            let (manifest, planned) = (&chosen.manifest, restore.plan().clone());
+            writeln!(
+                std::io::stdout(),
+                "{}",
+                approval::details(&planned).join("\n")
+            )?;
+            planned.check()?;
+            let needed = approval::value(&manifest.id, &planned);
+            if needed.is_some() && needed != approval {
+                report.streams = Some(planned.streams.len() as u64);
+                report.messages = Some(planned.messages());
+                report.note = approval::request(&planned, !spec.skip_safety_backup);
+                report.approval = needed;
                 return Ok(());
             }
             let former = manifest.source.split('/').next().unwrap_or_default();
             let adapt =
                 |metadata: &mut Value| move_owner(metadata, former, &namespace, &installation);
-            let restored = restore.run(Existing::Replace, adapt).await?;
+            let restored = restore.run(adapt).await?;
             (report.streams, report.messages) = (Some(restored.streams), Some(restored.messages));
+            report.safety_backup_id = restored.safety_backup_id;
+            let remarks = planned.losses.iter().chain(&planned.notes);
+            report.note = remarks.map(|text| format!("; {text}")).collect();
         }
     }
     Ok(())
@@ -172,13 +207,13 @@ async fn expire(
             .keep_within
             .map(|period| Duration::from_nanos(period.as_nanos())),
     };
-    let pruned = backups::prune(
-        repository,
-        &manifest.series,
-        Some(&manifest.source),
+    let expiry = Expiry {
+        series: manifest.series.clone(),
         retention,
-    )
-    .await;
+        superseded_by: Some(manifest.id.clone()),
+        ..Expiry::default()
+    };
+    let pruned = backups::prune(repository, &expiry).await;
     report.retention_failed = pruned.is_err();
     report.note = pruned.map_or_else(
         |error| format!("retention failed: {error:#}"),
@@ -191,45 +226,44 @@ fn until_ns(spec: &RestoreSpec) -> Option<i64> {
     Some(time_ns.clamp(0, i64::MAX.into()) as i64)
 }
 
-async fn select(
+async fn choose(
     repository: &Repository,
     spec: &RestoreSpec,
     report: &mut Report,
-) -> Result<Manifest> {
+) -> Result<Chosen> {
     let selector = Selector {
         id: spec.backup_id.clone(),
         series: spec.series.clone(),
         covering_ns: until_ns(spec),
     };
-    let manifest = repository.select(&selector).await?;
-    identify(report, &manifest);
-    Ok(manifest)
+    let chosen = repository.choose(&selector, &wanted(spec)).await?;
+    identify(report, &chosen.manifest);
+    Ok(chosen)
 }
 
-fn restore_options(spec: &RestoreSpec, run_id: String) -> RestoreOptions {
-    let account = spec.job.account_ref.as_ref();
-    RestoreOptions {
-        account: spec
-            .from_account
-            .clone()
-            .or(account.map(|account| account.name.clone())),
-        may_rename: account.is_some(),
+fn wanted(spec: &RestoreSpec) -> Wanted {
+    let account = spec.job.account_ref.as_ref().map(|points| &points.name);
+    Wanted {
+        account: spec.from_account.as_ref().or(account).cloned(),
+        namespaces: spec.namespaces.clone(),
         streams: spec.job.streams.clone(),
+        skipped_streams: spec.skip_streams.clone(),
+    }
+}
+
+fn restore_options(spec: &RestoreSpec, is_backup_named: bool, run_id: String) -> RestoreOptions {
+    RestoreOptions {
+        wanted: wanted(spec),
+        may_rename: spec.job.account_ref.is_some(),
+        existing: Existing::Replace,
         until: until_ns(spec)
             .map(Until::TimeNs)
             .or(spec.until_sequence.map(Until::Sequence)),
+        is_backup_named,
+        skips_safety_backup: spec.skip_safety_backup,
         replicas: spec.replicas,
         run_id: Some(run_id),
     }
-}
-
-/// Names one backup and the very streams that it replaces, so that an old annotation approves nothing else.
-fn approval_of(manifest: &Manifest, conflicts: &[backups::Conflict]) -> String {
-    let mut hash = Sha256::new_with_prefix(&manifest.id);
-    for conflict in conflicts {
-        hash.update(format!("\n{} {}", conflict.stream, conflict.created));
-    }
-    format!("replace-{:.10x}", hash.finalize())
 }
 
 /// Hands a stream or consumer to the resource of the same name in this installation.

@@ -17,6 +17,8 @@ pub const GATEWAY_PORT: i32 = 7222;
 pub const CLUSTER_LABEL: &str = "weir.dev/cluster";
 /// On volume claims and keys of clusters that are protected from deletion. People may give it to the namespace, too.
 pub const PROTECTED_LABEL: &str = "weir.dev/protected";
+/// Beside it: the Cluster that will take both back, when the Accounts may be gone.
+pub const PROTECTED_BY_LABEL: &str = "weir.dev/protected-by";
 pub const POOL_LABEL: &str = "weir.dev/pool";
 pub const DEFAULT_POOL: &str = "default";
 /// On pods: the configuration that is to be read, and since when. Changing an annotation makes the

@@ -1,5 +1,6 @@
 //! The flags that say where the backups and the servers are.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -77,17 +78,26 @@ impl Location {
 }
 
 impl Servers {
-    pub async fn connect(&self) -> Result<Vec<Account>> {
+    /// The accounts that were asked for by name; `None` for all those of a key directory.
+    pub fn selection(&self) -> Result<Option<BTreeSet<String>>> {
+        let is_all = self.creds.is_empty() && self.keys.is_some() && !self.login.has_credentials();
+        let names = self.credentials()?.into_iter().map(|(name, _)| name);
+        Ok((!is_all).then(|| names.collect()))
+    }
+
+    /// Each account's name, and its connection or why there is none.
+    pub async fn connect(&self) -> Result<Vec<(String, Result<Account>)>> {
         ensure!(!self.server.is_empty(), "--server is required");
-        let mut accounts: Vec<Account> = Vec::new();
+        let mut accounts: Vec<(String, Result<Account>)> = Vec::new();
         for (name, creds) in self.credentials()? {
             ensure!(
-                accounts.iter().all(|other| other.name != name),
+                accounts.iter().all(|(other, _)| *other != name),
                 "account {name} is given twice; use --creds ACCOUNT=FILE"
             );
             let resolved = self.login.resolve(&self.server, creds)?;
             let (login, options) = self.login.endpoint(resolved, self.domain.clone());
-            accounts.push(Account::connect(&name, &login, options).await?);
+            let account = Account::connect(&name, &login, options).await;
+            accounts.push((name, account));
         }
         Ok(accounts)
     }

@@ -2,16 +2,17 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, bail};
-use backups::{Existing, Restore, RestoreOptions, Until, keys};
+use anyhow::{Context as _, Result, ensure};
+use backups::{
+    Chosen, Existing, Plan, Repository, Restore, RestoreOptions, Until, Wanted, keys, listed,
+};
 use clap::Args;
 use k8s_openapi::jiff::Timestamp;
 
 use super::places::{DEFAULT_ACCOUNT, Location, Servers, read};
 use super::{Choice, key_files};
 use crate::output::print;
-
-const CONFLICTS_SHOWN_MAX: usize = 10;
+use crate::table::table;
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
@@ -35,7 +36,11 @@ pub struct Options {
     /// Only these streams. Default: all.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     stream: Vec<String>,
-    /// Leave out messages after this RFC 3339 time. The default backup is then the first one after it.
+    /// Leave out these streams.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    skip: Vec<String>,
+    /// Leave out messages after this RFC 3339 time. The default backup is then the first one after it, or a new one of the
+    /// streams that --replace replaces.
     #[arg(long, value_name = "TIME", group = "until")]
     until_time: Option<Timestamp>,
     /// Leave out messages after this sequence. Needs a single stream.
@@ -44,12 +49,21 @@ pub struct Options {
     /// Replicas of each stream. Default: as in the backup.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=5))]
     replicas: Option<u32>,
-    /// Delete existing streams, with their messages and consumers, and restore them.
+    /// Back up existing streams, delete them with their messages and consumers, and restore them.
     #[arg(long, group = "existing")]
     replace: bool,
     /// Leave existing streams as they are, and restore the others.
     #[arg(long, group = "existing")]
     skip_existing: bool,
+    /// Replace streams without backing them up first, as a read-only repository requires.
+    #[arg(long, requires = "replace")]
+    no_safety_backup: bool,
+    /// Restore although the backup is incomplete, or cannot reproduce the state at --until-time.
+    #[arg(long)]
+    accept_loss: bool,
+    /// Verify the backup and show what would remain, but change neither streams nor the repository.
+    #[arg(long, conflicts_with = "passphrase_file")]
+    dry_run: bool,
 }
 
 pub async fn run(options: Options) -> Result<()> {
@@ -59,54 +73,118 @@ pub async fn run(options: Options) -> Result<()> {
     let time_ns = time_ns
         .transpose()
         .context("--until-time is out of range")?;
-    let repository = options.location.open()?;
-    let manifest = repository.select(&options.choice.selector(time_ns)).await?;
-    let id = &manifest.id;
+    let mut repository = options.location.open()?;
+    let wanted = Wanted {
+        account: options.account.clone(),
+        namespaces: Vec::new(),
+        streams: options.stream.clone(),
+        skipped_streams: options.skip.clone(),
+    };
+    let selector = options.choice.selector(time_ns);
+    let chosen = repository.choose(&selector, &wanted).await?;
     if let (Some(directory), Some(file)) = (&options.servers.keys, &options.passphrase_file) {
-        let bundle = keys::open(&repository.keys(&manifest).await?, &read(file)?)?;
+        let bundle = keys::open(&repository.keys(&chosen.manifest).await?, &read(file)?)?;
         key_files::write(directory, &bundle)?;
         return print(format!(
-            "Restored {} key files of backup {id} to {}.\n",
+            "Restored {} key files of backup {} to {}.\n",
             bundle.len(),
+            chosen.manifest.id,
             directory.display()
         ));
     }
-    let accounts = options.servers.connect().await?;
-    let wanted = RestoreOptions {
-        may_rename: options.account.is_some()
+    let scratch = options.dry_run.then(tempfile::tempdir).transpose();
+    let scratch = scratch.context("cannot create a temporary directory")?;
+    if let Some(scratch) = &scratch {
+        repository.divert_changes(scratch.path())?;
+    }
+    let work = restore_streams(&options, &repository, &chosen, wanted, time_ns);
+    repository.session(work).await
+}
+
+async fn restore_streams(
+    options: &Options,
+    repository: &Repository,
+    chosen: &Chosen,
+    wanted: Wanted,
+    time_ns: Option<i64>,
+) -> Result<()> {
+    let accounts = options.servers.connect().await?.into_iter();
+    let accounts = accounts
+        .map(|(_, account)| account)
+        .collect::<Result<Vec<_>>>()?;
+    let settings = RestoreOptions {
+        may_rename: wanted.account.is_some()
             || accounts
                 .iter()
                 .all(|account| account.name == DEFAULT_ACCOUNT),
-        account: options.account,
-        streams: options.stream,
+        wanted,
+        existing: match (options.replace, options.skip_existing) {
+            (true, _) => Existing::Replace,
+            (_, true) => Existing::Skip,
+            _ => Existing::Refuse,
+        },
         until: time_ns
             .map(Until::TimeNs)
             .or(options.until_sequence.map(Until::Sequence)),
+        is_backup_named: options.choice.backup.is_some(),
+        skips_safety_backup: options.no_safety_backup,
         replicas: options.replicas,
         run_id: None,
     };
-    let restore = Restore::prepare(&repository, &manifest, &accounts, &wanted).await?;
-    let conflicts = restore.conflicts();
-    let existing = match (options.replace, options.skip_existing) {
-        (true, _) => Existing::Replace,
-        (_, true) => Existing::Skip,
-        _ if conflicts.is_empty() => Existing::Refuse,
-        _ => {
-            let named = conflicts
-                .iter()
-                .take(CONFLICTS_SHOWN_MAX)
-                .map(ToString::to_string);
-            let rest = conflicts.len().saturating_sub(CONFLICTS_SHOWN_MAX);
-            let named = named.chain((rest > 0).then(|| format!("and {rest} more")));
-            bail!(
-                "nothing was restored, because these streams exist: {}; use --replace to delete them, or --skip-existing",
-                named.collect::<Vec<_>>().join(", ")
-            );
-        }
-    };
-    let restored = restore.run(existing, |_| {}).await?;
+    let restore = Restore::prepare(repository, chosen, &accounts, &settings).await?;
+    let plan = restore.plan();
+    show(plan)?;
+    plan.check()?;
+    ensure!(
+        options.replace || plan.conflicts().next().is_none(),
+        "nothing was restored, because these streams exist: {}; use --replace to replace them, or --skip-existing",
+        listed(plan.conflicts())
+    );
+    ensure!(
+        options.accept_loss || plan.losses.is_empty(),
+        "nothing was restored, because data would be missing as the warnings say; choose another backup or time, or use --accept-loss"
+    );
+    if options.dry_run {
+        return print(format!(
+            "Would restore {} streams with {} messages. Nothing was changed.\n",
+            plan.streams.len(),
+            plan.messages()
+        ));
+    }
+    let mut ids: Vec<_> = plan.streams.iter().map(|it| it.backup_id.clone()).collect();
+    ids.extend(ids.is_empty().then(|| chosen.manifest.id.clone()));
+    ids.sort();
+    ids.dedup();
+    let restored = restore.run(|_| {}).await?;
+    if let Some(id) = &restored.safety_backup_id {
+        print(format!("The replaced streams are in backup {id}.\n"))?;
+    }
     print(format!(
-        "Restored {} streams with {} messages from backup {id}.\n",
-        restored.streams, restored.messages
+        "Restored {} streams with {} messages from backup {}.\n",
+        restored.streams,
+        restored.messages,
+        ids.join(" and ")
     ))
+}
+
+fn show(plan: &Plan) -> Result<()> {
+    let rows = plan.streams.iter().map(|planned| {
+        let now = planned.conflict.as_ref().map(|it| it.messages.to_string());
+        [
+            planned.stream.clone(),
+            now.unwrap_or_else(|| "-".to_owned()),
+            planned.messages.to_string(),
+            planned.last_seq.to_string(),
+            planned.backup_id.clone(),
+        ]
+    });
+    let head = ["STREAM", "MESSAGES NOW", "AFTERWARDS", "LAST", "BACKUP"];
+    print(table("", head, &rows.collect::<Vec<_>>()))?;
+    for note in &plan.notes {
+        eprintln!("weir: note: {note}");
+    }
+    for loss in &plan.losses {
+        eprintln!("weir: warning: {loss}");
+    }
+    Ok(())
 }

@@ -1,0 +1,300 @@
+//! Backups say what they lack, and neither retention nor a restore loses data without saying so first.
+
+use e2e::{Broker, until};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use super::Site;
+
+impl Site {
+    async fn messages(&self, stream: &str) -> Value {
+        let call = format!("STREAM.INFO.{stream}");
+        self.call(&call, Value::Null).await["state"]["messages"].take()
+    }
+
+    /// The time of the last message of `S`.
+    async fn moment(&self) -> String {
+        let last = json!({"last_by_subj": "s.*"});
+        let found = self.call("STREAM.MSG.GET.S", last).await;
+        found["message"]["time"].as_str().unwrap().to_owned()
+    }
+
+    async fn other_stream(&self, name: &str, mut config: Value) {
+        config["name"] = name.into();
+        self.call(&format!("STREAM.CREATE.{name}"), config).await;
+    }
+
+    fn backups(&self) -> usize {
+        self.path("repo/backups").read_dir().unwrap().count()
+    }
+
+    /// Restarts the broker with one account that has these settings.
+    async fn with_account(mut self, settings: &str) -> Site {
+        let mut setup = self.broker.stop().await;
+        setup.extra = format!(
+            "accounts {{ A {{ {settings} users: [{{user: a, password: a}}] }} }}\nno_auth_user: a\n"
+        );
+        self.broker = Broker::start(setup).await;
+        self.client = self.broker.client().await;
+        self
+    }
+}
+
+fn assert_says(text: &str, part: &str) {
+    assert!(text.contains(part), "{text}");
+}
+
+#[tokio::test]
+async fn a_time_after_the_last_backup_is_restored_from_the_live_stream() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    site.publish(1..=10).await;
+    let id = site.back_up("").await;
+    site.publish(11..=30).await;
+    let (time, wanted) = (site.moment().await, site.contents().await);
+    site.publish(31..=35).await;
+    let before = site.contents().await;
+
+    let flags = format!("--replace --until-time {time}");
+    let said = site.restore(&format!("{flags} --dry-run")).await.unwrap();
+    assert_says(&said, "Would restore 1 streams with 30 messages");
+    for other in [format!("--backup {id}"), "--no-safety-backup".to_owned()] {
+        let refusal = site.restore(&format!("{flags} {other}")).await;
+        assert_says(&refusal.unwrap_err(), "lacks the messages from then until");
+    }
+    assert_eq!((site.backups(), &site.contents().await), (1, &before));
+
+    let said = site.restore(&flags).await.unwrap();
+    assert_eq!(site.contents().await, wanted);
+    let (_, rest) = said.split_once("replaced streams are in backup ").unwrap();
+    let (safety, _) = rest.split_once(".\n").unwrap();
+    let undo = format!("--replace --backup {safety}");
+    site.restore(&undo).await.unwrap();
+    assert_eq!(site.contents().await, before);
+    // A safety backup is never the default.
+    assert_says(
+        &site.restore("--replace").await.unwrap(),
+        "with 10 messages",
+    );
+}
+
+#[tokio::test]
+async fn a_time_that_cannot_be_reproduced_needs_consent() {
+    let site = Site::start().await;
+    site.stream(json!({"max_msgs_per_subject": 1})).await;
+    site.publish(1..=10).await;
+    let earlier = site.back_up("").await;
+    site.publish([11]).await;
+    let time = site.moment().await;
+    site.publish(1..=7).await;
+    site.back_up("").await;
+    for (time, warning) in [
+        (&*time, format!("backup {earlier} has 7 of them")),
+        ("2020-01-01T00:00:00Z", "will be empty".to_owned()),
+        ("2200-01-01T00:00:00Z", "from then until".to_owned()),
+    ] {
+        let refusal = site
+            .restore(&format!("--replace --until-time {time}"))
+            .await;
+        assert_says(&refusal.unwrap_err(), &warning);
+    }
+    assert_eq!(site.messages("S").await, 11);
+    let flags = format!("--replace --until-time {time} --accept-loss");
+    site.restore(&flags).await.unwrap();
+    assert_eq!(site.messages("S").await, 4);
+}
+
+#[tokio::test]
+async fn a_backup_of_less_never_displaces_a_good_one() {
+    let site = Site::start()
+        .await
+        .with_account("jetstream: enabled,")
+        .await;
+    site.stream(json!({})).await;
+    site.other_stream("T", json!({})).await;
+    site.publish(1..=5).await;
+    let good = site.back_up("--keep-last 1").await;
+    site.back_up("--keep-last 1 --stream T").await;
+    assert_says(
+        &site.restore("--replace").await.unwrap_err(),
+        "holds only a selection",
+    );
+    let said = site.restore("--replace --stream S").await.unwrap();
+    assert_says(&said, &format!("5 messages from backup {good}"));
+
+    let site = site.with_account("").await;
+    let refusal = site
+        .weir("backup create repo -s SERVER --keep-last 1")
+        .await;
+    assert_says(&refusal.unwrap_err(), "JetStream is not enabled");
+
+    // The streams are lost, and an application creates one again.
+    let site = site.with_account("jetstream: enabled,").await;
+    for name in ["S", "T"] {
+        site.call(&format!("STREAM.DELETE.{name}"), Value::Null)
+            .await;
+    }
+    site.stream(json!({})).await;
+    site.publish([1]).await;
+    site.back_up("--keep-last 1").await;
+    site.back_up("").await;
+    let count = site.backups();
+    let said = site.weir("backup prune repo --keep-last 1 --dry-run").await;
+    assert_says(&said.unwrap(), "1 backups would expire");
+    assert_eq!(site.backups(), count);
+    site.weir("backup prune repo --keep-last 1").await.unwrap();
+    let refusal = site.restore("--replace").await.unwrap_err();
+    assert_says(&refusal, &format!("{good} (2 streams, 5 messages)"));
+
+    // Restored streams continue the history of their backup.
+    site.restore(&format!("--replace --backup {good}"))
+        .await
+        .unwrap();
+    site.back_up("--keep-last 1").await;
+    assert!(!site.weir("backup list repo").await.unwrap().contains(&good));
+}
+
+#[tokio::test]
+async fn an_incomplete_backup_keeps_the_rest_and_says_what_it_lacks() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    site.other_stream("T", json!({})).await;
+    site.publish(1..=5).await;
+    site.back_up("--stream S,T").await;
+    site.call("STREAM.DELETE.T", Value::Null).await;
+    site.publish([6]).await;
+    for command in [
+        "backup create repo -s SERVER --stream S,T --keep-last 1",
+        "backup verify repo",
+        "restore repo -s SERVER --replace",
+    ] {
+        assert_says(&site.weir(command).await.unwrap_err(), "lacks stream T");
+    }
+    assert_eq!(site.backups(), 2);
+    let said = site.restore("--replace --stream S").await.unwrap();
+    assert_says(&said, "with 6 messages");
+}
+
+#[tokio::test]
+async fn a_restore_that_cannot_finish_changes_nothing() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    site.other_stream("CACHE", json!({"storage": "memory"}))
+        .await;
+    site.other_stream("T", json!({"subjects": ["t"]})).await;
+    site.publish(1..=5).await;
+    site.back_up("").await;
+    site.publish([6]).await;
+    for name in ["CACHE", "T"] {
+        site.call(&format!("STREAM.DELETE.{name}"), Value::Null)
+            .await;
+    }
+    site.other_stream("U", json!({"subjects": ["t"]})).await;
+    let refusal = site.restore("--replace --replicas 3").await.unwrap_err();
+    assert_says(&refusal, "needs 1 replica");
+    assert_says(&refusal, "stream U has subjects that overlap t: T");
+    assert_eq!(site.messages("S").await, 6);
+
+    let site = site
+        .with_account("jetstream: {max_file: 4MB, max_mem: 0},")
+        .await;
+    assert_says(
+        &site.restore("").await.unwrap_err(),
+        "no memory storage: CACHE",
+    );
+    assert_says(&site.restore("--skip CAHCE").await.unwrap_err(), "to skip");
+    assert_says(
+        &site.restore("--skip CACHE").await.unwrap(),
+        "Restored 2 streams",
+    );
+}
+
+#[tokio::test]
+async fn a_stream_whose_restore_fails_is_put_back() {
+    let mut site = Site::start().await;
+    site.stream(json!({"duplicate_window": 3_600_000_000_000u64}))
+        .await;
+    site.publish(1..=5).await;
+    let id = site.back_up("").await;
+    let shorter = json!({"name": "S", "subjects": ["s.*"], "duplicate_window": 1_000_000_000});
+    site.call("STREAM.UPDATE.S", shorter).await;
+    site.publish([6]).await;
+    // A limit that the plan cannot know of.
+    let mut setup = site.broker.stop().await;
+    setup.set_jetstream_options("limits { duplicate_window: \"1m\" }");
+    site.broker = Broker::start(setup).await;
+    site.client = site.broker.client().await;
+    let contents = site.contents().await;
+
+    let error = site.restore(&format!("--replace --backup {id}")).await;
+    assert_says(&error.unwrap_err(), "the former stream was put back");
+    assert_eq!(site.contents().await, contents);
+}
+
+#[tokio::test]
+async fn an_increment_never_continues_another_history() {
+    let mut site = Site::start().await;
+    site.stream(json!({})).await;
+    site.publish(1..=5).await;
+    // Two copies of the store go separate ways. The one that is backed up last has the older times.
+    let (store, other) = (site.broker.setup.store_dir.clone(), site.path("other"));
+    let setup = site.broker.stop().await;
+    let copied = std::process::Command::new("cp")
+        .arg("-a")
+        .args([&store, &other])
+        .status();
+    assert!(copied.unwrap().success());
+    site.broker = Broker::start(setup).await;
+    site.client = site.broker.client().await;
+    site.publish(6..=10).await;
+    let contents = site.contents().await;
+    for is_last in [false, true] {
+        let (setup, spare) = (site.broker.stop().await, site.dir.path().join("spare"));
+        for (from, to) in [(&store, &spare), (&other, &store), (&spare, &other)] {
+            std::fs::rename(from, to).unwrap();
+        }
+        site.broker = Broker::start(setup).await;
+        site.client = site.broker.client().await;
+        if !is_last {
+            site.publish(6..=10).await;
+        }
+        site.back_up("").await;
+    }
+    site.restore("--replace").await.unwrap();
+    assert_eq!(site.contents().await, contents);
+}
+
+#[tokio::test]
+async fn an_interrupted_backup_releases_its_lock() {
+    // Its requests go unanswered, so the backup waits with the lock held.
+    let site = Site::start().await;
+    let _silent = site.client.subscribe("$JS.silent.API.>").await.unwrap();
+    site.client.flush().await.unwrap();
+    let mut backup = tokio::process::Command::new(e2e::weir())
+        .args(["backup", "create", "repo", "--domain", "silent", "-s"])
+        .arg(site.broker.setup.url())
+        .current_dir(site.dir.path())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    // One that is still being written has a suffix.
+    let locks = || {
+        let files = site
+            .path("repo/locks")
+            .read_dir()
+            .into_iter()
+            .flatten()
+            .flatten();
+        files
+            .filter(|file| !file.file_name().to_string_lossy().contains('#'))
+            .count()
+    };
+    until("it holds its lock", async || {
+        (locks() == 1).then_some(()).ok_or("no lock")
+    })
+    .await;
+    let pid = Pid::from_raw(backup.id().unwrap().cast_signed()).unwrap();
+    kill_process(pid, Signal::INT).unwrap();
+    assert_eq!(backup.wait().await.unwrap().code(), Some(1));
+    assert_eq!(locks(), 0);
+}

@@ -1,0 +1,247 @@
+//! Summaries of backups, and the choice of the one to restore.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, bail, ensure};
+
+use crate::format::{Manifest, Missing, Selection, time_text};
+use crate::safety::protected_series;
+use crate::{Repository, Wanted, listed};
+
+/// Which backup to use.
+#[derive(Clone, Debug, Default)]
+pub struct Selector {
+    pub id: Option<String>,
+    /// Needed if there is no ID and the repository has several series.
+    pub series: Option<String>,
+    /// Without an ID: the first backup that started at or after this time, instead of the latest.
+    pub covering_ns: Option<i64>,
+}
+
+pub struct Chosen {
+    pub manifest: Manifest,
+    /// The last backup that had finished by [`Selector::covering_ns`].
+    pub(crate) earlier: Option<Manifest>,
+    /// The latest backup of the series, if it was passed over because it lacks something that is wanted by name.
+    pub(crate) passed_over: Option<String>,
+}
+
+/// A manifest without its streams, so that those of a whole repository fit in memory.
+#[derive(Clone, Debug, Default)]
+pub struct Summary {
+    pub id: String,
+    pub started_ns: i64,
+    pub streams: usize,
+    pub messages: u64,
+    pub(crate) finished_ns: i64,
+    pub(crate) series: String,
+    pub(crate) source: String,
+    pub(crate) history: String,
+    pub(crate) selection: Selection,
+    /// The manifest has no selection, so `selection` is what it holds.
+    pub(crate) is_inferred: bool,
+    pub(crate) missing: Vec<Missing>,
+}
+
+impl Summary {
+    pub(crate) fn of(manifest: &Manifest) -> Summary {
+        let selection = manifest.selection.clone();
+        Summary {
+            id: manifest.id.clone(),
+            started_ns: manifest.started_ns,
+            streams: manifest.streams.len(),
+            messages: manifest.messages(),
+            finished_ns: manifest.finished_ns,
+            series: manifest.series.clone(),
+            source: manifest.source.clone(),
+            history: manifest.history().to_owned(),
+            is_inferred: selection.is_none(),
+            selection: selection.unwrap_or_else(|| Selection::held_by(manifest)),
+            missing: manifest.missing.clone(),
+        }
+    }
+
+    /// Whether both were asked for the same accounts and streams, as far as that is known.
+    pub(crate) fn has_same_names(&self, other: &Summary) -> bool {
+        self.is_inferred || other.is_inferred || self.selection.has_same_names(&other.selection)
+    }
+}
+
+impl std::fmt::Display for Summary {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (id, streams, messages) = (&self.id, self.streams, self.messages);
+        write!(f, "{id} ({streams} streams, {messages} messages)")
+    }
+}
+
+impl Repository {
+    /// The backup with the selector's ID, or else the latest of its series, whatever that holds.
+    pub async fn latest(&self, selector: &Selector) -> Result<Manifest> {
+        match &selector.id {
+            Some(id) => self.manifest(id).await,
+            None => {
+                let found = self.series(selector, &Wanted::default()).await?;
+                self.manifest(&found[0].0.id).await
+            }
+        }
+    }
+
+    /// Refuses to choose between backups of different data.
+    pub async fn choose(&self, selector: &Selector, wanted: &Wanted) -> Result<Chosen> {
+        let (id, passed_over) = match &selector.id {
+            Some(id) => (id.clone(), None),
+            None => {
+                let found = self.series(selector, wanted).await?;
+                let candidates = found.iter().filter(|(_, has_wanted)| *has_wanted);
+                let candidates: Vec<_> = candidates.map(|(summary, _)| summary).collect();
+                let (latest, has_wanted) = &found[0];
+                // Without candidates, the restore says what the latest lacks.
+                let chosen = pick(&candidates, selector.covering_ns, wanted)?.unwrap_or(latest);
+                (chosen.id.clone(), (!has_wanted).then(|| latest.id.clone()))
+            }
+        };
+        let manifest = self.manifest(&id).await?;
+        let earlier = match selector.covering_ns {
+            Some(time_ns) => self.finished_by(time_ns, &manifest, wanted).await?,
+            None => None,
+        };
+        Ok(Chosen {
+            manifest,
+            earlier,
+            passed_over,
+        })
+    }
+
+    /// The selector's series, the latest first and never empty, and whether each backup has all that is wanted by name.
+    /// An unreadable manifest that may be the wanted one is an error: an older backup is never chosen in its place.
+    async fn series(&self, selector: &Selector, wanted: &Wanted) -> Result<Vec<(Summary, bool)>> {
+        let mut found = Vec::new();
+        let mut is_final = false;
+        for id in self.ids().await?.iter().rev() {
+            let manifest = match self.find_manifest(id).await {
+                Ok(Some(manifest)) => manifest,
+                Err(error) if !is_final => return Err(error),
+                _ => continue,
+            };
+            let is_meant = match &selector.series {
+                Some(series) => *series == manifest.series,
+                None => protected_series(&manifest.series).is_none(),
+            };
+            if is_meant {
+                let has_wanted = wanted.absent_from(&manifest).is_none();
+                is_final |= has_wanted && !covers(manifest.started_ns, selector.covering_ns);
+                found.push((Summary::of(&manifest), has_wanted));
+            }
+        }
+        let series: BTreeSet<_> = found.iter().map(|(it, _)| &it.series).collect();
+        ensure!(
+            series.len() <= 1,
+            "the repository has the series {series:?}; name a series or a backup ID"
+        );
+        (!found.is_empty())
+            .then_some(found)
+            .with_context(|| match &selector.series {
+                Some(series) => format!("the repository has no complete backup of series {series}"),
+                None => "the repository has no complete backup".to_owned(),
+            })
+    }
+
+    async fn finished_by(
+        &self,
+        time_ns: i64,
+        later: &Manifest,
+        wanted: &Wanted,
+    ) -> Result<Option<Manifest>> {
+        let series = protected_series(&later.series).unwrap_or(&later.series);
+        for id in self.ids().await?.iter().rev() {
+            if let Ok(Some(found)) = self.find_manifest(id).await
+                && found.finished_ns <= time_ns
+                && (&*found.series, found.history()) == (series, later.history())
+                && wanted.absent_from(&found).is_none()
+            {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn covers(started_ns: i64, time_ns: Option<i64>) -> bool {
+    time_ns.is_some_and(|time_ns| started_ns >= time_ns)
+}
+
+/// Chooses among the backups of one series, which come latest first. Pure.
+fn pick<'a>(
+    candidates: &[&'a Summary],
+    covering_ns: Option<i64>,
+    wanted: &Wanted,
+) -> Result<Option<&'a Summary>> {
+    let mut all = candidates.iter().copied();
+    let covering = all.rfind(|it| covers(it.started_ns, covering_ns));
+    let Some(chosen) = covering.or(candidates.first().copied()) else {
+        return Ok(None);
+    };
+    let peers = candidates.iter().filter(|it| it.has_same_names(chosen));
+    let peers: Vec<&Summary> = peers.copied().collect();
+    // A Cluster and its restored copy that both write to the series take turns.
+    let mut turns = peers.clone();
+    turns.dedup_by_key(|it| (it.source.clone(), it.history.clone()));
+    turns.retain(|it| it.history == chosen.history);
+    let sources: BTreeSet<_> = turns.iter().map(|it| &it.source).collect();
+    let is_shared = sources.len() > 1 && sources.len() < turns.len();
+    let mut seen = BTreeSet::new();
+    let rivals = peers.into_iter().filter(|it| {
+        let is_own = it.history == chosen.history && (!is_shared || it.source == chosen.source);
+        !is_own && it.messages > 0 && seen.insert((&it.source, &it.history))
+    });
+    let rivals: Vec<&Summary> = rivals.collect();
+    if !rivals.is_empty() {
+        bail!(
+            "series {} has backups of different sources, such as a cluster and its successor; name the ID of one: {}",
+            chosen.series,
+            listed(rivals.into_iter().chain([chosen]))
+        );
+    }
+    let own = wanted.relevant(&chosen.selection);
+    let mut others = candidates.iter().filter(|_| !chosen.is_inferred);
+    if let Some(wider) = others.find(|it| !own.covers(&wanted.relevant(&it.selection))) {
+        bail!(
+            "backup {chosen} holds only a selection, and backup {wider} of {} holds others; name the streams or a backup ID",
+            time_text(wider.started_ns)
+        );
+    }
+    Ok(Some(chosen))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Source, history and messages, the latest first.
+    fn picked(backups: &[(&str, &str, u64)]) -> Result<String> {
+        let summaries = backups.iter().enumerate().map(|(at, backup)| Summary {
+            id: at.to_string(),
+            source: backup.0.to_owned(),
+            history: backup.1.to_owned(),
+            messages: backup.2,
+            ..Summary::default()
+        });
+        let summaries: Vec<_> = summaries.collect();
+        let candidates: Vec<_> = summaries.iter().collect();
+        let chosen = pick(&candidates, None, &Wanted::default())?;
+        Ok(chosen.unwrap().id.clone())
+    }
+
+    #[test]
+    fn a_successor_is_chosen_only_if_it_continues_the_history() {
+        let (lost, empty, restored) = (("a", "a", 100), ("b", "b", 0), ("c", "a", 100));
+        let refusal = picked(&[empty, lost, lost]).unwrap_err().to_string();
+        assert!(
+            refusal.ends_with("1 (0 streams, 100 messages), 0 (0 streams, 0 messages)"),
+            "{refusal}"
+        );
+        assert!(picked(&[("b", "b", 5), lost]).is_err());
+        assert_eq!(picked(&[restored, restored, empty, lost]).unwrap(), "0");
+        assert!(picked(&[restored, lost, restored, lost]).is_err());
+    }
+}

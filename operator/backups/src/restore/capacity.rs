@@ -1,0 +1,168 @@
+//! Whether an account's limits admit the streams of a restore. Pure.
+//!
+//! It reports only what the server is sure to refuse, and knows nothing of the brokers' disks or placement tags.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::listed;
+
+/// What a stream takes of its account's limits.
+#[derive(Clone, Debug)]
+pub(super) struct Footprint {
+    name: String,
+    storage: Storage,
+    replicas: u64,
+    bytes: u64,
+    reserved_bytes: u64,
+    consumers: u64,
+}
+
+/// The name of a storage type in configurations, and in account information.
+type Storage = (&'static str, &'static str);
+const FILE: Storage = ("file", "storage");
+const MEMORY: Storage = ("memory", "memory");
+
+impl Footprint {
+    pub fn of(config: &Value, bytes: u64, consumers: usize) -> Footprint {
+        Footprint {
+            name: config["name"].as_str().unwrap_or_default().to_owned(),
+            storage: if config["storage"] == MEMORY.0 {
+                MEMORY
+            } else {
+                FILE
+            },
+            replicas: number(&config["num_replicas"]).max(1),
+            bytes,
+            reserved_bytes: number(&config["max_bytes"]),
+            consumers: consumers as u64,
+        }
+    }
+}
+
+/// 0 if it is absent or negative.
+fn number(value: &Value) -> u64 {
+    value.as_u64().unwrap_or(0)
+}
+
+/// `info` is the response to `$JS.API.INFO`. The `removed` streams are deleted to make way for the `added` ones.
+pub(super) fn obstacles(
+    info: &Value,
+    is_standalone: bool,
+    added: &[Footprint],
+    removed: &[Footprint],
+) -> Vec<String> {
+    let is_tiered = info["tiers"].as_object().is_some_and(|it| !it.is_empty());
+    let tier_of = |stream: &Footprint| is_tiered.then(|| format!("R{}", stream.replicas));
+    let mut tiers: BTreeMap<_, Vec<&Footprint>> = BTreeMap::new();
+    for stream in added {
+        tiers.entry(tier_of(stream)).or_default().push(stream);
+    }
+    let mut found = Vec::new();
+    for (name, added) in tiers {
+        let tier = name.as_ref().map_or(info, |name| &info["tiers"][name]);
+        let removed: Vec<_> = removed.iter().filter(|it| tier_of(it) == name).collect();
+        let mut refuse = |problem: &str, is_affected: &dyn Fn(&Footprint) -> bool| {
+            let names = added.iter().filter(|it| is_affected(it)).map(|it| &it.name);
+            let names = listed(names);
+            if !names.is_empty() {
+                found.push(format!("{problem}: {names}"));
+            }
+        };
+        let limits = &tier["limits"];
+        if let (Some(name), Value::Null) = (&name, limits) {
+            refuse(&format!("it has no tier {name}"), &|_| true);
+            continue;
+        }
+        refuse("a standalone server needs 1 replica", &|it| {
+            is_standalone && it.replicas > 1
+        });
+        refuse("it requires max_bytes", &|it| {
+            limits["max_bytes_required"] == true && it.reserved_bytes == 0
+        });
+        let max = number(&limits["max_consumers"]);
+        refuse(&format!("it allows {max} consumers"), &|it| {
+            max > 0 && it.consumers > max
+        });
+        let max = number(&limits["max_streams"]);
+        let total =
+            number(&tier["streams"]).saturating_sub(removed.len() as u64) + added.len() as u64;
+        refuse(
+            &format!("it allows {max} streams and would have {total}"),
+            &|_| max > 0 && total > max,
+        );
+        for storage @ (kind, field) in [FILE, MEMORY] {
+            let max = number(&limits[format!("{field}_max_stream_bytes")]);
+            refuse(
+                &format!("it allows {max} bytes for a {kind} stream"),
+                &|it| it.storage == storage && max > 0 && it.reserved_bytes > max,
+            );
+            let Some(max) = limits[format!("max_{field}")].as_u64() else {
+                continue;
+            };
+            let total = |now: &Value, size: fn(&Footprint) -> u64| {
+                let sum = |streams: &[&Footprint]| {
+                    let streams = streams.iter().filter(|it| it.storage == storage);
+                    // A tier counts each stream once.
+                    let copies = |it: &Footprint| if is_tiered { 1 } else { it.replicas };
+                    let sizes = streams.map(|it| size(it).saturating_mul(copies(it)));
+                    sizes.fold(0, u64::saturating_add)
+                };
+                let kept = number(now).saturating_sub(sum(&removed));
+                kept.saturating_add(sum(&added))
+            };
+            let used = total(&tier[field], |it| it.bytes);
+            let reserved = total(&tier[format!("reserved_{field}")], |it| it.reserved_bytes);
+            let needed = used.max(reserved);
+            let problem = match max {
+                0 => format!("it has no {kind} storage"),
+                _ => format!("it has {max} bytes of {kind} storage and would need {needed}"),
+            };
+            refuse(&problem, &|it| {
+                it.storage == storage && (max == 0 || needed > max)
+            });
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn stream(name: &str, storage: &str, replicas: u32, bytes: u64) -> [Footprint; 1] {
+        let config =
+            json!({"name": name, "storage": storage, "num_replicas": replicas, "max_bytes": -1});
+        [Footprint::of(&config, bytes, 0)]
+    }
+
+    #[test]
+    fn replaced_streams_make_room_and_replicas_count_outside_tiers() {
+        let limits = json!({"max_storage": 100, "max_memory": 0, "max_streams": -1});
+        let flat = json!({"storage": 60, "streams": 1, "limits": limits});
+        let (old, new) = (stream("A", "file", 3, 20), stream("A", "file", 3, 30));
+        assert!(obstacles(&flat, false, &new, &old).is_empty());
+        assert_eq!(
+            obstacles(&flat, false, &new, &[]),
+            ["it has 100 bytes of file storage and would need 150: A"]
+        );
+        assert_eq!(
+            obstacles(&flat, true, &new, &old),
+            ["a standalone server needs 1 replica: A"]
+        );
+        let cache = stream("CACHE", "memory", 1, 0);
+        assert_eq!(
+            obstacles(&flat, false, &cache, &[]),
+            ["it has no memory storage: CACHE"]
+        );
+        let tiered = json!({"tiers": {"R3": flat}});
+        assert!(obstacles(&tiered, false, &new, &[]).is_empty());
+        assert_eq!(
+            obstacles(&tiered, false, &cache, &[]),
+            ["it has no tier R1: CACHE"]
+        );
+    }
+}

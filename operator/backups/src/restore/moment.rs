@@ -1,0 +1,110 @@
+//! Restores up to a time or sequence: where a stream ends, and what the backups cannot reproduce.
+
+use anyhow::{Result, ensure};
+use backup::SequenceSet;
+
+use super::Until;
+use crate::Repository;
+use crate::format::{Index, Manifest, Stream};
+use crate::replay::{Messages, count_through};
+
+pub(super) async fn last_seq(
+    repository: &Repository,
+    stream: &Stream,
+    until: Option<Until>,
+) -> Result<u64> {
+    match until {
+        None => {}
+        Some(Until::Sequence(seq)) => {
+            ensure!(
+                seq <= stream.last_seq,
+                "stream {} ends at sequence {} in this backup",
+                stream.label(),
+                stream.last_seq
+            );
+            return Ok(seq);
+        }
+        Some(Until::TimeNs(time_ns)) => {
+            let mut segments = stream.segments.iter();
+            if let Some(segment) = segments.find(|segment| segment.newest_ns > time_ns) {
+                let mut messages = Messages::of(&repository.read(&segment.object).await?);
+                while let Some(message) = messages.read()? {
+                    if message.time_ns > time_ns {
+                        return Ok(message.seq.saturating_sub(1));
+                    }
+                }
+            }
+        }
+    }
+    Ok(stream.last_seq)
+}
+
+/// Describes the messages up to `last_seq` that a later backup lacks, unless the `earlier` backup shows that they were
+/// gone before the wanted time. Servers do not record when a message was deleted.
+pub(super) async fn deleted_since(
+    repository: &Repository,
+    (stream, index, last_seq): (&Stream, &Index, u64),
+    earlier: Option<(&Manifest, &Stream)>,
+) -> Result<Option<String>> {
+    let label = stream.label();
+    let (known, known_seq) = match earlier {
+        Some((_, former)) if former.created == stream.created => {
+            (repository.index(former).await?.live, former.last_seq)
+        }
+        Some((manifest, former)) if former.messages > 0 => {
+            return Ok(Some(format!(
+                "{label} was created again after backup {}, which has {} messages of its predecessor",
+                manifest.id, former.messages
+            )));
+        }
+        _ => (SequenceSet::default(), 0),
+    };
+    let known_seq = known_seq.max(unused_seq(index));
+    let (held, unknown) = uncertain(&index.live, last_seq, &known, known_seq);
+    let remedy = match earlier {
+        Some((manifest, _)) if held > 0 => {
+            format!("; the earlier backup {} has {held} of them", manifest.id)
+        }
+        _ => String::new(),
+    };
+    let count = held + unknown;
+    Ok((count > 0).then(|| {
+        format!("{label} lacks up to {count} messages that existed at that time and were deleted or replaced later{remedy}")
+    }))
+}
+
+/// The sequence before a stream's configured first one.
+fn unused_seq(index: &Index) -> u64 {
+    let first_seq = index.config["first_seq"].as_u64();
+    first_seq.unwrap_or(0).saturating_sub(1)
+}
+
+/// Of the sequences up to `last_seq` that are not `live`: how many were still `known`, and how many come after `known_seq`.
+fn uncertain(live: &SequenceSet, last_seq: u64, known: &SequenceSet, known_seq: u64) -> (u64, u64) {
+    let known_seq = known_seq.min(last_seq);
+    let kept = count_through(live, known_seq);
+    let later = count_through(live, last_seq) - kept;
+    (
+        count_through(known, known_seq).saturating_sub(kept),
+        last_seq - known_seq - later,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(seqs: &[u64]) -> SequenceSet {
+        let mut set = SequenceSet::default();
+        assert!(seqs.iter().all(|seq| set.push(*seq..=*seq)));
+        set
+    }
+
+    #[test]
+    fn only_deletions_after_the_earlier_backup_are_uncertain() {
+        let known = set(&[2, 3, 4]);
+        assert_eq!(uncertain(&set(&[2, 3, 4, 5, 9]), 5, &known, 4), (0, 0));
+        assert_eq!(uncertain(&set(&[4, 6, 9]), 7, &known, 4), (2, 2));
+        assert_eq!(uncertain(&set(&[4, 6]), 6, &set(&[]), 0), (0, 4));
+    }
+}

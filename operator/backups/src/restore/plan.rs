@@ -1,0 +1,387 @@
+//! Works out what a restore will do. It changes no stream.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use serde_json::Value;
+
+use super::capacity::{self, Footprint};
+use super::{
+    Conflict, Existing, RUN_KEY, Restore, RestoreOptions, Restored, Until, is_used, moment,
+};
+use crate::account::StreamInfo;
+use crate::catalog::Chosen;
+use crate::format::{Manifest, Stream, now_ns, time_text};
+use crate::replay::{bytes_of, count_through};
+use crate::safety::{self, Safety};
+use crate::{Account, Repository, listed, order};
+
+/// What will remain after a restore.
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    /// In the order of the restore.
+    pub streams: Vec<Planned>,
+    /// Data that were asked for and that no backup has. The restore needs consent.
+    pub losses: Vec<String>,
+    /// Why the server would refuse the restore.
+    pub obstacles: Vec<String>,
+    pub notes: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Planned {
+    /// `ACCOUNT/STREAM` of the target.
+    pub stream: String,
+    pub backup_id: String,
+    /// Before the stream's limits are applied.
+    pub messages: u64,
+    pub last_seq: u64,
+    pub conflict: Option<Conflict>,
+}
+
+pub(super) struct Step<'a> {
+    pub account: &'a Account,
+    pub stream: Stream,
+    pub backup_id: String,
+    pub last_seq: u64,
+    pub conflict: Option<Conflict>,
+    started_ns: i64,
+    /// The stream's account in the chosen backup.
+    origin: String,
+    existing: Option<StreamInfo>,
+    messages: u64,
+    config: Value,
+    consumers: usize,
+}
+
+impl Plan {
+    pub fn conflicts(&self) -> impl Iterator<Item = &Conflict> {
+        self.streams.iter().filter_map(|it| it.conflict.as_ref())
+    }
+
+    pub fn messages(&self) -> u64 {
+        self.streams.iter().map(|it| it.messages).sum()
+    }
+
+    /// Fails if the restore cannot finish.
+    pub fn check(&self) -> Result<()> {
+        ensure!(
+            self.obstacles.is_empty(),
+            "nothing was restored, because it could not finish: {}. Correct that, or skip these streams",
+            self.obstacles.join("; ")
+        );
+        Ok(())
+    }
+}
+
+impl<'a> Restore<'a> {
+    /// Verifies the backup and makes the plan. For a time after the backup, it may back up the live streams.
+    pub async fn prepare(
+        repository: &'a Repository,
+        chosen: &Chosen,
+        accounts: &'a [Account],
+        options: &'a RestoreOptions,
+    ) -> Result<Restore<'a>> {
+        // Credentials that can only read are enough for a restore that replaces nothing.
+        repository.lock().await.ok();
+        let mut restore = Restore {
+            repository,
+            options,
+            steps: Vec::new(),
+            done: Restored::default(),
+            safety: Safety::before(&chosen.manifest),
+            plan: Plan::default(),
+        };
+        restore.find_targets(chosen, accounts).await?;
+        restore.cover_time().await?;
+        let ids: BTreeSet<_> = restore.steps.iter().map(|it| &it.backup_id).collect();
+        for id in ids {
+            let steps = restore.steps.iter().filter(|it| it.backup_id == *id);
+            let streams: Vec<_> = steps.map(|step| &step.stream).collect();
+            repository.verify_streams(id, &streams).await?;
+        }
+        restore.measure(chosen).await?;
+        restore.find_gaps(chosen);
+        for account in accounts {
+            let found = restore.obstacles(account).await;
+            let found = found.with_context(|| format!("account {}", account.name))?;
+            let named = found
+                .iter()
+                .map(|it| format!("account {}: {it}", account.name));
+            restore.plan.obstacles.extend(named);
+        }
+        restore.put_in_order();
+        Ok(restore)
+    }
+
+    async fn find_targets(&mut self, chosen: &Chosen, accounts: &'a [Account]) -> Result<()> {
+        let manifest = &chosen.manifest;
+        let streams = selected(manifest, self.options)?;
+        if let Some(latest) = &chosen.passed_over {
+            let note = format!("the later backup {latest} lacks a wanted stream or account");
+            self.plan.notes.push(note);
+        }
+        let mut skipped = Vec::new();
+        for stream in &streams {
+            let account = target(stream, &streams, accounts, self.options)?;
+            let label = format!("{}/{}", account.name, stream.name);
+            let existing = account.stream(&stream.name).await;
+            let existing = existing.with_context(|| format!("stream {label}"))?;
+            let conflict = existing.as_ref().filter(|it| is_used(it));
+            if conflict.is_some() && self.options.existing == Existing::Skip {
+                skipped.push(label);
+                continue;
+            }
+            self.steps.push(Step {
+                account,
+                stream: Stream::clone(stream),
+                backup_id: manifest.id.clone(),
+                last_seq: 0,
+                conflict: conflict.map(|found| Conflict {
+                    stream: label,
+                    created: found.created.clone(),
+                    messages: found.state.messages,
+                }),
+                started_ns: manifest.started_ns,
+                origin: stream.account.clone(),
+                existing,
+                messages: 0,
+                config: Value::Null,
+                consumers: 0,
+            });
+        }
+        if !skipped.is_empty() {
+            let note = format!("these streams exist and are skipped: {}", listed(skipped));
+            self.plan.notes.push(note);
+        }
+        Ok(())
+    }
+
+    fn time_ns(&self) -> Option<i64> {
+        match self.options.until {
+            Some(Until::TimeNs(time_ns)) => Some(time_ns),
+            _ => None,
+        }
+    }
+
+    /// Takes each stream whose backup is older than the wanted time from a safety backup, which it makes if necessary.
+    async fn cover_time(&mut self) -> Result<()> {
+        let time_ns = self.time_ns().filter(|_| !self.options.is_backup_named);
+        let Some(time_ns) = time_ns.filter(|time_ns| *time_ns <= now_ns()) else {
+            return Ok(());
+        };
+        if self.steps.iter().all(|step| step.started_ns >= time_ns) {
+            return Ok(());
+        }
+        // An earlier attempt may have deleted the live stream, and an approval refers to that attempt's counts.
+        for manifest in safety::since(self.repository, time_ns).await? {
+            adopt(&mut self.steps, &manifest, time_ns);
+        }
+        if self.options.existing == Existing::Replace && !self.options.skips_safety_backup {
+            let live = self.steps.iter().filter(|step| {
+                let created = step.existing.as_ref().map(|found| &found.created);
+                step.started_ns < time_ns && created == Some(&step.stream.created)
+            });
+            let live: Vec<_> = live.map(|step| (step.account, &step.stream)).collect();
+            self.safety.save(self.repository, &live).await?;
+            adopt(&mut self.steps, &self.safety.manifest, time_ns);
+        }
+        Ok(())
+    }
+
+    /// Finds where each stream ends, and drops those that an earlier attempt has restored.
+    async fn measure(&mut self, chosen: &Chosen) -> Result<()> {
+        let (repository, options) = (self.repository, self.options);
+        for mut step in std::mem::take(&mut self.steps) {
+            step.last_seq = moment::last_seq(repository, &step.stream, options.until).await?;
+            if let (Some(found), Some(run_id)) = (&step.existing, &options.run_id)
+                && found.config["metadata"][RUN_KEY] == **run_id
+                && found.state.last_seq >= step.last_seq
+            {
+                self.done.add(found);
+                continue;
+            }
+            let index = repository.index(&step.stream).await?;
+            if self
+                .time_ns()
+                .is_some_and(|time_ns| step.started_ns >= time_ns)
+            {
+                let earlier = chosen.earlier.as_ref().and_then(|manifest| {
+                    let mut streams = manifest.streams.iter();
+                    let is_same =
+                        |it: &&Stream| it.account == step.origin && it.name == step.stream.name;
+                    Some((manifest, streams.find(is_same)?))
+                });
+                let later = (&step.stream, &index, step.last_seq);
+                let loss = moment::deleted_since(repository, later, earlier).await?;
+                self.plan.losses.extend(loss);
+            }
+            step.messages = count_through(&index.live, step.last_seq);
+            (step.consumers, step.config) = (index.consumers.len(), index.config);
+            if let (Some(replicas), Some(config)) = (options.replicas, step.config.as_object_mut())
+            {
+                config.insert("num_replicas".to_owned(), replicas.into());
+            }
+            self.steps.push(step);
+        }
+        Ok(())
+    }
+
+    /// Adds the losses that concern the backup as a whole.
+    fn find_gaps(&mut self, chosen: &Chosen) {
+        let (manifest, wanted) = (&chosen.manifest, &self.options.wanted);
+        let (id, mut gaps) = (&manifest.id, Vec::new());
+        let missing = manifest.missing.iter();
+        let missing = listed(missing.filter(|it| wanted.is_affected_by(it)));
+        if !missing.is_empty() {
+            gaps.push(format!("backup {id} is incomplete: it lacks {missing}"));
+        }
+        if let Some(time_ns) = self.time_ns() {
+            let time = time_text(time_ns);
+            let stale = self.steps.iter().filter(|step| step.started_ns < time_ns);
+            let stale = listed(stale.map(|step| step.stream.label()));
+            if !stale.is_empty() {
+                gaps.push(format!(
+                    "backup {id} is from {}, so it lacks the messages from then until {time} of {stale}",
+                    time_text(manifest.started_ns)
+                ));
+            }
+            if self.done.messages == 0
+                && self.steps.iter().all(|step| step.messages == 0)
+                && self.steps.iter().any(|step| step.stream.messages > 0)
+            {
+                gaps.push(format!(
+                    "every message is later than {time}, so all streams will be empty"
+                ));
+            }
+            if let Some(earlier) = chosen.earlier.as_ref().filter(|it| it.id < *id) {
+                let labels: BTreeSet<_> = manifest.streams.iter().map(Stream::label).collect();
+                let gone = earlier.streams.iter().filter(|it| wanted.has_stream(it));
+                let gone = listed(gone.map(Stream::label).filter(|it| !labels.contains(it)));
+                if !gone.is_empty() {
+                    gaps.push(format!("only the earlier backup {} has {gone}", earlier.id));
+                }
+            }
+        }
+        self.plan.losses.splice(..0, gaps);
+    }
+
+    async fn obstacles(&self, account: &Account) -> Result<Vec<String>> {
+        let steps = self.steps.iter();
+        let steps: Vec<_> = steps.filter(|it| it.account.name == account.name).collect();
+        if steps.is_empty() {
+            return Ok(Vec::new());
+        }
+        let added = steps.iter().map(|step| {
+            let bytes = bytes_of(&step.stream, step.messages);
+            Footprint::of(&step.config, bytes, step.consumers)
+        });
+        let added: Vec<_> = added.collect();
+        let removed = steps.iter().filter_map(|step| step.existing.as_ref());
+        let removed = removed.map(|found| Footprint::of(&found.config, found.state.bytes, 0));
+        let removed: Vec<_> = removed.collect();
+        let info = account.info().await?;
+        let mut found = capacity::obstacles(&info, account.is_standalone(&info), &added, &removed);
+        let names: BTreeSet<_> = steps.iter().map(|step| &step.stream.name).collect();
+        for step in &steps {
+            let subjects = step.config["subjects"].as_array().into_iter().flatten();
+            for subject in subjects.filter_map(Value::as_str) {
+                let owners = account.streams_on(subject).await?;
+                if let Some(other) = owners.iter().find(|name| !names.contains(name)) {
+                    let name = &step.stream.name;
+                    found.push(format!(
+                        "stream {other} has subjects that overlap {subject}: {name}"
+                    ));
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn put_in_order(&mut self) {
+        let nodes = self.steps.iter();
+        let nodes = nodes.map(|step| (&*step.account.name, &*step.stream.name, &step.config));
+        let ranks = order::for_restore(&nodes.collect::<Vec<_>>());
+        let mut ranked: Vec<_> = ranks.into_iter().zip(self.steps.drain(..)).collect();
+        // Streams that shrink come first, so that the others fit.
+        ranked.sort_by_key(|(rank, step)| {
+            let bytes = step.existing.as_ref().map_or(0, |found| found.state.bytes);
+            (*rank, bytes_of(&step.stream, step.messages) > bytes)
+        });
+        self.steps = ranked.into_iter().map(|(_, step)| step).collect();
+        let planned = self.steps.iter().map(|step| Planned {
+            stream: step.label(),
+            backup_id: step.backup_id.clone(),
+            messages: step.messages,
+            last_seq: step.last_seq,
+            conflict: step.conflict.clone(),
+        });
+        self.plan.streams = planned.collect();
+    }
+}
+
+impl Step<'_> {
+    /// `ACCOUNT/STREAM` of the target.
+    pub fn label(&self) -> String {
+        format!("{}/{}", self.account.name, self.stream.name)
+    }
+}
+
+/// Lets the steps whose backup is older than the time use this later backup, if it has the very same stream.
+fn adopt(steps: &mut [Step<'_>], later: &Manifest, time_ns: i64) {
+    for step in steps.iter_mut().filter(|step| step.started_ns < time_ns) {
+        let is_same =
+            |it: &&Stream| (&it.name, &it.created) == (&step.stream.name, &step.stream.created);
+        if let Some(stream) = later.streams.iter().find(is_same) {
+            step.stream = stream.clone();
+            (step.backup_id, step.started_ns) = (later.id.clone(), later.started_ns);
+        }
+    }
+}
+
+fn selected<'a>(manifest: &'a Manifest, options: &RestoreOptions) -> Result<Vec<&'a Stream>> {
+    let (id, wanted) = (&manifest.id, &options.wanted);
+    if let Some(absent) = wanted.absent_from(manifest) {
+        bail!("backup {id} has no {absent}");
+    }
+    // A mistyped name would have the stream replaced that was meant to stay.
+    for name in &wanted.skipped_streams {
+        let missing = manifest.missing.iter().filter_map(|it| it.stream.as_ref());
+        let mut names = manifest.streams.iter().map(|it| &it.name).chain(missing);
+        ensure!(
+            names.any(|it| it == name),
+            "backup {id} has no stream {name} to skip"
+        );
+    }
+    let streams = manifest.streams.iter().filter(|it| wanted.has_stream(it));
+    let streams: Vec<_> = streams.collect();
+    ensure!(
+        streams.len() == 1 || !matches!(options.until, Some(Until::Sequence(_))),
+        "a restore up to a sequence needs exactly one stream, but {} are selected",
+        streams.len()
+    );
+    Ok(streams)
+}
+
+fn target<'a>(
+    stream: &Stream,
+    all: &[&Stream],
+    accounts: &'a [Account],
+    options: &RestoreOptions,
+) -> Result<&'a Account> {
+    if let [only] = accounts
+        && options.may_rename
+        && all.iter().all(|other| other.account == stream.account)
+    {
+        return Ok(only);
+    }
+    let account = accounts
+        .iter()
+        .find(|account| account.name == stream.account);
+    account.with_context(|| {
+        format!(
+            "account {} of the backup has no target; provide it, or select one account",
+            stream.account
+        )
+    })
+}

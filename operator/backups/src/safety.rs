@@ -1,0 +1,119 @@
+//! The backup of the live streams that a restore is about to replace.
+//!
+//! It has a series of its own, so that it is never restored by default, and expires with the series that was restored.
+
+use anyhow::{Context as _, Result};
+use migrate::progress::say;
+
+use crate::capture::{Stored, capture};
+use crate::format::{Manifest, Selection, Stream, new_id, now_ns};
+use crate::repository::Uploads;
+use crate::{Account, Repository};
+
+const SERIES_SUFFIX: &str = ".before-restore";
+
+/// The series that was restored, if this is a series of safety backups.
+pub(crate) fn protected_series(series: &str) -> Option<&str> {
+    series.strip_suffix(SERIES_SUFFIX)
+}
+
+/// The safety backups that started at or after a time, the oldest first.
+pub(crate) async fn since(repository: &Repository, time_ns: i64) -> Result<Vec<Manifest>> {
+    let mut found = Vec::new();
+    for id in repository.ids().await?.iter().rev() {
+        match repository.find_manifest(id).await {
+            Ok(Some(manifest)) if manifest.started_ns < time_ns => break,
+            Ok(Some(manifest)) if protected_series(&manifest.series).is_some() => {
+                found.push(manifest);
+            }
+            _ => {}
+        }
+    }
+    found.reverse();
+    Ok(found)
+}
+
+pub(crate) struct Safety {
+    pub manifest: Manifest,
+}
+
+impl Safety {
+    /// Writes nothing yet.
+    pub fn before(restored: &Manifest) -> Safety {
+        let series = protected_series(&restored.series).unwrap_or(&restored.series);
+        let manifest = Manifest {
+            id: String::new(),
+            series: format!("{series}{SERIES_SUFFIX}"),
+            source: restored.source.clone(),
+            history: Some(restored.history().to_owned()),
+            selection: None,
+            missing: Vec::new(),
+            started_ns: 0,
+            finished_ns: 0,
+            written_bytes: 0,
+            keys: None,
+            streams: Vec::new(),
+        };
+        Safety { manifest }
+    }
+
+    /// Once it is in the repository.
+    pub fn id(&self) -> Option<&str> {
+        Some(&*self.manifest.id).filter(|id| !id.is_empty())
+    }
+
+    pub fn stream(&self, account: &Account, name: &str) -> Option<&Stream> {
+        let mut streams = self.manifest.streams.iter();
+        streams.find(|stream| stream.account == account.name && stream.name == name)
+    }
+
+    /// Adds the live streams, or brings them up to date. Each builds on the given backup of it, if it continues that.
+    pub async fn save(
+        &mut self,
+        repository: &Repository,
+        streams: &[(&Account, &Stream)],
+    ) -> Result<()> {
+        if streams.is_empty() {
+            return Ok(());
+        }
+        let saved = self.with(repository, streams).await;
+        self.manifest = saved.context(
+            "cannot back up the live streams; to replace them without that, use --no-safety-backup or skipSafetyBackup",
+        )?;
+        Ok(())
+    }
+
+    async fn with(
+        &self,
+        repository: &Repository,
+        streams: &[(&Account, &Stream)],
+    ) -> Result<Manifest> {
+        let (mut manifest, id) = (self.manifest.clone(), new_id());
+        let mut uploads = Uploads::new(repository, &id);
+        if self.id().is_none() {
+            (manifest.id, manifest.started_ns) = (id, now_ns());
+        }
+        for &(account, earlier) in streams {
+            let name = &earlier.name;
+            let label = format!("{}/{name}", account.name);
+            let parent = self.stream(account, name).unwrap_or(earlier);
+            let base = Stored::read(repository, parent).await;
+            let saved = capture(account, name, base, &mut uploads).await;
+            if let Some(saved) = saved.with_context(|| format!("stream {label}"))? {
+                let (count, id) = (saved.messages, &manifest.id);
+                say(
+                    &label,
+                    format_args!("{count} messages read for backup {id}"),
+                );
+                manifest.streams.retain(|stream| stream.label() != label);
+                manifest.streams.push(saved);
+            }
+        }
+        uploads.wait_until(0).await?;
+        manifest.selection = Some(Selection::held_by(&manifest));
+        manifest.written_bytes += uploads.bytes;
+        manifest.finished_ns = now_ns();
+        repository.commit(&manifest).await?;
+        Ok(manifest)
+    }
+}

@@ -1,0 +1,95 @@
+//! What a Restore asks approval for. Pure.
+
+use backups::Plan;
+use sha2::{Digest as _, Sha256};
+
+/// The annotation's value, if the plan replaces streams or loses data. It names the backup, the very streams, what will
+/// remain of them and the losses, so that an old annotation approves nothing else. Live counts keep changing and are left out.
+pub fn value(backup_id: &str, plan: &Plan) -> Option<String> {
+    let replaced = plan.streams.iter().filter_map(|planned| {
+        let created = &planned.conflict.as_ref()?.created;
+        Some(format!("{} {created} {}", planned.stream, planned.messages))
+    });
+    let mut terms: Vec<String> = replaced.chain(plan.losses.iter().cloned()).collect();
+    terms.sort();
+    let hash = Sha256::digest(format!("{backup_id}\n{}", terms.join("\n")));
+    (!terms.is_empty()).then(|| format!("replace-{hash:.10x}"))
+}
+
+/// The totals first, because the end may be cut off.
+pub fn request(plan: &Plan, has_safety_backup: bool) -> String {
+    let mut text = format!(
+        "It will restore {} streams with {} messages",
+        plan.streams.len(),
+        plan.messages()
+    );
+    let replaced = plan.conflicts().count();
+    if replaced > 0 {
+        let messages: u64 = plan.conflicts().map(|conflict| conflict.messages).sum();
+        let fate = match has_safety_backup {
+            true => "backed up first",
+            false => "not backed up",
+        };
+        text +=
+            &format!(", replacing {replaced} streams with {messages} messages, which are {fate}");
+    }
+    format!("{text}: {}", details(plan).join("; "))
+}
+
+/// One line for each loss, note and stream.
+pub fn details(plan: &Plan) -> Vec<String> {
+    let losses = plan.losses.iter().map(|loss| format!("warning: {loss}"));
+    let streams = plan.streams.iter().map(|planned| {
+        let now = planned.conflict.as_ref().map_or(0, |it| it.messages);
+        let (stream, messages) = (&planned.stream, planned.messages);
+        format!("{stream} has {now} messages and will have {messages}")
+    });
+    losses
+        .chain(plan.notes.iter().cloned())
+        .chain(streams)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use backups::{Conflict, Planned};
+
+    use super::*;
+
+    fn plan(now: Option<u64>, messages: u64) -> Plan {
+        let stream = "shop/ORDERS".to_owned();
+        let planned = Planned {
+            conflict: now.map(|messages| Conflict {
+                stream: stream.clone(),
+                created: "then".to_owned(),
+                messages,
+            }),
+            stream,
+            backup_id: "id".to_owned(),
+            messages,
+            last_seq: messages,
+        };
+        Plan {
+            streams: vec![planned],
+            ..Plan::default()
+        }
+    }
+
+    #[test]
+    fn an_approval_holds_for_what_will_remain() {
+        let approved = value("id", &plan(Some(100), 10));
+        assert!(approved.is_some());
+        assert_eq!(value("id", &plan(Some(101), 10)), approved);
+        assert_ne!(value("id", &plan(Some(100), 9)), approved);
+        let text = request(&plan(Some(100), 10), true);
+        assert!(
+            text.ends_with("shop/ORDERS has 100 messages and will have 10"),
+            "{text}"
+        );
+
+        let mut harmless = plan(None, 10);
+        assert_eq!(value("id", &harmless), None);
+        harmless.losses.push("a gap".to_owned());
+        assert!(value("id", &harmless).is_some());
+    }
+}
