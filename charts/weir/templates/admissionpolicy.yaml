@@ -28,7 +28,7 @@ spec:
   policyName: {{ $name }}
   validationActions: [Deny]
 ---
-# The operator sets this label on the PVCs and keys Secret of a protected Cluster, and is itself exempt.
+# The operator sets this label on the PVCs and key Secrets of a protected Cluster, and is itself exempt.
 # On namespaces, users set it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -51,7 +51,7 @@ spec:
   validations:
     - expression: "false"
       reason: Forbidden
-      message: "this object is protected from deletion: for a PVC or Secret, set deletionProtection: false on its Cluster first; for a namespace, remove its weir.dev/protected label"
+      message: "this object is protected from deletion: for a PVC or Secret, set deletionProtection: false on its Cluster first, but if their namespace is being deleted, rescue the data before that (see Disaster recovery in the manual); for a namespace, remove its weir.dev/protected label"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -15,6 +15,7 @@
 mod act;
 pub(crate) mod apply;
 mod archive_keys;
+mod bootstrap;
 mod build;
 mod catching_up;
 pub(crate) mod certificates;
@@ -100,8 +101,8 @@ pub enum Error {
     Act(#[from] act::Error),
     #[error("updating deletion protection")]
     Guard(#[source] kube::Error),
-    #[error("reading the keys Secret")]
-    Keys(#[source] kube::Error),
+    #[error("following the Restore in spec.bootstrap")]
+    Bootstrap(#[source] kube::Error),
     #[error("updating status")]
     Status(#[source] kube::Error),
     #[error("reporting an invalid resource")]
@@ -156,7 +157,8 @@ fn readers(
     let readers = clusters.iter().filter(|found| {
         found.0.as_ref().is_ok_and(|cluster| {
             cluster.namespace() == secret.namespace()
-                && dereference::secrets(cluster).contains(&secret.name_any())
+                && (dereference::secrets(cluster).contains(&secret.name_any())
+                    || guard::keys::may_need_label(cluster, secret))
         })
     });
     readers
@@ -180,7 +182,11 @@ async fn reconcile(
     let now = conditions::whole_seconds(context.environment.now());
     let outcome = look_after(cluster, &context, now).await;
     if let Err(error) = &outcome {
-        let failing = status::failing(cluster, &chain(error), now);
+        let error = chain(error);
+        let failing = match guard::explain_termination(cluster, &error) {
+            Some(message) => status::stalled(cluster, "NamespaceTerminating", message, now),
+            None => status::failing(cluster, &error, now),
+        };
         // The API server may be what is away: the error itself is told in the log.
         report(cluster, &context, failing).await.ok();
     }
@@ -198,8 +204,10 @@ async fn look_after(cluster: &Cluster, context: &Context, now: Timestamp) -> Res
         report(cluster, context, paused).await?;
         return Ok(Action::await_change());
     }
-    if let Some(action) = await_restored_keys(cluster, context, now).await? {
-        return Ok(action);
+    let awaited = bootstrap::await_keys(cluster, context, now).await;
+    if let Some(status) = awaited.map_err(Error::Bootstrap)? {
+        report(cluster, context, status).await?;
+        return Ok(Action::requeue(SETTLED));
     }
     let found = match dereference::dereference(cluster, context).await {
         Err(error @ dereference::Error::KeysLost(_)) => {
@@ -232,41 +240,6 @@ async fn look_after(cluster: &Cluster, context: &Context, now: Timestamp) -> Res
         now,
     };
     pass.run().await
-}
-
-/// A Cluster that is bootstrapped from a backup must not generate keys of its own.
-async fn await_restored_keys(
-    cluster: &Cluster,
-    context: &Context,
-    now: Timestamp,
-) -> Result<Option<Action>, Error> {
-    let is_restored = cluster
-        .annotations()
-        .contains_key(api::backup::RESTORED_ANNOTATION);
-    let Some(bootstrap) = cluster.spec.bootstrap.as_ref().filter(|_| !is_restored) else {
-        return Ok(None);
-    };
-    let secrets = kube::Api::<Secret>::namespaced(
-        context.client.clone(),
-        &cluster.namespace().unwrap_or_default(),
-    );
-    let keys = secrets
-        .get_metadata_opt(&names::keys_secret(&cluster.name_any()))
-        .await;
-    if keys.map_err(Error::Keys)?.is_some() {
-        return Ok(None);
-    }
-    let message = format!(
-        "waiting for the keys from Restore {}, which needs clusterRef and passphraseSecretRef",
-        bootstrap.restore_ref.name
-    );
-    report(
-        cluster,
-        context,
-        status::waiting(cluster, "AwaitingRestore", &message, now),
-    )
-    .await?;
-    Ok(Some(Action::requeue(SETTLED)))
 }
 
 /// Has cert-manager make what it is to make. Until every listener has a certificate there is nothing else to do.

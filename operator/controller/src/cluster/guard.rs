@@ -1,10 +1,13 @@
 //! Protection from deletion: a finalizer that stays as long as the resource asks for it, and a label on volumes and keys, by
 //! which the chart's policy has the API server refuse their deletion, too. Without it they would go with their namespace.
 
+pub mod keys;
+
+use api::Account;
 use api::cluster::Cluster;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::api::{ListParams, Patch, PatchParams};
-use kube::core::{NamespaceResourceScope, PartialObjectMeta};
+use kube::core::{DeserializeGuard, NamespaceResourceScope};
 use kube::runtime::events::EventType;
 use kube::{Api, Resource, ResourceExt};
 
@@ -73,26 +76,44 @@ async fn label(cluster: &Cluster, context: &Context, is_protected: bool) -> kube
     let selector = format!("{}={name},{is_other}", names::CLUSTER_LABEL);
     let others = ListParams::default().labels(&selector);
     for claim in claims.list_metadata(&others).await? {
-        set_label(&claims, &claim.name_any(), is_protected).await?;
+        set_labels(&claims, &claim.name_any(), &name, is_protected).await?;
     }
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
-    let keys = names::keys_secret(&name);
-    let found = secrets.get_metadata_opt(&keys).await?;
-    let has_label =
-        |found: PartialObjectMeta<Secret>| found.labels().contains_key(names::PROTECTED_LABEL);
-    if found.map(has_label) == Some(!is_protected) {
-        set_label(&secrets, &keys, is_protected).await?;
+    let all = ListParams::default();
+    let found = secrets.list_metadata(&all).await?.items;
+    let accounts = Api::<DeserializeGuard<Account>>::namespaced(context.client.clone(), &namespace);
+    let accounts = accounts.list(&all).await?.into_iter();
+    let accounts: Vec<Account> = accounts.filter_map(|account| account.0.ok()).collect();
+    for secret in keys::to_change(cluster, &accounts, &found) {
+        set_labels(&secrets, &secret, &name, is_protected).await?;
     }
     Ok(())
 }
 
-async fn set_label<K>(api: &Api<K>, name: &str, is_protected: bool) -> kube::Result<()>
+/// What to tell people if an error shows that the namespace of a protected Cluster is being deleted.
+pub fn explain_termination(cluster: &Cluster, error: &str) -> Option<&'static str> {
+    let is_held =
+        cluster.spec.deletion_protection && error.contains("because it is being terminated");
+    is_held.then_some(
+        "the namespace is being deleted, and deletionProtection holds the volumes and their keys; turning it off deletes \
+         them, so first rescue them as in docs/disaster-recovery.md#a-protected-namespace-was-deleted",
+    )
+}
+
+async fn set_labels<K>(
+    api: &Api<K>,
+    name: &str,
+    cluster: &str,
+    is_protected: bool,
+) -> kube::Result<()>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     K: Clone + serde::de::DeserializeOwned + std::fmt::Debug,
 {
-    let value = is_protected.then_some("true");
-    let patch = serde_json::json!({ "metadata": { "labels": { names::PROTECTED_LABEL: value } } });
+    let patch = serde_json::json!({ "metadata": { "labels": {
+        names::PROTECTED_LABEL: is_protected.then_some("true"),
+        names::PROTECTED_BY_LABEL: is_protected.then_some(cluster),
+    } } });
     let params = PatchParams {
         field_manager: Some(MANAGER.to_owned()),
         ..PatchParams::default()
