@@ -29,6 +29,7 @@ mod rolls;
 mod routes;
 mod scaling;
 mod secrets;
+mod shared_backups;
 mod site;
 mod switches;
 mod tenants;
@@ -142,6 +143,9 @@ const RECOVERY: &[Scenario] = &[
     }),
     shown("backups and a lost namespace", |world| {
         Box::pin(backups::namespace_lost(world))
+    }),
+    shown("backups of a shared Cluster", |world| {
+        Box::pin(shared_backups::with_tenant(world))
     }),
 ];
 

@@ -278,7 +278,9 @@ async fn replace_after_approval(place: &Place<'_>, session: &Session) -> anyhow:
         .says(SOON, "rewind", "Stalled", "ApprovalRequired")
         .await;
     ensure!(
-        message.contains("shop/ORDERS") && last_seq().await? == before,
+        message.contains("shop/ORDERS")
+            && message.contains("will have 10")
+            && last_seq().await? == before,
         "{message}"
     );
     let approval = restores.get("rewind").await?["status"]["approval"].take();
@@ -288,7 +290,8 @@ async fn replace_after_approval(place: &Place<'_>, session: &Session) -> anyhow:
             json!({"metadata": {"annotations": {"weir.dev/approve": approval}}}),
         )
         .await?;
-    place.finished(RESTORE, "rewind", "Completed").await?;
+    let status = place.finished(RESTORE, "rewind", "Completed").await?;
+    ensure!(status["safetyBackupId"].is_string(), "{status}");
     ensure!(last_seq().await? == 10, "the stream was not rewound");
     place.objects(STREAM).touch("orders").await?;
     place.all_ready().await;

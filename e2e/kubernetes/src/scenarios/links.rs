@@ -82,6 +82,13 @@ pub async fn standby(world: &mut World) -> anyhow::Result<Outcome> {
     let outage = clusters.says(SOON, "standby", LINKS, "Disconnected").await;
     site.change("standby", json!({"leafnodeRemotes": null}))
         .await?;
+    let applied = [
+        "wait",
+        "--for=condition=ConfigApplied",
+        "--timeout=5m",
+        "cluster.weir.dev/standby",
+    ];
+    site.kubectl(&applied).await?;
     let streams = site.objects(STREAM);
     let promotion = json!({"spec": {"mirror": null, "subjects": ["payments.>"]}});
     streams.patch("standby-payments", promotion).await?;

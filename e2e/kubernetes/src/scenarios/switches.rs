@@ -148,6 +148,18 @@ pub async fn protected(world: &mut World) -> anyhow::Result<Outcome> {
         Ok(())
     })
     .await;
+    wait(SOON, "so is its Account's key", async || {
+        let key = [
+            "delete",
+            "secret",
+            "tests-account",
+            "-n",
+            NAMESPACE,
+            "--dry-run=server",
+        ];
+        kubectl(&key).await.err().context("it is deleted")
+    })
+    .await;
     lab.messages().await?;
     let stayed = lab.brokers().await?;
     ensure!(stayed == before, "{before:?} became {stayed:?}");
