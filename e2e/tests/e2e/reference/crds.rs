@@ -63,7 +63,9 @@ fn field(path: &str, name: &str, node: &Value, parent: &Value, rows: &mut Vec<[S
         rule["rule"] == "self == oldSelf"
             || rule["rule"] == "self.lowerAscii() == oldSelf.lowerAscii()"
     };
-    if items(&node["x-kubernetes-validations"]).any(forbids_change) {
+    if items(&node["x-kubernetes-validations"]).any(forbids_change)
+        && !description.contains("Immutable.")
+    {
         description += " Immutable.";
     }
     rows.push([
