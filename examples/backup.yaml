@@ -14,6 +14,7 @@ spec:
     s3:
       bucket: backups
       prefix: main
+      # For a service other than AWS, add its URL as `endpoint`.
       secretName: backup-s3
   passphraseSecretRef:
     name: backup-passphrase
