@@ -62,6 +62,14 @@ impl Wanted {
         Some(format!("stream {name}"))
     }
 
+    /// The named namespaces that have streams in the backup and are not wanted.
+    pub(crate) fn other_namespaces<'a>(&self, manifest: &'a Manifest) -> BTreeSet<&'a str> {
+        let all = manifest.streams.iter().map(|it| namespace_of(&it.account));
+        let is_wanted = |name: &str| self.namespaces.iter().any(|it| it == name);
+        all.filter(|name| !self.namespaces.is_empty() && !name.is_empty() && !is_wanted(name))
+            .collect()
+    }
+
     /// Reduces a selection to the respects in which two backups that have all the named parts can differ.
     pub(crate) fn relevant(&self, selection: &Selection) -> Selection {
         let any_account = self.account.is_none();

@@ -99,6 +99,11 @@ impl<'a> Restore<'a> {
             let steps = restore.steps.iter().filter(|it| it.backup_id == *id);
             let streams: Vec<_> = steps.map(|step| &step.stream).collect();
             repository.verify_streams(id, &streams).await?;
+            if *id != chosen.manifest.id {
+                let count = streams.len();
+                let note = format!("{count} streams come from the later safety backup {id}");
+                restore.plan.notes.push(note);
+            }
         }
         restore.measure(chosen).await?;
         restore.find_gaps(chosen);
@@ -119,6 +124,14 @@ impl<'a> Restore<'a> {
         let streams = selected(manifest, self.options)?;
         if let Some(latest) = &chosen.passed_over {
             let note = format!("the later backup {latest} lacks a wanted stream or account");
+            self.plan.notes.push(note);
+        }
+        let others = self.options.wanted.other_namespaces(manifest);
+        if !others.is_empty() {
+            let note = format!(
+                "the accounts of these namespaces are left out: {}",
+                listed(others)
+            );
             self.plan.notes.push(note);
         }
         let mut skipped = Vec::new();
