@@ -1,19 +1,23 @@
 //! Compares a copy with its source.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::json;
 
 use crate::Migration;
 use crate::endpoint::{Endpoint, Refusal};
-use crate::model::State;
+use crate::model::{State, Stream};
 use crate::progress::Progress;
 use crate::reader::Reader;
 
 /// Messages whose content is compared after a restore.
 const SAMPLES: u64 = 200;
+/// Publishes are stopped meanwhile, so the round trips overlap.
+const SAMPLES_IN_FLIGHT: usize = 16;
 /// By how much the target may expire a message before the source does.
 const EXPIRY_SKEW: Duration = Duration::from_secs(1);
 
@@ -166,32 +170,42 @@ pub async fn restored(
             copy.last_seq
         );
     }
-    let mut gone = Gone {
-        source,
-        name,
-        before_seq: 0,
-    };
     let step = (before.last_seq.saturating_sub(before.first_seq) / SAMPLES).max(1);
-    let (mut seq, mut equal) = (before.first_seq, 0);
-    while let Some(original) = source.first_from(name, seq).await?
-        && original.seq <= before.last_seq
-    {
-        seq = original.seq;
-        let found = target
-            .first_from(name, seq)
-            .await?
-            .filter(|found| found.seq == seq);
-        match found {
-            Some(found) => {
+    let starts = (before.first_seq..before.last_seq).step_by(usize::try_from(step)?);
+    let samples = futures::stream::iter(starts.chain([before.last_seq])).map(|start| async move {
+        let original = source.first_from(name, start).await?;
+        let Some(original) = original.filter(|original| original.seq <= before.last_seq) else {
+            return Ok(None);
+        };
+        let seq = original.seq;
+        match target.first_from(name, seq).await? {
+            Some(found) if found.seq == seq => {
                 ensure!(found == original, "message {seq} differs on the target");
-                equal += 1;
+                Ok(Some(seq))
             }
-            None => ensure!(
-                gone.has_or_expires(seq).await?,
-                "message {seq} is missing on the target"
-            ),
+            _ => {
+                let mut gone = Gone {
+                    source,
+                    name,
+                    before_seq: 0,
+                };
+                ensure!(
+                    may_have_displaced(&target.stream(name).await?, before)
+                        || gone.has_or_expires(seq).await?,
+                    "message {seq} is missing on the target"
+                );
+                Ok(None)
+            }
         }
-        seq = (seq + step).min(before.last_seq).max(seq + 1);
-    }
-    Ok(equal)
+    });
+    let samples = samples.buffer_unordered(SAMPLES_IN_FLIGHT);
+    let equal: BTreeSet<Option<u64>> = samples.try_collect().await?;
+    Ok(equal.into_iter().flatten().count() as u64)
+}
+
+/// Whether a restored stream has stored new messages already, for which its limits may have removed old ones.
+fn may_have_displaced(copy: &Stream, before: State) -> bool {
+    let limits = ["max_msgs", "max_bytes", "max_msgs_per_subject"];
+    copy.state.last_seq > before.last_seq
+        && (copy.has("allow_rollup_hdrs") || limits.iter().any(|name| copy.limit(name).is_some()))
 }
