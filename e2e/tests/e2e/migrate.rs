@@ -1,5 +1,7 @@
 //! `weir migrate` between two brokers, and backups of nats-server 2.10 to 2.14.
 
+mod applications;
+
 use async_nats::{Client, jetstream};
 use e2e::upgrade::{api, try_api};
 use e2e::{Broker, Ledger, Setup, free_port, read_stream, until};
@@ -21,12 +23,14 @@ impl Pair {
         let mut source = Setup::alone("source", dir.path());
         let mut target = Setup::alone("target", dir.path());
         if is_linked {
+            // Without any domain, the source takes the mirror of an interest stream for a deleted stream of its own.
+            target.set_jetstream_options("domain: new");
             let address = format!("127.0.0.1:{}", free_port());
             source.extra = format!(
                 "leafnodes {{ listen: \"{address}\" }}\nmappings {{ \"$JS.old.API.>\": \"$JS.API.>\" }}\n"
             );
-            target.extra =
-                format!("leafnodes {{ remotes: [{{ url: \"nats-leaf://{address}\" }}] }}\n");
+            target.extra +=
+                &format!("leafnodes {{ remotes: [{{ url: \"nats-leaf://{address}\" }}] }}\n");
         }
         let (source, target) = (Broker::start(source).await, Broker::start(target).await);
         Pair {

@@ -1,8 +1,8 @@
 //! Copies a stream by passing a backup from the source straight into a restore on the target.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use serde_json::{Value, json};
@@ -17,9 +17,6 @@ const CHUNK_BYTES: usize = 128 * 1024;
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// nats-server does all its work after the last chunk.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(600);
-/// How long a stream may take to source the rest of its origins.
-const SOURCING_TIMEOUT: Duration = Duration::from_secs(60);
-const SOURCING_POLL: Duration = Duration::from_millis(100);
 
 /// Returns the state of the source before the backup, and that of the restored stream.
 pub async fn transfer(
@@ -81,32 +78,4 @@ pub async fn transfer(
     let answer = answer.map_err(|error| outcome_unknown(error.into()))?;
     let copy: Stream = parse(&answer.payload).context("the target refused the backup")?;
     Ok((before.state, copy.state))
-}
-
-/// Waits until a stream of the source has sourced all of its local origins, which are fenced by now.
-pub async fn await_sources(migration: &Migration, name: &str) -> Result<()> {
-    let began = Instant::now();
-    loop {
-        let stream = migration.source.stream(name).await?;
-        let mut behind = None;
-        for origin in &stream.sources {
-            // A lag of 0 counts only if the origin was heard after this began.
-            let is_fresh =
-                u128::try_from(origin.active).is_ok_and(|ago| ago < began.elapsed().as_nanos());
-            if (origin.lag > 0 || !is_fresh)
-                && stream.local_origins().any(|local| local == origin.name)
-                && migration.source.find_stream(&origin.name).await?.is_some()
-            {
-                behind = Some(&origin.name);
-            }
-        }
-        let Some(origin) = behind else {
-            return Ok(());
-        };
-        ensure!(
-            began.elapsed() < SOURCING_TIMEOUT,
-            "it has not sourced all of {origin} yet; try again"
-        );
-        tokio::time::sleep(SOURCING_POLL).await;
-    }
 }

@@ -1,7 +1,8 @@
 //! A stream's configuration at each step of its move, and the state that is kept in its metadata.
 //!
 //! The source is *fenced*: it gets an unused subject, and its own are noted in the same update. The target's copy is marked
-//! with its [`Phase`]. The update to `Promoted` is the commit point.
+//! with its [`Phase`]. The update to `Promoted` is the commit point. The last update removes the mark, because an application
+//! can create an existing stream only with an identical configuration.
 
 use serde_json::{Value, json};
 
@@ -10,6 +11,7 @@ use crate::model::{Stream, is_local};
 const PHASE_KEY: &str = "weir.dev/migration";
 const SUBJECTS_KEY: &str = "weir.dev/migration-subjects";
 const FENCE_PREFIX: &str = "_WEIR_MIGRATED";
+const START_KEYS: [&str; 2] = ["opt_start_seq", "opt_start_time"];
 /// The server's default, which a mirror does not get.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
 
@@ -21,6 +23,7 @@ pub enum Phase {
     Staged,
     /// Takes publishes; consumers and retention are still to be set.
     Promoted,
+    /// Only a sealed stream is marked so, as its source cannot be fenced. Release 0.1.0 marked every stream.
     Done,
 }
 
@@ -89,8 +92,11 @@ fn without_subjects(mut config: Value) -> Value {
 /// The configuration of the target's stream in a phase. For `Mirroring`, see [`mirror`].
 pub fn target(source: &Stream, phase: Phase, replicas: Option<u32>) -> Value {
     let mut config = unfenced(source);
-    forget_server_metadata(&mut config);
     config["metadata"][PHASE_KEY] = phase.text().into();
+    if phase == Phase::Done && !source.has("sealed") {
+        unmark(&mut config);
+    }
+    forget_server_metadata(&mut config);
     // It names the source's clusters and tags.
     remove(&mut config, &["placement"]);
     if let Some(replicas) = replicas {
@@ -98,7 +104,7 @@ pub fn target(source: &Stream, phase: Phase, replicas: Option<u32>) -> Value {
     }
     if phase != Phase::Done {
         config["sealed"] = false.into();
-        // Until the consumers exist, nothing would be kept.
+        // Until its consumers and the streams that copy it exist, nothing would be kept for them.
         if config["retention"] == "interest" {
             config["retention"] = "limits".into();
         }
@@ -106,6 +112,12 @@ pub fn target(source: &Stream, phase: Phase, replicas: Option<u32>) -> Value {
     match phase {
         Phase::Staged => without_subjects(config),
         _ => config,
+    }
+}
+
+pub fn unmark(config: &mut Value) {
+    if let Some(metadata) = config.get_mut("metadata") {
+        remove(metadata, &[PHASE_KEY]);
     }
 }
 
@@ -137,12 +149,50 @@ pub fn mirror(source: &Stream, api: &str, replicas: Option<u32>) -> Value {
 /// is lost with the last sourced message, and from nats-server 2.15 on it holds for the original stream only.
 pub fn start_sources_after(config: &mut Value, last_seq_of: impl Fn(&str) -> Option<u64>) {
     let sources = config.get_mut("sources").and_then(Value::as_array_mut);
-    for source in sources.into_iter().flatten().filter(|s| is_local(s)) {
+    // A durable consumer keeps the position itself.
+    let is_positioned = |source: &&mut Value| is_local(source) && source["consumer"].is_null();
+    for source in sources.into_iter().flatten().filter(is_positioned) {
         if let Some(last_seq) = source["name"].as_str().and_then(&last_seq_of) {
             let own_seq = source["opt_start_seq"].as_u64().unwrap_or(0);
             source["opt_start_seq"] = own_seq.max(last_seq + 1).into();
             remove(source, &["opt_start_time"]);
         }
+    }
+}
+
+/// A source of the target's stream whose start [`start_sources_after`] has changed.
+pub struct ChangedStart<'a> {
+    index: usize,
+    original: &'a Value,
+    pub origin: &'a str,
+    pub start_seq: u64,
+}
+
+pub fn changed_starts<'a>(source: &'a Stream, copy: &Stream) -> Vec<ChangedStart<'a>> {
+    let without_start = |entry: &Value| {
+        let mut entry = entry.clone();
+        remove(&mut entry, &START_KEYS);
+        entry
+    };
+    let originals = source.config["sources"].as_array().into_iter().flatten();
+    let changed = originals.enumerate().filter_map(|(index, original)| {
+        let current = &copy.config["sources"][index];
+        let is_changed = is_local(original)
+            && START_KEYS.iter().any(|key| current[key] != original[key])
+            && without_start(current) == without_start(original);
+        Some(ChangedStart {
+            index,
+            original,
+            origin: original["name"].as_str().filter(|_| is_changed)?,
+            start_seq: current["opt_start_seq"].as_u64()?,
+        })
+    });
+    changed.collect()
+}
+
+impl ChangedStart<'_> {
+    pub fn revert(&self, config: &mut Value) {
+        config["sources"][self.index] = self.original.clone();
     }
 }
 
@@ -193,6 +243,23 @@ mod tests {
         assert_eq!(Phase::of(&copy), Some(Phase::Staged));
         copy.config["subjects"] = json!(["a"]);
         assert_eq!(Phase::of(&copy), None);
+    }
+
+    #[test]
+    fn the_final_configuration_is_the_original() {
+        let original = json!({"name": "S", "subjects": ["a"], "sources": [
+            {"name": "A", "opt_start_time": "2020-01-01T00:00:00Z"},
+            {"name": "B", "consumer": {"name": "c"}},
+        ]});
+        let source = stream(fenced(&stream(original.clone())));
+        let mut copy = stream(target(&source, Phase::Done, None));
+        start_sources_after(&mut copy.config, |_| Some(7));
+        let [changed] = &changed_starts(&source, &copy)[..] else {
+            panic!("{}", copy.config);
+        };
+        assert_eq!((changed.origin, changed.start_seq), ("A", 8));
+        changed.revert(&mut copy.config);
+        assert_eq!(copy.config, original);
     }
 
     #[test]

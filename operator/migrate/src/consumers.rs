@@ -14,6 +14,7 @@ use crate::progress::say;
 
 /// Times in nanoseconds end in 2262.
 const PAUSED_UNTIL: &str = "2222-02-22T22:22:22Z";
+const PAUSE_LEVEL: &str = "1";
 
 fn is_held(consumer: &Consumer) -> bool {
     consumer.config["pause_until"] == PAUSED_UNTIL
@@ -47,6 +48,19 @@ pub async fn resume(endpoint: &Endpoint, stream: &str) -> Result<()> {
     {
         let call = format!("CONSUMER.PAUSE.{stream}.{}", consumer.name);
         endpoint.act(&call, &Value::Null).await?;
+    }
+    forget_pauses(endpoint, stream).await
+}
+
+/// A resumed consumer can keep the API level that its pause required, and then differs from the one that an application
+/// creates. An update makes the server compute the level again.
+pub async fn forget_pauses(endpoint: &Endpoint, stream: &str) -> Result<()> {
+    for Consumer { name, config, .. } in endpoint.consumers(stream).await? {
+        if config["pause_until"].is_null() && config["metadata"]["_nats.req.level"] == PAUSE_LEVEL {
+            let body = json!({"stream_name": stream, "config": config, "action": "update"});
+            let call = format!("CONSUMER.CREATE.{stream}.{name}");
+            endpoint.act(&call, &body).await?;
+        }
     }
     Ok(())
 }

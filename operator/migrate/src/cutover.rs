@@ -14,11 +14,12 @@ use crate::endpoint::Refusal;
 use crate::model::Stream;
 use crate::plan::{Method, Step, is_cut_over};
 use crate::progress::say;
-use crate::{Migration, backup, consumers, live, verify};
+use crate::{Migration, backup, consumers, derived, live, verify};
 
 /// How long a fenced stream's last sequence must stand still: publishes that it had accepted may still be stored.
 const QUIET: Duration = Duration::from_millis(100);
 const QUIET_ATTEMPTS_MAX: usize = 100;
+const UNFINISHED: &str = "the target takes the publishes; run again with --cut-over to finish";
 
 /// Marks a failure after which the target may have been promoted, so the source must stay fenced.
 #[derive(Debug, thiserror::Error)]
@@ -31,17 +32,18 @@ pub fn outcome_unknown(error: anyhow::Error) -> anyhow::Error {
     error.context(OutcomeUnknown)
 }
 
-pub async fn run(migration: &Migration, step: &Step) -> Result<()> {
+/// Moves the subjects and consumers; [`finish`] must follow. Returns the gaps of a stream that copies others.
+pub async fn run(migration: &Migration, step: &Step) -> Result<Vec<String>> {
     let name = &step.name;
     let verified_seq = match &step.method {
         Method::Live => Some(live::copy(migration, name).await?),
         Method::Backup(_) => {
             delete_copy(migration, name).await?;
-            backup::await_sources(migration, name).await?;
+            derived::await_on_source(migration, name).await?;
             None
         }
-        Method::Finish => return finish(migration, name).await,
-        Method::Done | Method::NeedsLink | Method::Blocked { .. } => return Ok(()),
+        Method::Finish => return attach(migration, name).await.map(|()| Vec::new()),
+        Method::Done | Method::NeedsLink | Method::Blocked { .. } => return Ok(Vec::new()),
     };
     let last_seq = match switch(migration, name, verified_seq).await {
         Ok(last_seq) => last_seq,
@@ -57,7 +59,7 @@ pub async fn run(migration: &Migration, step: &Step) -> Result<()> {
             return Err(error);
         }
     };
-    finish(migration, name).await?;
+    attach(migration, name).await?;
     let original = migration.source.stream(name).await?;
     ensure!(
         original.state.last_seq == last_seq || original.grows_by_itself() || original.has_origins(),
@@ -66,7 +68,7 @@ pub async fn run(migration: &Migration, step: &Step) -> Result<()> {
         last_seq + 1,
         original.state.last_seq
     );
-    Ok(())
+    derived::gaps(migration, name).await
 }
 
 /// The part during which publishes are stopped. Returns the source's last sequence.
@@ -158,18 +160,29 @@ async fn promote(migration: &Migration, original: &Stream) -> Result<()> {
     }
 }
 
-async fn finish(migration: &Migration, name: &str) -> Result<()> {
-    let finished = async {
+/// Gives the promoted stream its consumers, and verifies that it follows its origins.
+async fn attach(migration: &Migration, name: &str) -> Result<()> {
+    let attached = async {
         let count = consumers::carry_over(migration, name).await?;
-        let original = migration.source.stream(name).await?;
-        let config = target_config(migration, &original, Phase::Done).await?;
-        migration.target.update_stream(name, &config).await?;
+        derived::await_on_target(migration, name).await?;
         say(name, format_args!("done; consumers moved: {count}"));
         anyhow::Ok(())
     };
-    finished
-        .await
-        .context("the target takes the publishes; run again with --cut-over to finish")
+    attached.await.context(UNFINISHED)
+}
+
+/// Sets the retention policy and the seal. Every stream that copies this one must follow it on the target by now.
+pub async fn finish(migration: &Migration, name: &str) -> Result<()> {
+    let Migration { source, target, .. } = migration;
+    let finished = async {
+        let (original, copy) = tokio::try_join!(source.stream(name), target.stream(name))?;
+        let mut config = config::target(&original, Phase::Done, migration.choices.replicas);
+        if let Some(sources) = copy.config.get("sources") {
+            config["sources"] = sources.clone();
+        }
+        target.update_stream(name, &config).await
+    };
+    finished.await.context(UNFINISHED)
 }
 
 async fn target_config(migration: &Migration, original: &Stream, phase: Phase) -> Result<Value> {

@@ -1,7 +1,8 @@
 //! Moves one account's JetStream data from a running NATS system to another: the work of `weir migrate`.
 //!
 //! `plan` decides how each stream moves, and `config` what its configuration is at each step; neither does I/O. `live` and
-//! `backup` copy a stream, `verify` compares the copy, and `cutover` switches over or undoes that.
+//! `backup` copy a stream, `verify` compares the copy, and `cutover` switches over or undoes that. `derived` has
+//! the additional steps for streams that mirror or source others.
 //!
 //! All state is in the metadata of the streams (see `config`), so any run can continue where another stopped. No request to
 //! the source deletes a stream, a message or one of the user's consumers. Start at [`Migration`].
@@ -10,6 +11,7 @@ mod backup;
 mod config;
 mod consumers;
 mod cutover;
+mod derived;
 pub mod endpoint;
 mod live;
 mod model;
@@ -25,7 +27,8 @@ pub use endpoint::{Endpoint, Login};
 pub use plan::{Choices, Plan};
 
 use model::{Link, Survey};
-use plan::Method;
+use plan::{Method, Step};
+use progress::say;
 
 /// The domain under which the target reaches a source that has none of its own, through a subject mapping.
 const MAPPED_DOMAIN: &str = "old";
@@ -73,10 +76,44 @@ impl Migration {
             let started = live::start(self, &step.name, &plan.link).await;
             started.with_context(|| format!("cannot mirror {}", step.name))?;
         }
-        for step in &plan.steps {
+        let mut gaps = Vec::new();
+        let failed = |step: &Step| format!("cut-over of {} failed", step.name);
+        let mut unfinished = Vec::new();
+        for (index, step) in plan.steps.iter().enumerate() {
             let moved = cutover::run(self, step).await;
-            moved.with_context(|| format!("cut-over of {} failed", step.name))?;
+            for gap in moved.with_context(|| failed(step))? {
+                say(&step.name, format_args!("warning: {gap}"));
+                gaps.push(gap);
+            }
+            if step.method != Method::Done {
+                unfinished.push(step);
+            }
+            let later = &plan.steps[index + 1..];
+            let is_ready = |step: &mut &Step| !later.iter().any(|it| step.awaits(it));
+            for step in Vec::from_iter(unfinished.extract_if(.., is_ready)) {
+                let finished = cutover::finish(self, &step.name).await;
+                finished.with_context(|| failed(step))?;
+            }
         }
+        for step in &plan.steps {
+            let forgotten = consumers::forget_pauses(&self.target, &step.name).await;
+            forgotten.with_context(|| failed(step))?;
+            let reverted = derived::revert_config(self, &step.name).await;
+            for origin in reverted.with_context(|| failed(step))? {
+                say(
+                    &step.name,
+                    format_args!(
+                        "warning: its source {origin} keeps an opt_start_seq, so applications that declare the stream \
+                         get an error; run again with --cut-over once it has sourced a new message"
+                    ),
+                );
+            }
+        }
+        ensure!(
+            gaps.is_empty(),
+            "all streams are cut over, but {}",
+            gaps.join("; ")
+        );
         Ok(())
     }
 

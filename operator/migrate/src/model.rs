@@ -62,7 +62,10 @@ pub struct State {
 #[serde(default)]
 pub struct Following {
     pub name: String,
+    pub external: Value,
     pub lag: u64,
+    /// The origin's last sequence that a source has stored; 0 for a mirror.
+    pub seq: u64,
     /// Nanoseconds since the origin was heard; negative if never.
     pub active: i64,
     pub error: Option<Value>,
@@ -92,7 +95,7 @@ impl Stream {
     }
 
     /// The configuration of its mirror or of each source.
-    fn origins(&self) -> impl Iterator<Item = &Value> {
+    pub fn origins(&self) -> impl Iterator<Item = &Value> {
         let sources = self.config["sources"].as_array().into_iter().flatten();
         sources.chain(
             self.config
@@ -111,6 +114,12 @@ impl Stream {
         local.filter_map(|origin| origin["name"].as_str())
     }
 
+    /// The status of its mirror of, or of each source from, a stream of its own account.
+    pub fn following<'a>(&'a self, origin: &'a str) -> impl Iterator<Item = &'a Following> {
+        let all = self.mirror.iter().chain(&self.sources);
+        all.filter(move |status| status.name == origin && is_local_api(&status.external))
+    }
+
     pub fn has_external_origin(&self) -> bool {
         !self.origins().all(is_local)
     }
@@ -124,7 +133,11 @@ impl Stream {
 }
 
 pub fn is_local(origin: &Value) -> bool {
-    origin["external"]["api"].as_str().is_none_or(str::is_empty)
+    is_local_api(&origin["external"])
+}
+
+fn is_local_api(external: &Value) -> bool {
+    external["api"].as_str().is_none_or(str::is_empty)
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

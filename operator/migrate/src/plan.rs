@@ -57,6 +57,15 @@ pub(crate) struct Step {
     state: State,
     consumers: usize,
     notes: Vec<String>,
+    /// The streams that copy it, if it has interest retention and so would remove messages until they have moved.
+    dependants: Vec<String>,
+}
+
+impl Step {
+    /// Whether its cut-over cannot be finished before that of `other`.
+    pub fn awaits(&self, other: &Step) -> bool {
+        self.dependants.contains(&other.name)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,18 +147,41 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
     let mut steps: Vec<Step> = Vec::new();
     while !waiting.is_empty() {
         let is_waiting = |name: &str| waiting.iter().any(|stream| stream.name() == name);
-        let next = waiting
-            .iter()
-            .position(|stream| !stream.local_origins().any(is_waiting));
+        let is_ready = |stream: &&Stream| !stream.local_origins().any(is_waiting);
+        // Copies come right after their origins, whose limits may remove messages meanwhile.
+        let is_ready_copy = |stream: &&Stream| is_ready(stream) && stream.has_origins();
+        let next = waiting.iter().position(is_ready_copy);
+        let next = next.or_else(|| waiting.iter().position(is_ready));
         // In a cycle none is first, and each is blocked by its origin.
         let stream = waiting.remove(next.unwrap_or(0));
-        let method = method(stream, survey, choices, &steps);
+        let is_interest = stream.config["retention"] == "interest";
+        let dependants = Vec::from_iter(source.streams.iter().filter(|other| {
+            is_interest && other.local_origins().any(|origin| origin == stream.name())
+        }));
+        let forgotten = dependants.iter().find(|other| {
+            let copy = target.stream(other.name());
+            !is_chosen(other)
+                && !choices.skipped.iter().any(|name| name == other.name())
+                && !copy.is_some_and(|copy| is_cut_over(other, copy))
+        });
+        let method = match (method(stream, survey, choices, &steps), forgotten) {
+            (Method::Live | Method::Backup(_) | Method::Finish, Some(other)) => {
+                let other = other.name();
+                blocked(
+                    format!("it would not keep its messages for {other}, which copies it"),
+                    format!("migrate {other} too, or pass --skip {other} to accept that"),
+                )
+            }
+            (method, _) => method,
+        };
         steps.push(Step {
             name: stream.name().to_owned(),
+            dependants: dependants.iter().map(|it| it.name().to_owned()).collect(),
             state: stream.state,
             consumers: stream.consumers.len(),
             notes: match method {
                 Method::Live | Method::Backup(_) => notes(stream, &method, survey),
+                Method::Done => Vec::from_iter(leftovers(stream, survey)),
                 _ => Vec::new(),
             },
             method,
@@ -295,6 +327,9 @@ fn why_not_live(
     let is_interest = stream.config["retention"] == "interest";
     // One for the verification, and one for the mirror.
     let consumers = stream.state.consumer_count + if is_mirrored { 1 } else { 2 };
+    let mut origins = survey.source.streams.iter().flat_map(Stream::origins);
+    let has_durable_reader =
+        origins.any(|origin| origin["name"] == stream.name() && origin["consumer"].is_object());
     let reasons = [
         (
             stream.config["retention"] == "workqueue",
@@ -312,6 +347,10 @@ fn why_not_live(
         (
             stream.has_origins(),
             "it has a mirror or sources of its own",
+        ),
+        (
+            has_durable_reader,
+            "a stream copies it through a durable consumer",
         ),
         (
             is_interest && survey.source.version < INTEREST_MIRROR_VERSION,
@@ -347,6 +386,14 @@ fn why_not_live(
             consumer.deliver_policy()
         )
     })
+}
+
+/// A note for a moved stream whose configuration still has additions of the migration.
+fn leftovers(stream: &Stream, survey: &Survey) -> Option<String> {
+    let copy = survey.target.stream(stream.name())?;
+    let differs = Phase::of(copy).is_some() || !config::changed_starts(stream, copy).is_empty();
+    (differs && !copy.has("sealed"))
+        .then(|| "its configuration differs from the original: run with --cut-over".to_owned())
 }
 
 /// What the user should know before the cut-over.
@@ -390,7 +437,7 @@ fn notes(stream: &Stream, method: &Method, survey: &Survey) -> Vec<String> {
     );
     note(
         stream.config["sources"].is_array() && stream.local_origins().next().is_some(),
-        "its sources get an opt_start_seq, so that nothing is sourced twice",
+        "its sources get an opt_start_seq until they have a position on the target",
     );
     if *method == Method::Live {
         let fixed = stream

@@ -148,6 +148,24 @@ fn origins_move_before_their_copies() {
 }
 
 #[test]
+fn an_interest_stream_moves_with_its_copies_unless_they_are_skipped() {
+    let streams = vec![
+        stream("A", json!({"retention": "interest"})),
+        stream("B", json!({})),
+        stream("Z", json!({"sources": [{"name": "A"}]})),
+    ];
+    let survey = survey(streams, vec![]);
+    assert_eq!(by_default(&survey), "A:Backup Z:Backup B:Live");
+    let mut choices = Choices {
+        streams: vec!["A".to_owned()],
+        ..Choices::default()
+    };
+    assert_eq!(methods(&survey, &choices), "A:Blocked");
+    choices.skipped = vec!["Z".to_owned()];
+    assert_eq!(methods(&survey, &choices), "A:Backup");
+}
+
+#[test]
 fn the_targets_own_streams_are_left_alone() {
     let source = stream("S", json!({}));
     for other in [

@@ -33,7 +33,7 @@ impl Display for Plan {
                 Method::Backup(reason) => ("backup", vec![format!("reason: {reason}")]),
                 Method::Finish => (
                     "finish",
-                    vec!["note: its consumers have not moved yet: run with --cut-over".to_owned()],
+                    vec!["note: its cut-over is unfinished: run with --cut-over".to_owned()],
                 ),
                 Method::Done => ("done", vec![]),
                 Method::NeedsLink => (

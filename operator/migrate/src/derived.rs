@@ -1,0 +1,151 @@
+//! Streams that mirror or source other streams of the account. They move after their origins, which take publishes on the
+//! target by then.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use crate::Migration;
+use crate::config::{self, Phase};
+use crate::model::Following;
+use crate::progress::say;
+
+/// How long a stream may take to source the rest of its fenced origins.
+const SOURCING_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a moved stream may make no progress with an origin.
+const STALL_MAX: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(100);
+
+/// Waits until a stream of the source has sourced all of its local origins, which are fenced by now.
+pub async fn await_on_source(migration: &Migration, name: &str) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        let stream = migration.source.stream(name).await?;
+        let mut behind = None;
+        for origin in &stream.sources {
+            // A lag of 0 counts only if the origin was heard after this began.
+            let is_fresh =
+                u128::try_from(origin.active).is_ok_and(|ago| ago < began.elapsed().as_nanos());
+            if (origin.lag > 0 || !is_fresh)
+                && stream.local_origins().any(|local| local == origin.name)
+                && migration.source.find_stream(&origin.name).await?.is_some()
+            {
+                behind = Some(&origin.name);
+            }
+        }
+        let Some(origin) = behind else {
+            return Ok(());
+        };
+        ensure!(
+            began.elapsed() < SOURCING_TIMEOUT,
+            "it has not sourced all of {origin} yet; try again"
+        );
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Waits until the target's stream follows each local origin, and has what that held when this began.
+pub async fn await_on_target(migration: &Migration, name: &str) -> Result<()> {
+    let target = &migration.target;
+    for origin in target.stream(name).await?.local_origins() {
+        let Some(goal) = target.find_stream(origin).await? else {
+            continue;
+        };
+        let goal = goal.state.last_seq;
+        let (mut reached, mut since) = (0, Instant::now());
+        loop {
+            let copy = target.stream(name).await?;
+            let position = |status: &Following| match copy.mirror {
+                Some(_) => copy.state.last_seq,
+                None => status.seq,
+            };
+            let has_caught_up = |status: &Following| {
+                is_attached(status) && (status.lag == 0 || position(status) >= goal)
+            };
+            let statuses = || copy.following(origin);
+            if statuses().next().is_some() && statuses().all(has_caught_up) {
+                break;
+            }
+            let progress = statuses().map(position).sum();
+            if progress > reached {
+                (reached, since) = (progress, Instant::now());
+            }
+            let error =
+                statuses().find_map(|status| status.error.as_ref()?["description"].as_str());
+            ensure!(
+                since.elapsed() < STALL_MAX,
+                "it does not catch up with {origin} on the target: {}",
+                error.unwrap_or("no progress")
+            );
+            tokio::time::sleep(POLL).await;
+        }
+        say(name, format_args!("follows {origin} on the target"));
+    }
+    Ok(())
+}
+
+fn is_attached(status: &Following) -> bool {
+    status.active >= 0 && status.error.is_none()
+}
+
+/// Describes the messages that the origins have stored since their cut-over, and may have removed before this stream
+/// followed them.
+pub async fn gaps(migration: &Migration, name: &str) -> Result<Vec<String>> {
+    let Migration { source, target, .. } = migration;
+    let stream = source.stream(name).await?;
+    let mut gaps = Vec::new();
+    for origin in stream.local_origins() {
+        let (Some(before), Some(now)) =
+            tokio::try_join!(source.find_stream(origin), target.find_stream(origin))?
+        else {
+            continue;
+        };
+        let replaces_too = stream.limit("max_msgs_per_subject").is_some()
+            && now.limit("max_msgs_per_subject").is_some();
+        let last_seq = match now.config["retention"].as_str() {
+            // Its cut-over was finished without this stream.
+            Some("interest") => now.state.last_seq,
+            Some("limits") if !replaces_too => now.state.first_seq.saturating_sub(1),
+            _ => continue,
+        };
+        let first_seq = before.state.last_seq + 1;
+        if first_seq <= last_seq {
+            gaps.push(format!(
+                "{name} may lack sequences {first_seq} to {last_seq} of {origin}, which did not keep them for it"
+            ));
+        }
+    }
+    Ok(gaps)
+}
+
+/// Removes what the migration has added to the configuration of a finished stream. Returns the origins whose start
+/// sequence has to stay, because the stream would source their messages again without it.
+pub async fn revert_config(migration: &Migration, name: &str) -> Result<Vec<String>> {
+    let Migration { source, target, .. } = migration;
+    let (original, copy) = tokio::try_join!(source.stream(name), target.stream(name))?;
+    let mut config = copy.config.clone();
+    let mut kept = Vec::new();
+    if copy.has("sealed") {
+        return Ok(kept);
+    }
+    if Phase::of(&copy) == Some(Phase::Done) {
+        config::unmark(&mut config);
+    }
+    for start in config::changed_starts(&original, &copy) {
+        // Until the origin has answered, the position can be that of the backup, which names another stream.
+        let positions = copy.following(start.origin);
+        let positions = positions.map(|status| if is_attached(status) { status.seq } else { 0 });
+        let next_seq = positions.min().unwrap_or(0) + 1;
+        let is_needed = next_seq < start.start_seq
+            && (target.first_from(start.origin, next_seq).await?)
+                .is_some_and(|next| next.seq < start.start_seq);
+        match is_needed {
+            true => kept.push(start.origin.to_owned()),
+            false => start.revert(&mut config),
+        }
+    }
+    if config != copy.config {
+        target.update_stream(name, &config).await?;
+    }
+    Ok(kept)
+}
