@@ -6,12 +6,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use async_nats::Subscriber;
 use backup::{BackupReader, BackupWriter, Entry, Item, RETAINED_ENTRY, SequenceSet};
-use bytes::Bytes;
-use futures::StreamExt as _;
-use migrate::endpoint::code;
-use migrate::progress::{Progress, say};
+use client::progress::{Progress, say};
+use client::snapshot::Download;
+use client::{code, codes};
 use serde_json::json;
 use serde_json::value::RawValue;
 
@@ -27,14 +25,13 @@ const SEGMENT_BYTES: usize = 4 * 1024 * 1024;
 const SEGMENT_PLAIN_BYTES: usize = 64 * 1024 * 1024;
 /// With room for two more blocks. Buffers of one size are reused by the allocator, which keeps outgrown ones for a while.
 const SEGMENT_CAPACITY: usize = SEGMENT_BYTES + 2 * 1024 * 1024;
-const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// Failed passes in a row that stored nothing.
 const FAILURES_MAX: u32 = 4;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Further passes for values that were replaced while the stream was read.
 const CATCH_UPS_MAX: u32 = 5;
 /// How servers without incremental snapshots refuse one.
-const UNKNOWN_FIELD: [u64; 2] = [10003, 10025];
+const UNKNOWN_FIELD: [u64; 2] = [codes::BAD_REQUEST, codes::INVALID_JSON];
 
 /// What the repository holds of a stream.
 #[derive(Default)]
@@ -202,7 +199,7 @@ async fn pass(
     let mut seen = Seen::new(stored);
     let mut segment = OpenSegment::default();
     let ended = loop {
-        match next_chunk(account, &mut chunks).await {
+        match chunks.next_chunk().await {
             Ok(Some(chunk)) => reader.push(&chunk),
             Ok(None) if reader.is_complete() => break Ok(()),
             Ok(None) => break Err(anyhow!("the snapshot is truncated")),
@@ -275,39 +272,16 @@ async fn is_stored(
     Ok(found.as_ref() == Some(message))
 }
 
-async fn begin(account: &Account, name: &str, after_seq: u64) -> Result<(StreamInfo, Subscriber)> {
-    let inbox = account.api.client.new_inbox();
-    let chunks = account.api.client.subscribe(inbox.clone()).await?;
-    let call = format!("STREAM.SNAPSHOT.{name}");
-    let full =
-        json!({"deliver_subject": inbox, "chunk_size": CHUNK_BYTES, "window_size": WINDOW_BYTES});
+async fn begin(account: &Account, name: &str, after_seq: u64) -> Result<(StreamInfo, Download)> {
+    let full = json!({"chunk_size": CHUNK_BYTES, "window_size": WINDOW_BYTES});
     let mut incremental = full.clone();
     incremental["weir_after_seq"] = after_seq.into();
-    let info = match account.api.call_once(&call, &incremental).await {
+    match Download::begin(&account.api, name, incremental).await {
         Err(error) if code(&error).is_some_and(|code| UNKNOWN_FIELD.contains(&code)) => {
-            account.api.call_once(&call, &full).await?
+            Download::begin(&account.api, name, full).await
         }
-        answer => answer?,
-    };
-    Ok((info, chunks))
-}
-
-async fn next_chunk(account: &Account, chunks: &mut Subscriber) -> Result<Option<Bytes>> {
-    let next = tokio::time::timeout(SILENCE_MAX, chunks.next()).await;
-    let chunk = next
-        .ok()
-        .flatten()
-        .context("the server stopped sending the snapshot")?;
-    if let Some(status) = chunk.status.filter(|status| !status.is_success()) {
-        bail!(
-            "the server aborted the snapshot: {status} {}",
-            chunk.description.unwrap_or_default()
-        );
+        begun => begun,
     }
-    if let Some(reply) = chunk.reply {
-        account.api.client.publish(reply, Bytes::new()).await?;
-    }
-    Ok(Some(chunk.payload).filter(|payload| !payload.is_empty()))
 }
 
 /// What a snapshot has shown so far.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Result, bail, ensure};
-use migrate::progress::say;
+use client::progress::say;
 use serde_json::Value;
 
 use crate::capture::{Stored, capture};

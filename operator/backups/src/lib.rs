@@ -28,8 +28,8 @@ mod storage;
 
 pub use account::Account;
 pub use catalog::{Chosen, Selector, Summary};
+pub use client::Login;
 pub use create::{Request, create};
-pub use migrate::Login;
 pub use prune::{Expiry, Pruned, Retention, prune};
 pub use repository::{Repository, verify};
 pub use restore::{Conflict, Existing, Plan, Planned, Restore, RestoreOptions, Restored, Until};

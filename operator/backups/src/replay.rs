@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use backup::{BackupReader, BackupWriter, Entry, Item, SequenceSet};
 use bytes::Bytes;
+use client::progress::Progress;
+use client::snapshot::Upload;
 use futures::TryStreamExt as _;
-use migrate::endpoint::parse;
-use migrate::progress::Progress;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -20,8 +20,6 @@ const CHUNK_BYTES: usize = 512 * 1024;
 /// segments whose messages were deleted.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
 const KEEPALIVE: &[u8] = b"\xfe\x00\x00\x00";
-/// nats-server does much of its work after the last chunk.
-const COMPLETION_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The messages of a segment.
 pub(crate) struct Messages(BackupReader);
@@ -63,17 +61,8 @@ pub(crate) async fn replay(
 ) -> Result<StreamInfo> {
     let messages = count_through(&index.live, last_seq);
     let mut state = json!({"messages": messages, "bytes": bytes_of(stream, messages)});
-    let body = json!({"config": index.config, "state": state});
-    let begun: Value = account
-        .api
-        .call_once(&format!("STREAM.RESTORE.{}", stream.name), &body)
-        .await?;
-    let subject = begun["deliver_subject"]
-        .as_str()
-        .context("the restore has no subject")?;
     let mut sender = Sender {
-        client: &account.api.client,
-        subject,
+        upload: Upload::begin(&account.api, &stream.name, &index.config, &state).await?,
         writer: BackupWriter::default(),
     };
     state["first_seq"] = stream.first_seq.min(last_seq.saturating_add(1)).into();
@@ -103,7 +92,7 @@ pub(crate) async fn replay(
     loop {
         // Only whole S2 chunks are sent after this, so padding may follow.
         sender.send_while(1).await?;
-        sender.send(Bytes::from_static(KEEPALIVE)).await?;
+        sender.upload.send(Bytes::from_static(KEEPALIVE)).await?;
         let mut segment = match tokio::time::timeout(KEEPALIVE_EVERY, segments.try_next()).await {
             Ok(next) => match next? {
                 Some(bytes) => Messages::of(&bytes),
@@ -152,13 +141,12 @@ fn rewound(consumer: &RawValue, last_seq: u64) -> Result<String> {
     Ok(consumer.to_string())
 }
 
-struct Sender<'a> {
-    client: &'a async_nats::Client,
-    subject: &'a str,
+struct Sender {
+    upload: Upload,
     writer: BackupWriter,
 }
 
-impl Sender<'_> {
+impl Sender {
     async fn file(&mut self, name: String, content: String) -> Result<()> {
         self.writer.add(&Entry {
             name: name.into(),
@@ -173,17 +161,8 @@ impl Sender<'_> {
         while self.writer.ready_bytes() >= ready_bytes {
             let chunk = self
                 .writer
-                .take(self.client.max_payload().min(2 * CHUNK_BYTES));
-            self.send(chunk).await?;
-        }
-        Ok(())
-    }
-
-    async fn send(&self, chunk: Bytes) -> Result<()> {
-        let answer = self.client.request(self.subject.to_owned(), chunk).await;
-        let answer = answer.context("the server stopped accepting the restore")?;
-        if !answer.payload.is_empty() {
-            parse::<Value>(&answer.payload).context("the server refused the restore")?;
+                .take(self.upload.chunk_bytes_max().min(2 * CHUNK_BYTES));
+            self.upload.send(chunk).await?;
         }
         Ok(())
     }
@@ -191,9 +170,6 @@ impl Sender<'_> {
     async fn finish(mut self) -> Result<StreamInfo> {
         self.writer.finish();
         self.send_while(1).await?;
-        let end = async_nats::Request::new().timeout(Some(COMPLETION_TIMEOUT));
-        let answer = self.client.send_request(self.subject.to_owned(), end).await;
-        let answer = answer.context("the server did not confirm the restore")?;
-        parse(&answer.payload).context("the server refused the restore")
+        self.upload.finish().await
     }
 }

@@ -5,8 +5,8 @@ mod moment;
 mod plan;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use migrate::endpoint::code;
-use migrate::progress::say;
+use client::progress::say;
+use client::{code, codes};
 use serde_json::{Value, json};
 
 use crate::account::StreamInfo;
@@ -24,7 +24,6 @@ const RUN_KEY: &str = "weir.dev/restore";
 const ATTEMPTS_MAX: u32 = 5;
 /// Failed streams after which no others are tried.
 const FAILURES_MAX: usize = 10;
-const NAME_EXISTS: u64 = 10130;
 
 /// The last message to restore.
 #[derive(Clone, Copy, Debug)]
@@ -240,7 +239,9 @@ impl Restore<'_> {
             )
             .await
             {
-                Err(error) if code(&error) == Some(NAME_EXISTS) && attempts < ATTEMPTS_MAX => {}
+                Err(error)
+                    if code(&error) == Some(codes::RESTORED_STREAM_EXISTS)
+                        && attempts < ATTEMPTS_MAX => {}
                 outcome => return outcome,
             }
         }

@@ -3,7 +3,7 @@
 //! It has a series of its own, so that it is never restored by default, and expires with the series that was restored.
 
 use anyhow::{Context as _, Result};
-use migrate::progress::say;
+use client::progress::say;
 
 use crate::capture::{Stored, capture};
 use crate::format::{Manifest, Selection, Stream, new_id, now_ns};

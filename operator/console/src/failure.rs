@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use client::RequestError;
 use serde_json::json;
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -15,8 +16,17 @@ pub enum Failure {
     #[error("{0}")]
     Unavailable(String),
     /// An error of the JetStream API.
-    #[error("{description} ({code})")]
-    Refused { code: u64, description: String },
+    #[error("{0}")]
+    Refused(RequestError),
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Failure {
+        match error.code() {
+            Some(_) => Failure::Refused(error),
+            None => Failure::Unavailable(error.to_string()),
+        }
+    }
 }
 
 impl IntoResponse for Failure {
@@ -25,7 +35,7 @@ impl IntoResponse for Failure {
             Failure::Denied(_) => StatusCode::FORBIDDEN,
             Failure::Invalid(_) => StatusCode::BAD_REQUEST,
             Failure::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
-            Failure::Refused { .. } => StatusCode::BAD_GATEWAY,
+            Failure::Refused(_) => StatusCode::BAD_GATEWAY,
         };
         (status, Json(json!({"error": self.to_string()}))).into_response()
     }

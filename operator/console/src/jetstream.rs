@@ -1,5 +1,6 @@
 //! Listings of an account's streams and consumers, cut down to what the pages show.
 
+use client::Pager;
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 
@@ -18,7 +19,6 @@ const NAMED_MAX: usize = 10;
 /// Under load, a healthy follower is always a few entries behind. It counts as current up to this lag and this silence.
 const LAG_IN_FLIGHT_MAX: u64 = 100;
 const SILENCE_MAX_NS: u64 = 2_000_000_000;
-const STREAM_NOT_FOUND: u64 = 10059;
 const DEAD_LETTERS_FROM: &str = "weir.dev/dead-letters-from";
 
 #[derive(Default)]
@@ -93,10 +93,7 @@ pub async fn consumers(session: &Session) -> Result<Value, Failure> {
                 all.missing.extend(listing.missing);
             }
             // Deleted since it was listed.
-            Err(Failure::Refused {
-                code: STREAM_NOT_FOUND,
-                ..
-            }) => {}
+            Err(Failure::Refused(error)) if error.is_not_found() => {}
             Err(failure) => failures.push(failure),
         }
     }
@@ -121,22 +118,15 @@ async fn list<'a>(
     field: &str,
     row: fn(&Value) -> Value,
 ) -> Result<Listing, Failure> {
+    // Every page but the last has a row or a missing name.
+    let mut pager = Pager::new(ROWS_MAX);
     let mut listing = Listing::default();
-    let mut offset = 0;
-    loop {
-        let answer = session.ask(page(offset)).await?;
-        let items = |field: &str| answer[field].as_array().map_or(&[][..], Vec::as_slice);
-        listing.rows.extend(items(field).iter().map(row));
-        let missing = items("missing").iter().filter_map(Value::as_str);
-        listing.missing.extend(missing.map(str::to_owned));
-        let count = items(field).len() + items("missing").len();
-        let limit = answer["limit"].as_u64().unwrap_or(u64::MAX) as usize;
-        offset += count.min(limit);
-        // The `total` of a clustered nats-server is that of the page when some of it is missing.
-        if count == 0 || count < limit || offset >= ROWS_MAX {
-            return Ok(listing);
-        }
+    while let Some(offset) = pager.offset().filter(|offset| *offset < ROWS_MAX) {
+        let items = pager.read(session.ask(page(offset)).await?, field);
+        listing.rows.extend(items.iter().map(row));
     }
+    listing.missing = pager.missing;
+    Ok(listing)
 }
 
 fn stream(info: &Value) -> Value {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use client::codes::NO_MESSAGE_FOUND;
 use data_encoding::BASE64;
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::{Value, json};
@@ -17,7 +18,6 @@ const PAGE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Of a payload, and of a header block, that the browser gets. Divisible by 3, so that it is whole groups of base64.
 const SHOWN_BYTES_MAX: usize = 48 * 1024;
 const VALUES_IN_FLIGHT: usize = 4;
-const NO_MESSAGE_FOUND: u64 = 10037;
 
 /// The newest messages that match and have at most the sequence `up_to`, newest first.
 pub async fn page(
@@ -96,10 +96,7 @@ pub async fn keys(
 async fn get(session: &Session, query: Query<'_>) -> Result<Option<Value>, Failure> {
     match session.ask(query).await {
         Ok(mut answer) => Ok(Some(answer["message"].take())),
-        Err(Failure::Refused {
-            code: NO_MESSAGE_FOUND,
-            ..
-        }) => Ok(None),
+        Err(Failure::Refused(error)) if error.code() == Some(NO_MESSAGE_FOUND) => Ok(None),
         Err(failure) => Err(failure),
     }
 }

@@ -78,13 +78,7 @@ impl Session {
             let message = "JetStream does not answer: it is not enabled for this account or domain, or has no leader";
             Failure::Unavailable(message.to_owned())
         })?;
-        match answer.get("error") {
-            None => Ok(answer),
-            Some(error) => Err(Failure::Refused {
-                code: error["err_code"].as_u64().unwrap_or_default(),
-                description: error["description"].as_str().unwrap_or("error").to_owned(),
-            }),
-        }
+        Ok(client::check(answer)?)
     }
 
     /// A request that every server answers. `expected` reads from the first answer how many there are.
@@ -116,10 +110,7 @@ impl Session {
             let message = "the connection to the servers is lost; reconnecting";
             return Err(Failure::Unavailable(message.to_owned()));
         }
-        let subject = match &self.login.domain {
-            Some(domain) => query.subject(&format!("$JS.{domain}.API")),
-            None => query.subject("$JS.API"),
-        };
+        let subject = query.subject(&client::api_prefix(self.login.domain.as_deref()));
         let violations = self.violations.subscribe();
         // A subscription of its own, so that a denied inbox is reported for every request.
         let inbox = client.new_inbox();

@@ -4,9 +4,8 @@
 //! with its [`Phase`]. The update to `Promoted` is the commit point. The last update removes the mark, because an application
 //! can create an existing stream only with an identical configuration.
 
+use client::{StreamInfo, forget_server_metadata, is_local};
 use serde_json::{Value, json};
-
-use crate::model::{Stream, is_local};
 
 const PHASE_KEY: &str = "weir.dev/migration";
 const SUBJECTS_KEY: &str = "weir.dev/migration-subjects";
@@ -38,7 +37,7 @@ impl Phase {
     }
 
     /// `None` for a stream that no migration has made, or that somebody has put to use since.
-    pub fn of(copy: &Stream) -> Option<Phase> {
+    pub fn of(copy: &StreamInfo) -> Option<Phase> {
         let all = [
             Phase::Mirroring,
             Phase::Staged,
@@ -59,12 +58,12 @@ pub fn subjects(config: &Value) -> impl Iterator<Item = &str> {
     list.filter_map(Value::as_str)
 }
 
-pub fn is_fenced(source: &Stream) -> bool {
+pub fn is_fenced(source: &StreamInfo) -> bool {
     source.config["metadata"][SUBJECTS_KEY].is_string()
 }
 
 /// The source's configuration from before it was fenced.
-pub fn unfenced(source: &Stream) -> Value {
+pub fn unfenced(source: &StreamInfo) -> Value {
     let mut config = source.config.clone();
     let noted = config["metadata"][SUBJECTS_KEY].as_str();
     if let Some(Ok(subjects)) = noted.map(serde_json::from_str) {
@@ -74,7 +73,7 @@ pub fn unfenced(source: &Stream) -> Value {
     config
 }
 
-pub fn fenced(source: &Stream) -> Value {
+pub fn fenced(source: &StreamInfo) -> Value {
     let mut config = unfenced(source);
     let noted = Value::from_iter(subjects(&config)).to_string();
     config["metadata"][SUBJECTS_KEY] = noted.into();
@@ -90,7 +89,7 @@ fn without_subjects(mut config: Value) -> Value {
 }
 
 /// The configuration of the target's stream in a phase. For `Mirroring`, see [`mirror`].
-pub fn target(source: &Stream, phase: Phase, replicas: Option<u32>) -> Value {
+pub fn target(source: &StreamInfo, phase: Phase, replicas: Option<u32>) -> Value {
     let mut config = unfenced(source);
     config["metadata"][PHASE_KEY] = phase.text().into();
     if phase == Phase::Done && !source.has("sealed") {
@@ -121,7 +120,7 @@ pub fn unmark(config: &mut Value) {
     }
 }
 
-pub fn mirror(source: &Stream, api: &str, replicas: Option<u32>) -> Value {
+pub fn mirror(source: &StreamInfo, api: &str, replicas: Option<u32>) -> Value {
     let mut config = target(source, Phase::Mirroring, replicas);
     // A mirror cannot have these, or would apply them a second time.
     let own = [
@@ -168,7 +167,7 @@ pub struct ChangedStart<'a> {
     pub start_seq: u64,
 }
 
-pub fn changed_starts<'a>(source: &'a Stream, copy: &Stream) -> Vec<ChangedStart<'a>> {
+pub fn changed_starts<'a>(source: &'a StreamInfo, copy: &StreamInfo) -> Vec<ChangedStart<'a>> {
     let without_start = |entry: &Value| {
         let mut entry = entry.clone();
         remove(&mut entry, &START_KEYS);
@@ -196,15 +195,6 @@ impl ChangedStart<'_> {
     }
 }
 
-pub fn forget_server_metadata(config: &mut Value) {
-    if let Some(metadata) = config.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.retain(|key, _| !key.starts_with("_nats."));
-        if metadata.is_empty() {
-            remove(config, &["metadata"]);
-        }
-    }
-}
-
 pub fn remove(object: &mut Value, keys: &[&str]) {
     if let Some(fields) = object.as_object_mut() {
         fields.retain(|key, _| !keys.contains(&key.as_str()));
@@ -215,10 +205,10 @@ pub fn remove(object: &mut Value, keys: &[&str]) {
 mod tests {
     use super::*;
 
-    fn stream(config: Value) -> Stream {
-        Stream {
+    fn stream(config: Value) -> StreamInfo {
+        StreamInfo {
             config,
-            ..Stream::default()
+            ..StreamInfo::default()
         }
     }
 

@@ -3,20 +3,36 @@
 //! They are paused on both sides while they move, until a time that marks the pause as the migration's own.
 
 use anyhow::{Context as _, Result};
+use client::progress::say;
+use client::{ConsumerInfo, Endpoint, forget_server_metadata};
 use serde_json::{Value, json};
 
 use crate::Migration;
-use crate::config::{forget_server_metadata, remove};
-use crate::endpoint::Endpoint;
-use crate::model::Consumer;
+use crate::config::remove;
 use crate::plan::PAUSE_VERSION;
-use crate::progress::say;
 
 /// Times in nanoseconds end in 2262.
 const PAUSED_UNTIL: &str = "2222-02-22T22:22:22Z";
 const PAUSE_LEVEL: &str = "1";
 
-fn is_held(consumer: &Consumer) -> bool {
+/// The consumers of a stream that the migration moves.
+pub async fn moving(endpoint: &Endpoint, stream: &str) -> Result<Vec<ConsumerInfo>> {
+    let all = endpoint.consumers(stream).await?;
+    Ok(all.into_iter().filter(moves).collect())
+}
+
+/// Ordered consumers and watchers are recreated by their clients, and those of mirrors and sources by the server.
+fn moves(consumer: &ConsumerInfo) -> bool {
+    let is_durable = consumer.config["durable_name"]
+        .as_str()
+        .is_some_and(|name| !name.is_empty());
+    let is_internal = consumer.config["direct"] == true
+        || consumer.config["sourcing"] == true
+        || consumer.config["ack_policy"] == "flow_control";
+    !is_internal && (is_durable || consumer.config["ack_policy"] != "none")
+}
+
+fn is_held(consumer: &ConsumerInfo) -> bool {
     consumer.config["pause_until"] == PAUSED_UNTIL
 }
 
@@ -25,8 +41,7 @@ pub async fn pause(source: &Endpoint, stream: &str) -> Result<()> {
     if source.version() < PAUSE_VERSION {
         return Ok(());
     }
-    for consumer in source
-        .consumers(stream)
+    for consumer in moving(source, stream)
         .await?
         .iter()
         .filter(|consumer| !consumer.paused)
@@ -40,8 +55,7 @@ pub async fn pause(source: &Endpoint, stream: &str) -> Result<()> {
 }
 
 pub async fn resume(endpoint: &Endpoint, stream: &str) -> Result<()> {
-    for consumer in endpoint
-        .consumers(stream)
+    for consumer in moving(endpoint, stream)
         .await?
         .iter()
         .filter(|consumer| is_held(consumer))
@@ -55,7 +69,7 @@ pub async fn resume(endpoint: &Endpoint, stream: &str) -> Result<()> {
 /// A resumed consumer can keep the API level that its pause required, and then differs from the one that an application
 /// creates. An update makes the server compute the level again.
 pub async fn forget_pauses(endpoint: &Endpoint, stream: &str) -> Result<()> {
-    for Consumer { name, config, .. } in endpoint.consumers(stream).await? {
+    for ConsumerInfo { name, config, .. } in moving(endpoint, stream).await? {
         if config["pause_until"].is_null() && config["metadata"]["_nats.req.level"] == PAUSE_LEVEL {
             let body = json!({"stream_name": stream, "config": config, "action": "update"});
             let call = format!("CONSUMER.CREATE.{stream}.{name}");
@@ -68,7 +82,7 @@ pub async fn forget_pauses(endpoint: &Endpoint, stream: &str) -> Result<()> {
 /// Creates the consumers that the target lacks; a backup of a replicated stream can lack some too. Returns how many the
 /// source has.
 pub async fn carry_over(migration: &Migration, stream: &str) -> Result<usize> {
-    let consumers = migration.source.consumers(stream).await?;
+    let consumers = moving(&migration.source, stream).await?;
     for consumer in &consumers {
         let moved = carry_one(migration, stream, consumer).await;
         moved.with_context(|| format!("cannot move consumer {}", consumer.name))?;
@@ -77,7 +91,7 @@ pub async fn carry_over(migration: &Migration, stream: &str) -> Result<usize> {
     Ok(consumers.len())
 }
 
-async fn carry_one(migration: &Migration, stream: &str, consumer: &Consumer) -> Result<()> {
+async fn carry_one(migration: &Migration, stream: &str, consumer: &ConsumerInfo) -> Result<()> {
     let (target, name) = (&migration.target, &consumer.name);
     match target.find_consumer(stream, name).await? {
         // An interrupted run has created it, and perhaps not positioned it.
@@ -114,7 +128,7 @@ async fn carry_one(migration: &Migration, stream: &str, consumer: &Consumer) -> 
     Ok(())
 }
 
-fn config(consumer: &Consumer, replicas: Option<u32>) -> Value {
+fn config(consumer: &ConsumerInfo, replicas: Option<u32>) -> Value {
     let mut config = consumer.config.clone();
     forget_server_metadata(&mut config);
     // A push consumer would deliver from its start at once.

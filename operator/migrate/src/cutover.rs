@@ -7,13 +7,12 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use client::StreamInfo;
+use client::progress::say;
 use serde_json::Value;
 
 use crate::config::{self, Phase};
-use crate::endpoint::Refusal;
-use crate::model::Stream;
 use crate::plan::{Method, Step, is_cut_over};
-use crate::progress::say;
 use crate::{Migration, backup, consumers, derived, live, verify};
 
 /// How long a fenced stream's last sequence must stand still: publishes that it had accepted may still be stored.
@@ -28,7 +27,14 @@ const UNFINISHED: &str = "the target takes the publishes; run again with --cut-o
 )]
 struct OutcomeUnknown;
 
-pub fn outcome_unknown(error: anyhow::Error) -> anyhow::Error {
+pub fn unknown_unless_refused(error: anyhow::Error) -> anyhow::Error {
+    match client::code(&error) {
+        Some(_) => error,
+        None => outcome_unknown(error),
+    }
+}
+
+fn outcome_unknown(error: anyhow::Error) -> anyhow::Error {
     error.context(OutcomeUnknown)
 }
 
@@ -92,7 +98,7 @@ async fn switch(migration: &Migration, name: &str, verified_seq: Option<u64>) ->
 }
 
 /// Returns the stream once it stores nothing more.
-async fn fence(migration: &Migration, name: &str) -> Result<Stream> {
+async fn fence(migration: &Migration, name: &str) -> Result<StreamInfo> {
     let source = &migration.source;
     let stream = source.stream(name).await?;
     if stream.has("sealed") {
@@ -112,7 +118,7 @@ async fn fence(migration: &Migration, name: &str) -> Result<Stream> {
     bail!("the source keeps storing messages; is something resetting its subjects?")
 }
 
-async fn by_backup(migration: &Migration, original: &Stream) -> Result<()> {
+async fn by_backup(migration: &Migration, original: &StreamInfo) -> Result<()> {
     let name = original.name();
     // Schedules are restored only together with their subjects, and a stream with origins starts to consume them.
     let is_staged = !original.has_origins() && !original.has("allow_msg_schedules");
@@ -143,7 +149,7 @@ async fn by_backup(migration: &Migration, original: &Stream) -> Result<()> {
     }
 }
 
-async fn promote(migration: &Migration, original: &Stream) -> Result<()> {
+async fn promote(migration: &Migration, original: &StreamInfo) -> Result<()> {
     let name = original.name();
     let now = migration.source.stream(name).await?;
     let is_unchanged = now.state.last_seq == original.state.last_seq || now.grows_by_itself();
@@ -154,10 +160,8 @@ async fn promote(migration: &Migration, original: &Stream) -> Result<()> {
     let config = target_config(migration, original, Phase::Promoted).await?;
     // Not repeated: the refusal of a second attempt would say nothing of the first.
     let call = format!("STREAM.UPDATE.{name}");
-    match migration.target.call_once::<Value>(&call, &config).await {
-        Err(error) if !error.is::<Refusal>() => Err(outcome_unknown(error)),
-        result => result.map(drop),
-    }
+    let updated = migration.target.call_once::<Value>(&call, &config).await;
+    updated.map(drop).map_err(unknown_unless_refused)
 }
 
 /// Gives the promoted stream its consumers, and verifies that it follows its origins.
@@ -185,7 +189,11 @@ pub async fn finish(migration: &Migration, name: &str) -> Result<()> {
     finished.await.context(UNFINISHED)
 }
 
-async fn target_config(migration: &Migration, original: &Stream, phase: Phase) -> Result<Value> {
+async fn target_config(
+    migration: &Migration,
+    original: &StreamInfo,
+    phase: Phase,
+) -> Result<Value> {
     let mut config = config::target(original, phase, migration.choices.replicas);
     let mut last_seqs = BTreeMap::new();
     for name in original.local_origins() {

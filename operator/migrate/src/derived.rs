@@ -4,11 +4,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use client::SourceInfo;
+use client::progress::say;
 
 use crate::Migration;
 use crate::config::{self, Phase};
-use crate::model::Following;
-use crate::progress::say;
 
 /// How long a stream may take to source the rest of its fenced origins.
 const SOURCING_TIMEOUT: Duration = Duration::from_secs(60);
@@ -55,11 +55,11 @@ pub async fn await_on_target(migration: &Migration, name: &str) -> Result<()> {
         let (mut reached, mut since) = (0, Instant::now());
         loop {
             let copy = target.stream(name).await?;
-            let position = |status: &Following| match copy.mirror {
+            let position = |status: &SourceInfo| match copy.mirror {
                 Some(_) => copy.state.last_seq,
                 None => status.seq,
             };
-            let has_caught_up = |status: &Following| {
+            let has_caught_up = |status: &SourceInfo| {
                 is_attached(status) && (status.lag == 0 || position(status) >= goal)
             };
             let statuses = || copy.following(origin);
@@ -84,7 +84,7 @@ pub async fn await_on_target(migration: &Migration, name: &str) -> Result<()> {
     Ok(())
 }
 
-fn is_attached(status: &Following) -> bool {
+fn is_attached(status: &SourceInfo) -> bool {
     status.active >= 0 && status.error.is_none()
 }
 

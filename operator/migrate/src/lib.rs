@@ -12,23 +12,21 @@ mod config;
 mod consumers;
 mod cutover;
 mod derived;
-pub mod endpoint;
 mod live;
-mod model;
 mod plan;
-pub mod progress;
 mod reader;
 pub mod redrive;
+mod survey;
 mod verify;
 
 use anyhow::{Context as _, Result, ensure};
+use client::Endpoint;
+use client::progress::say;
 
-pub use endpoint::{Endpoint, Login};
 pub use plan::{Choices, Plan};
 
-use model::{Link, Survey};
 use plan::{Method, Step};
-use progress::say;
+use survey::Survey;
 
 /// The domain under which the target reaches a source that has none of its own, through a subject mapping.
 const MAPPED_DOMAIN: &str = "old";
@@ -42,16 +40,7 @@ pub struct Migration {
 impl Migration {
     /// Looks at both systems and changes neither.
     pub async fn plan(&self) -> Result<Plan> {
-        let (source, target) = tokio::try_join!(self.source.survey(), self.target.survey())?;
-        let link = self.find_link(&source).await;
-        plan::plan(
-            &Survey {
-                source,
-                target,
-                link,
-            },
-            &self.choices,
-        )
+        plan::plan(&Survey::take(self).await?, &self.choices)
     }
 
     /// Mirrors the streams that move live, and verifies them. They keep following the source afterwards.
@@ -132,28 +121,5 @@ impl Migration {
             kept.join(", ")
         );
         Ok(())
-    }
-
-    /// The link works if a prefix leads from the target to the source's own streams.
-    async fn find_link(&self, source: &model::System) -> Link {
-        let own_domain = source.domain.clone();
-        let domains = match &self.choices.source_domain {
-            Some(domain) => vec![domain.clone()],
-            None => own_domain
-                .into_iter()
-                .chain([MAPPED_DOMAIN.to_owned()])
-                .collect(),
-        };
-        let Some(stream) = source.streams.first() else {
-            return Link::Missing;
-        };
-        for domain in domains {
-            let api = format!("$JS.{domain}.API");
-            let seen = self.target.probe(&api, stream.name()).await;
-            if seen.is_some_and(|seen| seen.is_same_as(stream)) {
-                return Link::Up { api };
-            }
-        }
-        Link::Missing
     }
 }

@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
+use client::StreamInfo;
+use client::progress::{Progress, say};
 
 use crate::config::{self, Phase};
-use crate::model::{Link, Stream};
-use crate::progress::{Progress, say};
+use crate::survey::Link;
 use crate::{Migration, verify};
 
 /// How long a mirror may make no progress, before and while publishes are stopped.
@@ -59,7 +60,11 @@ pub async fn copy(migration: &Migration, name: &str) -> Result<u64> {
 }
 
 /// With the source fenced: brings the mirror to exactly the source's state.
-pub async fn complete(migration: &Migration, original: &Stream, verified_seq: u64) -> Result<()> {
+pub async fn complete(
+    migration: &Migration,
+    original: &StreamInfo,
+    verified_seq: u64,
+) -> Result<()> {
     let Migration { source, target, .. } = migration;
     let (name, last_seq) = (original.name(), original.state.last_seq);
     catch_up(migration, original, FENCED_STALL_MAX).await?;
@@ -70,7 +75,7 @@ pub async fn complete(migration: &Migration, original: &Stream, verified_seq: u6
         "the target is ahead of the source, which may have been recreated; start again with --undo"
     );
     // Expiry moves the first sequence all the time, so the gaps after it are compared.
-    let gaps = |stream: &Stream| {
+    let gaps = |stream: &StreamInfo| {
         let state = stream.state;
         (state.last_seq + 1)
             .saturating_sub(state.first_seq.max(1))
@@ -92,7 +97,7 @@ pub async fn complete(migration: &Migration, original: &Stream, verified_seq: u6
 }
 
 /// Waits until the mirror has reached the last sequence that `original` shows.
-async fn catch_up(migration: &Migration, original: &Stream, stall_max: Duration) -> Result<()> {
+async fn catch_up(migration: &Migration, original: &StreamInfo, stall_max: Duration) -> Result<()> {
     let (name, goal) = (original.name(), original.state.last_seq);
     let base = original.state.first_seq.saturating_sub(1);
     let mut progress = Progress::new(name, "copying", goal.saturating_sub(base), "sequences");

@@ -3,10 +3,11 @@
 mod text;
 
 use anyhow::{Result, bail, ensure};
+use client::{ConsumerInfo, StreamInfo, StreamState};
 use serde_json::Value;
 
 use crate::config::{self, Phase};
-use crate::model::{Link, State, Stream, Survey};
+use crate::survey::{Link, Survey};
 
 /// The first version with stream metadata, where the state of a migration is kept.
 const SOURCE_VERSION_MIN: (u32, u32) = (2, 10);
@@ -54,7 +55,7 @@ pub struct Plan {
 pub(crate) struct Step {
     pub name: String,
     pub method: Method,
-    state: State,
+    state: StreamState,
     consumers: usize,
     notes: Vec<String>,
     /// The streams that copy it, if it has interest retention and so would remove messages until they have moved.
@@ -136,20 +137,20 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
             );
         }
     }
-    let is_chosen = |stream: &&Stream| {
+    let is_chosen = |stream: &&StreamInfo| {
         let is_in = |names: &[String]| names.iter().any(|name| name == stream.name());
         (choices.streams.is_empty() || is_in(&choices.streams)) && !is_in(&choices.skipped)
     };
     let chosen = source.streams.iter().filter(is_chosen);
-    let (mqtt, mut waiting): (Vec<&Stream>, Vec<&Stream>) =
+    let (mqtt, mut waiting): (Vec<&StreamInfo>, Vec<&StreamInfo>) =
         chosen.partition(|stream| stream.name().starts_with(MQTT_PREFIX));
     waiting.sort_by_key(|stream| stream.name());
     let mut steps: Vec<Step> = Vec::new();
     while !waiting.is_empty() {
         let is_waiting = |name: &str| waiting.iter().any(|stream| stream.name() == name);
-        let is_ready = |stream: &&Stream| !stream.local_origins().any(is_waiting);
+        let is_ready = |stream: &&StreamInfo| !stream.local_origins().any(is_waiting);
         // Copies come right after their origins, whose limits may remove messages meanwhile.
-        let is_ready_copy = |stream: &&Stream| is_ready(stream) && stream.has_origins();
+        let is_ready_copy = |stream: &&StreamInfo| is_ready(stream) && stream.has_origins();
         let next = waiting.iter().position(is_ready_copy);
         let next = next.or_else(|| waiting.iter().position(is_ready));
         // In a cycle none is first, and each is blocked by its origin.
@@ -178,7 +179,7 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
             name: stream.name().to_owned(),
             dependants: dependants.iter().map(|it| it.name().to_owned()).collect(),
             state: stream.state,
-            consumers: stream.consumers.len(),
+            consumers: source.consumers_of(stream).len(),
             notes: match method {
                 Method::Live | Method::Backup(_) => notes(stream, &method, survey),
                 Method::Done => Vec::from_iter(leftovers(stream, survey)),
@@ -208,7 +209,7 @@ fn blocked(reason: impl Into<String>, remedy: impl Into<String>) -> Method {
 }
 
 /// Whether the target has taken over. Applications that update the stream afterwards may remove its mark.
-pub fn is_cut_over(source: &Stream, copy: &Stream) -> bool {
+pub fn is_cut_over(source: &StreamInfo, copy: &StreamInfo) -> bool {
     let takes_no_publishes = config::is_fenced(source) || source.has("sealed");
     match Phase::of(copy) {
         Some(Phase::Mirroring | Phase::Staged) => false,
@@ -217,7 +218,7 @@ pub fn is_cut_over(source: &Stream, copy: &Stream) -> bool {
     }
 }
 
-fn method(stream: &Stream, survey: &Survey, choices: &Choices, earlier: &[Step]) -> Method {
+fn method(stream: &StreamInfo, survey: &Survey, choices: &Choices, earlier: &[Step]) -> Method {
     let name = stream.name();
     let copy = survey.target.stream(name);
     let phase = copy.and_then(Phase::of);
@@ -261,7 +262,7 @@ fn method(stream: &Stream, survey: &Survey, choices: &Choices, earlier: &[Step])
 
 /// What keeps a stream from moving in any way.
 fn obstacle(
-    stream: &Stream,
+    stream: &StreamInfo,
     survey: &Survey,
     choices: &Choices,
     earlier: &[Step],
@@ -278,7 +279,7 @@ fn obstacle(
         ));
     }
     let original = config::unfenced(stream);
-    let overlaps = |other: &&Stream| {
+    let overlaps = |other: &&StreamInfo| {
         let is_taken = |own: &str| {
             config::subjects(&other.config)
                 .any(|its| subject::overlaps(own.as_bytes(), its.as_bytes()))
@@ -319,7 +320,7 @@ fn obstacle(
 }
 
 fn why_not_live(
-    stream: &Stream,
+    stream: &StreamInfo,
     survey: &Survey,
     choices: &Choices,
     is_mirrored: bool,
@@ -327,7 +328,7 @@ fn why_not_live(
     let is_interest = stream.config["retention"] == "interest";
     // One for the verification, and one for the mirror.
     let consumers = stream.state.consumer_count + if is_mirrored { 1 } else { 2 };
-    let mut origins = survey.source.streams.iter().flat_map(Stream::origins);
+    let mut origins = survey.source.streams.iter().flat_map(StreamInfo::origins);
     let has_durable_reader =
         origins.any(|origin| origin["name"] == stream.name() && origin["consumer"].is_object());
     let reasons = [
@@ -357,7 +358,7 @@ fn why_not_live(
             "a mirror of an interest stream needs nats-server 2.14",
         ),
         (
-            is_interest && stream.consumers.is_empty(),
+            is_interest && survey.source.consumers_of(stream).is_empty(),
             "a mirror would consume an interest stream without consumers",
         ),
         (
@@ -375,8 +376,9 @@ fn why_not_live(
     if let Some((_, reason)) = reasons.into_iter().find(|(applies, _)| *applies) {
         return Some(reason.to_owned());
     }
-    let fixed = stream
-        .consumers
+    let fixed = survey
+        .source
+        .consumers_of(stream)
         .iter()
         .find(|consumer| !consumer.can_be_reset());
     fixed.filter(|_| !choices.rewrite_consumers).map(|consumer| {
@@ -389,7 +391,7 @@ fn why_not_live(
 }
 
 /// A note for a moved stream whose configuration still has additions of the migration.
-fn leftovers(stream: &Stream, survey: &Survey) -> Option<String> {
+fn leftovers(stream: &StreamInfo, survey: &Survey) -> Option<String> {
     let copy = survey.target.stream(stream.name())?;
     let differs = Phase::of(copy).is_some() || !config::changed_starts(stream, copy).is_empty();
     (differs && !copy.has("sealed"))
@@ -397,7 +399,7 @@ fn leftovers(stream: &Stream, survey: &Survey) -> Option<String> {
 }
 
 /// What the user should know before the cut-over.
-fn notes(stream: &Stream, method: &Method, survey: &Survey) -> Vec<String> {
+fn notes(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
     let mut notes = Vec::new();
     let mut note = |applies: bool, text: &str| notes.extend(applies.then(|| text.to_owned()));
     note(
@@ -408,10 +410,10 @@ fn notes(stream: &Stream, method: &Method, survey: &Survey) -> Vec<String> {
         stream.name().starts_with("KV_") || stream.name().starts_with("OBJ_"),
         "its clients must reconnect to the target at the cut-over",
     );
-    let is_active =
-        |consumer: &crate::model::Consumer| consumer.num_waiting > 0 || consumer.push_bound;
+    let is_active = |consumer: &ConsumerInfo| consumer.num_waiting > 0 || consumer.push_bound;
     note(
-        survey.source.version < PAUSE_VERSION && stream.consumers.iter().any(is_active),
+        survey.source.version < PAUSE_VERSION
+            && survey.source.consumers_of(stream).iter().any(is_active),
         "nats-server 2.10 cannot pause consumers: stop its workers first, or they will get messages twice",
     );
     let is_owner = |key: &String| key == "weir.dev/owner" || key.starts_with("io.nats.nack");
@@ -440,8 +442,9 @@ fn notes(stream: &Stream, method: &Method, survey: &Survey) -> Vec<String> {
         "its sources get an opt_start_seq until they have a position on the target",
     );
     if *method == Method::Live {
-        let fixed = stream
-            .consumers
+        let fixed = survey
+            .source
+            .consumers_of(stream)
             .iter()
             .filter(|consumer| !consumer.can_be_reset());
         notes.extend(fixed.map(|consumer| {

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
+use client::Endpoint;
 use futures::StreamExt as _;
 use serde_json::{Value, json};
-
-use crate::endpoint::Endpoint;
 
 const BATCH_MESSAGES: u64 = 2048;
 const BATCH_BYTES: usize = 8 * 1024 * 1024;

@@ -8,14 +8,13 @@ mod letter;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use async_nats::HeaderMap;
 use bytes::Bytes;
+use client::Endpoint;
 use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::Value;
-
-use crate::endpoint::{self, ATTEMPTS_MAX, Endpoint, RETRY_DELAY, TEMPORARILY_UNAVAILABLE};
 
 pub use letter::Letter;
 
@@ -227,20 +226,10 @@ impl Redrive<'_> {
     }
 
     async fn publish(&self, one: &Return) -> Result<()> {
-        let is_repeatable = one.headers.get("Nats-Msg-Id").is_some();
-        for _ in 1..ATTEMPTS_MAX {
-            match self.publish_once(one).await {
-                Err(error)
-                    if is_repeatable
-                        && endpoint::code(&error)
-                            .is_none_or(|code| code == TEMPORARILY_UNAVAILABLE) =>
-                {
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-                outcome => return outcome,
-            }
+        match one.headers.get("Nats-Msg-Id") {
+            Some(_) => client::retry(|| self.publish_once(one)).await,
+            None => self.publish_once(one).await,
         }
-        self.publish_once(one).await
     }
 
     async fn publish_once(&self, one: &Return) -> Result<()> {
@@ -252,13 +241,7 @@ impl Redrive<'_> {
         if !one.headers.is_empty() {
             request = request.headers(one.headers.clone());
         }
-        let answer = self
-            .endpoint
-            .client
-            .send_request(one.subject.clone(), request)
-            .await;
-        let answer = answer.map_err(|error| anyhow!("no response: {error}"))?;
-        let ack: Ack = endpoint::parse(&answer.payload)?;
+        let ack: Ack = self.endpoint.send(&one.subject, request).await?;
         ensure!(
             ack.stream == one.origin,
             "the stream {:?} answered",
@@ -287,11 +270,9 @@ impl Origin {
         };
         let mut interest = None;
         if stream.config["retention"] == "interest" {
-            let consumers: Vec<Value> = endpoint
-                .list(&format!("CONSUMER.LIST.{name}"), "consumers")
-                .await?;
+            let consumers = endpoint.consumers(name).await?;
             let filters = consumers.iter().flat_map(|consumer| {
-                let config = &consumer["config"];
+                let config = &consumer.config;
                 let mut filters = Vec::from_iter(texts(&config["filter_subjects"]));
                 filters.extend(
                     config["filter_subject"]

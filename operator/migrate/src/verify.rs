@@ -5,13 +5,12 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use client::progress::Progress;
+use client::{Endpoint, StreamInfo, StreamState};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::json;
 
 use crate::Migration;
-use crate::endpoint::{Endpoint, Refusal};
-use crate::model::{State, Stream};
-use crate::progress::Progress;
 use crate::reader::Reader;
 
 /// Messages whose content is compared after a restore.
@@ -99,24 +98,9 @@ async fn walk(
                     gone.has(seq).await?,
                     "reading the source skipped message {seq}; try again"
                 );
-                delete(&migration.target, name, seq).await?;
+                migration.target.delete_message(name, seq).await?;
             }
         }
-    }
-}
-
-async fn delete(target: &Endpoint, name: &str, seq: u64) -> Result<()> {
-    let body = json!({"seq": seq, "no_erase": true});
-    match target
-        .act(&format!("STREAM.MSG.DELETE.{name}"), &body)
-        .await
-    {
-        // Its limits may have removed the message first, which servers report with various codes.
-        Err(error) if error.is::<Refusal>() => match target.first_from(name, seq).await? {
-            Some(found) if found.seq == seq => Err(error),
-            _ => Ok(()),
-        },
-        result => result,
     }
 }
 
@@ -149,8 +133,8 @@ impl Gone<'_> {
 pub async fn restored(
     migration: &Migration,
     name: &str,
-    before: State,
-    copy: State,
+    before: StreamState,
+    copy: StreamState,
 ) -> Result<u64> {
     let Migration { source, target, .. } = migration;
     // Acknowledgements and expiry go on, and so may a mirror.
@@ -204,7 +188,7 @@ pub async fn restored(
 }
 
 /// Whether a restored stream has stored new messages already, for which its limits may have removed old ones.
-fn may_have_displaced(copy: &Stream, before: State) -> bool {
+fn may_have_displaced(copy: &StreamInfo, before: StreamState) -> bool {
     let limits = ["max_msgs", "max_bytes", "max_msgs_per_subject"];
     copy.state.last_seq > before.last_seq
         && (copy.has("allow_rollup_hdrs") || limits.iter().any(|name| copy.limit(name).is_some()))

@@ -12,7 +12,7 @@ use api::cluster::MQTT_STREAM_PREFIX;
 use api::{AccountRef, Connection, Kind};
 use serde_json::{Map, Value, json};
 
-use crate::broker::{Broker, Caller, RequestError, call};
+use crate::broker::{Broker, Caller, RequestError};
 use crate::config::{Config, compare};
 use crate::dereference::{AckCeilings, Place, References};
 use crate::observe::{Freshness, Listings, Observer};
@@ -20,7 +20,7 @@ use crate::validate::{Address, Validated, complete_consumer, validate};
 use names::Names;
 
 /// More pages than any server has.
-const PAGES_MAX: u32 = 10_000;
+const PAGES_MAX: usize = 10_000;
 
 /// Where the resources are to belong.
 #[derive(Clone, Debug, PartialEq)]
@@ -122,22 +122,9 @@ async fn pages(
     request: &str,
     field: &str,
 ) -> Result<Vec<Value>, RequestError> {
-    let subject = observer.subject(request);
-    let mut all = Vec::new();
-    for _ in 0..PAGES_MAX {
-        let from = json!({ "offset": all.len() });
-        let mut page = call(observer.broker, observer.caller, &subject, &from).await?;
-        let total = page["total"].as_u64().unwrap_or_default();
-        let Value::Array(found) = page[field].take() else {
-            break;
-        };
-        if found.is_empty() {
-            break;
-        }
-        all.extend(found);
-        if all.len() as u64 >= total {
-            break;
-        }
+    let (mut pager, mut all) = (client::Pager::new(PAGES_MAX), Vec::new());
+    while let Some(offset) = pager.offset() {
+        all.extend(pager.read(observer.page(request, offset).await?, field));
     }
     Ok(all)
 }

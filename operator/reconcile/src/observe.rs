@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::Pager;
 use k8s_openapi::jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -14,7 +15,7 @@ use crate::validate::Address;
 /// So many questions about single streams within one age are cheaper than a list.
 const QUESTIONS_BEFORE_LIST: u32 = 16;
 /// Lists longer than this are not kept. A page holds 256 streams.
-const PAGES_MAX: u32 = 64;
+const PAGES_MAX: usize = 64;
 
 /// Asks as one caller within one JetStream domain.
 #[derive(Clone, Copy)]
@@ -64,10 +65,7 @@ impl Listings {
 
 impl Observer<'_> {
     pub(crate) fn subject(&self, request: &str) -> String {
-        match self.domain {
-            Some(domain) => format!("$JS.{domain}.API.{request}"),
-            None => format!("$JS.API.{request}"),
-        }
+        format!("{}.{request}", client::api_prefix(self.domain))
     }
 
     /// What the server says about an asset, if it has it.
@@ -135,27 +133,21 @@ impl Observer<'_> {
 
     /// All streams of the account; nothing if there are too many.
     async fn list(&self) -> Result<Option<HashMap<String, Box<str>>>, RequestError> {
-        let subject = self.subject("STREAM.LIST");
+        let mut pager = Pager::new(PAGES_MAX);
         let mut streams = HashMap::new();
-        let mut offset = 0;
-        for _ in 0..PAGES_MAX {
-            let from = json!({ "offset": offset });
-            let page = call(self.broker, self.caller, &subject, &from).await?;
-            let found = page["streams"]
-                .as_array()
-                .map(Vec::as_slice)
-                .unwrap_or_default();
-            for info in found {
+        while let Some(offset) = pager.offset() {
+            for info in pager.read(self.page("STREAM.LIST", offset).await?, "streams") {
                 if let Some(name) = info["config"]["name"].as_str() {
                     streams.insert(name.to_owned(), info.to_string().into_boxed_str());
                 }
             }
-            offset += found.len() as u64;
-            if found.is_empty() || offset >= page["total"].as_u64().unwrap_or_default() {
-                return Ok(Some(streams));
-            }
         }
-        Ok(None)
+        Ok(pager.is_complete.then_some(streams))
+    }
+
+    pub(crate) async fn page(&self, request: &str, offset: usize) -> Result<Value, RequestError> {
+        let from = json!({ "offset": offset });
+        call(self.broker, self.caller, &self.subject(request), &from).await
     }
 
     fn listing(&self) -> SharedListing {

@@ -130,8 +130,8 @@ impl Flags {
         &self,
         (urls, caller): (Vec<String>, Caller),
         domain: Option<String>,
-    ) -> (migrate::Login, ConnectOptions) {
-        let login = migrate::Login {
+    ) -> (client::Login, ConnectOptions) {
+        let login = client::Login {
             urls,
             creds: None,
             ca: self.tlsca.clone(),

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::Args;
-use migrate::{Choices, Endpoint, Login, Migration};
+use client::{Endpoint, Login};
+use migrate::{Choices, Migration};
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
@@ -85,9 +86,10 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         identity: options.to_tlscert.zip(options.to_tlskey),
         domain: None,
     };
+    let named = || async_nats::ConnectOptions::new().name("weir migrate");
     let migration = Migration {
-        source: Endpoint::connect("source", &source).await?,
-        target: Endpoint::connect("target", &target).await?,
+        source: Endpoint::connect("source", &source, named()).await?,
+        target: Endpoint::connect("target", &target, named()).await?,
         choices: Choices {
             streams: options.stream,
             skipped: options.skip,

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::ensure;
 use clap::Args;
-use migrate::Endpoint;
+use client::Endpoint;
 use migrate::redrive::{Letter, Redrive, Selection, Summary};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -59,7 +59,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     let resolved = options.login.resolve(&options.server)?;
     let (login, connecting) = options.login.flags.endpoint(resolved, options.domain);
     let connecting = connecting.name("weir redrive");
-    let endpoint = Endpoint::connect_with("server", &login, connecting).await?;
+    let endpoint = Endpoint::connect("server", &login, connecting).await?;
     let stop = AtomicBool::new(false);
     let redrive = Redrive {
         endpoint: &endpoint,

@@ -1,39 +1,42 @@
 use serde_json::json;
 
 use super::*;
-use crate::model::{Consumer, System};
+use crate::survey::System;
 
-fn stream(name: &str, options: Value) -> Stream {
+fn stream(name: &str, options: Value) -> StreamInfo {
     let mut config =
         json!({"name": name, "subjects": [name], "retention": "limits", "storage": "file"});
     config
         .as_object_mut()
         .unwrap()
         .extend(options.as_object().unwrap().clone());
-    Stream {
+    StreamInfo {
         config,
         created: "earlier".to_owned(),
-        ..Stream::default()
+        ..StreamInfo::default()
     }
 }
 
-fn copy(config: Value) -> Stream {
-    Stream {
+fn copy(config: Value) -> StreamInfo {
+    StreamInfo {
         config,
-        ..Stream::default()
+        ..StreamInfo::default()
     }
 }
 
-fn with_consumer(mut stream: Stream, policy: &str) -> Stream {
-    stream.consumers.push(Consumer {
+/// Gives the source's first stream a consumer.
+fn with_consumer(mut survey: Survey, policy: &str) -> Survey {
+    let consumer = ConsumerInfo {
         name: "c".to_owned(),
         config: json!({"deliver_policy": policy}),
-        ..Consumer::default()
-    });
-    stream
+        ..ConsumerInfo::default()
+    };
+    let stream = survey.source.streams[0].name().to_owned();
+    survey.source.consumers.insert(stream, vec![consumer]);
+    survey
 }
 
-fn survey(source: Vec<Stream>, target: Vec<Stream>) -> Survey {
+fn survey(source: Vec<StreamInfo>, target: Vec<StreamInfo>) -> Survey {
     let system = |streams| System {
         version: (2, 15),
         streams,
@@ -84,9 +87,9 @@ fn what_a_mirror_would_harm_or_miss_goes_by_backup() {
 
 #[test]
 fn the_version_of_the_source_limits_the_methods() {
-    let interest = with_consumer(stream("I", json!({"retention": "interest"})), "all");
+    let interest = stream("I", json!({"retention": "interest"}));
     let queue = stream("Q", json!({"retention": "workqueue", "storage": "memory"}));
-    let mut survey = survey(vec![interest, queue], vec![]);
+    let mut survey = with_consumer(survey(vec![interest, queue], vec![]), "all");
     assert_eq!(by_default(&survey), "I:Live Q:Backup");
     survey.source.version = (2, 10);
     assert_eq!(by_default(&survey), "I:Backup Q:Blocked");
@@ -96,7 +99,7 @@ fn the_version_of_the_source_limits_the_methods() {
 
 #[test]
 fn consumers_are_rewritten_only_on_request() {
-    let survey = survey(vec![with_consumer(stream("S", json!({})), "new")], vec![]);
+    let survey = with_consumer(survey(vec![stream("S", json!({}))], vec![]), "new");
     assert_eq!(by_default(&survey), "S:Backup");
     let choices = Choices {
         rewrite_consumers: true,

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use async_nats::{HeaderMap, HeaderName, HeaderValue};
 use bytes::Bytes;
 
-use crate::endpoint::Stored;
+use client::StoredMessage;
 
 const PREFIX: &str = "Weir-Dead-Letter-";
 /// Starts the name of a header of the original that was renamed.
@@ -24,7 +24,7 @@ pub struct Letter {
 }
 
 impl Letter {
-    pub(super) fn new(stored: Stored) -> Result<Letter> {
+    pub(super) fn new(stored: StoredMessage) -> Result<Letter> {
         let decode = |text: &str| {
             let bytes = data_encoding::BASE64.decode(text.as_bytes());
             bytes.context("the server sent a message that is not base64")

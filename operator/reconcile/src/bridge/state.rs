@@ -2,14 +2,13 @@
 
 use api::{Account, Bridge};
 use bridge_spec::{STATE_BUCKET, state_stream, state_stream_config};
+use client::codes::NOT_ENABLED_FOR_ACCOUNT;
 use serde_json::{Value, json};
 
 use super::Health;
 use crate::bootstrap::RootsError;
 use crate::broker::{Caller, RequestError, call};
 use crate::pass::Reconciler;
-
-const JETSTREAM_DISABLED: u64 = 10039;
 
 impl Reconciler {
     /// Creates the state bucket of a valid Bridge, with at least as many replicas as its stream has.
@@ -73,7 +72,7 @@ impl Reconciler {
             match call(self.broker(), &caller, &subject, &body).await {
                 Ok(_)
                 | Err(RequestError::Refused {
-                    error_code: JETSTREAM_DISABLED,
+                    error_code: NOT_ENABLED_FOR_ACCOUNT,
                     ..
                 }) => {}
                 Err(error) if error.is_not_found() => {}

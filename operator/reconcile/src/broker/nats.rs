@@ -10,7 +10,7 @@ use async_nats::connection::State;
 use async_nats::rustls::pki_types::pem::PemObject;
 use async_nats::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use async_nats::rustls::{self, ClientConfig, RootCertStore};
-use async_nats::{Auth, Client, ConnectOptions, RequestErrorKind};
+use async_nats::{Auth, Client, ConnectOptions};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use identity::Creds;
@@ -154,15 +154,7 @@ impl Broker for Servers {
             let request = async_nats::Request::new()
                 .payload(payload.into())
                 .timeout(Some(timeout));
-            let answer = client.send_request(subject.to_owned(), request).await;
-            let answer = answer.map_err(|error| match error.kind() {
-                RequestErrorKind::NoResponders | RequestErrorKind::TimedOut => {
-                    let subject = subject.to_owned();
-                    RequestError::NoAnswer { subject }
-                }
-                _ => RequestError::NotReachable(error.to_string()),
-            })?;
-            Ok(answer.payload.to_vec())
+            Ok(client::request(&client, subject, request).await?.to_vec())
         }
         .boxed()
     }

@@ -6,7 +6,7 @@ use identity::jwt::AccountClaims;
 
 use super::{Error, Registry};
 use crate::bootstrap::RootsError;
-use crate::broker::{REQUEST_TIMEOUT, RequestError, call, read_answer};
+use crate::broker::{REQUEST_TIMEOUT, RequestError, call};
 
 impl Registry<'_> {
     /// Public keys of the accounts on the brokers, without the system account.
@@ -65,7 +65,7 @@ impl Registry<'_> {
         let request = self
             .broker
             .request(&system, subject, token.into_bytes(), REQUEST_TIMEOUT);
-        read_answer(subject, &request.await?).map(drop)
+        client::parse::<serde_json::Value>(subject, &request.await?).map(drop)
     }
 }
 

@@ -63,20 +63,13 @@ async fn first_retained(
     registry: Registry<'_>,
     caller: &Caller,
 ) -> Result<Option<String>, RequestError> {
-    let mut offset = 0;
-    for _ in 0..MAX_PAGES {
+    let mut pager = client::Pager::new(MAX_PAGES);
+    while let Some(offset) = pager.offset() {
         let from = json!({ "offset": offset });
         let page = call(registry.broker, caller, "$JS.API.STREAM.LIST", &from).await?;
-        let streams = page["streams"]
-            .as_array()
-            .map(Vec::as_slice)
-            .unwrap_or_default();
+        let streams = pager.read(page, "streams");
         if let Some(info) = streams.iter().find(|info| is_retained(registry, info)) {
             return Ok(info["config"]["name"].as_str().map(str::to_owned));
-        }
-        offset += streams.len() as u64;
-        if streams.is_empty() || offset >= page["total"].as_u64().unwrap_or_default() {
-            break;
         }
     }
     Ok(None)

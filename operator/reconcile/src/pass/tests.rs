@@ -359,8 +359,9 @@ fn many_streams_are_compared_with_one_list() {
     world.broker.requests();
     let report = world.pass(&set);
     assert!(report.is_synced() && report.changed().count() == 0);
-    // The account's claims and usage, some streams one by one, pages of two, and the enforcement's list and claims.
-    assert_eq!(world.broker.requests(), 3 + 15 + 20 + 2);
+    // The account's claims and usage, some streams one by one, pages of two up to the first that is not full, and the
+    // enforcement's list and claims.
+    assert_eq!(world.broker.requests(), 3 + 15 + 21 + 2);
     world.broker.meddle("s39", "max_age", 5.into());
     world.clock.fetch_add(1000, Ordering::Relaxed);
     let report = world.pass(&set);

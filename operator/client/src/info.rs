@@ -1,55 +1,25 @@
-//! What the JetStream API tells of a system. Configurations stay JSON, so that options unknown here move too.
+//! Streams, consumers and messages as the API returns them. Configurations stay JSON, so that unknown fields pass through.
 
 use serde::Deserialize;
 use serde_json::Value;
 
-pub struct Survey {
-    pub source: System,
-    pub target: System,
-    pub link: Link,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Link {
-    /// The target reaches the source's JetStream API under this prefix.
-    Up {
-        api: String,
-    },
-    Missing,
-}
-
-/// One account on a server or cluster.
-#[derive(Default)]
-pub struct System {
-    /// Major and minor.
-    pub version: (u32, u32),
-    pub domain: Option<String>,
-    pub is_clustered: bool,
-    pub streams: Vec<Stream>,
-}
-
-impl System {
-    pub fn stream(&self, name: &str) -> Option<&Stream> {
-        self.streams.iter().find(|stream| stream.name() == name)
-    }
-}
-
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct Stream {
+pub struct StreamInfo {
     pub config: Value,
+    pub state: StreamState,
+    #[serde(default)]
     pub created: String,
-    pub state: State,
-    pub mirror: Option<Following>,
-    pub sources: Vec<Following>,
-    /// Those that move; filled in by a survey of the source.
-    #[serde(skip)]
-    pub consumers: Vec<Consumer>,
+    pub mirror: Option<SourceInfo>,
+    #[serde(default)]
+    pub sources: Vec<SourceInfo>,
+    /// Null on a standalone server.
+    #[serde(default)]
+    pub cluster: Value,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub struct State {
+pub struct StreamState {
     pub messages: u64,
     pub bytes: u64,
     pub first_seq: u64,
@@ -57,10 +27,10 @@ pub struct State {
     pub consumer_count: u64,
 }
 
-/// How a mirror or source is doing.
+/// The status of a mirror or source.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct Following {
+pub struct SourceInfo {
     pub name: String,
     pub external: Value,
     pub lag: u64,
@@ -71,16 +41,16 @@ pub struct Following {
     pub error: Option<Value>,
 }
 
-impl Stream {
+impl StreamInfo {
     pub fn name(&self) -> &str {
         self.config["name"].as_str().unwrap_or_default()
     }
 
     /// A restored stream can have the creation time of its original, but not its metadata.
-    pub fn is_same_as(&self, other: &Stream) -> bool {
-        let own_config = |stream: &Stream| {
+    pub fn is_same_as(&self, other: &StreamInfo) -> bool {
+        let own_config = |stream: &StreamInfo| {
             let mut config = stream.config.clone();
-            crate::config::forget_server_metadata(&mut config);
+            forget_server_metadata(&mut config);
             config
         };
         self.created == other.created && own_config(self) == own_config(other)
@@ -115,7 +85,7 @@ impl Stream {
     }
 
     /// The status of its mirror of, or of each source from, a stream of its own account.
-    pub fn following<'a>(&'a self, origin: &'a str) -> impl Iterator<Item = &'a Following> {
+    pub fn following<'a>(&'a self, origin: &'a str) -> impl Iterator<Item = &'a SourceInfo> {
         let all = self.mirror.iter().chain(&self.sources);
         all.filter(move |status| status.name == origin && is_local_api(&status.external))
     }
@@ -132,6 +102,7 @@ impl Stream {
     }
 }
 
+/// Whether the configuration of a mirror or source names a stream of the same account and domain.
 pub fn is_local(origin: &Value) -> bool {
     is_local_api(&origin["external"])
 }
@@ -142,7 +113,7 @@ fn is_local_api(external: &Value) -> bool {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct Consumer {
+pub struct ConsumerInfo {
     pub name: String,
     pub config: Value,
     pub delivered: Position,
@@ -160,18 +131,7 @@ pub struct Position {
     pub stream_seq: u64,
 }
 
-impl Consumer {
-    /// Ordered consumers and watchers are recreated by their clients, and those of mirrors and sources by the server.
-    pub fn moves(&self) -> bool {
-        let is_durable = self.config["durable_name"]
-            .as_str()
-            .is_some_and(|name| !name.is_empty());
-        let is_internal = self.config["direct"] == true
-            || self.config["sourcing"] == true
-            || self.config["ack_policy"] == "flow_control";
-        !is_internal && (is_durable || self.config["ack_policy"] != "none")
-    }
-
+impl ConsumerInfo {
     pub fn deliver_policy(&self) -> &str {
         self.config["deliver_policy"].as_str().unwrap_or("all")
     }
@@ -188,5 +148,29 @@ impl Consumer {
             _ => self.ack_floor.stream_seq,
         };
         (done + 1).max(self.config["opt_start_seq"].as_u64().unwrap_or(0))
+    }
+}
+
+/// A stored message as the API returns it.
+#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct StoredMessage {
+    pub seq: u64,
+    pub subject: String,
+    pub time: String,
+    /// Base64, like `data`.
+    pub hdrs: String,
+    pub data: String,
+}
+
+/// Removes the metadata that servers add to the configuration of a stream or consumer.
+pub fn forget_server_metadata(config: &mut Value) {
+    if let Some(metadata) = config.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.retain(|key, _| !key.starts_with("_nats."));
+        if metadata.is_empty()
+            && let Some(fields) = config.as_object_mut()
+        {
+            fields.remove("metadata");
+        }
     }
 }

@@ -1,0 +1,19 @@
+//! The error codes of the JetStream API that the tools act on.
+
+pub const BAD_REQUEST: u64 = 10003;
+pub const TEMPORARILY_UNAVAILABLE: u64 = 10008;
+pub const CONSUMER_NAME_EXISTS: u64 = 10013;
+pub const CONSUMER_NOT_FOUND: u64 = 10014;
+pub const INVALID_JSON: u64 = 10025;
+pub const NO_MESSAGE_FOUND: u64 = 10037;
+pub const NOT_ENABLED_FOR_ACCOUNT: u64 = 10039;
+pub const MESSAGE_TOO_LARGE: u64 = 10054;
+pub const STREAM_EXISTS: u64 = 10058;
+pub const STREAM_NOT_FOUND: u64 = 10059;
+pub const WRONG_LAST_ID: u64 = 10070;
+pub const WRONG_LAST_SEQUENCE: u64 = 10071;
+pub const HEADERS_TOO_LARGE: u64 = 10097;
+pub const MAX_ACK_PENDING_EXCEEDED: u64 = 10121;
+pub const RESTORED_STREAM_EXISTS: u64 = 10130;
+pub const CONSUMER_EXISTS: u64 = 10148;
+pub const WRONG_LAST_SEQUENCE_IN_FLIGHT: u64 = 10164;

@@ -1,0 +1,25 @@
+//! The JetStream client of Weir's tools. It works with nats-server too.
+//!
+//! - [`Login`] says how to connect. [`Endpoint`] is a connection with requests, retries and [`snapshot`] transfer.
+//! - [`parse`], [`RequestError`], [`codes`], [`Pager`] and [`StreamInfo`] do no I/O, so they also serve callers that manage
+//!   their own connections.
+//!
+//! Start at [`Endpoint`].
+
+mod api;
+pub mod codes;
+mod endpoint;
+mod error;
+mod info;
+mod login;
+pub mod progress;
+pub mod snapshot;
+
+pub use api::{Pager, api_prefix, check, encode, parse, request, retry};
+pub use endpoint::Endpoint;
+pub use error::{RequestError, code, unless};
+pub use info::{
+    ConsumerInfo, SourceInfo, StoredMessage, StreamInfo, StreamState, forget_server_metadata,
+    is_local,
+};
+pub use login::Login;

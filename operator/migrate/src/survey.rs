@@ -1,0 +1,104 @@
+//! The streams and consumers of both systems, and the link between them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use client::{ConsumerInfo, Endpoint, StreamInfo, api_prefix};
+use serde_json::Value;
+
+use crate::{MAPPED_DOMAIN, Migration, consumers};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub struct Survey {
+    pub source: System,
+    pub target: System,
+    pub link: Link,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Link {
+    /// The target reaches the source's JetStream API under this prefix.
+    Up {
+        api: String,
+    },
+    Missing,
+}
+
+/// One account on a server or cluster.
+#[derive(Default)]
+pub struct System {
+    /// Major and minor.
+    pub version: (u32, u32),
+    pub domain: Option<String>,
+    pub is_clustered: bool,
+    pub streams: Vec<StreamInfo>,
+    /// The consumers that move, by stream.
+    pub consumers: BTreeMap<String, Vec<ConsumerInfo>>,
+}
+
+impl System {
+    pub fn stream(&self, name: &str) -> Option<&StreamInfo> {
+        self.streams.iter().find(|stream| stream.name() == name)
+    }
+
+    pub fn consumers_of(&self, stream: &StreamInfo) -> &[ConsumerInfo] {
+        self.consumers.get(stream.name()).map_or(&[], Vec::as_slice)
+    }
+
+    async fn read(endpoint: &Endpoint) -> Result<System> {
+        let account: Value = endpoint.call("INFO", &Value::Null).await?;
+        let streams: Vec<StreamInfo> = endpoint.list("STREAM.LIST", "streams").await?;
+        let mut consumers = BTreeMap::new();
+        for stream in streams.iter().filter(|it| it.state.consumer_count > 0) {
+            let name = stream.name();
+            consumers.insert(name.to_owned(), consumers::moving(endpoint, name).await?);
+        }
+        let domain = account["domain"].as_str().filter(|it| !it.is_empty());
+        // A standalone server with leafnode remotes gives its own name as that of its cluster.
+        let server = endpoint.client.server_info();
+        Ok(System {
+            version: endpoint.version(),
+            domain: domain.map(str::to_owned),
+            is_clustered: server.cluster.is_some_and(|it| it != server.server_name),
+            streams,
+            consumers,
+        })
+    }
+}
+
+impl Survey {
+    pub async fn take(migration: &Migration) -> Result<Survey> {
+        let (source, target) = tokio::try_join!(
+            System::read(&migration.source),
+            System::read(&migration.target)
+        )?;
+        Ok(Survey {
+            link: find_link(migration, &source).await,
+            source,
+            target,
+        })
+    }
+}
+
+/// The link works if a prefix leads from the target to the source's own streams.
+async fn find_link(migration: &Migration, source: &System) -> Link {
+    let domains = match migration.choices.source_domain.as_deref() {
+        Some(domain) => [Some(domain), None],
+        None => [source.domain.as_deref(), Some(MAPPED_DOMAIN)],
+    };
+    let Some(stream) = source.streams.first() else {
+        return Link::Missing;
+    };
+    for domain in domains.into_iter().flatten() {
+        let api = api_prefix(Some(domain));
+        let subject = format!("{api}.STREAM.INFO.{}", stream.name());
+        let probe = async_nats::Request::new().timeout(Some(PROBE_TIMEOUT));
+        let seen = migration.target.send::<StreamInfo>(&subject, probe).await;
+        if seen.is_ok_and(|seen| seen.is_same_as(stream)) {
+            return Link::Up { api };
+        }
+    }
+    Link::Missing
+}
