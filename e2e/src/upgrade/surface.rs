@@ -154,8 +154,12 @@ fn flags(program: &Path, command: &[&str], names: &mut Names) {
         let spellings = line
             .split_whitespace()
             .take_while(|word| word.starts_with('-'));
+        let aliases = line.split_once("[alias").map_or("", |(_, rest)| rest);
+        let aliases = aliases.split_whitespace().filter(|it| it.starts_with('-'));
         names.extend(
-            spellings.map(|flag| format!("{prefix} {}", flag.trim_end_matches([',', '.']))),
+            spellings
+                .chain(aliases)
+                .map(|flag| format!("{prefix} {}", flag.trim_end_matches([',', '.', ']']))),
         );
     }
     names.insert(prefix);

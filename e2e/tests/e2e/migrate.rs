@@ -259,3 +259,60 @@ async fn backups_of_older_nats_servers_restore_and_survive_a_restart() {
         assert_eq!(consumer["num_pending"], 72);
     }
 }
+
+#[tokio::test]
+async fn logins_come_from_flags_variables_and_contexts() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = nkeys::KeyPair::new_user();
+    std::fs::write(dir.path().join("user.nk"), key.seed().unwrap()).unwrap();
+    let mut urls = Vec::new();
+    let mut brokers = Vec::new();
+    let own_inbox = r#"permissions: {subscribe: "_OWN.>"}"#;
+    for (name, user) in [
+        ("source", "user: app, password: pw".to_owned()),
+        ("target", format!("nkey: {}, {own_inbox}", key.public_key())),
+    ] {
+        let mut setup = Setup::alone(name, dir.path());
+        setup.extra = format!("authorization {{ users: [{{{user}}}] }}");
+        urls.push(setup.url());
+        brokers.push(Broker::start(setup).await);
+    }
+    let login = async_nats::ConnectOptions::with_user_and_password("app".into(), "pw".into());
+    let old = login.connect(&urls[0]).await.unwrap();
+    api(&old, "STREAM.CREATE.S", json!({"name": "S"})).await;
+    let contexts = dir.path().join(".config/nats/context");
+    std::fs::create_dir_all(&contexts).unwrap();
+    let context = json!({"url": urls[1], "nkey": "~/user.nk", "inbox_prefix": "_OWN"});
+    std::fs::write(contexts.join("new.json"), context.to_string()).unwrap();
+    std::fs::write(contexts.with_extension("txt"), "new").unwrap();
+
+    let weir = async |line: &str, variables: &[(&str, &str)]| {
+        let mut command = tokio::process::Command::new(e2e::weir());
+        command.args(line.split(' ')).current_dir(dir.path());
+        command.env_clear().env("HOME", dir.path());
+        let output = command.envs(variables.to_vec()).output().await.unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    let from = [("NATS_FROM_URL", &*urls[0]), ("NATS_FROM_PASSWORD", "pw")];
+    let source = [
+        ("NATS_URL", &*urls[0]),
+        ("NATS_USER", "app"),
+        ("NATS_PASSWORD", "pw"),
+    ];
+    for (line, variables, expected) in [
+        (
+            "migrate --from-user app --to-context new --offline --cut-over",
+            &from[..],
+            "Cut-over complete",
+        ),
+        ("export", &[], "name: S"),
+        ("backup create backups", &[], "1 streams"),
+        ("restore backups --replace --timeout 1m", &[], "Restored"),
+        ("redrive S --no-context", &source, "redrove 0 from S"),
+    ] {
+        let said = weir(line, variables).await;
+        assert!(said.contains(expected), "{line}: {said}");
+    }
+    let said = weir("redrive MISSING", &[]).await;
+    assert_eq!(said, "weir: stream MISSING does not exist\n");
+}

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::codes::{CONSUMER_NOT_FOUND, NO_MESSAGE_FOUND, STREAM_NOT_FOUND};
 use crate::{ConsumerInfo, Login, Pager, RequestError, StoredMessage, StreamInfo};
-use crate::{api_prefix, encode, parse, request, retry, unless};
+use crate::{encode, parse, request, retry, unless};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Messages that may wait in one subscription: more than a batch of a reader, or the window of a snapshot.
@@ -35,42 +35,15 @@ impl Endpoint {
         let urls = login.urls.iter().map(|url| url.parse::<ServerAddr>());
         let urls = urls.collect::<Result<Vec<_>, _>>();
         let urls = urls.with_context(|| format!("invalid URL of the {role}"))?;
-        let mut options = options
-            .request_timeout(Some(REQUEST_TIMEOUT))
+        let options = login
+            .apply(options)
+            .request_timeout(Some(login.timeout.unwrap_or(REQUEST_TIMEOUT)))
             .subscription_capacity(SUBSCRIPTION_CAPACITY)
             // A leafnode hub or an advertised address must not lead this connection elsewhere.
             .ignore_discovered_servers();
-        if let Some(url) = urls.first()
-            && let Some(user) = url.username()
-        {
-            let decoded = |text| {
-                percent_encoding::percent_decode_str(text)
-                    .decode_utf8_lossy()
-                    .into_owned()
-            };
-            options = match url.password() {
-                Some(password) => options.user_and_password(decoded(user), decoded(password)),
-                None => options.token(decoded(user)),
-            };
-        }
-        if let Some(path) = &login.creds {
-            let read = options.credentials_file(path).await;
-            options =
-                read.with_context(|| format!("invalid credentials file {}", path.display()))?;
-        }
-        if let Some(path) = &login.ca {
-            options = options
-                .add_root_certificates(path.clone())
-                .require_tls(true);
-        }
-        if let Some((certificate, key)) = login.identity.clone() {
-            options = options
-                .add_client_certificate(certificate, key)
-                .require_tls(true);
-        }
         let client = options.connect(urls).await;
         let client = client.map_err(|error| anyhow!("cannot connect to the {role}: {error}"))?;
-        let api = api_prefix(login.domain.as_deref());
+        let api = login.api();
         Ok(Endpoint { role, client, api })
     }
 

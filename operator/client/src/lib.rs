@@ -1,6 +1,7 @@
 //! The JetStream client of Weir's tools. It works with nats-server too.
 //!
-//! - [`Login`] says how to connect. [`Endpoint`] is a connection with requests, retries and [`snapshot`] transfer.
+//! - [`Flags`] are the connection flags of the `nats` CLI. With its variables and contexts they resolve to a [`Login`].
+//! - [`Endpoint`] is a connection with requests, retries and [`snapshot`] transfer.
 //! - [`parse`], [`RequestError`], [`codes`], [`Pager`] and [`StreamInfo`] do no I/O, so they also serve callers that manage
 //!   their own connections.
 //!
@@ -10,6 +11,7 @@ mod api;
 pub mod codes;
 mod endpoint;
 mod error;
+mod flags;
 mod info;
 mod login;
 pub mod progress;
@@ -18,8 +20,9 @@ pub mod snapshot;
 pub use api::{Pager, api_prefix, check, encode, parse, request, retry};
 pub use endpoint::Endpoint;
 pub use error::{RequestError, code, unless};
+pub use flags::{Flags, Side};
 pub use info::{
     ConsumerInfo, SourceInfo, StoredMessage, StreamInfo, StreamState, forget_server_metadata,
     is_local,
 };
-pub use login::Login;
+pub use login::{Credentials, Login};

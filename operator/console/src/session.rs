@@ -28,11 +28,10 @@ const VIOLATIONS_QUEUED_MAX: usize = 4 * REQUESTS_IN_FLIGHT_MAX;
 pub struct Login {
     /// Differs whenever the credentials do.
     pub identity: String,
-    pub urls: Vec<String>,
+    /// URLs, the JetStream API, the timeout and the name of the connection.
+    pub settings: client::Login,
     /// Credentials and TLS for a new connection.
     pub options: Arc<dyn Fn() -> ConnectOptions + Send + Sync>,
-    /// JetStream domain.
-    pub domain: Option<String>,
 }
 
 pub struct Session {
@@ -51,6 +50,7 @@ struct Replies {
     subject: String,
     inbox: String,
     messages: Subscriber,
+    timeout: Duration,
     violations: broadcast::Receiver<String>,
 }
 
@@ -110,7 +110,7 @@ impl Session {
             let message = "the connection to the servers is lost; reconnecting";
             return Err(Failure::Unavailable(message.to_owned()));
         }
-        let subject = query.subject(&client::api_prefix(self.login.domain.as_deref()));
+        let subject = query.subject(&self.login.settings.api());
         let violations = self.violations.subscribe();
         // A subscription of its own, so that a denied inbox is reported for every request.
         let inbox = client.new_inbox();
@@ -122,6 +122,7 @@ impl Session {
             subject,
             inbox,
             messages,
+            timeout: self.login.settings.timeout.unwrap_or(REQUEST_TIMEOUT),
             violations,
         })
     }
@@ -129,7 +130,13 @@ impl Session {
     async fn connect(&self) -> Result<Client, Failure> {
         let violations = self.violations.clone();
         let options = (self.login.options)()
-            .name("weir console")
+            .name(
+                self.login
+                    .settings
+                    .name
+                    .as_deref()
+                    .unwrap_or("weir console"),
+            )
             // Advertised addresses lead past a port forward.
             .ignore_discovered_servers()
             .event_callback(move |event| {
@@ -141,7 +148,7 @@ impl Session {
                 }
                 std::future::ready(())
             });
-        let client = options.connect(self.login.urls.as_slice()).await;
+        let client = options.connect(self.login.settings.urls.as_slice()).await;
         client.map_err(|error| match error.kind() {
             ConnectErrorKind::AuthorizationViolation => {
                 Failure::Denied("The servers refused these credentials.".to_owned())
@@ -153,7 +160,7 @@ impl Session {
 
 impl Replies {
     async fn first(&mut self) -> Result<Option<Value>, Failure> {
-        let reply = timeout(REQUEST_TIMEOUT, self.next()).await;
+        let reply = timeout(self.timeout, self.next()).await;
         reply.map_err(|_| Failure::Unavailable(format!("no response to {}", self.subject)))?
     }
 

@@ -5,6 +5,7 @@ mod nats;
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::Credentials;
 use futures::future::BoxFuture;
 use identity::Creds;
 use identity::jwt::UserLimits;
@@ -32,6 +33,8 @@ pub enum Caller {
     Token(Secret),
     /// A user that the servers know by its public key.
     NKey(Box<KeyPair>),
+    /// The login of a command's user.
+    Given(Credentials),
     /// Nobody, where servers ask nobody who they are.
     Anonymous,
 }
@@ -65,6 +68,7 @@ impl Caller {
             Caller::Password(name, password) => hash(format!("{name:?}{:?}", password.expose())),
             Caller::Token(token) => hash(format!("{:?}", token.expose())),
             Caller::Creds(creds) => creds.key.public_key(),
+            Caller::Given(it) => hash(format!("{:?}", (&it.user, &it.token, &it.jwt, &it.seed))),
             Caller::Anonymous => String::new(),
         }
     }

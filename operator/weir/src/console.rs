@@ -9,59 +9,52 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
+use client::{Credentials, Flags};
 use console::Console;
-use reconcile::{Caller, Servers};
+use reconcile::{Caller, Environment, Servers};
 
 use crate::lifetime;
-use crate::login::{self, Login, parse_domain, parse_prefix};
 use crate::output::print;
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
     /// Name of a Cluster, which is reached with `kubectl port-forward`. Default: the only one in the namespace.
-    #[arg(conflicts_with = "server")]
+    #[arg(conflicts_with_all = ["server", "context"])]
     cluster: Option<String>,
     /// Namespace of the Cluster. Default: that of the current kubeconfig context.
-    #[arg(short, long, conflicts_with = "server")]
+    #[arg(short, long, conflicts_with_all = ["server", "context"])]
     namespace: Option<String>,
     /// Log in as this User, NAME or NAMESPACE/NAME. Default: for each Account, a User whose Secret you can read.
-    #[arg(long = "as", value_name = "USER", conflicts_with_all = ["server", "login"])]
+    #[arg(long = "as", value_name = "USER", conflicts_with_all = ["server", "context", "login", "token"])]
     as_user: Option<String>,
-    /// Comma-separated URLs of any NATS servers, instead of a Cluster. They may contain USER:PASSWORD@ or TOKEN@.
-    #[arg(long, short, value_name = "URL", value_delimiter = ',')]
-    server: Vec<String>,
-    #[command(flatten)]
-    login: Login,
     /// Credentials file of the system account, for the view of the servers.
     #[arg(long, value_name = "FILE")]
     system_creds: Option<PathBuf>,
-    /// JetStream domain.
-    #[arg(long, value_parser = parse_domain)]
-    domain: Option<String>,
-    /// Prefix of reply subjects, for users that may not subscribe to _INBOX.>.
-    #[arg(long, value_name = "SUBJECT", value_parser = parse_prefix)]
-    inbox_prefix: Option<String>,
     /// Loopback port of the console. Default: any free port.
     #[arg(long)]
     port: Option<u16>,
+    #[command(flatten)]
+    connection: Flags,
 }
 
 /// Where to connect, and as whom.
 struct Access {
     servers: Servers,
+    /// Not part of `servers`, as it does not apply to the system account.
+    inbox_prefix: Option<String>,
     /// Or why there is none.
     system: Result<Caller, String>,
     accounts: Vec<(String, Caller)>,
 }
 
 pub async fn run(options: &Options) -> anyhow::Result<()> {
-    let system = options.system_creds.as_deref().map(login::creds);
-    let system = system.transpose()?;
-    let (mut access, mut forward) = if options.server.is_empty() {
+    let system = options.system_creds.as_deref().map(Credentials::read);
+    let system = system.transpose()?.map(Caller::Given);
+    let (mut access, mut forward) = if is_direct(options).await {
+        (direct(options)?, None)
+    } else {
         let (access, forward) = cluster::access(options).await?;
         (access, Some(forward))
-    } else {
-        (direct(options)?, None)
     };
     access.system = system.map_or(access.system, Ok);
     ensure!(
@@ -79,19 +72,21 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         .or(first)
     {
         let client = servers.options(caller).connect(servers.urls()).await;
-        client.map_err(|error| anyhow!("cannot connect to the servers: {error}"))?;
+        let urls = servers.urls().join(", ");
+        client.map_err(|error| anyhow!("cannot connect to the servers at {urls}: {error}"))?;
     }
     let system = access.system.map(|caller| {
         // Without --system-creds, the one login serves for the servers too.
         let is_shared = forward.is_none() && options.system_creds.is_none();
-        let prefix = options.inbox_prefix.clone().filter(|_| is_shared);
+        let prefix = access.inbox_prefix.clone().filter(|_| is_shared);
         console_login(&servers, caller, prefix)
     });
     let console = start(options.port, system).await?;
     console.set_accounts(access.accounts.into_iter().map(|(name, caller)| {
-        let mut login = console_login(&servers, caller, options.inbox_prefix.clone());
-        login.domain.clone_from(&options.domain);
-        (name, login)
+        (
+            name,
+            console_login(&servers, caller, access.inbox_prefix.clone()),
+        )
     }));
     let stop = lifetime::told_to_stop();
     print(format!("{}\n", console.url()))?;
@@ -110,10 +105,23 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     }
 }
 
+/// Variables and the selected context decide only where there is no Kubernetes to ask.
+async fn is_direct(options: &Options) -> bool {
+    let is_given = |flag| !options.connection.values(flag).is_empty();
+    let names_cluster =
+        options.cluster.is_some() || options.namespace.is_some() || options.as_user.is_some();
+    is_given("server")
+        || is_given("context")
+        || !names_cluster && kube::Config::infer().await.is_err()
+}
+
 fn direct(options: &Options) -> anyhow::Result<Access> {
-    let (urls, caller) = options.login.resolve(&options.server)?;
+    let mut login = options.connection.resolve()?;
+    let inbox_prefix = login.inbox_prefix.take();
+    let (servers, caller) = Servers::with_login(login, Environment::system());
     Ok(Access {
-        servers: options.login.flags.servers(urls)?,
+        servers,
+        inbox_prefix,
         system: Ok(caller.clone()),
         accounts: vec![(name_of(&caller), caller)],
     })
@@ -121,8 +129,11 @@ fn direct(options: &Options) -> anyhow::Result<Access> {
 
 fn name_of(caller: &Caller) -> String {
     let name = match caller {
-        Caller::Password(username, _) => Some(username.clone()),
-        Caller::Creds(creds) => identity::jwt::UserClaims::decode(&creds.jwt)
+        Caller::Given(Credentials {
+            user: Some((name, _)),
+            ..
+        }) => Some(name.clone()),
+        Caller::Given(Credentials { jwt: Some(jwt), .. }) => identity::jwt::UserClaims::decode(jwt)
             .ok()
             .map(|claims| claims.name),
         _ => None,
@@ -148,8 +159,7 @@ fn console_login(
     let servers = Arc::clone(servers);
     console::Login {
         identity: caller.id(),
-        urls: servers.urls().to_vec(),
-        domain: None,
+        settings: servers.login().clone(),
         options: Arc::new(move || match &inbox_prefix {
             Some(prefix) => servers.options(&caller).custom_inbox_prefix(prefix),
             None => servers.options(&caller),

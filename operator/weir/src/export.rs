@@ -2,23 +2,14 @@
 
 use api::{AccountRef, Connection, SecretKeyRef};
 use clap::Args;
-use reconcile::{Caller, Environment, Export, Exported, Target, export};
-
-use crate::login::Login;
+use client::{Credentials, Flags};
+use reconcile::{Caller, Environment, Export, Exported, Servers, Target, export};
 
 /// The entry of credentials Secrets that the operator writes.
 const CREDS_KEY: &str = "user.creds";
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
-    /// Comma-separated server URLs of one NATS cluster. They may contain USER:PASSWORD@ or TOKEN@.
-    #[arg(long, short, value_delimiter = ',', required = true)]
-    server: Vec<String>,
-    #[command(flatten)]
-    login: Login,
-    /// JetStream domain.
-    #[arg(long)]
-    domain: Option<String>,
     /// Account to set as `accountRef`. Default: resources get a `connection` to these servers.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
@@ -28,17 +19,19 @@ pub struct Options {
     /// Namespace to set in the manifests.
     #[arg(long, short)]
     namespace: Option<String>,
+    #[command(flatten)]
+    connection: Flags,
 }
 
 pub async fn run(options: &Options) -> anyhow::Result<()> {
     let environment = Environment::system();
-    let (urls, caller) = options.login.resolve(&options.server)?;
-    let servers = options.login.flags.servers(urls.clone())?;
+    let login = options.connection.resolve()?;
     let wanted = Export {
-        target: target(options, urls, &caller),
+        target: target(options, login.urls.clone(), &login.credentials),
         namespace: options.namespace.clone(),
-        domain: options.domain.clone(),
+        domain: login.domain.clone(),
     };
+    let (servers, caller) = Servers::with_login(login, environment.clone());
     let found = export(&servers, &caller, &wanted, environment.now()).await?;
     for exported in &found {
         crate::output::print(document(exported)?)?;
@@ -56,7 +49,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn target(options: &Options, servers: Vec<String>, caller: &Caller) -> Target {
+fn target(options: &Options, servers: Vec<String>, login: &Credentials) -> Target {
     if let Some(name) = &options.account {
         return Target::Account(AccountRef {
             name: name.clone(),
@@ -71,13 +64,14 @@ fn target(options: &Options, servers: Vec<String>, caller: &Caller) -> Target {
         servers,
         ..Connection::default()
     };
-    match caller {
-        Caller::Password(..) => {
+    match login {
+        Credentials { jwt: Some(_), .. } => connection.creds_secret_ref = entry(CREDS_KEY),
+        Credentials { user: Some(_), .. } => {
             connection.username_secret_ref = entry("username");
             connection.password_secret_ref = entry("password");
         }
-        Caller::Token(_) => connection.token_secret_ref = entry("token"),
-        Caller::NKey(_) => connection.nkey_secret_ref = entry("user.nk"),
+        Credentials { token: Some(_), .. } => connection.token_secret_ref = entry("token"),
+        Credentials { seed: Some(_), .. } => connection.nkey_secret_ref = entry("user.nk"),
         _ => connection.creds_secret_ref = entry(CREDS_KEY),
     }
     Target::Connection(Box::new(connection))

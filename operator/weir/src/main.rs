@@ -18,7 +18,6 @@ mod export;
 mod files;
 mod kubernetes;
 mod lifetime;
-mod login;
 mod logins;
 mod manifests;
 mod migrate;

@@ -1,20 +1,12 @@
 //! `weir migrate`: the command line of the `migrate` crate.
 
-use std::path::PathBuf;
-
 use anyhow::bail;
 use clap::Args;
-use client::{Endpoint, Login};
+use client::{Endpoint, Flags, Side};
 use migrate::{Choices, Migration};
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
-    /// Comma-separated server URLs of the source. The first may contain USER:PASSWORD@ or TOKEN@.
-    #[arg(long, value_name = "URL", value_delimiter = ',', required = true)]
-    from: Vec<String>,
-    /// Comma-separated server URLs of the target, in the same form.
-    #[arg(long, value_name = "URL", value_delimiter = ',', required = true)]
-    to: Vec<String>,
     /// Print the plan and change nothing.
     #[arg(long, group = "mode")]
     plan: bool,
@@ -45,47 +37,30 @@ pub struct Options {
     /// JetStream domain under which the target reaches the source. Default: the source's own, or "old".
     #[arg(long, value_name = "DOMAIN")]
     from_domain: Option<String>,
-    /// Credentials file for the source.
-    #[arg(long, value_name = "FILE")]
-    from_creds: Option<PathBuf>,
-    /// CA bundle (PEM) for verifying the source's certificates.
-    #[arg(long, value_name = "FILE")]
-    from_tlsca: Option<PathBuf>,
-    /// Client certificate (PEM) for the source.
-    #[arg(long, value_name = "FILE", requires = "from_tlskey")]
-    from_tlscert: Option<PathBuf>,
-    /// Key (PEM) of the client certificate for the source.
-    #[arg(long, value_name = "FILE", requires = "from_tlscert")]
-    from_tlskey: Option<PathBuf>,
-    /// Credentials file for the target.
-    #[arg(long, value_name = "FILE")]
-    to_creds: Option<PathBuf>,
-    /// CA bundle (PEM) for verifying the target's certificates.
-    #[arg(long, value_name = "FILE")]
-    to_tlsca: Option<PathBuf>,
-    /// Client certificate (PEM) for the target.
-    #[arg(long, value_name = "FILE", requires = "to_tlskey")]
-    to_tlscert: Option<PathBuf>,
-    /// Key (PEM) of the client certificate for the target.
-    #[arg(long, value_name = "FILE", requires = "to_tlscert")]
-    to_tlskey: Option<PathBuf>,
+    #[command(flatten)]
+    from: Flags<Source>,
+    #[command(flatten)]
+    to: Flags<Target>,
+}
+
+#[derive(Clone)]
+struct Source;
+
+impl Side for Source {
+    const NAME: &'static str = "from";
+    const HEADING: &'static str = "Connection to the source";
+}
+
+#[derive(Clone)]
+struct Target;
+
+impl Side for Target {
+    const NAME: &'static str = "to";
+    const HEADING: &'static str = "Connection to the target";
 }
 
 pub async fn run(options: Options) -> anyhow::Result<()> {
-    let source = Login {
-        urls: options.from,
-        creds: options.from_creds,
-        ca: options.from_tlsca,
-        identity: options.from_tlscert.zip(options.from_tlskey),
-        domain: None,
-    };
-    let target = Login {
-        urls: options.to,
-        creds: options.to_creds,
-        ca: options.to_tlsca,
-        identity: options.to_tlscert.zip(options.to_tlskey),
-        domain: None,
-    };
+    let (source, target) = (options.from.resolve()?, options.to.resolve()?);
     let named = || async_nats::ConnectOptions::new().name("weir migrate");
     let migration = Migration {
         source: Endpoint::connect("source", &source, named()).await?,

@@ -4,26 +4,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::ensure;
 use clap::Args;
-use client::Endpoint;
+use client::{Endpoint, Flags};
 use migrate::redrive::{Letter, Redrive, Selection, Summary};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::login::{Login, parse_domain};
 use crate::output::print;
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
     /// The dead-letter stream.
     stream: String,
-    /// Comma-separated server URLs. They may contain USER:PASSWORD@ or TOKEN@.
-    #[arg(
-        long,
-        short,
-        value_name = "URL",
-        value_delimiter = ',',
-        required = true
-    )]
-    server: Vec<String>,
     /// List what would be sent, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -49,17 +39,12 @@ pub struct Options {
     #[arg(long, value_name = "COUNT")]
     limit: Option<u64>,
     #[command(flatten)]
-    login: Login,
-    /// JetStream domain.
-    #[arg(long, value_parser = parse_domain)]
-    domain: Option<String>,
+    connection: Flags,
 }
 
 pub async fn run(options: Options) -> anyhow::Result<()> {
-    let resolved = options.login.resolve(&options.server)?;
-    let (login, connecting) = options.login.flags.endpoint(resolved, options.domain);
-    let connecting = connecting.name("weir redrive");
-    let endpoint = Endpoint::connect("server", &login, connecting).await?;
+    let named = async_nats::ConnectOptions::new().name("weir redrive");
+    let endpoint = Endpoint::connect("server", &options.connection.resolve()?, named).await?;
     let stop = AtomicBool::new(false);
     let redrive = Redrive {
         endpoint: &endpoint,
@@ -95,6 +80,9 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     };
     for (why, count) in &summary.skipped {
         print(format!("skipped {count}: {why}\n"))?;
+    }
+    if outcome.is_err() && summary.redriven == 0 {
+        return outcome;
     }
     let verb = if options.dry_run {
         "would redrive"

@@ -11,6 +11,7 @@ use async_nats::rustls::pki_types::pem::PemObject;
 use async_nats::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use async_nats::rustls::{self, ClientConfig, RootCertStore};
 use async_nats::{Auth, Client, ConnectOptions};
+use client::Login;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use identity::Creds;
@@ -39,7 +40,8 @@ const ANSWERS_MAX: usize = 256;
 
 /// The servers of a broker cluster, and the open connections to them.
 pub struct Servers {
-    urls: Vec<String>,
+    /// Without credentials, which each caller has.
+    login: Login,
     tls: Option<ClientConfig>,
     environment: Environment,
     pool: Pool<Client>,
@@ -62,12 +64,29 @@ pub struct Tls {
 impl Servers {
     /// URLs such as `nats://127.0.0.1:4222` or `tls://broker:4222`. Nothing is connected yet.
     pub fn new(urls: Vec<String>, environment: Environment) -> Servers {
-        Servers {
-            urls,
+        Servers::with_login(
+            Login {
+                urls,
+                ..Login::default()
+            },
+            environment,
+        )
+        .0
+    }
+
+    /// The servers that a command's user has named, and that user.
+    pub fn with_login(mut login: Login, environment: Environment) -> (Servers, Caller) {
+        let caller = match std::mem::take(&mut login.credentials) {
+            credentials if credentials.is_empty() => Caller::Anonymous,
+            credentials => Caller::Given(credentials),
+        };
+        let servers = Servers {
+            login,
             tls: None,
             environment,
             pool: Pool::default(),
-        }
+        };
+        (servers, caller)
     }
 
     /// Uses these certificates instead of the system's.
@@ -92,7 +111,11 @@ impl Servers {
     }
 
     pub fn urls(&self) -> &[String] {
-        &self.urls
+        &self.login.urls
+    }
+
+    pub fn login(&self) -> &Login {
+        &self.login
     }
 
     /// The login and the TLS settings for a connection of its own.
@@ -105,13 +128,15 @@ impl Servers {
             }
             Caller::Token(token) => ConnectOptions::with_token(token.expose().to_owned()),
             Caller::NKey(key) => ConnectOptions::with_nkey(key.seed()),
+            Caller::Given(credentials) => credentials.apply(ConnectOptions::new()),
             Caller::Anonymous => ConnectOptions::new(),
         };
         let options = match &self.tls {
             Some(config) => options.tls_client_config(config.clone()),
             None => options,
         };
-        options
+        self.login
+            .apply(options)
             .connection_timeout(CONNECT_TIMEOUT)
             .ping_interval(PING_EVERY)
             .reconnect_delay_callback(|attempts| {
@@ -122,8 +147,8 @@ impl Servers {
 
     async fn connect(&self, caller: &Caller) -> Result<Client, RequestError> {
         self.options(caller)
-            .name("weir reconcile")
-            .connect(self.urls.as_slice())
+            .name(self.login.name.as_deref().unwrap_or("weir reconcile"))
+            .connect(self.urls())
             .await
             .map_err(|error| RequestError::NotReachable(error.to_string()))
     }
@@ -153,7 +178,11 @@ impl Broker for Servers {
             let client = self.client(caller).await?;
             let request = async_nats::Request::new()
                 .payload(payload.into())
-                .timeout(Some(timeout));
+                .timeout(Some(self.login.timeout.unwrap_or(timeout)));
+            let subject = match subject.strip_prefix("$JS.API.") {
+                Some(call) => &format!("{}.{call}", self.login.api()),
+                None => subject,
+            };
             Ok(client::request(&client, subject, request).await?.to_vec())
         }
         .boxed()

@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use backups::{Account, Repository};
 use clap::Args;
-use reconcile::{Caller, Environment, backup_creds};
+use client::{Credentials, Flags};
+use reconcile::{Environment, backup_creds};
 
 use super::key_files;
-use crate::login::{self, Flags, parse_domain};
 
 pub const DEFAULT_ACCOUNT: &str = "default";
 /// Of the credentials made from --keys, which never leave the process.
@@ -33,21 +33,16 @@ pub struct Location {
 }
 
 #[derive(Args, Clone, Debug)]
+#[command(mut_arg("creds", |creds| creds
+    .action(clap::ArgAction::Append)
+    .value_name("[ACCOUNT=]FILE")
+    .help("Credentials file. For several accounts, repeat it as ACCOUNT=FILE [env: NATS_CREDS]")))]
 pub struct Servers {
-    /// Comma-separated server URLs. They may contain USER:PASSWORD@ or TOKEN@.
-    #[arg(long, short, value_name = "URL", value_delimiter = ',')]
-    pub server: Vec<String>,
-    /// Credentials file with access to the JetStream API. For several accounts, repeat it as ACCOUNT=FILE.
-    #[arg(long, value_name = "[ACCOUNT=]FILE", group = "login")]
-    creds: Vec<String>,
     /// Key directory of `weir up`, such as .weir/keys. Without another login, all its accounts are used.
     #[arg(long, value_name = "DIR")]
     pub keys: Option<PathBuf>,
     #[command(flatten)]
     login: Flags,
-    /// JetStream domain.
-    #[arg(long, value_parser = parse_domain)]
-    domain: Option<String>,
 }
 
 impl Location {
@@ -80,33 +75,34 @@ impl Location {
 impl Servers {
     /// The accounts that were asked for by name; `None` for all those of a key directory.
     pub fn selection(&self) -> Result<Option<BTreeSet<String>>> {
-        let is_all = self.creds.is_empty() && self.keys.is_some() && !self.login.has_credentials();
+        let is_all = self.login.values("creds").is_empty()
+            && self.keys.is_some()
+            && !self.login.has_credentials();
         let names = self.credentials()?.into_iter().map(|(name, _)| name);
         Ok((!is_all).then(|| names.collect()))
     }
 
     /// Each account's name, and its connection or why there is none.
     pub async fn connect(&self) -> Result<Vec<(String, Result<Account>)>> {
-        ensure!(!self.server.is_empty(), "--server is required");
         let mut accounts: Vec<(String, Result<Account>)> = Vec::new();
         for (name, creds) in self.credentials()? {
             ensure!(
                 accounts.iter().all(|(other, _)| *other != name),
                 "account {name} is given twice; use --creds ACCOUNT=FILE"
             );
-            let resolved = self.login.resolve(&self.server, creds)?;
-            let (login, options) = self.login.endpoint(resolved, self.domain.clone());
+            let login = self.login.resolve_as(creds)?;
+            let options = async_nats::ConnectOptions::new();
             let account = Account::connect(&name, &login, options).await;
             accounts.push((name, account));
         }
         Ok(accounts)
     }
 
-    fn credentials(&self) -> Result<Vec<(String, Option<Caller>)>> {
+    fn credentials(&self) -> Result<Vec<(String, Option<Credentials>)>> {
         let mut all = Vec::new();
-        for given in &self.creds {
+        for given in self.login.values("creds") {
             let (name, file) = given.split_once('=').unwrap_or((DEFAULT_ACCOUNT, given));
-            all.push((name.to_owned(), Some(login::creds(Path::new(file))?)));
+            all.push((name.to_owned(), Some(Credentials::read(Path::new(file))?)));
         }
         match &self.keys {
             _ if !all.is_empty() => {}
@@ -115,7 +111,7 @@ impl Servers {
                     let creds = backup_creds(seed, CREDS_LIFETIME, &Environment::system());
                     let creds = creds
                         .map_err(|error| anyhow!("invalid seed of account {name}: {error}"))?;
-                    all.push((name, Some(Caller::from_creds(&creds)?)));
+                    all.push((name, Some(Credentials::from_creds(&creds)?)));
                 }
                 ensure!(
                     !all.is_empty(),

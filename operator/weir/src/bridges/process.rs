@@ -21,14 +21,6 @@ const PROGRAM: &str = "weir-bridge";
 const NOT_INSTALLED: &str = "weir-bridge is neither beside weir nor on PATH; take it from a release, or run \
                              `cargo install --locked --path operator/bridge` in Weir's source";
 const LOG: &str = "bridge.log";
-/// The variables with which `weir-bridge` would log in as somebody else.
-const LOGIN_VARIABLES: [&str; 5] = [
-    "NATS_URL",
-    "NATS_CREDS",
-    "NATS_USER",
-    "NATS_PASSWORD",
-    "NATS_TOKEN",
-];
 /// From one start to the next.
 const RESTART_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a new process may take to serve its status before that is reported.
@@ -147,7 +139,8 @@ impl Launch {
         // If another program takes the port first, the bridge exits and is restarted with a new one.
         let monitor = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
         let mut command = Command::new(program);
-        for variable in LOGIN_VARIABLES {
+        // With these, the bridge would connect elsewhere or as somebody else.
+        for variable in <client::Flags>::variables() {
             command.env_remove(variable);
         }
         let child = command

@@ -1,6 +1,7 @@
 //! The console for a Cluster. It logs in with what the caller's RBAC lets it read, and nothing else.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
 use api::user::AuthMethod;
@@ -31,8 +32,11 @@ pub async fn access(options: &Options) -> anyhow::Result<(Access, Forward)> {
 
     let mut authorities = None;
     let mut accounts = Vec::new();
-    if options.login.has_credentials() {
-        let (_, caller) = options.login.resolve(&[])?;
+    // The environment and the selected context describe other servers.
+    let password = |name: &str| std::env::var(name).ok().filter(|_| name == "NATS_PASSWORD");
+    let mut login = options.connection.resolve_in(&password, None)?;
+    if options.connection.has_credentials() {
+        let caller = Caller::Given(login.credentials.clone());
         accounts.push((name_of(&caller), caller));
     } else {
         for (title, users) in candidates(&client, namespace, &name, options).await? {
@@ -53,26 +57,45 @@ pub async fn access(options: &Options) -> anyhow::Result<(Access, Forward)> {
         server_name: Some(format!("{name}.{namespace}.svc")),
         ..Tls::default()
     });
-    let tls = options.login.flags.tls(tls)?;
+    let tls = with_files(tls, &login)?;
     if tls.as_ref().is_some_and(|tls| tls.authorities.is_empty()) {
         bail!(
             "Cluster {name} uses TLS, and no readable User's Secret has its ca.crt; pass --tlsca"
         );
     }
     let forward = Forward::start(namespace, &name, 0).await?;
-    let url = format!("nats://127.0.0.1:{}", forward.port);
-    let mut servers = Servers::new(vec![url], Environment::system());
+    login.urls = vec![format!("nats://127.0.0.1:{}", forward.port)];
+    let inbox_prefix = login.inbox_prefix.take();
+    let (mut servers, _) = Servers::with_login(login, Environment::system());
     if let Some(tls) = &tls {
         let invalid = |reason| anyhow!("invalid certificates: {reason}");
         servers = servers.with_tls(tls).map_err(invalid)?;
     }
     let access = Access {
         servers,
+        inbox_prefix,
         system: system
             .map_err(|error| format!("Only the system account can see servers: {error}.")),
         accounts,
     };
     Ok((access, forward))
+}
+
+/// The Cluster's TLS settings with the files of the flags.
+fn with_files(tls: Option<Tls>, login: &client::Login) -> anyhow::Result<Option<Tls>> {
+    let Some(mut tls) = tls else {
+        return Ok(None);
+    };
+    let read = |path: &Path| {
+        std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+    };
+    if let Some(path) = &login.ca {
+        tls.authorities = read(path)?;
+    }
+    if let Some((certificate, key)) = &login.identity {
+        tls.identity = Some((read(certificate)?, reconcile::Secret::new(read(key)?)));
+    }
+    Ok(Some(tls))
 }
 
 async fn find(client: &Client, namespace: &str, name: Option<&str>) -> anyhow::Result<Cluster> {
