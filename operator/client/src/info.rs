@@ -118,6 +118,7 @@ pub struct ConsumerInfo {
     pub config: Value,
     pub delivered: Position,
     pub ack_floor: Position,
+    pub num_pending: u64,
     pub num_ack_pending: u64,
     pub num_waiting: u64,
     pub push_bound: bool,

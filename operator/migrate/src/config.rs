@@ -148,9 +148,7 @@ pub fn mirror(source: &StreamInfo, api: &str, replicas: Option<u32>) -> Value {
 /// is lost with the last sourced message, and from nats-server 2.15 on it holds for the original stream only.
 pub fn start_sources_after(config: &mut Value, last_seq_of: impl Fn(&str) -> Option<u64>) {
     let sources = config.get_mut("sources").and_then(Value::as_array_mut);
-    // A durable consumer keeps the position itself.
-    let is_positioned = |source: &&mut Value| is_local(source) && source["consumer"].is_null();
-    for source in sources.into_iter().flatten().filter(is_positioned) {
+    for source in sources.into_iter().flatten().filter(|s| is_local(s)) {
         if let Some(last_seq) = source["name"].as_str().and_then(&last_seq_of) {
             let own_seq = source["opt_start_seq"].as_u64().unwrap_or(0);
             source["opt_start_seq"] = own_seq.max(last_seq + 1).into();
@@ -239,7 +237,7 @@ mod tests {
     fn the_final_configuration_is_the_original() {
         let original = json!({"name": "S", "subjects": ["a"], "sources": [
             {"name": "A", "opt_start_time": "2020-01-01T00:00:00Z"},
-            {"name": "B", "consumer": {"name": "c"}},
+            {"name": "B", "external": {"api": "$JS.hub.API"}},
         ]});
         let source = stream(fenced(&stream(original.clone())));
         let mut copy = stream(target(&source, Phase::Done, None));

@@ -51,7 +51,7 @@ pub async fn run(migration: &Migration, step: &Step) -> Result<Vec<String>> {
         Method::Finish => return attach(migration, name).await.map(|()| Vec::new()),
         Method::Done | Method::NeedsLink | Method::Blocked { .. } => return Ok(Vec::new()),
     };
-    let last_seq = match switch(migration, name, verified_seq).await {
+    let last_seq = match switch(migration, step, verified_seq).await {
         Ok(last_seq) => last_seq,
         Err(error) if error.is::<OutcomeUnknown>() => return Err(error),
         Err(error) => {
@@ -78,7 +78,8 @@ pub async fn run(migration: &Migration, step: &Step) -> Result<Vec<String>> {
 }
 
 /// The part during which publishes are stopped. Returns the source's last sequence.
-async fn switch(migration: &Migration, name: &str, verified_seq: Option<u64>) -> Result<u64> {
+async fn switch(migration: &Migration, step: &Step, verified_seq: Option<u64>) -> Result<u64> {
+    let name = &step.name;
     consumers::pause(&migration.source, name).await?;
     let began = Instant::now();
     let original = fence(migration, name).await?;
@@ -87,7 +88,7 @@ async fn switch(migration: &Migration, name: &str, verified_seq: Option<u64>) ->
             live::complete(migration, &original, verified_seq).await?;
             promote(migration, &original).await?;
         }
-        None => by_backup(migration, &original).await?,
+        None => by_backup(migration, step, &original).await?,
     }
     let (last_seq, pause) = (original.state.last_seq, began.elapsed().as_secs_f64());
     say(
@@ -118,7 +119,7 @@ async fn fence(migration: &Migration, name: &str) -> Result<StreamInfo> {
     bail!("the source keeps storing messages; is something resetting its subjects?")
 }
 
-async fn by_backup(migration: &Migration, original: &StreamInfo) -> Result<()> {
+async fn by_backup(migration: &Migration, step: &Step, original: &StreamInfo) -> Result<()> {
     let name = original.name();
     // Schedules are restored only together with their subjects, and a stream with origins starts to consume them.
     let is_staged = !original.has_origins() && !original.has("allow_msg_schedules");
@@ -127,9 +128,16 @@ async fn by_backup(migration: &Migration, original: &StreamInfo) -> Result<()> {
     } else {
         Phase::Promoted
     };
+    if original.config["retention"] == "workqueue" {
+        derived::await_acknowledgements(migration, step).await?;
+    }
     let config = target_config(migration, original, phase).await?;
     let (before, copy) = backup::transfer(migration, original, &config).await?;
-    let verified = verify::restored(migration, name, before, copy).await;
+    let verified = async {
+        derived::delete_restored_readers(migration, step).await?;
+        verify::restored(migration, name, before, copy).await
+    };
+    let verified = verified.await;
     let samples = match is_staged {
         true => verified?,
         false => verified
@@ -198,7 +206,9 @@ async fn target_config(
     let mut last_seqs = BTreeMap::new();
     for name in original.local_origins() {
         if let Some(origin) = migration.source.find_stream(name).await? {
-            last_seqs.insert(name, origin.state.last_seq);
+            // A restored reader may have delivered later messages from the target before it was deleted.
+            let position = original.following(name).map(|status| status.seq).min();
+            last_seqs.insert(name, origin.state.last_seq.max(position.unwrap_or(0)));
         }
     }
     config::start_sources_after(&mut config, |name| last_seqs.get(name).copied());

@@ -4,17 +4,61 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use client::SourceInfo;
 use client::progress::say;
+use client::{ConsumerInfo, Endpoint, SourceInfo, codes, unless};
+use serde_json::Value;
 
 use crate::Migration;
 use crate::config::{self, Phase};
+use crate::plan::Step;
 
 /// How long a stream may take to source the rest of its fenced origins.
 const SOURCING_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a moved stream may make no progress with an origin.
 const STALL_MAX: Duration = Duration::from_secs(30);
+/// Copies acknowledge at the origin's next heartbeat, which comes every second. Publishes are stopped meanwhile.
+const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(100);
+
+/// The consumers that the server keeps on a stream for its dependants.
+async fn readers(endpoint: &Endpoint, step: &Step) -> Result<Vec<ConsumerInfo>> {
+    if step.dependants.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut consumers = endpoint.consumers(&step.name).await?;
+    consumers.retain(|consumer| {
+        let metadata = &consumer.config["metadata"];
+        let is_reader = |name: &String| {
+            metadata["_nats.mirror.stream"] == *name || metadata["_nats.src.stream"] == *name
+        };
+        step.dependants.iter().any(is_reader)
+    });
+    Ok(consumers)
+}
+
+/// Lets the dependants of a fenced work queue acknowledge what they have. The rest would stay in the target's queue.
+pub async fn await_acknowledgements(migration: &Migration, step: &Step) -> Result<()> {
+    let began = Instant::now();
+    let is_busy = |reader: &ConsumerInfo| reader.num_pending + reader.num_ack_pending > 0;
+    while began.elapsed() < ACKNOWLEDGEMENT_TIMEOUT
+        && readers(&migration.source, step).await?.iter().any(is_busy)
+    {
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(())
+}
+
+/// Deletes the readers that came with a backup. They would deliver over the link to the dependants on the source.
+pub async fn delete_restored_readers(migration: &Migration, step: &Step) -> Result<()> {
+    for reader in readers(&migration.target, step).await? {
+        let call = format!("CONSUMER.DELETE.{}.{}", step.name, reader.name);
+        unless(
+            codes::CONSUMER_NOT_FOUND,
+            migration.target.act(&call, &Value::Null).await,
+        )?;
+    }
+    Ok(())
+}
 
 /// Waits until a stream of the source has sourced all of its local origins, which are fenced by now.
 pub async fn await_on_source(migration: &Migration, name: &str) -> Result<()> {

@@ -3,7 +3,7 @@
 mod text;
 
 use anyhow::{Result, bail, ensure};
-use client::{ConsumerInfo, StreamInfo, StreamState};
+use client::{ConsumerInfo, StreamInfo, StreamState, is_local};
 use serde_json::Value;
 
 use crate::config::{self, Phase};
@@ -58,14 +58,16 @@ pub(crate) struct Step {
     state: StreamState,
     consumers: usize,
     notes: Vec<String>,
-    /// The streams that copy it, if it has interest retention and so would remove messages until they have moved.
-    dependants: Vec<String>,
+    /// The streams of the account that mirror or source it.
+    pub dependants: Vec<String>,
+    /// With interest retention, it would remove messages until its dependants have moved.
+    is_interest: bool,
 }
 
 impl Step {
     /// Whether its cut-over cannot be finished before that of `other`.
     pub fn awaits(&self, other: &Step) -> bool {
-        self.dependants.contains(&other.name)
+        self.is_interest && self.dependants.contains(&other.name)
     }
 }
 
@@ -156,12 +158,16 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
         // In a cycle none is first, and each is blocked by its origin.
         let stream = waiting.remove(next.unwrap_or(0));
         let is_interest = stream.config["retention"] == "interest";
-        let dependants = Vec::from_iter(source.streams.iter().filter(|other| {
-            is_interest && other.local_origins().any(|origin| origin == stream.name())
-        }));
+        let dependants = Vec::from_iter(
+            source
+                .streams
+                .iter()
+                .filter(|other| other.local_origins().any(|origin| origin == stream.name())),
+        );
         let forgotten = dependants.iter().find(|other| {
             let copy = target.stream(other.name());
-            !is_chosen(other)
+            is_interest
+                && !is_chosen(other)
                 && !choices.skipped.iter().any(|name| name == other.name())
                 && !copy.is_some_and(|copy| is_cut_over(other, copy))
         });
@@ -178,6 +184,7 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
         steps.push(Step {
             name: stream.name().to_owned(),
             dependants: dependants.iter().map(|it| it.name().to_owned()).collect(),
+            is_interest,
             state: stream.state,
             consumers: source.consumers_of(stream).len(),
             notes: match method {
@@ -278,6 +285,13 @@ fn obstacle(
             "pass --replicas 1",
         ));
     }
+    // The consumer would deliver to both instances of the stream over the link, and either could acknowledge.
+    if (stream.origins()).any(|origin| is_local(origin) && origin["consumer"].is_object()) {
+        return Some(blocked(
+            "it copies a stream through a durable consumer",
+            format!("pass --skip {name}, and create it on the target afterwards"),
+        ));
+    }
     let original = config::unfenced(stream);
     let overlaps = |other: &&StreamInfo| {
         let is_taken = |own: &str| {
@@ -328,9 +342,6 @@ fn why_not_live(
     let is_interest = stream.config["retention"] == "interest";
     // One for the verification, and one for the mirror.
     let consumers = stream.state.consumer_count + if is_mirrored { 1 } else { 2 };
-    let mut origins = survey.source.streams.iter().flat_map(StreamInfo::origins);
-    let has_durable_reader =
-        origins.any(|origin| origin["name"] == stream.name() && origin["consumer"].is_object());
     let reasons = [
         (
             stream.config["retention"] == "workqueue",
@@ -348,10 +359,6 @@ fn why_not_live(
         (
             stream.has_origins(),
             "it has a mirror or sources of its own",
-        ),
-        (
-            has_durable_reader,
-            "a stream copies it through a durable consumer",
         ),
         (
             is_interest && survey.source.version < INTEREST_MIRROR_VERSION,

@@ -217,6 +217,9 @@ async fn a_copy_that_moves_after_its_interest_origin_reports_the_gap() {
     application.publish(&pair.new, 1).await;
     let said = pair.migrate(&["--cut-over"]).await.unwrap_err();
     assert!(said.contains("may lack sequences 2 to 2"), "{said}");
+    application.publish(&pair.new, 2).await;
+    application.await_copies(&pair.new, 2).await;
+    pair.migrate(&["--cut-over"]).await.unwrap();
     application.start(&pair.new).await;
 }
 

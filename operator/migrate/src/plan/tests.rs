@@ -169,6 +169,16 @@ fn an_interest_stream_moves_with_its_copies_unless_they_are_skipped() {
 }
 
 #[test]
+fn a_copy_through_a_durable_consumer_is_blocked() {
+    let copy = stream(
+        "B",
+        json!({"mirror": {"name": "A", "consumer": {"name": "c"}}}),
+    );
+    let survey = survey(vec![stream("A", json!({})), copy], vec![]);
+    assert_eq!(by_default(&survey), "A:Live B:Blocked");
+}
+
+#[test]
 fn the_targets_own_streams_are_left_alone() {
     let source = stream("S", json!({}));
     for other in [
