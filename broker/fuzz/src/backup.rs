@@ -2,10 +2,10 @@
 
 use std::io::Write;
 
-use backup::{BackupReader, BackupWriter, Entry, Error, Item};
 use jetstream::StreamConfig;
 use jetstream::consumer::CreateLimits;
 use jetstream::snapshot::Restoring;
+use stream_snapshot::{BackupReader, BackupWriter, Entry, Error, Item};
 
 const ENTRY_BYTES_MAX: u64 = 2000;
 

@@ -3,7 +3,7 @@
 //! First comes what the stream holds, as a file, then each consumer with what it has delivered, then the
 //! messages. The configuration of the stream is not in it: who makes a backup gets it beside, and names it
 //! when restoring. This is the form of nats-server 2.15, so that backups of either server restore into both.
-//! Backups of nats-server 2.10 to 2.14 are only read; see [`backup::legacy`].
+//! Backups of nats-server 2.10 to 2.14 are only read; see [`stream_snapshot::legacy`].
 //!
 //! [`Contents`] tells what to write; [`Restoring`] judges what is read and turns it into commands.
 
@@ -12,9 +12,9 @@ mod restoring;
 
 use std::collections::VecDeque;
 
-use backup::{Entry, RETAINED_ENTRY, SequenceSet};
 use bytes::Bytes;
 use messages::{ReadLimits, StoredMessage};
+use stream_snapshot::{Entry, RETAINED_ENTRY, SequenceSet};
 
 use crate::api::stream::{InfoRequest, StreamState};
 use crate::stream::StreamMachine;

@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use backup::{BackupReader, BackupWriter, Entry, Item, RETAINED_ENTRY, SequenceSet};
 use client::progress::{Progress, say};
 use client::snapshot::Download;
 use client::{code, codes};
 use serde_json::json;
 use serde_json::value::RawValue;
+use stream_snapshot::{BackupReader, BackupWriter, Entry, Item, RETAINED_ENTRY, SequenceSet};
 
 use crate::account::StreamInfo;
 use crate::format::{CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, STATE_ENTRY, Segment, Stream};

@@ -12,7 +12,6 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use backup::SequenceSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::CrcAlgorithm;
@@ -20,6 +19,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use stream_snapshot::SequenceSet;
 
 const VERSION: u64 = 1;
 /// Of a manifest with [`Missing`] parts, which a release that reads only version 1 would take for complete.

@@ -26,7 +26,7 @@ pub fn seal(bundle: &Bundle, passphrase: &str) -> Result<Vec<u8>> {
         "the passphrase must have at least {PASSPHRASE_BYTES_MIN} bytes"
     );
     let plain = serde_json::to_vec(bundle)?;
-    let mut content = backup::compress(&plain).to_vec();
+    let mut content = stream_snapshot::compress(&plain).to_vec();
     ensure!(
         plain.len() <= PLAIN_BYTES_MAX && content.len() <= SEALED_BYTES_MAX,
         "the keys exceed {PLAIN_BYTES_MAX} bytes, or {SEALED_BYTES_MAX} when compressed; back accounts up separately"
@@ -56,7 +56,7 @@ pub fn open(sealed: &[u8], passphrase: &str) -> Result<Bundle> {
             &mut content,
         )
         .map_err(|_| anyhow!("cannot decrypt the keys: wrong passphrase"))?;
-    Ok(serde_json::from_slice(&backup::decompress(
+    Ok(serde_json::from_slice(&stream_snapshot::decompress(
         plain,
         PLAIN_BYTES_MAX,
     )?)?)

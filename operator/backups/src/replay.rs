@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use backup::{BackupReader, BackupWriter, Entry, Item, SequenceSet};
 use bytes::Bytes;
 use client::progress::Progress;
 use client::snapshot::Upload;
 use futures::TryStreamExt as _;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use stream_snapshot::{BackupReader, BackupWriter, Entry, Item, SequenceSet};
 
 use crate::account::StreamInfo;
 use crate::format::{CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, STATE_ENTRY, Stream};

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use backup::Entry;
 use bytes::Bytes;
 use client::progress::Progress;
 use futures::{StreamExt as _, TryStreamExt as _};
+use stream_snapshot::Entry;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;

@@ -458,7 +458,7 @@ fn read_restore(input: &mut Reader) -> Result<Restore, Damaged> {
         },
         RESTORE_REMOVE => {
             let mut ranges = Vec::new();
-            for _ in 0..input.count(backup::legacy::REMOVED_RANGES_MAX, "range count")? {
+            for _ in 0..input.count(stream_snapshot::legacy::REMOVED_RANGES_MAX, "range count")? {
                 ranges.push(input.u64("first sequence")?..=input.u64("last sequence")?);
             }
             Restore::Remove(ranges)

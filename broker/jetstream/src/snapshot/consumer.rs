@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use backup::legacy::{ConsumerState, Sequences};
 use serde::{Deserialize, Serialize};
+use stream_snapshot::legacy::{ConsumerState, Sequences};
 
 use crate::consumer::{ConsumerConfig, State, state};
 

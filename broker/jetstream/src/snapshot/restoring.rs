@@ -1,9 +1,9 @@
 //! Judges the entries of a backup one by one.
 
-use backup::legacy::Part;
-use backup::{Entry, Item};
 use bytes::Bytes;
 use serde::Deserialize;
+use stream_snapshot::legacy::Part;
+use stream_snapshot::{Entry, Item};
 use wire::{Escaped, Field};
 
 use super::consumer::{ConsumerFile, Delivered};
@@ -20,7 +20,7 @@ const SEQ_MAX: u64 = i64::MAX as u64;
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     #[error(transparent)]
-    Archive(#[from] backup::Error),
+    Archive(#[from] stream_snapshot::Error),
     #[error("expected state.json first")]
     NoState,
     #[error("error in state.json: {0}")]

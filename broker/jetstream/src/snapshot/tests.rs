@@ -1,6 +1,6 @@
-use backup::{BackupReader, BackupWriter};
 use messages::{MemoryStore, ReadLimits};
 use serde_json::json;
+use stream_snapshot::{BackupReader, BackupWriter};
 
 use super::*;
 use crate::command::{Action, Command, Restore};
@@ -128,7 +128,7 @@ fn a_backup_restores_messages_gaps_and_what_consumers_did() {
     let mut reader = BackupReader::new(1 << 20);
     reader.push(&writer.take(usize::MAX));
     let entries = std::iter::from_fn(|| match reader.next_item().unwrap()? {
-        backup::Item::Entry(entry) => Some(entry),
+        stream_snapshot::Item::Entry(entry) => Some(entry),
         other => panic!("{other:?}"),
     })
     .collect();

@@ -3,9 +3,9 @@
 //! Messages are copied while the source runs. Once it is frozen, [`StreamMachine::closing_actions`] gives all that
 //! changed behind them and all that is not a message.
 
-use backup::legacy::REMOVED_RANGES_MAX;
 use bytes::Bytes;
 use messages::ReadLimits;
+use stream_snapshot::legacy::REMOVED_RANGES_MAX;
 
 use super::StreamMachine;
 use super::restore::Restoration;

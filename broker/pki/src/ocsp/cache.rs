@@ -192,7 +192,7 @@ impl From<&CachedResponse> for Entry {
             cached_at: cached.cached_at,
             resp_status: cached.status.to_string(),
             resp_expires: cached.expires,
-            resp: STANDARD.encode(backup::compress(&cached.response)),
+            resp: STANDARD.encode(stream_snapshot::compress(&cached.response)),
         }
     }
 }
@@ -209,7 +209,7 @@ impl Entry {
                 _ => Status::Unknown,
             },
             expires: self.resp_expires,
-            response: backup::decompress(&compressed, RESPONSE_BYTES_MAX).ok()?,
+            response: stream_snapshot::decompress(&compressed, RESPONSE_BYTES_MAX).ok()?,
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Restores up to a time or sequence: where a stream ends, and what the backups cannot reproduce.
 
 use anyhow::{Result, ensure};
-use backup::SequenceSet;
+use stream_snapshot::SequenceSet;
 
 use super::Until;
 use crate::Repository;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use backup::BackupWriter;
 use bytes::Bytes;
 use jetstream::snapshot::{Contents, message_entry};
 use messages::ReadLimits;
+use stream_snapshot::BackupWriter;
 
 use crate::leader::LocalStream;
 

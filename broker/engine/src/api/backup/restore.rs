@@ -8,7 +8,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{BackupReader, Item};
 use budget::{Holding, Share};
 use bytes::Bytes;
 use jetstream::ApiError;
@@ -19,6 +18,7 @@ use jetstream::command::{Action, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_MESSA
 use jetstream::config::Storage;
 use jetstream::snapshot::{RestoreError, Restoring};
 use jetstream::stream::Restoration;
+use stream_snapshot::{BackupReader, Item};
 use tokio::sync::mpsc;
 
 use super::listening::Listening;
