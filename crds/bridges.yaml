@@ -51,7 +51,7 @@ spec:
             description: Desired state of the bridge.
             properties:
               accountRef:
-                description: The Account whose streams and subjects the bridge uses. Immutable.
+                description: The Account whose streams and subjects the bridge uses.
                 properties:
                   name:
                     description: Name of the Account.
@@ -258,6 +258,12 @@ spec:
                         maximum: 256.0
                         minimum: 1.0
                         type: integer
+                      maxAttempts:
+                        description: 'A message is refused after this many answers with status 409 or 500. Default: 20.'
+                        format: int32
+                        maximum: 1000000.0
+                        minimum: 1.0
+                        type: integer
                       signingSecretRef:
                         description: 'Keys that sign each request as Standard Webhooks specifies, one a line. Default: no signature.'
                         properties:
@@ -339,6 +345,12 @@ spec:
                         - topic
                         - null
                         type: string
+                      maxInFlight:
+                        description: 'Unconfirmed messages at a time. 1 keeps the order even when a full queue rejects messages. Default: 4096.'
+                        format: int32
+                        maximum: 4096.0
+                        minimum: 1.0
+                        type: integer
                       messageType:
                         description: '`text`, `bytes`, or `auto`: text if `Content-Type` is text, JSON or XML. Default: `auto`.'
                         enum:
@@ -503,6 +515,12 @@ spec:
                         description: 'Name of an existing exchange. Default: the default exchange, where the routing key names a queue.'
                         maxLength: 255
                         type: string
+                      maxInFlight:
+                        description: 'Unconfirmed messages at a time. 1 keeps the order even when a full queue rejects messages. Default: 1024.'
+                        format: int32
+                        maximum: 4096.0
+                        minimum: 1.0
+                        type: integer
                       routingKey:
                         description: 'Routing key template. Default: `{subject}`.'
                         maxLength: 1024
@@ -939,7 +957,7 @@ spec:
                         minimum: 1.0
                         type: integer
                       queue:
-                        description: Name of an existing queue.
+                        description: Name of an existing classic or quorum queue.
                         maxLength: 255
                         minLength: 1
                         type: string
@@ -1207,6 +1225,25 @@ spec:
                 description: Messages that the sink confirmed since the pod started.
                 minimum: 0.0
                 type: integer
+              gaps:
+                description: The latest 16 ranges of the source whose messages may be missing at the sink, oldest first.
+                items:
+                  description: A range of the source whose messages may be missing at the sink.
+                  properties:
+                    range:
+                      default: ''
+                      description: 'The log and its offsets, such as `orders/0: 1000 to 2499`.'
+                      type: string
+                    reason:
+                      default: ''
+                      description: '`SourceTrimmed`, `SourceReplaced`, `SourceRewound`, `SinkReplaced` or `SinkRewound`.'
+                      type: string
+                    time:
+                      description: When the bridge found it.
+                      format: date-time
+                      type: string
+                  type: object
+                type: array
               lag:
                 description: Messages at the source that the sink has not confirmed. Absent if the source does not tell, or no pod runs.
                 minimum: 0.0
