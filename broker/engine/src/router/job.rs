@@ -45,6 +45,8 @@ pub struct Routing {
     pub(super) is_delayed: bool,
     /// Its client has sent the same with the same reply subject before, so copies cannot be told apart.
     pub(super) is_repeat: bool,
+    /// The cluster that relayed it has set `is_repeat`. A second copy may come from its next meta leader, not the client.
+    pub(super) is_repeat_known: bool,
     /// This copy is the one that this server executes.
     pub(super) is_claimed: bool,
     /// How often it was relayed from one cluster to another.
@@ -58,6 +60,7 @@ impl Routing {
             waits_until: None,
             is_delayed: false,
             is_repeat: false,
+            is_repeat_known: false,
             is_claimed: false,
             hops: 0,
         }
@@ -98,12 +101,13 @@ impl Job {
         out.str(&self.reply);
         out.bytes(&self.headers);
         out.bytes(&self.payload);
+        out.u8(self.routing.is_repeat.into());
         out.finish()
     }
 
     pub fn decode_relayed(encoded: Bytes) -> Option<Job> {
         let (limit, mut input) = (encoded.len(), Reader::new(encoded));
-        Some(Job {
+        let mut job = Job {
             routing: Routing {
                 hops: input.u8("hops").ok()?,
                 ..Routing::arriving()
@@ -117,7 +121,12 @@ impl Job {
             client: Value::Null,
             is_audited: false,
             is_tolerated: false,
-        })
+        };
+        // Release 0.1 neither sends nor reads this.
+        if let Ok(is_repeat) = input.u8("repeat") {
+            (job.routing.is_repeat, job.routing.is_repeat_known) = (is_repeat != 0, true);
+        }
+        Some(job)
     }
 
     /// The memory that it takes.

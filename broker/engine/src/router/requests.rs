@@ -49,7 +49,9 @@ impl Router {
             return Some(job);
         }
         if job.routing.waits_until.is_none() {
-            job.routing.is_repeat = self.cluster.env.executions.hear(job.id());
+            if !job.routing.is_repeat_known || is_read(request.verb) {
+                job.routing.is_repeat = self.cluster.env.executions.hear(job.id());
+            }
             job.routing.is_delayed = job.routing.arrived.elapsed() >= FAILOVER_MIN;
         }
         if cluster.is_unavailable() || !answering(cluster, &job.account, &request).is_empty() {
