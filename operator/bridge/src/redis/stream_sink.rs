@@ -5,7 +5,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use async_trait::async_trait;
 use bridge_spec::RedisStreamSink;
 use redis::aio::MultiplexedConnection;
-use redis::{Cmd, Pipeline, RedisError, Value};
+use redis::{Cmd, RedisError, Value};
 
 use super::{DEFAULT_PAYLOAD_FIELD, connect, script};
 use crate::endpoint::{Sink, nonce};
@@ -69,7 +69,7 @@ impl StreamSink {
             checkpoint: None,
         };
         // Without the permission for MULTI, the entries would be added one by one.
-        let checked = sink.execute(redis::pipe()).await;
+        let checked = sink.execute(Vec::new()).await;
         checked.with_context(|| format!("Redis stream {}", spec.key))?;
         if let Some(name) = name {
             let (key, writer) = (format!("{}:{name}", spec.key), nonce());
@@ -99,7 +99,7 @@ impl StreamSink {
         let entries: Vec<Cmd> = pending(messages)
             .map(|message| self.entry(message))
             .collect();
-        let mut transaction = redis::pipe();
+        let mut transaction = Vec::new();
         let mut commit = None;
         if let Some(checkpoint) = &self.checkpoint {
             let (writer, exists): (Option<String>, bool) = redis::pipe()
@@ -114,7 +114,7 @@ impl StreamSink {
             if let Some(last) = last {
                 let keys = [&*self.spec.key, &checkpoint.key];
                 let position = serde_json::to_string(last)?;
-                transaction.add_command(script(BEGIN, &keys));
+                transaction.push(script(BEGIN, &keys));
                 commit = Some(
                     script(COMMIT, &keys)
                         .arg(entries.len())
@@ -123,28 +123,33 @@ impl StreamSink {
                 );
             }
         }
-        for command in entries.into_iter().chain(commit) {
-            transaction.add_command(command);
-        }
+        transaction.extend(entries.into_iter().chain(commit));
         if let Some(length) = self.spec.max_length {
-            transaction
-                .cmd("XTRIM")
-                .arg(&self.spec.key)
-                .arg(&["MAXLEN", "~"])
-                .arg(length);
+            let mut trim = redis::cmd("XTRIM");
+            trim.arg((&self.spec.key, "MAXLEN", "~", length));
+            transaction.push(trim);
         }
         self.execute(transaction).await
     }
 
     /// Fails if a watched key has changed.
-    async fn execute(&mut self, mut transaction: Pipeline) -> Result<()> {
-        // The library refuses an empty transaction.
-        transaction.cmd("XLEN").arg(&self.spec.key);
-        let replies = transaction
-            .atomic()
-            .query_async::<Value>(&mut self.connection)
+    ///
+    /// The library's own transactions overflow an index if `MULTI` is refused, so this is a plain pipeline.
+    async fn execute(&mut self, transaction: Vec<Cmd>) -> Result<()> {
+        let mut pipeline = redis::Pipeline::with_capacity(transaction.len() + 3);
+        // XLEN fails if the key is not a stream.
+        pipeline.cmd("MULTI").cmd("XLEN").arg(&self.spec.key);
+        for command in transaction {
+            pipeline.add_command(command);
+        }
+        let replies = pipeline
+            .cmd("EXEC")
+            .query_async::<Vec<Value>>(&mut self.connection)
             .await;
-        ensure!(replies.map_err(first_error)? != Value::Nil, FENCED);
+        ensure!(
+            replies.map_err(first_error)?.last() != Some(&Value::Nil),
+            FENCED
+        );
         Ok(())
     }
 
