@@ -48,7 +48,7 @@ def to_record(message: Msg) -> Record:
 class Broker(Server):
     """One server or a cluster."""
 
-    def __init__(self, directory: Path, program: str, size: int) -> None:
+    def __init__(self, directory: Path, program: str, size: int, settings: str = "", jetstream: str = "") -> None:
         self.directory = directory
         self.ports = [free_port() for _ in range(size)]
         self.urls = [f"nats://{HOST}:{port}" for port in self.ports]
@@ -59,7 +59,7 @@ class Broker(Server):
         routes = [f"{HOST}:{free_port()}" for _ in range(size)]
         for number, port in enumerate(self.ports):
             name = f"broker{number}"
-            config = f'server_name: {name}\nlisten: "{HOST}:{port}"\njetstream {{ store_dir: "{directory / name}" }}\n'
+            config = f'server_name: {name}\nlisten: "{HOST}:{port}"\njetstream {{ store_dir: "{directory / name}"\n{jetstream} }}\n{settings}\n'
             if size > 1:
                 urls = json.dumps([f"nats://{route}" for route in routes])
                 config += f'cluster {{ name: bridges, listen: "{routes[number]}", routes: {urls} }}\n'

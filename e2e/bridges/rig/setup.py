@@ -51,6 +51,8 @@ class Rig(ExitStack):
         self.directory, self.far, self.name = directory, far, unique_name()
         self.bridges: list[Bridge] = []
         self.started_broker: Broker | None = None
+        # Replaces the connection flags of the bridges.
+        self.connection: list[str] = []
         self.secret("login", {"username": USER, "password": PASSWORD})
         self.secret("tls", far.pki.secret())
         self.secret("http", {"tokens": f"{TOKEN}\n"})
@@ -71,8 +73,8 @@ class Rig(ExitStack):
         self.callback(place.close)
         return place
 
-    def start_broker(self, program: str, size: int) -> Broker:
-        self.started_broker = self.serve(Broker(self.directory, program, size))
+    def start_broker(self, program: str, size: int, settings: str = "", jetstream: str = "") -> Broker:
+        self.started_broker = self.serve(Broker(self.directory, program, size, settings, jetstream))
         return self.started_broker
 
     @property
@@ -94,7 +96,8 @@ class Rig(ExitStack):
 
     def bridge(self, source: Spec, sink: Spec, name: str | None = None, **spec: object) -> Bridge:
         """Starts an instance. Without a name, all instances of a scenario are of the same Bridge."""
-        arguments = ["--secrets", str(self.directory / "secrets"), *(word for url in self.broker.urls for word in ("--server", url))]
+        servers = [word for url in self.broker.urls for word in ("--server", url)]
+        arguments = ["--secrets", str(self.directory / "secrets"), *(self.connection or ["--no-context", *servers])]
         log = self.directory / f"bridge{len(self.bridges)}.log"
         bridge = Bridge(log, name or self.name, {"source": source, "sink": sink, **spec}, arguments)
         self.bridges.append(bridge)

@@ -48,12 +48,12 @@ impl Adapters {
     pub fn new(
         id: BridgeId,
         spec: Pipeline,
-        options: nats::Options,
+        flags: client::Flags,
         secrets: Secrets,
         allowed: AllowedDestinations,
         status: Arc<Status>,
     ) -> Adapters {
-        let nats = Arc::new(Nats::new(options, id.clone()));
+        let nats = Arc::new(Nats::new(flags, id.clone()));
         let stream = spec.stream().filter(|_| spec.has_state());
         let history = Arc::new(History::new(status.clone()));
         Adapters {

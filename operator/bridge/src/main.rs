@@ -64,8 +64,6 @@ struct Arguments {
     /// The Bridge to run, if the manifest has several
     #[arg(long)]
     name: Option<String>,
-    #[command(flatten)]
-    nats: nats::Options,
     /// A directory with the keys of Secrets as files NAME/KEY
     #[arg(long, value_name = "DIR")]
     secrets: Option<PathBuf>,
@@ -81,6 +79,8 @@ struct Arguments {
     /// Validate the manifest and exit
     #[arg(long)]
     check: bool,
+    #[command(flatten)]
+    nats: client::Flags,
 }
 
 fn main() -> ExitCode {
@@ -94,6 +94,10 @@ fn main() -> ExitCode {
     };
     if arguments.check {
         return ExitCode::SUCCESS;
+    }
+    if let Err(error) = nats::check_flags(&arguments.nats) {
+        eprintln!("weir-bridge: {error:#}");
+        return ExitCode::from(EXIT_INVALID);
     }
     // Client libraries log what the pipeline reports anyway, some with a peer's raw text.
     let filter =

@@ -14,7 +14,7 @@ mod stream_sink;
 mod stream_source;
 
 pub use self::core::{CoreSink, subscribe};
-pub use connection::{Nats, Options};
+pub use connection::{Nats, check_flags};
 pub use dead_letter::DeadLetters;
 pub use lease::Lease;
 pub use stream_sink::StreamSink;

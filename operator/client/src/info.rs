@@ -1,5 +1,7 @@
 //! Streams, consumers and messages as the API returns them. Configurations stay JSON, so that unknown fields pass through.
 
+use anyhow::{Context as _, Result};
+use data_encoding::BASE64;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -62,6 +64,17 @@ impl StreamInfo {
 
     pub fn limit(&self, option: &str) -> Option<u64> {
         self.config[option].as_u64().filter(|limit| *limit > 0)
+    }
+
+    pub fn subjects(&self) -> impl Iterator<Item = &str> {
+        let subjects = self.config["subjects"].as_array().into_iter().flatten();
+        subjects.filter_map(Value::as_str)
+    }
+
+    /// Whether it stores what is published to `subject`.
+    pub fn captures(&self, subject: &str) -> bool {
+        self.subjects()
+            .any(|filter| subject::matches(filter.as_bytes(), subject.as_bytes()))
     }
 
     /// The configuration of its mirror or of each source.
@@ -162,6 +175,18 @@ pub struct StoredMessage {
     /// Base64, like `data`.
     pub hdrs: String,
     pub data: String,
+}
+
+impl StoredMessage {
+    pub fn header_block(&self) -> Result<Vec<u8>> {
+        let block = BASE64.decode(self.hdrs.as_bytes());
+        block.context("the headers of a stored message are not base64")
+    }
+
+    pub fn payload(&self) -> Result<Vec<u8>> {
+        let payload = BASE64.decode(self.data.as_bytes());
+        payload.context("the payload of a stored message is not base64")
+    }
 }
 
 /// Removes the metadata that servers add to the configuration of a stream or consumer.

@@ -3,7 +3,7 @@
 //! - [`Flags`] are the connection flags of the `nats` CLI. With its variables and contexts they resolve to a [`Login`].
 //! - [`Endpoint`] is a connection with requests, retries and [`snapshot`] transfer.
 //! - [`parse`], [`RequestError`], [`codes`], [`Pager`] and [`StreamInfo`] do no I/O, so they also serve callers that manage
-//!   their own connections.
+//!   their own connections, such as `weir-bridge`.
 //!
 //! Start at [`Endpoint`].
 

@@ -2,8 +2,8 @@
 
 use async_nats::{HeaderMap, header};
 use bytes::Bytes;
+use client::StreamInfo;
 
-use super::api::StreamConfig;
 use super::headers;
 use crate::message::{Cause, Message};
 
@@ -34,7 +34,7 @@ impl Chain {
     }
 
     /// The headers of the next message, or `None` after refusing one that the stream cannot take. That ends the chain.
-    pub fn link(&mut self, message: &mut Message, config: &StreamConfig) -> Option<HeaderMap> {
+    pub fn link(&mut self, message: &mut Message, info: &StreamInfo) -> Option<HeaderMap> {
         let mut map = headers::outgoing(message);
         let id = message.id();
         match self.last_id.take() {
@@ -54,7 +54,7 @@ impl Chain {
                 self.size_limit
             );
             message.refuse(Cause::TooLarge, detail);
-        } else if !config.captures(&message.outgoing.target) {
+        } else if !info.captures(&message.outgoing.target) {
             let detail = format!(
                 "stream {} does not capture {}",
                 self.stream, message.outgoing.target
@@ -78,11 +78,11 @@ mod tests {
             ..Message::default()
         };
         message.outgoing.target = subject.into();
-        let config = StreamConfig {
-            subjects: vec!["in.*".to_owned()],
-            ..StreamConfig::default()
+        let info = StreamInfo {
+            config: serde_json::json!({"subjects": ["in.*"]}),
+            ..StreamInfo::default()
         };
-        chain.link(&mut message, &config).ok_or(message.state)
+        chain.link(&mut message, &info).ok_or(message.state)
     }
 
     #[test]

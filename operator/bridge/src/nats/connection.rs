@@ -1,56 +1,22 @@
 //! Connects to NATS. A lost connection is not used again: its unsent messages would arrive late, and its credentials may
 //! have been rotated.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use async_nats::{Client, ConnectError, ConnectErrorKind, ConnectOptions, Event, ServerAddr};
 use bridge_spec::BridgeId;
+use client::{Flags, Login};
 use rand::seq::SliceRandom;
 use tokio::sync::{Mutex, watch};
 
 const PING_INTERVAL: Duration = Duration::from_secs(5);
-
-#[derive(clap::Args)]
-pub struct Options {
-    /// NATS server URLs
-    #[arg(
-        short,
-        long = "server",
-        value_name = "URL",
-        env = "NATS_URL",
-        hide_env_values = true,
-        value_delimiter = ',',
-        default_value = "nats://127.0.0.1:4222"
-    )]
-    servers: Vec<ServerAddr>,
-    /// NATS credentials file
-    #[arg(long, value_name = "FILE", env = "NATS_CREDS")]
-    creds: Option<PathBuf>,
-    /// NATS user name
-    #[arg(long, env = "NATS_USER")]
-    user: Option<String>,
-    /// NATS password
-    #[arg(long, env = "NATS_PASSWORD", hide_env_values = true, requires = "user")]
-    password: Option<String>,
-    /// NATS token
-    #[arg(long, env = "NATS_TOKEN", hide_env_values = true)]
-    token: Option<String>,
-    /// Certificate authority of the NATS servers
-    #[arg(long, value_name = "FILE")]
-    tls_ca: Option<PathBuf>,
-    /// Client certificate for NATS
-    #[arg(long, value_name = "FILE", requires = "tls_key")]
-    tls_cert: Option<PathBuf>,
-    /// Key of the client certificate
-    #[arg(long, value_name = "FILE", requires = "tls_cert")]
-    tls_key: Option<PathBuf>,
-}
+/// A request to a leader that has died is never answered.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct Nats {
-    options: Options,
+    flags: Flags,
     id: BridgeId,
     shared: Mutex<Option<Connection>>,
     /// The other members of the cluster, as the last connection learnt them.
@@ -60,14 +26,32 @@ pub struct Nats {
 #[derive(Clone)]
 pub struct Connection {
     pub client: Client,
+    /// Such as `$JS.API`.
+    pub api: Arc<str>,
+    /// How long an answer may take.
+    pub timeout: Duration,
     /// Why the connection is of no more use.
     failure: Arc<watch::Sender<Option<String>>>,
 }
 
+/// Fails for settings that cannot work. A file that cannot be read is no such error, since it may yet be written.
+pub fn check_flags(flags: &Flags) -> Result<()> {
+    match flags.resolve() {
+        Ok(login) => servers(&login).map(drop),
+        Err(error) if error.is::<std::io::Error>() => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn servers(login: &Login) -> Result<Vec<ServerAddr>> {
+    let parse = |url: &String| url.parse().with_context(|| format!("invalid URL {url}"));
+    login.urls.iter().map(parse).collect()
+}
+
 impl Nats {
-    pub fn new(options: Options, id: BridgeId) -> Nats {
+    pub fn new(flags: Flags, id: BridgeId) -> Nats {
         Nats {
-            options,
+            flags,
             id,
             shared: Mutex::default(),
             discovered: Mutex::default(),
@@ -86,15 +70,18 @@ impl Nats {
         }
     }
 
-    /// A connection of the caller's own.
+    /// A connection of the caller's own. The context and the credentials are read again.
     pub async fn connect(&self) -> Result<Connection> {
-        let mut servers = self.options.servers.clone();
+        let login = self.flags.resolve()?;
+        let mut servers = servers(&login)?;
+        // Discovered addresses have no scheme.
+        let requires_tls = servers.first().is_some_and(ServerAddr::tls_required);
         servers.shuffle(&mut rand::rng());
         servers.extend(self.discovered.lock().await.iter().cloned());
         let mut errors = Vec::new();
         for server in servers {
             let address = format!("{}:{}", server.host(), server.port());
-            match self.connect_to(server).await {
+            match self.connect_to(server, &login, requires_tls).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => {
                     errors.push(error.context(format!("cannot connect to NATS at {address}")))
@@ -113,10 +100,23 @@ impl Nats {
             .context("no NATS server is given")?)
     }
 
-    async fn connect_to(&self, server: ServerAddr) -> Result<Connection> {
+    async fn connect_to(
+        &self,
+        server: ServerAddr,
+        login: &Login,
+        requires_tls: bool,
+    ) -> Result<Connection> {
         let failure = Arc::new(watch::Sender::new(None));
         let events = failure.clone();
-        let options = self.connect_options().await?.event_callback(move |event| {
+        let timeout = login.timeout.unwrap_or(REQUEST_TIMEOUT);
+        let defaults = ConnectOptions::new()
+            .name(format!("weir-bridge {}", self.id))
+            .custom_inbox_prefix(self.id.inbox_prefix())
+            .require_tls(requires_tls)
+            .ping_interval(PING_INTERVAL)
+            .request_timeout(Some(timeout))
+            .max_reconnects(1);
+        let options = login.apply(defaults).event_callback(move |event| {
             let cause = match event {
                 Event::Disconnected | Event::Closed => {
                     Some("the connection to NATS was lost".to_owned())
@@ -141,44 +141,12 @@ impl Nats {
             .iter()
             .filter_map(|url| url.parse().ok())
             .collect();
-        Ok(Connection { client, failure })
-    }
-
-    async fn connect_options(&self) -> Result<ConnectOptions> {
-        let given = &self.options;
-        let mut options = ConnectOptions::new()
-            .name(format!("weir-bridge {}", self.id))
-            .custom_inbox_prefix(self.id.inbox_prefix())
-            .ping_interval(PING_INTERVAL)
-            .request_timeout(None)
-            .max_reconnects(1);
-        let first = given.servers.first();
-        let user = given
-            .user
-            .as_deref()
-            .or(first.and_then(ServerAddr::username));
-        let password = given
-            .password
-            .as_deref()
-            .or(first.and_then(ServerAddr::password));
-        if let Some(path) = &given.creds {
-            options = options
-                .credentials_file(path)
-                .await
-                .with_context(|| format!("cannot read {}", path.display()))?;
-        } else if let (Some(user), Some(password)) = (user, password) {
-            options = options.user_and_password(user.to_owned(), password.to_owned());
-        } else if let Some(token) = given.token.as_deref().or(user) {
-            options = options.token(token.to_owned());
-        }
-        if let Some(ca) = &given.tls_ca {
-            options = options.add_root_certificates(ca.clone());
-        }
-        if let (Some(certificate), Some(key)) = (&given.tls_cert, &given.tls_key) {
-            options = options.add_client_certificate(certificate.clone(), key.clone());
-        }
-        let tls = given.tls_ca.is_some() || first.is_some_and(ServerAddr::tls_required);
-        Ok(options.require_tls(tls))
+        Ok(Connection {
+            client,
+            api: login.api().into(),
+            timeout,
+            failure,
+        })
     }
 }
 

@@ -53,11 +53,7 @@ impl DeadLetters {
         let mut known = self.limit.lock().await;
         let limit = match known.take() {
             Some(limit) => limit,
-            None => connection
-                .stream_info(&self.target.stream)
-                .await?
-                .config
-                .size_limit(&connection),
+            None => connection.size_limit(&connection.stream_info(&self.target.stream).await?),
         };
         let mut original = if self.from_nats {
             headers::encode(&message.headers, &["Nats-"], "Weir-Dead-Letter-Original-")
@@ -68,7 +64,7 @@ impl DeadLetters {
         headers::add_timestamp(&mut original, message.timestamp);
         for (headers, part) in letters(original, self.cause(message), message, limit)? {
             connection
-                .store(self.target.subject.clone(), headers, part)
+                .store(&self.target.subject, headers, part)
                 .await?;
         }
         *known = Some(limit);

@@ -9,13 +9,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use async_nats::HeaderMap;
 use bridge_spec::{BridgeId, STATE_BUCKET, state_stream, state_stream_config};
+use client::{code, codes, unless};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::api::{code, has_code, unless};
 use super::checkpoint::Checkpoint;
 use super::connection::{Connection, Nats};
 use crate::endpoint::nonce;
@@ -235,17 +235,18 @@ impl Lease {
         headers.insert("Nats-Expected-Last-Subject-Sequence", revision.to_string());
         let record = serde_json::to_vec(&state.record)?;
         match connection
-            .store(self.subject.clone(), headers, record.into())
+            .store(
+                &connection.key_subject(&self.subject),
+                headers,
+                record.into(),
+            )
             .await
         {
             Ok(revision) => state.revision = Some(revision),
             Err(error)
-                if has_code(
-                    &error,
-                    &[
-                        code::WRONG_LAST_SEQUENCE,
-                        code::WRONG_LAST_SEQUENCE_IN_FLIGHT,
-                    ],
+                if matches!(
+                    code(&error),
+                    Some(codes::WRONG_LAST_SEQUENCE | codes::WRONG_LAST_SEQUENCE_IN_FLIGHT)
                 ) => {}
             Err(error) => {
                 return Err(error.context(format!("cannot write to bucket {STATE_BUCKET}")));
@@ -258,7 +259,7 @@ impl Lease {
         let stored = connection
             .get_message(&state_stream(), json!({"last_by_subj": self.subject}))
             .await;
-        let stored = unless(code::STREAM_NOT_FOUND, stored)
+        let stored = unless(codes::STREAM_NOT_FOUND, stored)
             .with_context(|| format!("cannot read bucket {STATE_BUCKET}"))?;
         match stored {
             None => {
@@ -269,7 +270,7 @@ impl Lease {
             // A KV client's delete marker.
             Some(Some(stored)) if stored.data.is_empty() => Ok((stored.seq, None)),
             Some(Some(stored)) => {
-                let record = serde_json::from_slice::<Record>(&stored.data)
+                let record = serde_json::from_slice::<Record>(&stored.payload()?)
                     .ok()
                     .filter(|record| record.format == FORMAT);
                 ensure!(
@@ -287,7 +288,7 @@ impl Lease {
             .stream_info(&self.stream)
             .await
             .with_context(|| format!("stream {}", self.stream))?;
-        let config = state_stream_config(info.config.num_replicas);
+        let config = state_stream_config(info.limit("num_replicas").unwrap_or(1));
         let created = connection
             .call::<IgnoredAny>(format!("STREAM.CREATE.{}", state_stream()), config)
             .await;

@@ -7,9 +7,10 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use anyhow::Result;
+use client::StreamInfo;
 use futures::{Stream, StreamExt, TryStreamExt};
 
-use super::api::{self, StreamInfo};
+use super::api::{self, nanoseconds};
 use super::checkpoint::{Checkpoint, Receipts};
 use super::connection::Connection;
 use super::headers;
@@ -43,7 +44,7 @@ impl Written<'_> {
         let Some(stored) = self.connection.get_sequence(self.stream, sequence).await? else {
             return Ok(Slot::Removed);
         };
-        let headers = headers::from_block(&stored.hdrs);
+        let headers = headers::from_block(&stored.header_block()?);
         let id = find_header(&headers, api::MESSAGE_ID).and_then(|id| str::from_utf8(id).ok());
         let position = id.and_then(|id| Position::from_id(id, self.bridge));
         Ok(position.map_or(Slot::Foreign, Slot::Own))
@@ -108,7 +109,7 @@ impl Written<'_> {
                 checkpoint.receipts.sequences.insert(position.log, sequence);
             }
         }
-        let reason = if checkpoint.receipts.stream_created == self.info.created {
+        let reason = if checkpoint.receipts.stream_created == nanoseconds(&self.info.created) {
             GapReason::SinkRewound
         } else {
             GapReason::SinkReplaced

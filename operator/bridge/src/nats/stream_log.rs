@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use anyhow::Result;
+use client::StreamInfo;
 
-use super::api::StreamInfo;
+use super::api::nanoseconds;
 use super::connection::Connection;
 use crate::endpoint::nonce;
 use crate::history::{History, Log};
@@ -44,7 +45,7 @@ impl StreamLog {
         held: Option<&Positions>,
         consumer: Consumer,
     ) -> Result<StreamLog> {
-        let (stream, id) = (&spec.name, info.created.to_string());
+        let (stream, id) = (&spec.name, nanoseconds(&info.created).to_string());
         let (first, is_filtered) = (u128::from(info.state.first_seq), !spec.subjects.is_empty());
         let start = first.max(consumer.next.into());
         let known = history.log(stream);
@@ -55,7 +56,7 @@ impl StreamLog {
             let time = connection
                 .get_sequence(stream, sequence)
                 .await?
-                .map(|it| it.time);
+                .map(|it| nanoseconds(&it.time));
             if sequence > info.state.last_seq || time.is_some_and(|time| time != last.time) {
                 // A stream that was restored with the consumer keeps its name: its new messages are later than the position,
                 // and the sink holds the rest.
@@ -78,7 +79,7 @@ impl StreamLog {
         let position = held.and_then(|held| held.get(&log.name));
         let needed = log.resume(position.as_ref());
         // Other retention policies also remove what other consumers, or a bridge that then crashed, have acknowledged.
-        let is_conclusive = info.config.retention == "limits"
+        let is_conclusive = info.config["retention"] == "limits"
             || position.as_ref().is_some_and(|held| log.is_ahead_of(held))
             || (held.is_some() && !is_filtered);
         if needed < first {
@@ -171,5 +172,5 @@ impl StreamLog {
 
 /// In a bucket, a later value replaces a message by design.
 fn keeps_all_revisions(info: &StreamInfo) -> bool {
-    info.config.max_msgs_per_subject <= 0
+    info.limit("max_msgs_per_subject").is_none()
 }

@@ -10,9 +10,10 @@ use anyhow::{Context, Result, anyhow, ensure};
 use async_nats::{HeaderMap, Subscriber, header};
 use async_trait::async_trait;
 use bridge_spec::BridgeId;
+use client::{RequestError, StreamInfo, codes};
 use futures::{StreamExt, TryStreamExt};
 
-use super::api::{self, ApiError, PublishAck, StreamInfo, code};
+use super::api::{PublishAck, nanoseconds, tolerates_wrong_last_id};
 use super::chain::Chain;
 use super::checkpoint::{Checkpoint, InDoubt};
 use super::connection::{Connection, Nats};
@@ -55,13 +56,13 @@ impl StreamSink {
         let connection = nats.shared().await?;
         let info = connection.stream_info(&spec.name).await?;
         let filters = spec.target.filters();
-        let overlaps = |own: &String| {
+        let overlaps = |own: &str| {
             filters
                 .iter()
                 .any(|filter| subject::overlaps(own.as_bytes(), filter.as_bytes()))
         };
         ensure!(
-            info.config.subjects.iter().any(overlaps),
+            info.subjects().any(overlaps),
             "it does not capture {}",
             filters.join(" or ")
         );
@@ -111,7 +112,7 @@ impl StreamSink {
                 .rewind(&mut checkpoint, lease.history())
                 .await?;
         }
-        checkpoint.receipts.stream_created = self.info.created;
+        checkpoint.receipts.stream_created = nanoseconds(&self.info.created);
         self.checkpoint = checkpoint;
         self.resolve_doubt().await?;
         let mut checkpoint = self.checkpoint.clone();
@@ -124,7 +125,7 @@ impl StreamSink {
     }
 
     fn is_sequential(&self) -> bool {
-        self.ordered && !self.info.tolerates_wrong_last_id()
+        self.ordered && !tolerates_wrong_last_id(&self.info)
     }
 
     async fn refresh(&mut self) -> Result<()> {
@@ -142,7 +143,7 @@ impl StreamSink {
 
     /// Finds out what the stream has stored of attempts whose acknowledgements were lost.
     async fn resolve_doubt(&mut self) -> Result<()> {
-        let (last, created) = (self.info.state.last_seq, self.info.created);
+        let (last, created) = (self.info.state.last_seq, nanoseconds(&self.info.created));
         self.checkpoint
             .in_doubt
             .take_if(|in_doubt| in_doubt.stream_created != created);
@@ -176,23 +177,28 @@ impl StreamSink {
 
     /// A stream tells the ID of its last message, even a removed one, when it rejects a publish that expects another.
     async fn last_position(&self, subject: String) -> Result<Option<Position>> {
-        if !self.info.config.captures(&subject) || !self.info.tolerates_wrong_last_id() {
+        if !self.info.captures(&subject) || !tolerates_wrong_last_id(&self.info) {
             return Ok(None);
         }
         let mut headers = HeaderMap::new();
         headers.insert(header::NATS_EXPECTED_LAST_MESSAGE_ID, nonce());
         let Err(error) = self
             .connection
-            .store(subject, headers, Default::default())
+            .store(&subject, headers, Default::default())
             .await
         else {
             return Ok(None);
         };
-        let error: ApiError = error.downcast()?;
-        let id = error
-            .description
-            .split_once(": ")
-            .filter(|_| error.code == code::WRONG_LAST_ID);
+        let id = match error.downcast_ref() {
+            Some(RequestError::Refused {
+                error_code,
+                description,
+                ..
+            }) => description
+                .split_once(": ")
+                .filter(|_| *error_code == codes::WRONG_LAST_ID),
+            _ => return Err(error),
+        };
         Ok(id.and_then(|(_, id)| Position::from_id(id, &self.bridge)))
     }
 
@@ -233,7 +239,7 @@ impl StreamSink {
         &mut self,
         attempt: &mut Vec<&mut Message>,
         mut chain: Chain,
-    ) -> Result<Option<ApiError>> {
+    ) -> Result<Option<RequestError>> {
         let in_flight = if self.is_sequential() {
             1
         } else {
@@ -258,7 +264,7 @@ impl StreamSink {
     /// Returns how many messages went out.
     async fn write(&self, messages: &mut [&mut Message], chain: &mut Chain) -> Result<usize> {
         for (index, message) in messages.iter_mut().enumerate() {
-            let Some(headers) = chain.link(message, &self.info.config) else {
+            let Some(headers) = chain.link(message, &self.info) else {
                 return Ok(index);
             };
             let subject = message.outgoing.target.to_string();
@@ -273,10 +279,10 @@ impl StreamSink {
     }
 
     /// Waits for the answer to each message.
-    async fn collect(&mut self, attempt: &mut [&mut Message]) -> Result<Option<ApiError>> {
+    async fn collect(&mut self, attempt: &mut [&mut Message]) -> Result<Option<RequestError>> {
         let mut rejections = Vec::new();
         for _ in 0..attempt.len() {
-            let answer = tokio::time::timeout(api::TIMEOUT, self.acks.next())
+            let answer = tokio::time::timeout(self.connection.timeout, self.acks.next())
                 .await
                 .ok()
                 .flatten();
@@ -290,20 +296,16 @@ impl StreamSink {
             let index = index
                 .filter(|index| *index < attempt.len())
                 .context("an acknowledgement is for no message")?;
-            let ack: PublishAck = serde_json::from_slice(&answer.payload)
-                .context("a subscriber answers on its subjects")?;
             let message = &mut *attempt[index];
-            match ack.error {
-                Some(error) => {
-                    match error.code {
-                        code::MESSAGE_TOO_LARGE | code::HEADERS_TOO_LARGE => {
-                            message.refuse(Cause::TooLarge, &error)
-                        }
-                        _ => {}
+            match PublishAck::parse(&message.outgoing.target, &answer.payload) {
+                Err(error @ RequestError::Refused { error_code, .. }) => {
+                    if [codes::MESSAGE_TOO_LARGE, codes::HEADERS_TOO_LARGE].contains(&error_code) {
+                        message.refuse(Cause::TooLarge, &error);
                     }
                     rejections.push((index, error));
                 }
-                None => {
+                Err(error) => return Err(error).context("a subscriber answers on its subjects"),
+                Ok(ack) => {
                     ensure!(ack.seq > 0, "a subscriber answers on its subjects");
                     message.state = State::Confirmed(Some(Receipt {
                         sequence: ack.seq,
@@ -338,7 +340,7 @@ impl StreamSink {
         let end = base + attempt.len() as u64;
         let chain = Chain::new(
             &self.stream,
-            self.info.config.size_limit(&self.connection),
+            self.connection.size_limit(&self.info),
             self.ordered && !self.is_sequential(),
             fenced.then_some(base),
         );
@@ -346,12 +348,12 @@ impl StreamSink {
             return Ok(());
         };
         // The checkpoint needs a subject that the stream captures.
-        if chain.clone().link(first, &self.info.config).is_none() {
+        if chain.clone().link(first, &self.info).is_none() {
             return Ok(());
         }
         if let Some(lease) = &self.lease {
             let in_doubt = InDoubt {
-                stream_created: self.info.created,
+                stream_created: nanoseconds(&self.info.created),
                 base,
                 horizon: if fenced { end } else { end + UNFENCED_SLACK },
                 subject: first.outgoing.target.to_string(),
@@ -404,16 +406,16 @@ impl StreamSink {
 }
 
 /// Whether the next attempt can follow at once: another publisher came between, or one message was refused.
-fn is_harmless(error: &ApiError) -> bool {
-    use code::*;
-    [
+fn is_harmless(error: &RequestError) -> bool {
+    use codes::*;
+    let harmless = [
         WRONG_LAST_ID,
         WRONG_LAST_SEQUENCE,
         WRONG_LAST_SEQUENCE_IN_FLIGHT,
         MESSAGE_TOO_LARGE,
         HEADERS_TOO_LARGE,
-    ]
-    .contains(&error.code)
+    ];
+    error.code().is_some_and(|code| harmless.contains(&code))
 }
 
 #[async_trait]

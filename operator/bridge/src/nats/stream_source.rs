@@ -11,12 +11,13 @@ use async_nats::{Subject, Subscriber};
 use async_trait::async_trait;
 use bridge_spec::{BridgeId, Start, StartPosition};
 use bytes::Bytes;
+use client::{ConsumerInfo, StoredMessage, StreamInfo, codes, unless};
 use futures::{FutureExt, StreamExt};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use super::api::{self, Stored, StreamInfo, code, unless};
+use super::api::nanoseconds;
 use super::connection::{Connection, Nats};
 use super::headers;
 use super::stream_log::{Consumer, StreamLog};
@@ -52,7 +53,7 @@ pub struct StreamSource {
     newest: u64,
     unacknowledged: VecDeque<(u64, Subject)>,
     /// The next message, if the client cannot receive it.
-    malformed: Option<Stored>,
+    malformed: Option<StoredMessage>,
     /// Reported after the messages that came before it.
     failure: Option<anyhow::Error>,
     acks_all: bool,
@@ -68,10 +69,7 @@ struct Pull {
 }
 
 #[derive(Deserialize)]
-struct ConsumerInfo {
-    config: serde_json::Map<String, Value>,
-    num_pending: u64,
-    num_ack_pending: u64,
+struct Reset {
     #[serde(default)]
     reset_seq: u64,
 }
@@ -90,7 +88,7 @@ impl StreamSource {
         let consumer = format!("{}.{}", spec.name, id.consumer());
         let mut config = start_policy(start, &info);
         // One acknowledgement for a whole window is safe if the sink's position can undo that of a displaced instance.
-        let can_rewind = delivered.is_some() && info.config.retention == "limits";
+        let can_rewind = delivered.is_some() && info.config["retention"] == "limits";
         config["ack_policy"] = if can_rewind { "all" } else { "explicit" }.into();
         let (config, is_new) = declare(&connection, &consumer, id, spec, config).await?;
         // Messages that the sink holds and that are not acknowledged come again, or a work queue would keep them.
@@ -130,8 +128,8 @@ impl StreamSource {
     async fn sequence_after(&self, position: &Position, info: &StreamInfo) -> Result<Option<u64>> {
         let sequence = u64::try_from(position.offset)?;
         let is_same = match self.connection.get_sequence(&self.stream, sequence).await? {
-            Some(stored) => stored.time <= position.time,
-            None => sequence <= info.state.last_seq && info.created <= position.time,
+            Some(stored) => nanoseconds(&stored.time) <= position.time,
+            None => sequence <= info.state.last_seq && nanoseconds(&info.created) <= position.time,
         };
         Ok(is_same.then_some(sequence + 1))
     }
@@ -144,14 +142,16 @@ impl StreamSource {
     }
 
     async fn find_malformed(&mut self, next: u64) -> Result<()> {
-        let first = self.first_from(next).await?;
-        self.malformed = first.filter(|stored| !headers::is_receivable(&stored.hdrs));
+        self.malformed = match self.first_from(next).await? {
+            Some(first) if !headers::is_receivable(&first.header_block()?) => Some(first),
+            _ => None,
+        };
         Ok(())
     }
 
     /// The first message at or after `sequence` that the filters select.
-    async fn first_from(&self, sequence: u64) -> Result<Option<Stored>> {
-        let mut first: Option<Stored> = None;
+    async fn first_from(&self, sequence: u64) -> Result<Option<StoredMessage>> {
+        let mut first: Option<StoredMessage> = None;
         let all = [">".to_owned()];
         for filter in if self.filters.is_empty() {
             &all[..]
@@ -213,7 +213,10 @@ impl StreamSource {
             bytes: BATCH_BYTES.max(client.max_payload() + ENVELOPE_BYTES),
         };
         let request = json!({"batch": pull.messages, "max_bytes": pull.bytes, "expires": POLL.as_nanos() as u64});
-        let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}", self.consumer);
+        let subject = format!(
+            "{}.CONSUMER.MSG.NEXT.{}",
+            self.connection.api, self.consumer
+        );
         let reply = format!("{}.{}", self.inbox, pull.number);
         client
             .publish_with_reply(subject, reply, request.to_string().into())
@@ -227,7 +230,10 @@ impl StreamSource {
         if self.pull.messages == 0 {
             self.request().await?;
         }
-        let waiting = within(POLL + api::TIMEOUT, self.deliveries.next().map(anyhow::Ok));
+        let waiting = within(
+            POLL + self.connection.timeout,
+            self.deliveries.next().map(anyhow::Ok),
+        );
         let first = self.connection.guard(waiting).await?;
         let mut next = Some(first.context("the connection to NATS was lost")?);
         while let Some(delivery) = next {
@@ -300,10 +306,12 @@ impl StreamSource {
 
 /// Delivers from `sequence` on, or from the first unacknowledged message. Returns where that is.
 async fn reset(connection: &Connection, consumer: &str, sequence: Option<u64>) -> Result<u64> {
-    const BELOW_START: u32 = 10204;
-    let reset = |body| connection.call::<ConsumerInfo>(format!("CONSUMER.RESET.{consumer}"), body);
+    let reset = |body| connection.call::<Reset>(format!("CONSUMER.RESET.{consumer}"), body);
     let info = match sequence {
-        Some(sequence) => unless(BELOW_START, reset(json!({"seq": sequence})).await)?,
+        Some(sequence) => unless(
+            codes::INVALID_CONSUMER_RESET,
+            reset(json!({"seq": sequence})).await,
+        )?,
         None => None,
     };
     let info = match info {
@@ -352,11 +360,11 @@ async fn declare(
     let existing = connection
         .call::<ConsumerInfo>(format!("CONSUMER.INFO.{consumer}"), Value::Null)
         .await;
-    let existing = unless(code::CONSUMER_NOT_FOUND, existing)?;
+    let existing = unless(codes::CONSUMER_NOT_FOUND, existing)?;
     let is_new = existing.is_none();
     match existing {
         Some(existing) => {
-            config = existing.config.into();
+            config = existing.config;
             if Vec::<String>::deserialize(&config["filter_subjects"]).unwrap_or_default()
                 == spec.subjects
             {
@@ -378,7 +386,7 @@ async fn declare(
             json!({"stream_name": spec.name, "config": config}),
         )
     };
-    if unless(code::MAX_ACK_PENDING_EXCEEDED, create(&config).await)?.is_none() {
+    if unless(codes::MAX_ACK_PENDING_EXCEEDED, create(&config).await)?.is_none() {
         // The account's limit applies.
         config["max_ack_pending"] = 0.into();
         create(&config).await?;
@@ -392,8 +400,8 @@ impl Source for StreamSource {
         if let Some(stored) = self.malformed.take() {
             let message = headers::incoming(
                 &stored.subject,
-                headers::from_block(&stored.hdrs),
-                stored.data.into(),
+                headers::from_block(&stored.header_block()?),
+                stored.payload()?.into(),
             );
             tracing::info!(
                 "{}:{} has a malformed header, which costs a reconnect",
@@ -401,7 +409,11 @@ impl Source for StreamSource {
                 stored.seq
             );
             self.newest = stored.seq;
-            return Ok(vec![self.locate(message, stored.seq, stored.time)]);
+            return Ok(vec![self.locate(
+                message,
+                stored.seq,
+                nanoseconds(&stored.time),
+            )]);
         }
         let mut batch = Batch::default();
         if self.failure.is_none() {
@@ -443,7 +455,7 @@ impl Source for StreamSource {
         };
         // They go out while the sink works on the next window. A lost one only leads to a redelivery.
         if let Some(previous) = self.acknowledging.take() {
-            within(api::TIMEOUT, previous).await??;
+            within(self.connection.timeout, previous).await??;
         }
         self.acknowledging = Some(tokio::spawn(sending));
         Ok(())

@@ -144,6 +144,8 @@ impl Launch {
             command.env_remove(variable);
         }
         let child = command
+            // Hides the selected context of the nats CLI. The bridge of release 0.1.0 would refuse `--no-context`.
+            .env("XDG_CONFIG_HOME", &self.directory)
             .arg(file)
             .args(&self.arguments)
             .arg("--creds")
