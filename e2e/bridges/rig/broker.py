@@ -59,7 +59,9 @@ class Broker(Server):
         routes = [f"{HOST}:{free_port()}" for _ in range(size)]
         for number, port in enumerate(self.ports):
             name = f"broker{number}"
-            config = f'server_name: {name}\nlisten: "{HOST}:{port}"\njetstream {{ store_dir: "{directory / name}"\n{jetstream} }}\n{settings}\n'
+            config = (
+                f'server_name: {name}\nlisten: "{HOST}:{port}"\njetstream {{ store_dir: "{directory / name}"\n{jetstream} }}\n{settings}\n'
+            )
             if size > 1:
                 urls = json.dumps([f"nats://{route}" for route in routes])
                 config += f'cluster {{ name: bridges, listen: "{routes[number]}", routes: {urls} }}\n'

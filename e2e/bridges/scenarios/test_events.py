@@ -3,83 +3,23 @@
 Queues have no positions. There the bridge must go on, and claim nothing.
 """
 
-import json
 import time
-from collections.abc import Callable
 
 import pytest
 
-from rig.broker import wait
 from rig.flow import Flow
 from rig.process import until
+from rig.scene import HOUR_MILLIS, STEP, Scene
 from rig.setup import DIRECTIONS, EXACTLY_ONCE, Rig
 from rig.valkey import Valkey
 
 BROKERS = [it for it in DIRECTIONS if not it.startswith("http")]
 # The source is a log.
 FROM_LOGS = [it for it in BROKERS if it in EXACTLY_ONCE or it.endswith("-out")]
-BUCKET = "KV_weir-bridges"
-STEP = 200
-HOUR_MILLIS = 3_600_000
 
 
-class Scene:
-    """A bridge that has delivered STEP messages."""
-
-    def __init__(self, rig: Rig, direction: str) -> None:
-        self.rig, self.direction = rig, direction
-        # Only positions may prevent duplicates.
-        self.flow = rig.flow(direction, duplicate_window=10**8)
-        self.bridge = rig.connect(self.flow)
-        self.deliver()
-
-    def deliver(self) -> None:
-        self.flow.finish(exactly_once=False, count=STEP)
-        until("all is acknowledged", lambda: (it := self.bridge.status())["delivered"] >= self.flow.sent and not it.get("lag"))
-
-    def back_up(self, *parts: Callable[[], Callable[[], None]]) -> Callable[[], None]:
-        """Backs up, delivers more and stops the bridge. The result restores."""
-        self.bridge.stop()
-        restores = [part() for part in parts]
-        self.bridge.start()
-        self.flow.finish(exactly_once=False, count=STEP)
-        self.bridge.stop()
-
-        def restore() -> None:
-            for step in restores:
-                step()
-
-        return restore
-
-    def bucket(self) -> Callable[[], None]:
-        return self.rig.broker.snapshot(BUCKET)
-
-    def send_unread(self) -> None:
-        before = set(self.flow.expected)
-        self.flow.send(STEP)
-        self.flow.expected = before
-
-    def read_sink_again(self) -> None:
-        self.flow.sink.read_again()
-        self.flow.arrived.clear()
-
-    def resume(self, gap: str | None = None, *, repeats: bool = False) -> list[str]:
-        """Sends more than the source has ever held, with earlier timestamps. Returns the ranges of the gaps."""
-        flow, bridge = self.flow, self.bridge
-        flow.timestamp = int(time.time() * 1000) - HOUR_MILLIS
-        flow.send(4 * STEP)
-        bridge.spec["source"], bridge.spec["sink"] = flow.ends()
-        bridge.start()
-        flow.finish(exactly_once=self.direction in EXACTLY_ONCE and not repeats)
-        gaps = bridge.gaps()
-        assert {reason for reason, _ in gaps} == ({gap} if gap else set())
-        assert bridge.metric("gaps_total") == len(gaps)
-        bridge.stop()
-        bridge.start()
-        bridge.reaches("Running")
-        assert bridge.gaps() == gaps, "a gap is found once, and stays in the status"
-        assert bool(bridge.metric("last_gap_timestamp_seconds")) == bool(gaps)
-        return [text for _, text in gaps]
+def from_logs(direction: str, reason: str) -> list[str]:
+    return [reason] if direction in FROM_LOGS else []
 
 
 @pytest.mark.parametrize("direction", BROKERS)
@@ -88,7 +28,7 @@ def test_source_recreated(rig: Rig, direction: str) -> None:
     scene.bridge.stop()
     scene.send_unread()
     scene.flow.source.recreate()
-    scene.resume("SourceReplaced" if direction in FROM_LOGS else None)
+    scene.resume(*from_logs(direction, "SourceReplaced"))
 
 
 @pytest.mark.parametrize("direction", BROKERS)
@@ -96,7 +36,7 @@ def test_source_restored(rig: Rig, direction: str) -> None:
     scene = Scene(rig, direction)
     scene.back_up(scene.flow.source.back_up)()
     # Kafka and Redis deliver again what the restored group has not acknowledged.
-    scene.resume("SourceRewound" if direction in FROM_LOGS else None, repeats=direction.endswith("-in"))
+    scene.resume(*from_logs(direction, "SourceRewound"), repeats=direction.endswith("-in"))
 
 
 @pytest.mark.parametrize("direction", FROM_LOGS)
@@ -114,7 +54,7 @@ def test_source_trimmed(rig: Rig, direction: str) -> None:
     scene.bridge.stop()
     scene.send_unread()
     scene.flow.source.trim()
-    ranges = scene.resume("SourceTrimmed" if direction in FROM_LOGS else None)
+    ranges = scene.resume(*from_logs(direction, "SourceTrimmed"))
     if direction in FROM_LOGS and direction != "redis-in":
         bounds = [text.split(": ")[1].split(" to ") for text in ranges]
         assert sum(int(last) - int(first) + 1 for first, last in bounds) == STEP
@@ -141,7 +81,9 @@ def test_sink_recreated(rig: Rig, direction: str) -> None:
     scene = Scene(rig, direction)
     scene.bridge.stop()
     scene.flow.sink.recreate()
-    scene.resume("SinkReplaced" if direction in EXACTLY_ONCE else None)
+    if direction in EXACTLY_ONCE:
+        scene.flow.arrived.clear()
+    scene.resume()
 
 
 @pytest.mark.parametrize("direction", BROKERS)
@@ -234,15 +176,3 @@ def test_a_limit_overtakes_a_running_bridge(rig: Rig, subjects: bool) -> None:
         client.config_set("maxmemory", 0)
     [(reason, text)] = until("the gap is reported", bridge.gaps)
     assert reason == "SourceTrimmed" and text.endswith(f" to {STEP - 50}")
-
-
-@pytest.mark.parametrize("direction", EXACTLY_ONCE)
-def test_record_of_the_first_release(rig: Rig, direction: str) -> None:
-    """It has positions, but no history and no receipts."""
-    scene = Scene(rig, direction)
-    scene.bridge.stop()
-    bucket = wait(rig.broker.client.jetstream().key_value("weir-bridges"))
-    record = json.loads(wait(bucket.get(f"default_{rig.name}")).value or b"")
-    del record["history"], record["checkpoint"]["receipts"]
-    wait(bucket.put(f"default_{rig.name}", json.dumps(record).encode()))
-    scene.resume()

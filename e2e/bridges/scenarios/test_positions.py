@@ -5,7 +5,6 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rig.flow import Flow
 from rig.process import until
 from rig.setup import EXACTLY_ONCE, Rig
 
@@ -96,7 +95,7 @@ def test_recreated_sink(rig: Rig, direction: str, state: str) -> None:
     if state == "stopped":
         bridge.stop()
     flow.sink.recreate()
-    flow = Flow(flow.source, flow.sink, sent=flow.sent)
+    flow.arrived.clear()
     flow.send(200)
     bridge.start()
     flow.finish()

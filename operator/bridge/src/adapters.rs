@@ -55,7 +55,7 @@ impl Adapters {
     ) -> Adapters {
         let nats = Arc::new(Nats::new(flags, id.clone()));
         let stream = spec.stream().filter(|_| spec.has_state());
-        let history = Arc::new(History::new(status.clone()));
+        let history = Arc::new(History::new(status.clone(), spec.sink.stream.is_none()));
         Adapters {
             lease: stream
                 .map(|stream| Arc::new(Lease::new(nats.clone(), &id, stream, history.clone()))),
@@ -105,20 +105,24 @@ impl Adapters {
         }
     }
 
-    /// Reports a Kafka topic or Redis key that has lost what it confirmed.
-    fn check_sink(&self, opened: &dyn Sink) {
+    /// Changes when the sink is edited. Sinks that store no positions share a name.
+    fn sink_name(&self) -> String {
         let sink = &self.spec.sink;
-        let kafka = sink.kafka.as_ref().map(|it| {
-            let name = format!("{} {}", it.server.brokers.join(","), it.topic);
-            (name, kafka::OFFSET_RETENTION)
-        });
+        let stream = sink.stream.as_ref().map(|it| it.name.clone());
+        let kafka = sink
+            .kafka
+            .as_ref()
+            .map(|it| format!("{} {}", it.server.brokers.join(","), it.topic));
         let redis = sink
             .redis_stream
             .as_ref()
-            .map(|it| (format!("{} {}", it.server.url, it.key), time::Duration::MAX));
-        if let Some(((name, lifetime), held)) = kafka.or(redis).zip(opened.positions()) {
-            self.history.check_sink(name, !held.is_empty(), lifetime);
-        }
+            .map(|it| format!("{} {}", it.server.url, it.key));
+        let channel = sink.redis_pub_sub.as_ref().map(|it| it.server.url.clone());
+        stream
+            .or(kafka)
+            .or(redis)
+            .or(channel)
+            .unwrap_or_else(|| "*".to_owned())
     }
 
     /// What the source reads. `spec.start` applies again when it changes.
@@ -224,6 +228,8 @@ impl Endpoints for Adapters {
             None => None,
         };
         let checkpoint_name = epoch.map(|epoch| format!("{}.{epoch}", id.group()));
+        let history = &self.history;
+        history.select_sink(self.sink_name());
         let opened: Box<dyn Sink> = if let Some(spec) = &sink.stream {
             let ordered = self.spec.source.http.is_none();
             let opening = nats::StreamSink::open(&self.nats, id, spec, self.lease.clone(), ordered);
@@ -237,12 +243,21 @@ impl Endpoints for Adapters {
         } else if let Some(spec) = &sink.kafka {
             let cluster = kafka::Cluster::new(id, &spec.server, secrets, self.allowed.clone())?;
             let batch_limit = self.kafka_batch_limit.clone();
-            Box::new(kafka::KafkaSink::open(cluster, spec, checkpoint_name, batch_limit).await?)
+            Box::new(
+                kafka::KafkaSink::open(
+                    cluster,
+                    spec,
+                    checkpoint_name,
+                    batch_limit,
+                    history.clone(),
+                )
+                .await?,
+            )
         } else if let Some(spec) = &sink.redis_stream {
             Box::new(
                 connect(
                     &spec.server.url,
-                    redis::StreamSink::open(spec, checkpoint_name, secrets),
+                    redis::StreamSink::open(spec, checkpoint_name, secrets, history),
                 )
                 .await?,
             )
@@ -275,7 +290,7 @@ impl Endpoints for Adapters {
         } else {
             bail!("the spec has no sink")
         };
-        self.check_sink(&*opened);
+        history.check_sink(opened.positions().unwrap_or(&Positions::default()));
         Ok(opened)
     }
 
@@ -292,13 +307,18 @@ impl Endpoints for Adapters {
             .clone()
             .filter(|_| !started)
             .unwrap_or_default();
-        let source = self.open_source(delivered, start).await?;
+        let opening = self.open_source(delivered, start);
+        let source = self.history.open_source(opening).await?;
         self.started.store(true, Ordering::Relaxed);
         // This also stores the names that the source has given its logs.
         if let Some(lease) = &self.lease {
             lease.mark_started(name).await?;
         }
         Ok(source)
+    }
+
+    fn confirm(&self, held: &Positions) {
+        self.history.confirm(held);
     }
 
     async fn progress(&self) -> Option<Positions> {

@@ -75,6 +75,9 @@ pub trait Endpoints: Sync {
     /// A source that can go back resumes after `delivered`.
     async fn source(&self, delivered: Option<&Positions>) -> Result<Box<dyn Source>>;
 
+    /// Records the sink's positions before the source is acknowledged, so that a later loss of them is noticed.
+    fn confirm(&self, held: &Positions);
+
     /// How far the source was settled, by this instance or an earlier one; it may be further. `None` unless the source
     /// can lose acknowledgements, delivers in order and has one reader at a time.
     async fn progress(&self) -> Option<Positions>;

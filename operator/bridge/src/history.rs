@@ -1,10 +1,17 @@
-//! Which log each position belongs to.
+//! Which log each position belongs to, and what the sink has confirmed of it.
 //!
 //! Offsets start again when a log is recreated, and are reused when it is restored. So a bridge remembers the last
 //! message that it has acknowledged in each log, and a source looks for that message before it resumes. A log that
 //! fails this test gets a new name, for which the sink holds no position.
+//!
+//! A sink that opens with less than it has confirmed moves its logs back, so that the source refills it. What no source
+//! can send again is a gap.
 
-use std::collections::BTreeMap;
+mod log;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,105 +19,16 @@ use bridge_spec::Gap;
 use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
 
+pub use self::log::{Evidence, Log, Mark, Refill, range};
 use crate::message::Message;
-use crate::position::{Position, offset_text};
+use crate::position::{Position, Positions};
 use crate::status::{GapReason, Status};
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Log {
-    /// [`Position::log`] of its messages.
-    pub name: Arc<str>,
-    /// Changes when the log is recreated. Empty if the system has no such value.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub id: String,
-    /// Nothing before this offset remains to be delivered.
-    pub next: u128,
-    pub last: Option<Mark>,
-}
+/// A sink's loss is reported for this many logs that the source no longer has.
+const MAX_RETIRED_LOGS: usize = 32;
 
-/// A message by which a log is recognized.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
-    pub offset: u128,
-    pub time: i64,
-    /// Without it, the mark comes from a sink's position, and `time` is the latest up to `offset`.
-    pub fingerprint: Option<u64>,
-}
-
-/// Whether a log is the one that the bridge has read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Evidence {
-    Same,
-    Different,
-    /// The marked message has been removed.
-    Unknown,
-}
-
-impl Log {
-    pub fn new(name: impl Into<Arc<str>>, id: &str, next: u128) -> Log {
-        Log {
-            name: name.into(),
-            id: id.to_owned(),
-            next,
-            last: None,
-        }
-    }
-
-    /// For a position without a recorded log, as release 0.1.0 leaves it.
-    pub fn at(position: &Position, id: &str) -> Log {
-        Log {
-            last: Some(Mark::at(position)),
-            ..Log::new(position.log.clone(), id, position.offset + 1)
-        }
-    }
-
-    /// Whether the sink has lost messages that were acknowledged.
-    pub fn is_ahead_of(&self, held: &Position) -> bool {
-        self.last.is_some_and(|last| held.offset < last.offset)
-    }
-
-    /// The first offset that the sink needs.
-    pub fn resume(&self, held: Option<&Position>) -> u128 {
-        match held {
-            Some(held) if self.is_ahead_of(held) => held.offset + 1,
-            Some(held) => self.next.max(held.offset + 1),
-            None => self.next,
-        }
-    }
-
-    /// Accepts that the log has nothing before `first`.
-    pub fn skip_to(&mut self, first: u128) {
-        self.next = first;
-        self.last.take_if(|last| last.offset < first);
-    }
-}
-
-impl Mark {
-    pub fn at(position: &Position) -> Mark {
-        Mark {
-            offset: position.offset,
-            time: position.time,
-            fingerprint: None,
-        }
-    }
-
-    /// `found` is the first message at or after the mark's offset.
-    pub fn compare(&self, found: &Message) -> Evidence {
-        let Some(at) = found
-            .position
-            .as_ref()
-            .filter(|at| at.offset == self.offset)
-        else {
-            return Evidence::Unknown;
-        };
-        match self.fingerprint {
-            Some(own) if own == found.fingerprint() && at.time == self.time => Evidence::Same,
-            None if at.time == self.time => Evidence::Same,
-            None if at.time < self.time => Evidence::Unknown,
-            _ => Evidence::Different,
-        }
-    }
-}
+/// The offset after the last record of each partition of a Kafka sink.
+pub type Ends = BTreeMap<i32, i64>;
 
 /// The part of the lease's record that [`History`] owns.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -118,25 +36,79 @@ impl Mark {
 pub struct Stored {
     /// By the name that a person uses: a stream, `TOPIC/PARTITION`, or a Redis key and group.
     logs: BTreeMap<String, Log>,
-    /// Logs that will not be read again. Their positions can be dropped.
-    retired: Vec<Arc<str>>,
-    /// The Kafka topic or Redis key that holds the position of a stream.
-    sink: String,
-    /// The last message that it confirmed, and the Unix time of that.
-    confirmed: Option<(String, u128, i64)>,
+    /// The key and name of logs that will not be read again, oldest first.
+    retired_logs: Vec<(String, Arc<str>)>,
+    sink_state: SinkState,
     gaps: Vec<Gap>,
+    /// The keys of the logs that the open source reads.
+    #[serde(skip)]
+    open: BTreeSet<String>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct SinkState {
+    name: String,
+    /// The spec names another sink, which has not been opened yet.
+    is_new: bool,
+    /// The furthest position of each log.
+    confirmed: Positions,
+    /// The names in `confirmed`, by their last change, for a sink that keeps only its last position.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    order: Vec<Arc<str>>,
+    /// The Unix time of the last change, until the loss of that position is reported.
+    confirmed_at: Option<i64>,
+    #[serde(skip_serializing_if = "Ends::is_empty")]
+    ends: Ends,
 }
 
 /// The lease stores it with each write. A bridge without a lease keeps it in memory.
 pub struct History {
     stored: Mutex<Stored>,
     status: Arc<Status>,
+    /// The sink keeps one position, which implies those of the logs that it was given before.
+    keeps_one_position: bool,
+}
+
+impl Stored {
+    /// `None` for a log that was never recorded, or has been forgotten.
+    fn key(&self, name: &str) -> Option<&str> {
+        let current = self.logs.iter().map(|(key, log)| (key, &log.name));
+        let retired = self.retired_logs.iter().map(|(key, name)| (key, name));
+        let found = current.chain(retired).find(|(_, own)| &***own == name);
+        found.map(|(key, _)| key.as_str())
+    }
+}
+
+impl SinkState {
+    fn forget(&mut self, log: &str) {
+        self.confirmed.remove(log);
+        self.order.retain(|name| &**name != log);
+    }
+
+    /// Returns whether anything is new.
+    fn include(&mut self, held: &Positions, is_ordered: bool) -> bool {
+        let mut is_new = false;
+        for position in held.iter() {
+            if self.confirmed.advance(&position) {
+                is_new = true;
+                if is_ordered {
+                    self.order.retain(|name| *name != position.log);
+                    self.order.push(position.log);
+                }
+            }
+        }
+        is_new
+    }
 }
 
 impl History {
-    pub fn new(status: Arc<Status>) -> History {
-        let stored = Mutex::default();
-        History { stored, status }
+    pub fn new(status: Arc<Status>, keeps_one_position: bool) -> History {
+        History {
+            stored: Mutex::default(),
+            status,
+            keeps_one_position,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Stored> {
@@ -159,29 +131,36 @@ impl History {
         self.lock().logs.get(key).cloned()
     }
 
+    /// Finds a log that has been renamed.
+    pub fn log_with_id(&self, id: &str) -> Option<Log> {
+        self.lock().logs.values().find(|log| log.id == id).cloned()
+    }
+
     pub fn names(&self) -> Vec<Arc<str>> {
         let stored = self.lock();
         stored.logs.values().map(|log| log.name.clone()).collect()
     }
 
-    /// The log and the offset of a position, as a person names them.
-    pub fn describe(&self, position: &Position) -> (String, String) {
-        let stored = self.lock();
-        let known = stored.logs.iter().find(|(_, log)| log.name == position.log);
-        let key = known.map_or(&*position.log, |(key, _)| key);
-        (key.to_owned(), offset_text(position.offset))
-    }
-
+    /// Records a log that the source reads. No other key keeps a log of that name.
     pub fn set_log(&self, key: &str, log: Log) {
-        self.lock().logs.insert(key.to_owned(), log);
+        let mut stored = self.lock();
+        stored.logs.retain(|_, other| other.name != log.name);
+        stored.logs.insert(key.to_owned(), log);
+        stored.open.insert(key.to_owned());
     }
 
-    pub fn retire(&self, name: Arc<str>) {
-        self.lock().retired.push(name);
+    pub fn retire(&self, key: &str, name: Arc<str>) {
+        self.lock().retired_logs.push((key.to_owned(), name));
     }
 
-    pub fn take_retired(&self) -> Vec<Arc<str>> {
-        std::mem::take(&mut self.lock().retired)
+    /// Forgets the oldest retired logs, and returns their names. Their positions can be dropped.
+    pub fn take_forgotten(&self) -> Vec<Arc<str>> {
+        let stored = &mut *self.lock();
+        let excess = stored.retired_logs.len().saturating_sub(MAX_RETIRED_LOGS);
+        let names = stored.retired_logs.drain(..excess).map(|(_, name)| name);
+        names
+            .inspect(|name| stored.sink_state.forget(name))
+            .collect()
     }
 
     /// Marks the newest settled message of a log.
@@ -190,7 +169,7 @@ impl History {
             && let Some(log) = self.lock().logs.get_mut(key)
             && log.name == at.log
         {
-            log.next = at.offset + 1;
+            log.move_to(at.offset + 1);
             log.last = Some(Mark {
                 fingerprint: Some(message.fingerprint()),
                 ..Mark::at(at)
@@ -201,98 +180,122 @@ impl History {
     /// Records that the offsets before `next` hold nothing for the bridge.
     pub fn pass(&self, key: &str, next: u128) {
         if let Some(log) = self.lock().logs.get_mut(key) {
-            log.next = log.next.max(next);
+            log.move_to(log.next.max(next));
         }
     }
 
-    /// Records that the sink holds a message of the stream.
-    pub fn confirm(&self, stream: &str, sequence: u128) {
+    /// Opens a source, and reports the refills of the logs that it does not read.
+    pub async fn open_source<T>(
+        &self,
+        opening: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
+        self.lock().open.clear();
+        let source = opening.await?;
+        let Stored { logs, open, .. } = &mut *self.lock();
+        for (key, log) in logs.iter_mut().filter(|(key, _)| !open.contains(*key)) {
+            if let Some((reason, lost)) = log.cancel_refill() {
+                self.gap(reason, key, lost);
+            }
+        }
+        Ok(source)
+    }
+
+    /// Names the sink that is about to be opened.
+    pub fn select_sink(&self, name: String) {
+        let sink = &mut self.lock().sink_state;
+        if sink.name != name {
+            sink.is_new = !sink.name.is_empty();
+            sink.name = name;
+            sink.ends.clear();
+        }
+    }
+
+    /// Records the sink's positions after it has taken messages.
+    pub fn confirm(&self, held: &Positions) {
+        let sink = &mut self.lock().sink_state;
+        if sink.include(held, self.keeps_one_position) {
+            sink.confirmed_at = Some(OffsetDateTime::now_utc().unix_timestamp());
+        }
+    }
+
+    /// Compares the positions of a sink that has just been opened with those that it has confirmed.
+    pub fn check_sink(&self, held: &Positions) {
+        let stored = &mut *self.lock();
+        // A sink that has positions under a new name has only moved.
+        if std::mem::take(&mut stored.sink_state.is_new) && held.is_empty() {
+            stored.sink_state.confirmed = Positions::default();
+            stored.sink_state.order.clear();
+            stored.logs.values_mut().for_each(Log::forget_sink);
+        }
+        let order = &stored.sink_state.order;
+        let implied = match held.iter().next().filter(|_| self.keeps_one_position) {
+            Some(only) => order.iter().position(|name| *name == only.log).or_else(|| {
+                // A crash came before its first confirmation was stored.
+                let is_read = stored.logs.values().any(|log| log.name == only.log);
+                is_read.then_some(order.len())
+            }),
+            None => None,
+        };
+        let implied = &order[..implied.unwrap_or(0)];
+        let lost: Vec<Position> = (stored.sink_state.confirmed.iter())
+            .filter(|it| !held.covers(it) && !implied.contains(&it.log))
+            .collect();
+        let reason = if held.is_empty() {
+            GapReason::SinkReplaced
+        } else {
+            GapReason::SinkRewound
+        };
+        for position in lost {
+            stored.sink_state.forget(&position.log);
+            let (kept, through) = (held.get(&position.log), position.offset);
+            let key = stored.key(&position.log).map(str::to_owned);
+            let ranges = match stored.logs.values_mut().find(|it| it.name == position.log) {
+                Some(log) => log.rewind(kept.as_ref(), Refill { through, reason }),
+                // Release 0.1.0 recorded no logs. The source will resume at the position.
+                None if key.is_none() && kept.is_some() => Vec::new(),
+                None => {
+                    let first = kept.map(|kept| kept.offset + 1);
+                    let lost = (first <= Some(through)).then(|| range(first, through));
+                    lost.into_iter().collect()
+                }
+            };
+            for lost in ranges {
+                self.gap(reason, key.as_deref().unwrap_or(&position.log), lost);
+            }
+        }
+        stored.sink_state.include(held, self.keeps_one_position);
+    }
+
+    /// The position that a sink which keeps only one should have.
+    pub fn last_confirmed(&self) -> Option<Position> {
+        let sink = &self.lock().sink_state;
+        let last = sink.order.last().filter(|_| !sink.is_new)?;
+        sink.confirmed.get(last)
+    }
+
+    /// Whether a position that is missing is younger than `lifetime`, and has not been asked about before.
+    pub fn take_is_recent(&self, lifetime: Duration) -> bool {
         let now = OffsetDateTime::now_utc().unix_timestamp();
-        self.lock().confirmed = Some((stream.to_owned(), sequence, now));
+        let time = self.lock().sink_state.confirmed_at.take();
+        time.is_some_and(|time| now - time < lifetime.whole_seconds())
     }
 
-    /// Reports a sink that has lost its position, unless it may have expired after `lifetime`.
-    pub fn check_sink(&self, name: String, has_position: bool, lifetime: Duration) {
-        let mut stored = self.lock();
-        if stored.sink != name {
-            (stored.sink, stored.confirmed) = (name, None);
-        }
-        if let Some((stream, sequence, time)) = stored.confirmed.take_if(|_| !has_position)
-            && OffsetDateTime::now_utc().unix_timestamp() - time < lifetime.whole_seconds()
-        {
-            self.gap(
-                GapReason::SinkReplaced,
-                &stream,
-                format_args!("up to {sequence}"),
-            );
-        }
+    pub fn ends(&self) -> Ends {
+        self.lock().sink_state.ends.clone()
+    }
+
+    pub fn set_ends(&self, ends: Ends) {
+        self.lock().sink_state.ends = ends;
+    }
+
+    /// Reports that the sink may lack anything up to a position. A refill could repeat messages.
+    pub fn gap_up_to(&self, reason: GapReason, position: &Position) {
+        let stored = self.lock();
+        let key = stored.key(&position.log).unwrap_or(&position.log);
+        self.gap(reason, key, range(None, position.offset));
     }
 
     pub fn gap(&self, reason: GapReason, log: &str, range: impl Display) {
         self.status.record_gap(reason, &format!("{log}: {range}"));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(offset: u128, time: i64) -> Position {
-        let log = "log".into();
-        Position { log, offset, time }
-    }
-
-    fn message(offset: u128, time: i64, payload: &'static str) -> Message {
-        Message {
-            position: Some(at(offset, time)),
-            payload: Some(payload.into()),
-            ..Message::default()
-        }
-    }
-
-    fn after(acknowledged: &Message) -> History {
-        let history = History::new(Arc::default());
-        history.set_log("key", Log::new("log", "", 0));
-        history.acknowledge("key", acknowledged);
-        history
-    }
-
-    #[test]
-    fn a_log_is_recognized_by_content_whatever_its_timestamps() {
-        let log = after(&message(9, 50, "a")).log("key").unwrap();
-        for (found, evidence) in [
-            (message(9, 50, "a"), Evidence::Same),
-            (message(9, 50, "b"), Evidence::Different),
-            (message(9, 40, "a"), Evidence::Different),
-            (message(10, 50, "a"), Evidence::Unknown),
-        ] {
-            assert_eq!(log.last.unwrap().compare(&found), evidence);
-        }
-    }
-
-    #[test]
-    fn only_a_sink_that_went_back_resumes_before_passed_offsets() {
-        let history = after(&message(9, 0, "a"));
-        history.pass("key", 12);
-        let log = history.log("key").unwrap();
-        let resumed = [4, 9, 20].map(|offset| log.resume(Some(&at(offset, 0))));
-        assert_eq!((resumed, log.resume(None)), ([5, 12, 21], 12));
-    }
-
-    #[test]
-    fn a_lost_sink_is_reported_once_and_the_gap_survives_a_restart() {
-        let history = History::new(Arc::default());
-        for name in ["edited", "other"] {
-            history.check_sink(name.to_owned(), false, Duration::WEEK);
-            history.confirm("ORDERS", 7);
-        }
-        for _ in 0..2 {
-            history.check_sink("other".to_owned(), false, Duration::WEEK);
-        }
-        let json = serde_json::to_string(&history.snapshot()).unwrap();
-        let status = Arc::new(Status::default());
-        History::new(status.clone()).restore(serde_json::from_str(&json).unwrap());
-        let ranges: Vec<_> = status.gaps().into_iter().map(|gap| gap.range).collect();
-        assert_eq!(ranges, ["ORDERS: up to 7"]);
     }
 }

@@ -1,6 +1,7 @@
 //! Kafka, through librdkafka. Its calls block, so they run on tokio's blocking threads.
 
 mod batch_limit;
+mod ends;
 mod logs;
 mod sink;
 mod source;
@@ -27,9 +28,6 @@ use crate::destinations::AllowedDestinations;
 use crate::endpoint::{CONFIRM_TIMEOUT, PEER_TIMEOUT};
 use crate::secrets::Secrets;
 use crate::tls::ClientPem;
-
-/// Kafka's default `offsets.retention.minutes`, after which an idle sink's position is gone.
-pub const OFFSET_RETENTION: time::Duration = time::Duration::WEEK;
 
 /// Each keeps a client with its threads and buffers.
 static ABANDONED_CALLS: Semaphore = Semaphore::const_new(8);
@@ -125,6 +123,8 @@ struct Events {
     failed: Mutex<Vec<(usize, KafkaError)>>,
     /// The offset after the last record that was delivered to each topic's first partition.
     ends: Mutex<BTreeMap<String, i64>>,
+    /// The first and last offset that records were given since the last transaction, by partition.
+    written: Mutex<BTreeMap<i32, (i64, i64)>>,
     starts: Starts,
 }
 
@@ -139,6 +139,10 @@ impl Events {
             Some(cause) => error.context(cause),
             None => error,
         }
+    }
+
+    fn take_written(&self) -> BTreeMap<i32, (i64, i64)> {
+        std::mem::take(&mut self.written.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn take_failed(&self) -> Vec<(usize, KafkaError)> {
@@ -175,14 +179,20 @@ impl ProducerContext for Events {
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .push((index, error.clone())),
-            Ok(record) if record.partition() == 0 => {
-                let mut ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
-                match ends.get_mut(record.topic()) {
-                    Some(end) => *end = record.offset() + 1,
-                    None => drop(ends.insert(record.topic().to_owned(), record.offset() + 1)),
+            // A broker that recognizes a retry may tell no offset.
+            Ok(record) if record.offset() < 0 => {}
+            Ok(record) => {
+                let (partition, offset) = (record.partition(), record.offset());
+                let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+                written.entry(partition).or_insert((offset, offset)).1 = offset;
+                if partition == 0 {
+                    let mut ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
+                    match ends.get_mut(record.topic()) {
+                        Some(end) => *end = offset + 1,
+                        None => drop(ends.insert(record.topic().to_owned(), offset + 1)),
+                    }
                 }
             }
-            Ok(_) => {}
         }
     }
 }

@@ -185,7 +185,7 @@ impl<'a> Pipeline<'a> {
                     .is_some_and(|held| !held.covers_all(&session.delivered))
                 {
                     let error = anyhow!(
-                        "the sink has lost messages that it confirmed; if it still has an earlier position, those after it are sent again"
+                        "the sink has lost messages that it confirmed; those that the source still has are sent again"
                     );
                     session.rewind = true;
                     return Err(sink_fault(error));
@@ -210,7 +210,11 @@ impl<'a> Pipeline<'a> {
         let window = &mut rest[..end];
         skip_unwanted(window, sink.positions().or(session.progress.as_ref()));
         let end = self.dead_letter(window).await?;
-        sink.send(&mut window[..end]).await.map_err(sink_fault)
+        let result = sink.send(&mut window[..end]).await;
+        if let Some(held) = sink.positions() {
+            self.endpoints.confirm(held);
+        }
+        result.map_err(sink_fault)
     }
 
     /// Stores refused messages before the sink's position can pass them. Returns how many messages the sink may see.

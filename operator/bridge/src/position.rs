@@ -25,6 +25,13 @@ impl Positions {
         Some(Position { log, offset, time })
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = Position> {
+        self.0.iter().map(|(log, &(offset, time))| {
+            let log = log.clone();
+            Position { log, offset, time }
+        })
+    }
+
     /// Whether the sink has this message. An old offset with a timestamp later than all before is a new message in a
     /// log that was recreated or truncated.
     pub fn covers(&self, position: &Position) -> bool {
@@ -34,8 +41,7 @@ impl Positions {
     }
 
     pub fn covers_all(&self, other: &Positions) -> bool {
-        let mut logs = other.0.keys().filter_map(|log| other.get(log));
-        logs.all(|position| self.covers(&position))
+        other.iter().all(|position| self.covers(&position))
     }
 
     /// Records the next message of a log. Returns false if it was covered.

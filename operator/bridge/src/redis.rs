@@ -1,5 +1,6 @@
 //! Redis and Valkey: streams and pub/sub, on one primary.
 
+mod checkpoint;
 mod group;
 mod pubsub;
 mod stream_sink;

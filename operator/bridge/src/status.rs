@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bridge_spec::{BridgeId, Gap, LastError, MAX_GAPS, Phase, Report};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
+use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -41,7 +42,7 @@ impl Reason {
     ];
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GapReason {
     /// The source removed messages before the sink had them.
     SourceTrimmed,
@@ -49,9 +50,9 @@ pub enum GapReason {
     SourceReplaced,
     /// The source went back to an earlier state.
     SourceRewound,
-    /// The sink was deleted, with what it had confirmed.
+    /// The sink was deleted, with messages that cannot be sent again.
     SinkReplaced,
-    /// The sink went back to a state in which the bridge cannot find its position.
+    /// The sink went back to an earlier state, and lost messages that cannot be sent again.
     SinkRewound,
 }
 

@@ -62,15 +62,15 @@ pub fn resume(
                     _ => GapReason::SourceReplaced,
                 };
                 history.gap(reason, key, format_args!("from {next}"));
-                history.retire(log.name);
-                let mut log = fresh(&format!("{}-{}", found.name, nonce()));
+                history.retire(key, log.name);
+                let name = format!("{}-{}", found.name, nonce());
                 // Only a group that went back with the log has an offset in it.
                 if !is_other_cluster && committed.is_none_or(|offset| offset >= next) {
-                    log.next = found.start.unwrap_or(found.first);
+                    Log::new(name, "", found.start.unwrap_or(found.first))
+                } else {
+                    fresh(&name)
                 }
-                log
             } else {
-                log.next = next;
                 log
             }
         }
@@ -214,7 +214,7 @@ mod tests {
                 evidence,
             };
             let log = resume(
-                &History::new(status.clone()),
+                &History::new(status.clone(), false),
                 "t/0",
                 Some(Log::at(&held, "")),
                 Some(&held),

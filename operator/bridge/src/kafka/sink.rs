@@ -2,7 +2,7 @@
 //! consumer group without members. A new producer fences the one before it.
 
 use std::borrow::Cow;
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -16,10 +16,13 @@ use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 
+use super::ends::{self, Watermarks};
 use super::{BatchLimit, Blocking, Clients, Cluster, Events};
 use crate::endpoint::{BATCH_MESSAGES, CONFIRM_TIMEOUT, PEER_TIMEOUT, POLL, Sink};
+use crate::history::{Ends, History};
 use crate::message::{Cause, Message, pending, size_of};
 use crate::position::{Position, Positions};
+use crate::status::GapReason;
 
 const MAX_TOPIC_NAME: usize = 249;
 /// Above any NATS message, so that the topic's own limit decides.
@@ -35,6 +38,7 @@ pub struct KafkaSink {
     /// The topic whose first partition carries the position. A group can commit only to topics that exist.
     anchor: Option<String>,
     fixed_topic: Option<String>,
+    history: Arc<History>,
     batch_limit: BatchLimit,
     window: usize,
     had_gap: bool,
@@ -45,6 +49,8 @@ struct Writer {
     producer: BaseProducer<Events>,
     /// Of the group that holds the position.
     group: Option<BaseConsumer<Events>>,
+    /// For a sink with positions and one topic.
+    watermarks: Option<Watermarks>,
     cluster: Cluster,
 }
 
@@ -68,6 +74,7 @@ impl KafkaSink {
         spec: &bridge_spec::KafkaSink,
         name: Option<String>,
         batch_limit: BatchLimit,
+        history: Arc<History>,
     ) -> Result<KafkaSink> {
         let compression = match spec.compression.unwrap_or_default() {
             Compression::None => "none",
@@ -101,22 +108,28 @@ impl KafkaSink {
                 .set("isolation.level", "read_committed");
             group = Some(config.create_with_context(Events::default())?);
         }
+        let topic = Template::parse(&spec.topic).map_err(|error| anyhow!(error))?;
+        let fixed_topic = topic.constant().map(str::to_owned);
+        let watches_ends = name.is_some() && fixed_topic.is_some();
         let writer = Blocking::new(Writer {
             producer: config.create_with_context(Events::default())?,
             group,
+            watermarks: watches_ends
+                .then(|| Watermarks::new(&cluster))
+                .transpose()?,
             cluster,
         });
-        let topic = Template::parse(&spec.topic).map_err(|error| anyhow!(error))?;
-        let fixed_topic = topic.constant().map(str::to_owned);
-        let (anchor, position) = writer
-            .run(move |writer| writer.recover(&topic))
-            .await?
-            .unzip();
+        let fixed = fixed_topic.clone();
+        let recovering =
+            move |writer: &Writer| Ok((writer.recover(&topic)?, writer.probe(fixed.as_deref())?));
+        let (found, ends) = writer.run(recovering).await?;
+        let (anchor, stored) = found.unzip();
         Ok(KafkaSink {
             writer,
-            positions: name.map(|_| position.into_iter().collect()),
+            positions: name.map(|_| ends::position(&history, stored, ends).into_iter().collect()),
             anchor,
             fixed_topic,
+            history,
             batch_limit,
             window: BATCH_MESSAGES,
             had_gap: false,
@@ -147,6 +160,24 @@ impl KafkaSink {
             Ok(())
         };
         self.writer.run(verifying).await
+    }
+
+    /// Records where the committed transaction has ended. A record before a known end shows that the topic went back.
+    fn record_ends(&self) -> Result<()> {
+        let writer = self.writer.get()?;
+        let written = writer.producer.context().take_written();
+        if writer.watermarks.is_none() {
+            return Ok(());
+        }
+        let (mut ends, mut went_back) = (self.history.ends(), false);
+        for (partition, (first, last)) in written {
+            went_back |= ends.insert(partition, last + 1) > Some(first);
+        }
+        self.history.set_ends(ends);
+        if let Some(confirmed) = self.history.last_confirmed().filter(|_| went_back) {
+            self.history.gap_up_to(GapReason::SinkRewound, &confirmed);
+        }
+        Ok(())
     }
 
     async fn write(
@@ -201,6 +232,16 @@ impl Writer {
             candidates.add_partition(found.name(), 0);
         }
         self.position(candidates)
+    }
+
+    /// Checks the connection and the topic, and returns the topic's ends if they are watched.
+    fn probe(&self, topic: Option<&str>) -> Result<Option<Ends>> {
+        self.producer.poll(Duration::ZERO);
+        let metadata = self.cluster.metadata(self.producer.client(), topic)?;
+        self.watermarks
+            .as_ref()
+            .map(|it| it.read(&metadata))
+            .transpose()
     }
 
     fn position(&self, candidates: TopicPartitionList) -> Result<Option<(String, Position)>> {
@@ -384,6 +425,7 @@ impl Sink for KafkaSink {
                 held.follow(&position);
                 self.committed_at = Instant::now();
                 self.anchor = Some(anchor);
+                self.record_ends()?;
             }
             self.window = (self.window + self.window.div_ceil(2)).min(BATCH_MESSAGES);
             return Ok(());
@@ -428,14 +470,14 @@ impl Sink for KafkaSink {
 
     async fn probe(&mut self) -> Result<()> {
         let topic = self.fixed_topic.clone().or(self.anchor.clone());
-        let probing = move |writer: &Writer| {
-            writer.producer.poll(Duration::ZERO);
-            writer
-                .cluster
-                .metadata(writer.producer.client(), topic.as_deref())
-                .map(drop)
-        };
-        self.writer.run(probing).await?;
+        let ends = self
+            .writer
+            .run(move |writer| writer.probe(topic.as_deref()))
+            .await?;
+        ensure!(
+            ends.is_none_or(|ends| ends::count_shorter(&self.history.ends(), &ends) == 0),
+            "the topic was recreated, restored or truncated"
+        );
         self.verify().await
     }
 }

@@ -23,7 +23,11 @@ pub struct Checkpoint {
 pub struct Receipts {
     pub stream: String,
     pub stream_created: i64,
+    /// If the exact sequence is not known, that of a later message of the bridge.
     pub sequences: BTreeMap<Arc<str>, u64>,
+    /// No message of a log is before this sequence.
+    #[serde(default)]
+    pub firsts: BTreeMap<Arc<str>, u64>,
 }
 
 /// Messages of the bridge that `positions` lacks may be, or may yet arrive, after `base` and up to `horizon`.
@@ -43,6 +47,26 @@ impl Checkpoint {
     pub fn forget(&mut self, log: &str) {
         self.positions.remove(log);
         self.receipts.sequences.remove(log);
+        self.receipts.firsts.remove(log);
+    }
+
+    /// Records that the stream has stored a message at `sequence` or before. Without that receipt, its loss would go
+    /// unnoticed.
+    pub fn stored(&mut self, position: &Position, sequence: u64) {
+        self.positions.include(position);
+        let receipt = self
+            .receipts
+            .sequences
+            .entry(position.log.clone())
+            .or_default();
+        *receipt = sequence.max(*receipt);
+    }
+
+    /// Records that the stream has no later message of this log.
+    pub fn go_back_to(&mut self, position: &Position, sequence: u64) {
+        self.positions.remove(&position.log);
+        self.receipts.sequences.remove(&position.log);
+        self.stored(position, sequence);
     }
 
     /// Records an attempt to publish `positions`. The `runs` of `attempt` are filled in here.
@@ -61,6 +85,10 @@ impl Checkpoint {
                     (run.offset, run.time) = (position.offset, run.time.max(position.time))
                 }
                 None => {
+                    if self.positions.get(&position.log).is_none() {
+                        let first = self.receipts.firsts.entry(position.log.clone());
+                        first.or_insert(attempt.base + 1);
+                    }
                     self.positions.forget_if_restarted(position);
                     attempt.runs.push(position.clone());
                 }
@@ -76,8 +104,8 @@ impl Checkpoint {
 
     /// Records a message of the bridge that the stream has stored after `base`. It proves all before it in its
     /// attempt, also those that a work queue has already removed. Returns whether those are known now.
-    pub fn found(&mut self, position: &Position) -> bool {
-        self.positions.include(position);
+    pub fn found(&mut self, position: &Position, sequence: u64) -> bool {
+        self.stored(position, sequence);
         let runs = self
             .in_doubt
             .as_ref()
@@ -85,14 +113,9 @@ impl Checkpoint {
         let Some(index) = runs.iter().position(|run| run.log == position.log) else {
             return false;
         };
-        runs[..index]
-            .iter()
-            .for_each(|run| self.positions.include(run));
-        let time = runs[index].time;
-        self.positions.include(&Position {
-            time,
-            ..position.clone()
-        });
+        let mut proven = runs[..=index].to_vec();
+        proven[index].offset = position.offset;
+        proven.iter().for_each(|run| self.stored(run, sequence));
         true
     }
 
@@ -133,11 +156,13 @@ mod tests {
         for stored in 1..=batch.len() {
             let mut checkpoint = Checkpoint::default();
             checkpoint.begin(attempt(10, 15), batch.iter());
-            assert!(checkpoint.found(&batch[stored - 1]));
+            assert!(checkpoint.found(&batch[stored - 1], 10 + stored as u64));
             let covered = batch
                 .iter()
                 .filter(|position| checkpoint.positions.covers(position));
             assert!(covered.eq(&batch[..stored]));
+            let logs = checkpoint.positions.iter().map(|position| position.log);
+            assert!(logs.eq(checkpoint.receipts.sequences.keys().cloned()));
         }
     }
 
@@ -146,7 +171,7 @@ mod tests {
         let mut checkpoint = Checkpoint::default();
         checkpoint.begin(attempt(10, 12), [at("b", 0), at("c", 0)].iter());
         checkpoint.begin(attempt(10, 11), [at("a", 0), at("b", 0)].iter());
-        assert!(!checkpoint.found(&at("b", 0)));
+        assert!(!checkpoint.found(&at("b", 0), 11));
         assert!(!checkpoint.positions.covers(&at("a", 0)));
         checkpoint.settle_through(11);
         assert!(checkpoint.in_doubt.is_some());

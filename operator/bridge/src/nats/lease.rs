@@ -112,7 +112,7 @@ impl Lease {
             self.history.restore(record.history.clone());
             state.record = record;
         }
-        for log in self.history.take_retired() {
+        for log in self.history.take_forgotten() {
             state.record.checkpoint.forget(&log);
         }
         if state.record.epoch.is_empty() {

@@ -11,7 +11,7 @@ use client::StreamInfo;
 use futures::{Stream, StreamExt, TryStreamExt};
 
 use super::api::{self, nanoseconds};
-use super::checkpoint::{Checkpoint, Receipts};
+use super::checkpoint::Checkpoint;
 use super::connection::Connection;
 use super::headers;
 use crate::history::History;
@@ -37,6 +37,26 @@ enum Slot {
     Removed,
     Foreign,
     Own(Position),
+}
+
+/// What a stream holds, from its end backwards. A sequence is 0 if there is none.
+#[derive(Default)]
+struct Search {
+    /// The last message of each log that was asked for, with its sequence.
+    found: BTreeMap<Arc<str>, (u64, Position)>,
+    /// The sequence of the bridge's last message.
+    newest: u64,
+    /// The last sequence that is known to have been removed.
+    removed: u64,
+    /// The last sequence that was not read.
+    unread: u64,
+}
+
+impl Search {
+    /// Whether a log that was not found has never been in the stream at `first` or later.
+    fn has_nothing_from(&self, first: u64) -> bool {
+        self.removed.max(self.unread) < first
+    }
 }
 
 impl Written<'_> {
@@ -70,54 +90,117 @@ impl Written<'_> {
             .try_filter_map(|found| std::future::ready(Ok(found)))
     }
 
-    /// A message that retention has removed counts as kept.
-    async fn has_lost(&self, log: &str, sequence: u64) -> Result<bool> {
+    /// A message that retention has removed counts as kept, unless the stream is not the one that confirmed it.
+    async fn has_lost(&self, checkpoint: &Checkpoint, sequence: u64) -> Result<bool> {
+        let receipts = &checkpoint.receipts;
         Ok(sequence > self.info.state.last_seq
             || match self.slot(sequence).await? {
-                Slot::Removed => false,
+                Slot::Removed => receipts.stream_created != nanoseconds(&self.info.created),
                 Slot::Foreign => true,
-                Slot::Own(position) => &*position.log != log,
+                Slot::Own(position) => {
+                    !checkpoint.positions.covers(&position)
+                        || receipts.sequences.get(&position.log) < Some(&sequence)
+                }
             })
     }
 
     /// Whether the stream has lost the last message that it confirmed.
-    pub async fn went_back(&self, receipts: &Receipts) -> Result<bool> {
-        let newest = receipts.sequences.iter().max_by_key(|(_, at)| **at);
-        match newest {
-            Some((log, sequence)) => self.has_lost(log, *sequence).await,
+    pub async fn went_back(&self, checkpoint: &Checkpoint) -> Result<bool> {
+        match checkpoint.receipts.sequences.values().max() {
+            Some(sequence) => self.has_lost(checkpoint, *sequence).await,
             None => Ok(false),
         }
     }
 
-    /// Moves each position back to what the stream holds. A log of which it holds nothing keeps its position, and is
-    /// reported as a gap.
-    pub async fn rewind(&self, checkpoint: &mut Checkpoint, history: &History) -> Result<()> {
-        let mut lost = BTreeMap::new();
-        for (log, sequence) in &checkpoint.receipts.sequences {
-            if self.has_lost(log, *sequence).await? {
-                lost.extend(checkpoint.positions.get(log).map(|at| (log.clone(), at)));
-            }
-        }
-        checkpoint.in_doubt = None;
-        let mut found = pin!(self.backwards(0, MAX_SEARCHED));
-        while !lost.is_empty()
-            && let Some((sequence, position)) = found.try_next().await?
+    /// Looks for the last message of each log.
+    async fn search(&self, logs: &[Arc<str>]) -> Result<Search> {
+        let state = &self.info.state;
+        let sequences = (state.first_seq.max(1)..=state.last_seq).rev();
+        let slots = futures::stream::iter(sequences.take(MAX_SEARCHED))
+            .map(|sequence| async move { anyhow::Ok((sequence, self.slot(sequence).await?)) });
+        let mut slots = pin!(slots.buffered(CONCURRENT_READS));
+        let mut search = Search {
+            unread: state.last_seq,
+            ..Search::default()
+        };
+        while search.found.len() < logs.len()
+            && let Some((sequence, slot)) = slots.try_next().await?
         {
-            if lost.remove(&position.log).is_some() {
-                checkpoint.forget(&position.log);
-                checkpoint.positions.include(&position);
-                checkpoint.receipts.sequences.insert(position.log, sequence);
+            search.unread = sequence - 1;
+            match slot {
+                Slot::Removed => search.removed = search.removed.max(sequence),
+                Slot::Foreign => {}
+                Slot::Own(position) => {
+                    search.newest = search.newest.max(sequence);
+                    if logs.contains(&position.log) {
+                        let log = position.log.clone();
+                        search.found.entry(log).or_insert((sequence, position));
+                    }
+                }
             }
         }
+        if search.unread < state.first_seq {
+            search.removed = search.removed.max(search.unread);
+        }
+        Ok(search)
+    }
+
+    /// Moves each position back to what the stream holds. If that is not known, the log keeps its position and is
+    /// reported as a gap, since a refill could repeat messages.
+    pub async fn rewind(&self, checkpoint: &mut Checkpoint, history: &History) -> Result<()> {
+        let mut lost = Vec::new();
+        for (log, sequence) in &checkpoint.receipts.sequences {
+            if self.has_lost(checkpoint, *sequence).await? {
+                lost.push(log.clone());
+            }
+        }
+        let search = self.search(&lost).await?;
+        checkpoint.in_doubt = None;
         let reason = if checkpoint.receipts.stream_created == nanoseconds(&self.info.created) {
             GapReason::SinkRewound
         } else {
             GapReason::SinkReplaced
         };
-        for (log, position) in lost {
-            checkpoint.receipts.sequences.remove(&log);
-            let (key, last) = history.describe(&position);
-            history.gap(reason, &key, format_args!("up to {last}"));
+        for log in lost {
+            let receipts = &mut checkpoint.receipts;
+            let first = receipts.firsts.get(&log).copied().unwrap_or(1);
+            if let Some((sequence, position)) = search.found.get(&log) {
+                checkpoint.go_back_to(position, *sequence);
+            } else if search.has_nothing_from(first) {
+                checkpoint.forget(&log);
+            } else if receipts.sequences.get(&log) >= Some(&search.newest) {
+                // Otherwise a later message of the bridge shows that only retention has removed it.
+                receipts.sequences.remove(&log);
+                receipts.firsts.remove(&log);
+                if let Some(position) = checkpoint.positions.get(&log) {
+                    history.gap_up_to(reason, &position);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the receipts for a checkpoint of release 0.1.0, which has none. A position goes back only if no removal
+    /// can explain that its message is missing.
+    pub async fn find_receipts(&self, checkpoint: &mut Checkpoint) -> Result<()> {
+        let held: Vec<Position> = checkpoint.positions.iter().collect();
+        let logs: Vec<_> = held.iter().map(|position| position.log.clone()).collect();
+        let search = self.search(&logs).await?;
+        for held in held {
+            match search.found.get(&held.log) {
+                Some((sequence, found)) if found.offset >= held.offset => {
+                    checkpoint.stored(found, *sequence);
+                }
+                Some((sequence, found)) if search.removed < *sequence => {
+                    checkpoint.go_back_to(found, *sequence);
+                    checkpoint.in_doubt = None;
+                }
+                None if search.has_nothing_from(1) => checkpoint.forget(&held.log),
+                _ => match search.removed.max(search.newest) {
+                    0 => {}
+                    latest => checkpoint.stored(&held, latest),
+                },
+            }
         }
         Ok(())
     }
@@ -144,8 +227,7 @@ impl Written<'_> {
         {
             if let Some(index) = logs.iter().position(|log| *log == position.log) {
                 logs.swap_remove(index);
-                checkpoint.positions.include(&position);
-                checkpoint.receipts.sequences.insert(position.log, sequence);
+                checkpoint.stored(&position, sequence);
             }
         }
         Ok(())

@@ -8,8 +8,8 @@ use client::StreamInfo;
 use super::api::nanoseconds;
 use super::connection::Connection;
 use crate::endpoint::nonce;
-use crate::history::{History, Log};
-use crate::message::{Message, State};
+use crate::history::{History, Log, Mark, range};
+use crate::message::Message;
 use crate::position::{Position, Positions};
 use crate::status::GapReason;
 
@@ -25,6 +25,8 @@ pub struct StreamLog {
     stream: String,
     /// [`Position::log`] of its messages.
     pub name: Arc<str>,
+    /// The first sequence that the sink needs, if the consumer is past it.
+    pub behind: Option<u64>,
     is_filtered: bool,
     /// The sink has what comes before. A work queue has removed some of that out of order.
     needed: u64,
@@ -51,6 +53,14 @@ impl StreamLog {
         let known = history.log(stream);
         let known = known.or_else(|| Some(Log::at(&held?.get(stream)?, &id)));
         let mut log = known.unwrap_or_else(|| Log::new(stream.as_str(), &id, start));
+        let position_in = |log: &Log| held?.get(&log.name);
+        // After a crash, the sink is ahead of the record.
+        if let Some(position) =
+            position_in(&log).filter(|it| it.offset >= log.next && log.is_current(it))
+        {
+            log.move_to(position.offset + 1);
+            log.last = Some(Mark::at(&position));
+        }
         if let Some(last) = log.last {
             let sequence = u64::try_from(last.offset)?;
             let time = connection
@@ -58,47 +68,49 @@ impl StreamLog {
                 .await?
                 .map(|it| nanoseconds(&it.time));
             if sequence > info.state.last_seq || time.is_some_and(|time| time != last.time) {
-                // A stream that was restored with the consumer keeps its name: its new messages are later than the position,
-                // and the sink holds the rest.
-                let is_replaced = consumer.is_new || time.is_some_and(|time| time < last.time);
-                let (reason, name) = if is_replaced {
-                    (
-                        GapReason::SourceReplaced,
-                        format!("{stream}.{}", nonce()).into(),
-                    )
+                let lost = format!("from {}", log.next);
+                if consumer.is_new || time.is_some_and(|time| time < last.time) {
+                    history.gap(GapReason::SourceReplaced, stream, lost);
+                    history.retire(stream, log.name);
+                    log = Log::new(format!("{stream}.{}", nonce()), &id, start);
                 } else {
-                    (GapReason::SourceRewound, log.name)
-                };
-                history.gap(reason, stream, format_args!("from {}", log.next));
-                log = Log::new(name, &id, start);
+                    // A stream that was restored with the consumer keeps its name: its new messages are later than the
+                    // position, and the sink holds the rest.
+                    history.gap(GapReason::SourceRewound, stream, lost);
+                    log.fork(start, last);
+                }
             }
         } else if log.id != id {
             log.next = log.next.min(start);
+            if let Some(position) = position_in(&log).filter(|it| it.offset >= start) {
+                log.fork(start, Mark::at(&position));
+            }
         }
         log.id = id;
-        let position = held.and_then(|held| held.get(&log.name));
-        let needed = log.resume(position.as_ref());
-        // Other retention policies also remove what other consumers, or a bridge that then crashed, have acknowledged.
-        let is_conclusive = info.config["retention"] == "limits"
-            || position.as_ref().is_some_and(|held| log.is_ahead_of(held))
-            || (held.is_some() && !is_filtered);
-        if needed < first {
-            if is_conclusive && keeps_all_revisions(info) {
-                history.gap(
-                    GapReason::SourceTrimmed,
-                    stream,
-                    format_args!("{needed} to {}", first - 1),
-                );
-            }
-            log.skip_to(first);
+        let position = position_in(&log);
+        report_removed(
+            &history,
+            stream,
+            &mut log,
+            info,
+            held.is_some() && !is_filtered,
+        );
+        let subjects = log.subjects.replace(spec.subjects.clone());
+        if subjects.is_some_and(|subjects| subjects != spec.subjects) {
+            apply_edit(&history, stream, &mut log, position.as_ref(), start);
+        } else if !log.has_started() && position.is_none() {
+            log.move_to(start);
         }
+        let resume = u64::try_from(log.resume(position.as_ref()))?;
+        let behind = (held.is_some() && resume < consumer.next).then_some(resume);
+        let needed = resume.max(start.try_into()?).max(1);
         let name = log.name.clone();
-        let needed = u64::try_from(needed.max(start))?.max(1);
         history.set_log(stream, log);
         Ok(StreamLog {
             history,
             stream: stream.clone(),
             name,
+            behind,
             is_filtered,
             needed,
             expected: (!is_filtered).then_some(needed),
@@ -128,12 +140,21 @@ impl StreamLog {
         if let Some(last) = messages.last() {
             self.history.acknowledge(&self.stream, last);
         }
-        let confirmed = messages
-            .iter()
-            .rfind(|it| matches!(it.state, State::Confirmed(_)));
-        if let Some(Position { offset, .. }) = confirmed.and_then(|it| it.position.as_ref()) {
-            self.history.confirm(&self.stream, *offset);
-        }
+    }
+
+    /// Reports messages that the sink needs, but to which the consumer cannot go back.
+    pub fn give_up(&self, first: u64, next: u64) {
+        let refill = self.history.log(&self.stream).and_then(|log| log.refill);
+        let reason = refill.map_or(GapReason::SinkRewound, |refill| refill.reason);
+        let lost = range(Some(first.into()), (next - 1).into());
+        self.history.gap(reason, &self.stream, lost);
+        self.history.pass(&self.stream, next.into());
+    }
+
+    /// Records that the consumer was moved back.
+    pub fn went_back(&mut self, sequence: u64) {
+        self.needed = sequence;
+        self.expected = Some(sequence).filter(|_| !self.is_filtered);
     }
 
     /// Reports what was passed over at the start of the stream. A message that was deleted from its middle is no gap.
@@ -167,6 +188,58 @@ impl StreamLog {
             self.history
                 .pass(&self.stream, u128::from(state.last_seq) + 1);
         }
+    }
+}
+
+/// Reports what the sink needs and the stream has removed, and moves past it. `sink_tells` says that the sink's position
+/// shows exactly what was delivered.
+fn report_removed(
+    history: &History,
+    stream: &str,
+    log: &mut Log,
+    info: &StreamInfo,
+    sink_tells: bool,
+) {
+    let (state, first) = (&info.state, u128::from(info.state.first_seq));
+    // Other retention policies also remove what other consumers, or a bridge that then crashed, have acknowledged.
+    let keeps_acknowledged = info.config["retention"] == "limits";
+    let is_conclusive = keeps_acknowledged || sink_tells || log.refill.is_some();
+    let mut last = (log.next < first && is_conclusive).then(|| first - 1);
+    // They also remove from the middle, where the consumer finds nothing amiss.
+    let has_holes = state.messages + state.first_seq.max(1) <= state.last_seq;
+    if let Some(refill) = log.refill.take_if(|_| has_holes && !keeps_acknowledged) {
+        last = last.max(Some(refill.through));
+    }
+    if let Some(last) = last.filter(|_| keeps_all_revisions(info)) {
+        history.gap(
+            GapReason::SourceTrimmed,
+            stream,
+            range(Some(log.next), last),
+        );
+    }
+    if log.next < first {
+        log.skip_to(first);
+    }
+}
+
+/// New subjects apply after the last message that was delivered or, without a position, where the consumer is.
+fn apply_edit(
+    history: &History,
+    stream: &str,
+    log: &mut Log,
+    position: Option<&Position>,
+    consumer: u128,
+) {
+    if let Some((reason, lost)) = log.cancel_refill() {
+        history.gap(reason, stream, lost);
+        log.restart_at(log.next, position.is_some());
+    } else {
+        let after = position
+            .filter(|it| log.is_current(it))
+            .map(|it| it.offset + 1);
+        // An earlier gap may lie between the position and the last message.
+        let after = after.map(|after| after.max(log.last.map_or(log.next, |last| last.offset + 1)));
+        log.restart_at(after.unwrap_or(consumer), position.is_some());
     }
 }
 

@@ -101,25 +101,30 @@ impl StreamSink {
         let Some(lease) = self.lease.clone() else {
             return Ok(());
         };
+        let history = lease.history();
         let mut checkpoint = self.checkpoint.clone();
-        if checkpoint.receipts.stream != self.stream {
-            checkpoint.receipts.stream.clone_from(&self.stream);
-            checkpoint.receipts.sequences.clear();
+        let is_edited = !["", &self.stream].contains(&&*checkpoint.receipts.stream);
+        if is_edited {
+            checkpoint = Checkpoint::default();
         }
-        if self.written().went_back(&checkpoint.receipts).await? {
+        history.confirm(&checkpoint.positions);
+        if checkpoint.receipts.stream.is_empty() {
+            self.written().find_receipts(&mut checkpoint).await?;
+        } else if self.written().went_back(&checkpoint).await? {
             tracing::warn!("stream {} has lost messages that it confirmed", self.stream);
-            self.written()
-                .rewind(&mut checkpoint, lease.history())
-                .await?;
+            self.written().rewind(&mut checkpoint, history).await?;
         }
+        checkpoint.receipts.stream.clone_from(&self.stream);
         checkpoint.receipts.stream_created = nanoseconds(&self.info.created);
         self.checkpoint = checkpoint;
         self.resolve_doubt().await?;
-        let mut checkpoint = self.checkpoint.clone();
-        self.written()
-            .catch_up(&mut checkpoint, lease.history().names())
-            .await?;
-        self.checkpoint = checkpoint;
+        if !is_edited {
+            let mut checkpoint = self.checkpoint.clone();
+            self.written()
+                .catch_up(&mut checkpoint, history.names())
+                .await?;
+            self.checkpoint = checkpoint;
+        }
         self.remember().await;
         Ok(())
     }
@@ -135,7 +140,7 @@ impl StreamSink {
             info.created != self.info.created || info.state.last_seq < self.info.state.last_seq;
         self.info = info;
         ensure!(
-            !has_changed || !self.written().went_back(&self.checkpoint.receipts).await?,
+            !has_changed || !self.written().went_back(&self.checkpoint).await?,
             "it was recreated or restored"
         );
         self.resolve_doubt().await
@@ -161,13 +166,15 @@ impl StreamSink {
         } else {
             None
         };
-        if !newest.is_some_and(|position| self.checkpoint.found(&position)) {
+        if !newest.is_some_and(|position| self.checkpoint.found(&position, last)) {
             let written = self.written();
             let reads = futures::stream::iter(base + 1..=last.min(horizon))
                 .map(|sequence| written.position_at(sequence));
             let found: Vec<_> = reads.buffered(CONCURRENT_READS).try_collect().await?;
-            for position in found.iter().flatten() {
-                self.checkpoint.found(position);
+            for (sequence, position) in (base + 1..).zip(found) {
+                if let Some(position) = position {
+                    self.checkpoint.found(&position, sequence);
+                }
             }
         }
         self.checkpoint.settle_through(last);
@@ -202,26 +209,16 @@ impl StreamSink {
         Ok(id.and_then(|(_, id)| Position::from_id(id, &self.bridge)))
     }
 
-    /// Notes where the settled messages at the start of a window are. A dead letter moves the position too, since the
-    /// source resumes there.
+    /// Moves the positions past the dead letters at the start of a window, since the source resumes there.
     async fn record(&mut self, messages: &[Message]) {
         let is_open =
             |message: &Message| matches!(message.state, State::Pending | State::Refused(_));
         let settled = &messages[..messages.iter().position(is_open).unwrap_or(messages.len())];
-        for run in settled.chunk_by(|a, b| a.log() == b.log()) {
-            let passed = run
-                .iter()
-                .filter(|it| !matches!(it.state, State::Confirmed(_)));
-            for position in passed.filter_map(|message| message.position.as_ref()) {
-                self.checkpoint.positions.include(position);
-            }
-            let receipt = run.iter().rev().find_map(|message| match &message.state {
-                State::Confirmed(Some(receipt)) if !receipt.duplicate => {
-                    Some((message.log()?.clone(), receipt.sequence))
-                }
-                _ => None,
-            });
-            self.checkpoint.receipts.sequences.extend(receipt);
+        let passed = settled
+            .iter()
+            .filter(|it| !matches!(it.state, State::Confirmed(_)));
+        for position in passed.filter_map(|message| message.position.as_ref()) {
+            self.checkpoint.positions.include(position);
         }
         self.remember().await;
     }
@@ -312,7 +309,7 @@ impl StreamSink {
                         duplicate: ack.duplicate,
                     }));
                     if let Some(position) = &message.position {
-                        self.checkpoint.positions.include(position);
+                        self.checkpoint.stored(position, ack.seq);
                     }
                 }
             }

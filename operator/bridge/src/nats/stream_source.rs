@@ -92,7 +92,9 @@ impl StreamSource {
         config["ack_policy"] = if can_rewind { "all" } else { "explicit" }.into();
         let (config, is_new) = declare(&connection, &consumer, id, spec, config).await?;
         // Messages that the sink holds and that are not acknowledged come again, or a work queue would keep them.
-        let next = reset(&connection, &consumer, None).await?;
+        let next = reset(&connection, &consumer, Value::Null)
+            .await
+            .context("cannot reset the consumer, which needs Weir or nats-server 2.14")?;
         let found = Consumer { next, is_new };
         let log = StreamLog::open(&connection, history, spec, &info, delivered, found).await?;
         let inbox = connection.client.new_inbox();
@@ -115,27 +117,32 @@ impl StreamSource {
             acks_all: config["ack_policy"] == "all",
         };
         source.find_malformed(next).await?;
-        if let Some(position) = delivered.and_then(|positions| positions.get(&source.log.name))
-            && position.offset + 1 < next.into()
-            && let Some(sequence) = source.sequence_after(&position, &info).await?
-        {
-            source.reset(sequence).await?;
+        if let Some(needed) = source.log.behind {
+            let start = config["opt_start_seq"].as_u64().unwrap_or(0);
+            source.go_back(needed, next, start).await?;
         }
         Ok(source)
     }
 
-    /// `None` if the position is in an earlier stream of the same name.
-    async fn sequence_after(&self, position: &Position, info: &StreamInfo) -> Result<Option<u64>> {
-        let sequence = u64::try_from(position.offset)?;
-        let is_same = match self.connection.get_sequence(&self.stream, sequence).await? {
-            Some(stored) => nanoseconds(&stored.time) <= position.time,
-            None => sequence <= info.state.last_seq && nanoseconds(&info.created) <= position.time,
+    /// Moves the consumer from `next` to the first message from `needed` on. A server refuses to go before the
+    /// consumer's start, which is `start` or a time, and a bridge may not delete its consumer.
+    async fn go_back(&mut self, needed: u64, next: u64, start: u64) -> Result<()> {
+        let first = self.first_from(needed).await?.map(|it| it.seq);
+        let Some(first) = first.filter(|first| *first < next) else {
+            return Ok(());
         };
-        Ok(is_same.then_some(sequence + 1))
+        let wanted = first.max(start).min(next);
+        let reached = unless(codes::INVALID_CONSUMER_RESET, self.reset(wanted).await)?;
+        let reached = reached.map_or(next, |()| wanted);
+        self.log.went_back(reached);
+        if first < reached {
+            self.log.give_up(first, reached);
+        }
+        Ok(())
     }
 
     async fn reset(&mut self, sequence: u64) -> Result<()> {
-        let next = reset(&self.connection, &self.consumer, Some(sequence)).await?;
+        let next = reset(&self.connection, &self.consumer, json!({"seq": sequence})).await?;
         self.delivered = 0;
         self.log.expect(None);
         self.find_malformed(next).await
@@ -304,23 +311,11 @@ impl StreamSource {
     }
 }
 
-/// Delivers from `sequence` on, or from the first unacknowledged message. Returns where that is.
-async fn reset(connection: &Connection, consumer: &str, sequence: Option<u64>) -> Result<u64> {
-    let reset = |body| connection.call::<Reset>(format!("CONSUMER.RESET.{consumer}"), body);
-    let info = match sequence {
-        Some(sequence) => unless(
-            codes::INVALID_CONSUMER_RESET,
-            reset(json!({"seq": sequence})).await,
-        )?,
-        None => None,
-    };
-    let info = match info {
-        Some(info) => info,
-        None => reset(Value::Null)
-            .await
-            .context("cannot reset the consumer, which needs Weir or nats-server 2.14")?,
-    };
-    Ok(info.reset_seq)
+/// Delivers from the `seq` of the request on, or from the first unacknowledged message. Returns where that is.
+async fn reset(connection: &Connection, consumer: &str, request: Value) -> Result<u64> {
+    let operation = format!("CONSUMER.RESET.{consumer}");
+    let answer: Reset = connection.call(operation, request).await?;
+    Ok(answer.reset_seq)
 }
 
 /// The stream sequence, consumer sequence and timestamp in the reply subject of a delivery.
@@ -438,7 +433,9 @@ impl Source for StreamSource {
         self.log.acknowledge(messages);
         if self.unacknowledged.is_empty() {
             // It was a malformed message, which the consumer has not delivered.
-            return self.reset(self.newest + 1).await;
+            let reset = self.reset(self.newest + 1).await;
+            return reset
+                .context("cannot move the consumer past a message with a malformed header");
         }
         let connection = self.nats.shared().await?;
         let implied = if self.acks_all { messages.len() - 1 } else { 0 };

@@ -241,6 +241,8 @@ impl Endpoints for Shared {
         }))
     }
 
+    fn confirm(&self, _: &Positions) {}
+
     async fn progress(&self) -> Option<Positions> {
         Some(self.get().progress.clone())
     }

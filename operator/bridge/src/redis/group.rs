@@ -5,7 +5,7 @@ use redis::Cmd;
 
 use super::script;
 
-const PRELUDE: &str = r"
+pub const PRELUDE: &str = r"
 local function named(list)
   local fields = {}
   for index = 1, #list, 2 do fields[list[index]] = list[index + 1] end
@@ -44,13 +44,13 @@ return {own, group_info()['last-delivered-id'], stream['last-generated-id'],
 pub type Joined = (String, String, String, Option<String>, Option<String>);
 
 /// Moves the group back if entries after an ID are acknowledged. Returns the IDs between which the stream no longer has
-/// them. Arguments: consumer, ID.
+/// them. Arguments: consumer, ID, and 1 if some are known to be acknowledged.
 pub const SEEK: &str = r"
 if not before(ARGV[3], group_info()['last-delivered-id']) then return false end
 local after = '(' .. ARGV[3]
 local pending = redis.call('XPENDING', KEYS[1], ARGV[1], after, '+', 1)[1]
 local following = redis.call('XRANGE', KEYS[1], after, '+', 'COUNT', 1)[1]
-if pending and not (following and before(following[1], pending[1])) then return false end
+if ARGV[4] ~= '1' and pending and not (following and before(following[1], pending[1])) then return false end
 repeat
   local own = redis.call('XPENDING', KEYS[1], ARGV[1], after, '+', 1000, ARGV[2])
   for _, entry in ipairs(own) do redis.call('XACK', KEYS[1], ARGV[1], entry[1]) end

@@ -7,31 +7,17 @@ use bridge_spec::RedisStreamSink;
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, RedisError, Value};
 
-use super::{DEFAULT_PAYLOAD_FIELD, connect, script};
+use super::checkpoint::{self, BEGIN, BEHIND, CLAIM, COMMIT, EMPTY, STATE, UNKNOWN};
+use super::{DEFAULT_PAYLOAD_FIELD, connect};
 use crate::endpoint::{Sink, nonce};
+use crate::history::History;
 use crate::message::{ESCAPED_HEADER_PREFIX, Message, pending, size_of};
 use crate::position::{Position, Positions};
 use crate::secrets::Secrets;
+use crate::status::GapReason;
 
 /// Redis serves nobody else while a transaction runs.
 const WINDOW: usize = 8192;
-
-/// Fences earlier writers and returns the position, which a deleted stream has lost. Keys: the stream and the checkpoint.
-/// Argument: the writer.
-const CLAIM: &str = r"
-redis.call('HSET', KEYS[2], 'writer', ARGV[1])
-if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('HDEL', KEYS[2], 'position') end
-return redis.call('HGET', KEYS[2], 'position')";
-
-/// A transaction continues after a command has failed. So these two scripts enclose the entries, and the position moves only
-/// if all were added. Keys: the stream and the checkpoint.
-const BEGIN: &str = "redis.call('HSET', KEYS[2], 'length', redis.call('XLEN', KEYS[1]))";
-/// Arguments: the number of entries and the position.
-const COMMIT: &str = r"
-if redis.call('XLEN', KEYS[1]) - redis.call('HGET', KEYS[2], 'length') ~= tonumber(ARGV[1]) then
-  return redis.error_reply('ERR not all entries were added')
-end
-redis.call('HSET', KEYS[2], 'position', ARGV[2])";
 
 const FENCED: &str = "another instance of the bridge has written, or the checkpoint was deleted";
 
@@ -50,8 +36,9 @@ struct Checkpoint {
 }
 
 impl Checkpoint {
-    fn verify(&self, stream_exists: bool) -> Result<()> {
-        ensure!(stream_exists || !self.has_stream, "it was deleted");
+    fn verify(&self, state: &str) -> Result<()> {
+        ensure!(state != EMPTY || !self.has_stream, "it was deleted");
+        ensure!(state != BEHIND, "it was recreated or restored");
         Ok(())
     }
 }
@@ -62,6 +49,7 @@ impl StreamSink {
         spec: &RedisStreamSink,
         name: Option<String>,
         secrets: &Secrets,
+        history: &History,
     ) -> Result<StreamSink> {
         let mut sink = StreamSink {
             connection: connect(&spec.server, secrets).await?,
@@ -73,22 +61,27 @@ impl StreamSink {
         checked.with_context(|| format!("Redis stream {}", spec.key))?;
         if let Some(name) = name {
             let (key, writer) = (format!("{}:{name}", spec.key), nonce());
-            let stored: Option<String> = script(CLAIM, &[&spec.key, &key])
-                .arg(&writer)
-                .query_async(&mut sink.connection)
-                .await?;
+            let confirmed = history.last_confirmed();
+            let confirmed = confirmed.as_ref().map(serde_json::to_string).transpose()?;
+            let (state, stored): (String, Option<String>) =
+                checkpoint::command(CLAIM, &spec.key, &key)
+                    .arg((&writer, confirmed.unwrap_or_default()))
+                    .query_async(&mut sink.connection)
+                    .await?;
             let position = stored
                 .as_deref()
                 .map(serde_json::from_str::<Position>)
                 .transpose();
-            let positions = position
-                .with_context(|| format!("{key} is corrupt"))?
-                .into_iter()
-                .collect();
+            let position = position.with_context(|| format!("{key} is corrupt"))?;
+            match (&*state, &position) {
+                (BEHIND, Some(position)) => history.gap_up_to(GapReason::SinkRewound, position),
+                (UNKNOWN, Some(position)) => history.gap_up_to(GapReason::SinkReplaced, position),
+                _ => {}
+            }
             sink.checkpoint = Some(Checkpoint {
                 key,
                 writer,
-                positions,
+                positions: position.into_iter().collect(),
                 has_stream: stored.is_some(),
             });
         }
@@ -102,25 +95,20 @@ impl StreamSink {
         let mut transaction = Vec::new();
         let mut commit = None;
         if let Some(checkpoint) = &self.checkpoint {
-            let (writer, exists): (Option<String>, bool) = redis::pipe()
+            let script = |source| checkpoint::command(source, &self.spec.key, &checkpoint.key);
+            let (writer, state): (Option<String>, String) = redis::pipe()
                 .add_command(redis::cmd("WATCH").arg(&checkpoint.key).take())
                 .ignore()
                 .hget(&checkpoint.key, "writer")
-                .exists(&self.spec.key)
+                .add_command(script(STATE))
                 .query_async(&mut self.connection)
                 .await?;
             ensure!(writer.as_ref() == Some(&checkpoint.writer), FENCED);
-            checkpoint.verify(exists)?;
+            checkpoint.verify(&state)?;
             if let Some(last) = last {
-                let keys = [&*self.spec.key, &checkpoint.key];
                 let position = serde_json::to_string(last)?;
-                transaction.push(script(BEGIN, &keys));
-                commit = Some(
-                    script(COMMIT, &keys)
-                        .arg(entries.len())
-                        .arg(position)
-                        .take(),
-                );
+                transaction.push(script(BEGIN));
+                commit = Some(script(COMMIT).arg(entries.len()).arg(position).take());
             }
         }
         transaction.extend(entries.into_iter().chain(commit));
@@ -219,16 +207,14 @@ impl Sink for StreamSink {
 
     async fn probe(&mut self) -> Result<()> {
         let probing = async {
-            let (exists,): (bool,) = redis::pipe()
-                .cmd("XLEN")
-                .arg(&self.spec.key)
-                .ignore()
-                .exists(&self.spec.key)
-                .query_async(&mut self.connection)
-                .await?;
-            self.checkpoint
-                .as_ref()
-                .map_or(Ok(()), |it| it.verify(exists))
+            let length = redis::cmd("XLEN").arg(&self.spec.key).take();
+            length.exec_async(&mut self.connection).await?;
+            let Some(checkpoint) = &self.checkpoint else {
+                return Ok(());
+            };
+            let query = checkpoint::command(STATE, &self.spec.key, &checkpoint.key);
+            let state: String = query.query_async(&mut self.connection).await?;
+            checkpoint.verify(&state)
         };
         let result: Result<()> = probing.await;
         result.with_context(|| format!("Redis stream {}", self.spec.key))

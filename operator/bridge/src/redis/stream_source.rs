@@ -117,7 +117,10 @@ impl StreamSource {
             self.log.clone(),
             offset(&joined.1)?.saturating_add(1),
         );
-        let known = self.history.log(&key);
+        let known = self
+            .history
+            .log_with_id(&id)
+            .or_else(|| self.history.log(&key));
         let known = known.or_else(|| Some(Log::at(&held?.get(&id)?, &id)));
         let mut log = known.unwrap_or_else(|| Log::new(id.clone(), &id, next));
         let evidence = match log.last {
@@ -134,8 +137,9 @@ impl StreamSource {
             let last = entry_id(log.next.saturating_sub(1));
             self.history
                 .gap(reason, &self.key, format_args!("after {last}"));
-            self.history.retire(log.name);
-            let name = if is_new_group {
+            self.history.retire(&key, log.name);
+            // A restore can bring back a group whose log was retired.
+            let name = if is_new_group && held.and_then(|held| held.get(&id)).is_none() {
                 id.to_string()
             } else {
                 nonce()
@@ -146,10 +150,11 @@ impl StreamSource {
         if let Some(held) = held {
             let position = held.get(&log.name);
             self.held = position.as_ref().map_or(0, |at| at.offset);
-            log.next = log.resume(position.as_ref());
+            log.resume(position.as_ref());
             let mut seek = self.command(group::SEEK);
             seek.arg(&self.consumer)
-                .arg(entry_id(log.next.saturating_sub(1)));
+                .arg(entry_id(log.next.saturating_sub(1)))
+                .arg(log.refill.is_some());
             report(
                 &self.history,
                 &self.key,
@@ -190,7 +195,7 @@ impl StreamSource {
         let consumers: Vec<Vec<u8>> = query.query_async(&mut self.connection).await?;
         for consumer in consumers {
             let log: Arc<str> = nonce().into();
-            self.history.retire(log.clone());
+            self.history.retire(&self.history_key(), log.clone());
             self.abandoned.push(Abandoned {
                 consumer,
                 log,
