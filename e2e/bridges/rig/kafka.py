@@ -1,5 +1,6 @@
 """Apache Kafka, through librdkafka."""
 
+import socket
 import struct
 import time
 from collections.abc import Callable, Sequence
@@ -124,6 +125,24 @@ class Topic(Place):
         outsider = Consumer(self.server.client | {"group.id": f"weir-bridge.{bridge}"})
         until("the bridge has left its group", lambda: outsider.commit(offsets=self.at(0), asynchronous=False), (KafkaException,))
         outsider.close()
+
+    def commit_metadata(self, group: str, offset: int, metadata: str) -> None:
+        """For partition 0, as OffsetCommit version 2. The Python client would append a NUL to the metadata."""
+
+        def text(value: str) -> bytes:
+            return struct.pack(">h", len(value.encode())) + value.encode()
+
+        header = struct.pack(">hhi", 8, 2, 0) + text("rig")
+        without_member = text(group) + struct.pack(">i", -1) + text("") + struct.pack(">q", -1)
+        request = header + without_member + struct.pack(">i", 1) + text(self.name) + struct.pack(">iiq", 1, 0, offset) + text(metadata)
+        # This makes the broker create and load the topic of the offsets.
+        outsider = Consumer(self.server.client | {"group.id": group})
+        outsider.committed(self.at(0), DEADLINE)
+        outsider.close()
+        with socket.create_connection((HOST, self.server.ports["PLAINTEXT"]), DEADLINE) as connection, connection.makefile("rb") as reader:
+            connection.sendall(struct.pack(">i", len(request)) + request)
+            response = reader.read(struct.unpack(">i", reader.read(4))[0])
+        assert response.endswith(bytes(2)), f"the error code is {response[-2:]!r}"
 
     def trim(self) -> None:
         for deletion in self.server.admin.delete_records(self.at(OFFSET_END)).values():
