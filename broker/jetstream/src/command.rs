@@ -133,6 +133,9 @@ pub struct Copied {
     pub messages: Vec<CopiedMessage>,
     /// A mirror adds the ids of these messages to its duplicate window. Needs feature level 2.
     pub remembers_ids: bool,
+    /// The origin removed these sequences before they were copied. Such a stretch has no messages; an empty one says that
+    /// gaps are watched for from here on. Needs feature level 3.
+    pub is_gap: bool,
 }
 
 /// Dead letters of one consumer.

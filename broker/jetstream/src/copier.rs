@@ -11,6 +11,9 @@
 
 #[cfg(test)]
 mod external_tests;
+#[cfg(test)]
+mod gap_tests;
+mod gaps;
 mod handshake;
 mod message;
 mod origin;
@@ -33,6 +36,7 @@ use crate::error::ApiError;
 use crate::stream::Position;
 use subject::Transform;
 
+use gaps::{Span, Watch};
 use message::Kind;
 use origin::{Earlier, History, Knowledge};
 use patience::Patience;
@@ -131,6 +135,8 @@ pub enum Send {
         headers: Bytes,
         payload: Bytes,
     },
+    /// An empty request that leaves the subscriptions as they are. Its answer is for [`Copier::probed`].
+    Probe { subject: String, reply: String },
     /// An empty message that tells the origin to go on, and where it needs to know what is stored.
     FlowControl { subject: Bytes, headers: Bytes },
 }
@@ -200,6 +206,11 @@ pub struct Copier {
     /// What a source had copied before it began again.
     earlier: Option<Earlier>,
     history: History,
+    watch: Watch,
+    /// The log has been told that gaps are watched for.
+    is_watching: bool,
+    /// How far a source had copied the origin's predecessor, until it is further with the new origin.
+    replaced_seq: u64,
     lag: u64,
     last_heard_ns: Option<i64>,
     error: Option<ApiError>,
@@ -232,9 +243,21 @@ impl Copier {
             seen_time_ns: 0,
             has_restarted: false,
             earlier: None,
+            watch: Watch::default(),
+            is_watching: false,
+            replaced_seq: 0,
             lag: 0,
             last_heard_ns: None,
             error: None,
+        }
+    }
+
+    /// Takes over [`StreamMachine::is_watching`](crate::stream::StreamMachine::is_watching).
+    #[must_use]
+    pub fn watching(self, is_watching: bool) -> Copier {
+        Copier {
+            is_watching,
+            ..self
         }
     }
 
@@ -290,11 +313,11 @@ impl Copier {
         &mut self,
         now_ns: i64,
         copied_seq: u64,
-        token: impl FnMut() -> String,
+        mut token: impl FnMut() -> String,
         out: &mut Vec<Send>,
     ) {
         match &self.phase {
-            Phase::Waiting { until_ns } if *until_ns <= now_ns => self.ask(now_ns, token, out),
+            Phase::Waiting { until_ns } if *until_ns <= now_ns => self.ask(now_ns, &mut token, out),
             Phase::Asking { until_ns, .. } if *until_ns <= now_ns => {
                 self.patience.answer_expired();
                 self.lose(now_ns, "the origin's JetStream API does not answer");
@@ -305,8 +328,11 @@ impl Copier {
             }
             _ => {}
         }
+        let due = self.watch.due_probe(now_ns, self.patience.answer_ns, token);
+        out.extend(due.map(|token| request::probe(&self.setup, &token)));
         let is_acknowledging = self.is_acknowledging;
-        let has_room = self.waiting_bytes < MAX_WAITING_BYTES;
+        // On a slow link, more messages would delay the probe's answer.
+        let has_room = self.waiting_bytes < MAX_WAITING_BYTES && !self.watch.is_probing();
         let stored_seq = match self.is_skipping() {
             true => self.seen_seq,
             false => copied_seq,
@@ -329,7 +355,7 @@ impl Copier {
     pub fn next_deadline(&self) -> i64 {
         match self.phase {
             Phase::Waiting { until_ns } | Phase::Asking { until_ns, .. } => until_ns,
-            Phase::Following { silent_at_ns, .. } => silent_at_ns,
+            Phase::Following { silent_at_ns, .. } => silent_at_ns.min(self.watch.next_deadline()),
         }
     }
 
@@ -361,8 +387,13 @@ impl Copier {
                 stalled_on,
             } => {
                 let is_complete = last_consumer_seq == *consumer_seq;
-                if is_complete && self.setup.is_mirror {
-                    self.seen_seq = self.seen_seq.max(last_stream_seq);
+                if is_complete {
+                    let (after, up_to) = (self.seen_seq, last_stream_seq);
+                    self.watch.passed(Span { after, up_to }, self.lag > 0);
+                    if up_to > after && stalled_on.is_none() {
+                        self.lag = 0;
+                    }
+                    self.seen_seq = after.max(up_to);
                 }
                 if let Some(subject) = stalled_on {
                     // Heartbeats that queued on a slow link arrive together, and are older than any reply.
@@ -383,6 +414,9 @@ impl Copier {
             Kind::Message(token) => {
                 let is_next = token.consumer_seq == *consumer_seq + 1;
                 *consumer_seq = token.consumer_seq;
+                let (after, up_to) = (self.seen_seq, token.stream_seq.saturating_sub(1));
+                let has_lost_pending = token.num_pending < self.lag.saturating_sub(1);
+                self.watch.passed(Span { after, up_to }, has_lost_pending);
                 self.lag = token.num_pending;
                 self.unstall();
                 (is_next, Some((token, delivered)))
@@ -424,7 +458,24 @@ impl Copier {
 
     /// Whether there is something to hand out.
     pub fn has_stretch(&self) -> bool {
-        self.seen_seq > self.handed.seq && !self.is_skipping()
+        !self.is_skipping() && (self.ready_seq() > self.handed.seq || self.next_gap().is_some())
+    }
+
+    /// How far messages can be handed out.
+    fn ready_seq(&self) -> u64 {
+        self.seen_seq.min(self.watch.limit())
+    }
+
+    /// The gap at the position, or the empty one with which the watch begins.
+    fn next_gap(&self) -> Option<Span> {
+        let seq = self.handed.seq;
+        let begins =
+            !self.is_watching && self.history == History::Same && self.watch.expects_all_after(seq);
+        let empty = Span {
+            after: seq,
+            up_to: seq,
+        };
+        self.watch.gap_at(seq).or(begins.then_some(empty))
     }
 
     /// Whether a restored origin is still sending messages that were copied before the restore. The log keeps the
@@ -439,8 +490,41 @@ impl Copier {
         if !self.has_stretch() {
             return None;
         }
+        let (after, ready_seq) = (self.handed.seq, self.ready_seq());
+        let is_gap = ready_seq <= after;
+        let mut messages = Vec::new();
+        if is_gap {
+            self.handed.seq = self.next_gap()?.up_to;
+            if self.handed.seq > after {
+                self.watch.forget_gap();
+            }
+            self.is_watching = true;
+        } else {
+            messages = self.take_messages(ready_seq, max_bytes);
+            let has_more = self.waiting.first().is_some_and(|it| it.seq <= ready_seq);
+            self.handed.seq = match messages.last() {
+                Some(last) if has_more => last.seq,
+                _ => ready_seq,
+            };
+        }
+        if self.handed.seq >= self.replaced_seq {
+            self.replaced_seq = 0;
+        }
+        Some(Copied {
+            remembers_ids: false,
+            is_gap,
+            source: self.key.clone(),
+            identity: self.handed.identity.clone(),
+            after,
+            up_to: self.handed.seq,
+            messages,
+        })
+    }
+
+    fn take_messages(&mut self, up_to: u64, max_bytes: usize) -> Vec<CopiedMessage> {
         let (mut count, mut bytes) = (0, 0);
-        for copy in self.waiting.iter().take(MAX_BATCH_MESSAGES) {
+        let ready = self.waiting.iter().take_while(|copy| copy.seq <= up_to);
+        for copy in ready.take(MAX_BATCH_MESSAGES) {
             bytes += copy.message.size();
             if count > 0 && bytes > max_bytes.min(MAX_BATCH_BYTES) {
                 break;
@@ -451,19 +535,7 @@ impl Copier {
         let messages = std::mem::replace(&mut self.waiting, rest);
         let taken: usize = messages.iter().map(|copy| copy.message.size()).sum();
         self.waiting_bytes -= taken;
-        let after = self.handed.seq;
-        self.handed.seq = match messages.last() {
-            Some(last) if !self.waiting.is_empty() => last.seq,
-            _ => self.seen_seq,
-        };
-        Some(Copied {
-            remembers_ids: false,
-            source: self.key.clone(),
-            identity: self.handed.identity.clone(),
-            after,
-            up_to: self.handed.seq,
-            messages,
-        })
+        messages
     }
 
     /// Begins anew at `position`: the stream could not take a stretch, because of `error`.
@@ -500,6 +572,7 @@ impl Copier {
             error: self.error.clone(),
             filter_subject: source.filter_subject.clone(),
             subject_transforms: source.subject_transforms.clone(),
+            gap: None,
         }
     }
 
@@ -509,6 +582,7 @@ impl Copier {
         self.waiting.clear();
         self.waiting_bytes = 0;
         self.flow_control = None;
+        self.watch = Watch::default();
         self.origin.has_info = false;
         self.seen_seq = self.handed.seq;
         self.phase = Phase::Waiting {

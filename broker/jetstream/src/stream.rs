@@ -23,6 +23,7 @@ mod effect;
 mod encoding;
 mod expiry;
 mod fast;
+mod gaps;
 mod headers;
 mod invariants;
 mod limits;

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 
 use super::Leadership;
 use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId};
+use crate::level::Level;
 use crate::replica::Replica;
 use external::{Reachability, Retired};
 
@@ -44,6 +45,8 @@ struct Running {
     arrived: Arc<Arrived>,
     answers: Option<Subscription>,
     deliveries: Option<Subscription>,
+    /// The reply subject of the last probe, and the subscription to it.
+    probe: Option<(String, Subscription)>,
     /// A stretch that the log did not take, and when it is tried again.
     held: Option<(Copied, i64)>,
     in_flight: usize,
@@ -65,7 +68,16 @@ struct Letters {
 
 enum Letter {
     Answer { headers: Bytes, payload: Bytes },
+    Probed { headers: Bytes, payload: Bytes },
     Message(Delivered),
+}
+
+/// What a subscription is for.
+#[derive(Clone, Copy)]
+enum Expected {
+    Answer,
+    Probed,
+    Message,
 }
 
 impl Copying {
@@ -175,9 +187,12 @@ impl Copying {
     pub fn infos(&self, replica: &Replica) -> Vec<SourceInfo> {
         let now_ns = replica.now_ns();
         let infos = self.sources.iter().map(|running| {
-            let position = replica.read(|machine| machine.position(running.copier.key()));
-            let copier = &running.copier;
-            copier.info(now_ns, copier.copied_seq(&position))
+            let (copier, key) = (&running.copier, running.copier.key());
+            let (position, gap) = replica.read(|machine| (machine.position(key), machine.gap(key)));
+            SourceInfo {
+                gap,
+                ..copier.info(now_ns, copier.copied_seq(&position))
+            }
         });
         infos.collect()
     }
@@ -186,12 +201,14 @@ impl Copying {
 impl Running {
     fn new(replica: &Replica, setup: Setup) -> Running {
         let key = setup.source.key();
-        let position = replica.read(|machine| machine.position(&key));
+        let (position, is_watching) =
+            replica.read(|machine| (machine.position(&key), machine.is_watching(&key)));
         Running {
-            copier: Copier::new(setup, position),
+            copier: Copier::new(setup, position).watching(is_watching),
             arrived: Arc::default(),
             answers: None,
             deliveries: None,
+            probe: None,
             held: None,
             in_flight: 0,
             reachability: None,
@@ -246,6 +263,7 @@ impl Running {
                 Letter::Answer { headers, payload } => {
                     self.copier.answer(now_ns, &headers, &payload);
                 }
+                Letter::Probed { headers, payload } => self.copier.probed(&headers, &payload),
                 Letter::Message(delivered) => self.copier.message(now_ns, delivered),
             }
         }
@@ -281,6 +299,10 @@ impl Running {
                     headers,
                     ..Outgoing::new(subject, "")
                 },
+                Send::Probe { subject, reply } => {
+                    self.probe(replica, leadership, subject, reply);
+                    continue;
+                }
                 Send::Request {
                     subject,
                     reply,
@@ -289,8 +311,8 @@ impl Running {
                 } => {
                     // What still comes for an earlier request must not be taken for an answer.
                     self.arrived = Arc::default();
-                    self.deliveries = None;
-                    self.answers = Some(self.listen(replica, leadership, &reply, true));
+                    (self.deliveries, self.probe) = (None, None);
+                    self.answers = Some(self.listen(replica, leadership, &reply, Expected::Answer));
                     Outgoing {
                         reply: Some(reply.into()),
                         headers,
@@ -308,10 +330,32 @@ impl Running {
             Some(subject) if self.deliveries.is_none() => {
                 let subject = subject.to_owned();
                 self.answers = None;
-                self.deliveries = Some(self.listen(replica, leadership, &subject, false));
+                self.deliveries =
+                    Some(self.listen(replica, leadership, &subject, Expected::Message));
             }
             None => self.deliveries = None,
             Some(_) => {}
+        }
+    }
+
+    fn probe(
+        &mut self,
+        replica: &Replica,
+        leadership: &Arc<Leadership>,
+        subject: String,
+        reply: String,
+    ) {
+        if self.probe.as_ref().is_none_or(|(last, _)| *last != reply) {
+            let answers = self.listen(replica, leadership, &reply, Expected::Probed);
+            self.probe = Some((reply.clone(), answers));
+        }
+        let request = Outgoing {
+            reply: Some(reply.into()),
+            ..Outgoing::new(without_domain(&replica.env.options.domain, subject), "")
+        };
+        let missed = replica.env.bus.deliver(&replica.account(), &[request]);
+        if !missed.is_empty() {
+            self.copier.probe_undelivered();
         }
     }
 
@@ -320,16 +364,34 @@ impl Running {
         replica: &Replica,
         leadership: &Arc<Leadership>,
         subject: &str,
-        is_answer: bool,
+        expected: Expected,
     ) -> Subscription {
         let bus = replica.env.bus.clone();
         let handler = Arc::new(Receive {
             arrived: self.arrived.clone(),
             leadership: leadership.clone(),
-            is_answer,
+            expected,
         });
         let id = bus.subscribe(&replica.account(), subject, handler);
         Subscription { bus, id }
+    }
+
+    /// Below feature level 3, a gap is only logged.
+    fn take_stretch(&mut self, replica: &Replica, max_bytes: usize) -> Option<Copied> {
+        let mut copied = self.copier.take_stretch(max_bytes)?;
+        if copied.is_gap && copied.up_to > copied.after {
+            let (account, stream) = replica.key();
+            tracing::warn!(
+                account,
+                stream,
+                origin = self.copier.setup().source.name,
+                first_seq = copied.after + 1,
+                last_seq = copied.up_to,
+                "origin stream removed messages before they were copied"
+            );
+        }
+        copied.is_gap &= replica.env.level.get() >= Level::V3;
+        Some(copied)
     }
 
     fn propose(&mut self, replica: &Replica) {
@@ -337,10 +399,10 @@ impl Running {
         let max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
         while self.in_flight < MAX_IN_FLIGHT && replica.share().fits(1) && !replica.is_full() {
             let held = self.held.take().map(|(copied, _)| copied);
-            let Some(mut copied) = held.or_else(|| self.copier.take_stretch(max_bytes)) else {
+            let Some(mut copied) = held.or_else(|| self.take_stretch(replica, max_bytes)) else {
                 return;
             };
-            copied.remembers_ids = crate::replica::promotion::tracks_ids(replica);
+            copied.remembers_ids = !copied.is_gap && crate::replica::promotion::tracks_ids(replica);
             if replica.propose(Action::Copy(copied.clone()), None).is_err() {
                 self.held = Some((copied, replica.now_ns() + BUSY_NS));
                 return;
@@ -377,7 +439,7 @@ impl Drop for Subscription {
 struct Receive {
     arrived: Arc<Arrived>,
     leadership: Arc<Leadership>,
-    is_answer: bool,
+    expected: Expected,
 }
 
 impl Handler for Receive {
@@ -394,9 +456,10 @@ impl Handler for Receive {
         let headers = Bytes::copy_from_slice(message.headers);
         let payload = Bytes::copy_from_slice(message.payload);
         arrived.bytes += size;
-        arrived.letters.push(match self.is_answer {
-            true => Letter::Answer { headers, payload },
-            false => Letter::Message(Delivered {
+        arrived.letters.push(match self.expected {
+            Expected::Answer => Letter::Answer { headers, payload },
+            Expected::Probed => Letter::Probed { headers, payload },
+            Expected::Message => Letter::Message(Delivered {
                 subject: Bytes::copy_from_slice(message.subject),
                 reply: Bytes::copy_from_slice(message.reply.unwrap_or_default()),
                 headers,

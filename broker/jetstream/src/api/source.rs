@@ -26,4 +26,16 @@ pub struct SourceInfo {
     pub filter_subject: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subject_transforms: Vec<SubjectTransform>,
+    /// Only Weir has this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gap: Option<Gap>,
+}
+
+/// Sequences that the origin removed before they were copied. Several gaps make one, from the first to the last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Gap {
+    pub first_seq: u64,
+    pub last_seq: u64,
+    /// How many sequences the gaps have together.
+    pub missing: u64,
 }

@@ -40,6 +40,7 @@ const REMEMBER_IDS: u8 = 15;
 const STORE_DEAD_LETTERS: u8 = 16;
 const SET_CLOCK: u8 = 17;
 const SET_ASSIGNMENT_VERSION: u8 = 18;
+const COPY_GAP: u8 = 19;
 
 const RESTORE_BEGIN: u8 = 1;
 const RESTORE_CONSUMER: u8 = 2;
@@ -140,6 +141,7 @@ impl Action {
             Action::PublishBatch(_) => PUBLISH_BATCH,
             Action::FastBatch { .. } => FAST_BATCH,
             Action::AtomicBatch { .. } => ATOMIC_BATCH,
+            Action::Copy(copied) if copied.is_gap => COPY_GAP,
             Action::Copy(copied) if copied.remembers_ids => COPY_REMEMBERING_IDS,
             Action::Copy(_) => COPY,
             Action::RememberIds(_) => REMEMBER_IDS,
@@ -224,7 +226,7 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
             id: read_name(input)?,
             messages: read_messages(input, MAX_ATOMIC_MESSAGES)?,
         },
-        COPY | COPY_REMEMBERING_IDS => Action::Copy(read_copied(kind, input)?),
+        COPY | COPY_REMEMBERING_IDS | COPY_GAP => Action::Copy(read_copied(kind, input)?),
         REMEMBER_IDS => Action::RememberIds(read_ids(input)?),
         STORE_DEAD_LETTERS => Action::StoreDeadLetters(DeadLetterBatch::read(input)?),
         DELETE_MSG => Action::DeleteMsg {
@@ -376,6 +378,7 @@ fn read_copied(kind: u8, input: &mut Reader) -> Result<Copied, Damaged> {
         up_to: input.u64("end of copies")?,
         messages: read_copies(input)?,
         remembers_ids: kind == COPY_REMEMBERING_IDS,
+        is_gap: kind == COPY_GAP,
     })
 }
 

@@ -55,6 +55,10 @@ fn every_command_is_read_back() {
             remembers_ids: true,
             ..Copied::default()
         }),
+        Action::Copy(Copied {
+            is_gap: true,
+            ..Copied::default()
+        }),
         Action::RememberIds(vec![MessageId {
             id: "id".into(),
             seq: 4,

@@ -1,5 +1,6 @@
 //! From asking the origin to following it, and the reasons for which that fails.
 
+use super::gaps::Watch;
 use super::origin::{History, Info};
 use super::request::{self, Terms};
 use super::{Copier, INACTIVE_NS, Phase, RETRY_NS, Send};
@@ -57,7 +58,7 @@ impl Copier {
         let deliver = deliver.clone();
         self.patience.answered(now_ns - since_ns);
         let outcome = match deliver {
-            _ if wire::headers::status(headers).is_some_and(|status| status.code == 503) => {
+            _ if has_no_responders(headers) => {
                 return self.undelivered(now_ns);
             }
             Some(deliver) => self.read_agreement(now_ns, deliver, headers, payload),
@@ -177,6 +178,7 @@ impl Copier {
             );
         }
         self.is_acknowledging = agreement.is_acknowledging;
+        self.watch = Watch::new(self.expected_after(agreement.is_filtered), &agreement);
         self.phase = Phase::Following {
             deliver,
             consumer_seq: 0,
@@ -189,6 +191,32 @@ impl Copier {
             .take_if(|error| *error != diverged || agreement.num_pending == 0);
         self.last_heard_ns = Some(now_ns);
         Ok(())
+    }
+
+    /// The sequence after which a missing message is a gap; `None` if the copy starts with whatever the origin has.
+    fn expected_after(&self, is_filtered: bool) -> Option<u64> {
+        let source = &self.setup.source;
+        let seq = self.handed.seq.max(self.replaced_seq);
+        let is_known = match seq {
+            0 => self.is_watching && source.opt_start_time.is_none(),
+            // A backup or an earlier release gives a filtered source the position of its last message.
+            _ => self.is_watching || self.setup.is_mirror || !is_filtered,
+        };
+        is_known.then(|| seq.max(source.opt_start_seq.saturating_sub(1)))
+    }
+
+    /// The origin's answer to a [`Send::Probe`].
+    pub fn probed(&mut self, headers: &[u8], payload: &[u8]) {
+        if has_no_responders(headers) {
+            self.probe_undelivered();
+        } else if let Ok(info) = Info::read(payload) {
+            self.watch.settle(&info);
+        }
+    }
+
+    /// A [`Send::Probe`] reached nobody. An account may import the consumer API alone.
+    pub fn probe_undelivered(&mut self) {
+        self.watch.give_up();
     }
 
     /// Goes on with the origin's stream info, or fails with `error` if this attempt has had it.
@@ -219,6 +247,7 @@ impl Copier {
     /// Copies the origin from its beginning.
     fn restart(&mut self) {
         self.has_restarted |= self.handed.seq > 0;
+        self.replaced_seq = self.replaced_seq.max(self.handed.seq);
         self.handed = Position::default();
         self.earlier = None;
         (self.seen_seq, self.seen_time_ns) = (0, 0);
@@ -241,7 +270,7 @@ impl Copier {
             }
             self.restart();
         }
-        if info.last_seq() < self.handed.seq {
+        if info.last_seq() < self.handed.seq && self.handed.seq >= self.setup.source.opt_start_seq {
             let seq = self.handed.seq;
             return Err(self.failure(&format!(
                 "the origin ends before sequence {seq}, which was already copied"
@@ -261,6 +290,10 @@ impl Copier {
         self.phase = Phase::Waiting { until_ns: now_ns };
         Ok(())
     }
+}
+
+fn has_no_responders(headers: &[u8]) -> bool {
+    wire::headers::status(headers).is_some_and(|status| status.code == 503)
 }
 
 fn is(error: &ApiError, kind: &ApiError) -> bool {

@@ -1,13 +1,14 @@
 //! What an origin's stream info says about whether it can be copied.
 //!
 //! It is asked for only where the answer to a consumer request does not say enough: nats-server before 2.15 names no
-//! stream identity, before 2.14 it cannot keep messages for a copy, and a copy has to tell a restored origin from a
-//! recreated one.
+//! stream identity, before 2.14 it cannot keep messages for a copy, a copy has to tell a restored origin from a
+//! recreated one, and a gap from other missing sequences.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
+use super::gaps::Span;
 use crate::config::Retention;
 use crate::config::source::short_hash;
 use crate::error::ApiError;
@@ -87,10 +88,29 @@ struct Config {
     retention: Retention,
     #[serde(default)]
     metadata: BTreeMap<String, String>,
+    #[serde(default)]
+    first_seq: u64,
+    #[serde(default)]
+    max_msgs: i64,
+    #[serde(default)]
+    max_msgs_per_subject: i64,
+    #[serde(default)]
+    allow_rollup_hdrs: bool,
+    mirror: Option<Mirror>,
+}
+
+#[derive(Deserialize)]
+struct Mirror {
+    #[serde(default)]
+    filter_subject: String,
+    #[serde(default)]
+    subject_transforms: Vec<serde::de::IgnoredAny>,
 }
 
 #[derive(Deserialize)]
 struct State {
+    #[serde(default)]
+    messages: u64,
     first_seq: u64,
     first_ts: Timestamp,
     last_seq: u64,
@@ -130,6 +150,30 @@ impl Info {
 
     pub(super) fn last_seq(&self) -> u64 {
         self.state.last_seq
+    }
+
+    /// Whether its first sequence can have moved on without a loss: newer messages of a subject replace older ones, as in
+    /// a bucket, or it is a mirror that leaves sequences out.
+    pub(super) fn may_have_replaced_its_first_messages(&self) -> bool {
+        let (config, messages) = (&self.config, self.state.messages);
+        let has_reached = |limit: i64| limit > 0 && messages >= limit.unsigned_abs();
+        let replaces =
+            has_reached(config.max_msgs_per_subject) || config.allow_rollup_hdrs && messages > 0;
+        let is_partial = |mirror: &Mirror| {
+            !mirror.filter_subject.is_empty() || !mirror.subject_transforms.is_empty()
+        };
+        replaces && !has_reached(config.max_msgs) || config.mirror.as_ref().is_some_and(is_partial)
+    }
+
+    /// The part of `span` that it once had, and that now lies before its first message.
+    pub(super) fn removed_of(&self, span: Span) -> Option<Span> {
+        // A mirror begins wherever its own origin does.
+        if self.config.mirror.is_some() && span.after == 0 {
+            return None;
+        }
+        let after = span.after.max(self.config.first_seq.saturating_sub(1));
+        let up_to = span.up_to.min(self.state.first_seq.saturating_sub(1));
+        (after < up_to).then_some(Span { after, up_to })
     }
 
     /// Whether a stream with a new identity continues the one that was copied up to `seq`, whose last known message is

@@ -10,6 +10,7 @@ use super::origin::SOURCING_LEVEL;
 use super::{HEARTBEAT_NS, Send, Setup};
 use crate::api::consumer::ResetRequest;
 use crate::consumer::config::DeliverPolicy;
+use crate::consumer::info::SequenceInfo;
 use crate::consumer::{AckPolicy, ConsumerConfig};
 use crate::error::ApiError;
 use crate::stream::Position;
@@ -34,6 +35,8 @@ struct Answer {
     num_pending: u64,
     #[serde(default)]
     config: Option<Agreed>,
+    #[serde(default)]
+    delivered: SequenceInfo,
 }
 
 /// What matters of its configuration.
@@ -45,6 +48,18 @@ struct Agreed {
     ack_policy: AckPolicy,
     #[serde(default)]
     sourcing: bool,
+    #[serde(default)]
+    filter_subject: String,
+    #[serde(default)]
+    filter_subjects: Vec<String>,
+}
+
+impl Agreed {
+    fn is_filtered(&self) -> bool {
+        let filters = self.filter_subjects.iter().chain([&self.filter_subject]);
+        let mut filters = filters.filter(|filter| !filter.is_empty()).peekable();
+        filters.peek().is_some() && filters.all(|filter| filter != ">")
+    }
 }
 
 /// Where the origin is to deliver.
@@ -65,6 +80,9 @@ pub(super) struct Agreement {
     pub is_acknowledging: bool,
     /// The origin dropped the `sourcing` field, which it does not know.
     pub is_legacy: bool,
+    pub is_filtered: bool,
+    /// The origin's sequence after which it starts.
+    pub delivered_seq: u64,
 }
 
 /// What a request for a consumer depends on besides the source's configuration.
@@ -94,11 +112,23 @@ pub(super) fn subject(setup: &Setup, name: &str) -> String {
 /// Asks for the origin's stream info.
 pub(super) fn info(setup: &Setup, token: &str) -> Send {
     Send::Request {
-        subject: setup.api_subject(&format!("STREAM.INFO.{}", setup.source.name)),
+        subject: info_subject(setup),
         reply: format!("$JSC.R.{token}"),
         headers: Bytes::new(),
         payload: Bytes::new(),
     }
+}
+
+/// The same, while its messages keep coming.
+pub(super) fn probe(setup: &Setup, token: &str) -> Send {
+    Send::Probe {
+        subject: info_subject(setup),
+        reply: format!("$JSC.R.{token}"),
+    }
+}
+
+fn info_subject(setup: &Setup) -> String {
+    setup.api_subject(&format!("STREAM.INFO.{}", setup.source.name))
 }
 
 /// Asks for the origin's messages after the position: for a consumer, or for the one that there is to
@@ -197,6 +227,8 @@ pub(super) fn read_answer(setup: &Setup, payload: &[u8]) -> Result<Agreement, Ap
         num_pending: answer.num_pending,
         is_acknowledging: acknowledges,
         is_legacy: !acknowledges && agreed.is_some_and(|agreed| !agreed.sourcing),
+        is_filtered: agreed.is_some_and(Agreed::is_filtered),
+        delivered_seq: answer.delivered.stream_seq,
     };
     if let Some(durable) = &setup.source.consumer {
         let delivers = agreed.is_some_and(|agreed| {

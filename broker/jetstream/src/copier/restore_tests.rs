@@ -28,7 +28,7 @@ fn following(last_seq: u64, ack_policy: &str) -> Copier {
         seq: COPIED,
         identity: "one".to_owned(),
     };
-    let mut copier = Copier::new(setup, position);
+    let mut copier = Copier::new(setup, position).watching(true);
     request(&mut copier);
     let refusal = json!({"error": ApiError::consumer_stream_identity_mismatch("two")});
     copier.answer(0, b"", refusal.to_string().as_bytes());

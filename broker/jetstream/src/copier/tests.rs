@@ -137,7 +137,8 @@ fn messages_carry_their_origin() {
         src: "o.*".to_owned(),
         dest: "z.$1".to_owned(),
     });
-    let mut copier = Copier::new(of, Position::default());
+    of.source.opt_start_seq = 4;
+    let mut copier = Copier::new(of, Position::default()).watching(true);
     ask(&mut copier, 0);
     agree(&mut copier, 0);
     deliver(&mut copier, 4, 1);
@@ -149,7 +150,7 @@ fn messages_carry_their_origin() {
         "NATS/1.0\r\nX: y\r\nNats-Stream-Source: O 4 o.* z.$1 o.1 one\r\n\r\n"
     );
     assert_eq!((copied.after, copied.up_to), (0, 4));
-    assert_eq!(copier.take_stretch(usize::MAX), None);
+    assert!(!copier.has_stretch());
 }
 
 #[test]
@@ -230,6 +231,7 @@ fn a_mirror_passes_over_what_the_origin_does_not_have() {
     ask(&mut copier, 0);
     agree(&mut copier, 0);
     copier.message(0, heartbeat(0, 9));
+    copier.probe_undelivered();
     let copied = copier.take_stretch(usize::MAX).unwrap();
     assert_eq!((copied.up_to, copied.messages.len()), (9, 0));
 }
@@ -434,6 +436,7 @@ fn hears_what_is_stored(setup: Setup) {
     copier.answer(0, b"", AGREED);
     deliver(&mut copier, 4, 1);
     deliver(&mut copier, 6, 2);
+    copier.probe_undelivered();
     let request = Delivered {
         subject: Bytes::from_static(b"to"),
         reply: Bytes::from_static(b"$JS.FC.O.D.x"),

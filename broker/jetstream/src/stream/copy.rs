@@ -11,6 +11,7 @@ use super::ahead::Ahead;
 use super::dead_letters::SENDER_PREFIX;
 use super::dedupe::message_id;
 use super::effect::{Changes, Effect};
+use super::gaps::GAP_PREFIX;
 use super::headers::{self, PublishHeaders};
 use super::publish::{Origin, Refusal, Rollup};
 use super::republish::Place;
@@ -58,6 +59,8 @@ impl StreamMachine {
         changes: &mut Changes,
         effects: &mut Vec<Effect>,
     ) -> Result<(), messages::Error> {
+        let gap_after =
+            (copied.is_gap).then(|| self.position(&copied.source).seq.max(copied.after));
         let stalled = if self.is_mirror_of(&copied.source) {
             self.copy_mirrored(copied, changes, effects)?
         } else if self
@@ -70,6 +73,9 @@ impl StreamMachine {
         } else {
             return Ok(());
         };
+        if let Some(after) = gap_after {
+            self.record_gap(&copied.source, after, self.position(&copied.source).seq);
+        }
         effects.push(Effect::Copied {
             source: copied.source.clone(),
             stalled,
@@ -86,8 +92,10 @@ impl StreamMachine {
         if copied.after > self.store.last_seq() {
             return Ok(None);
         }
-        let recorded_after = self.ids_recorded_after.unwrap_or(self.store.last_seq());
-        self.ids_recorded_after = copied.remembers_ids.then_some(recorded_after);
+        if !copied.is_gap {
+            let recorded_after = self.ids_recorded_after.unwrap_or(self.store.last_seq());
+            self.ids_recorded_after = copied.remembers_ids.then_some(recorded_after);
+        }
         if !copied.identity.is_empty() {
             // Only leaders read it, so replicas of a release that does not keep it apply the same messages.
             let position = self.copied.entry(copied.source.clone()).or_default();
@@ -234,8 +242,9 @@ impl StreamMachine {
         }
         let sources = self.config.sources.iter();
         let keys: Vec<String> = sources.map(|source| source.key()).collect();
-        self.copied
-            .retain(|key, _| keys.contains(key) || key.starts_with(SENDER_PREFIX));
+        self.copied.retain(|key, _| {
+            keys.contains(key) || key.starts_with(SENDER_PREFIX) || key.starts_with(GAP_PREFIX)
+        });
     }
 
     pub(super) fn encode_positions(&self, out: &mut Writer) {

@@ -171,6 +171,7 @@ impl StreamMachine {
         if config.duplicate_window_ns != self.config.duplicate_window_ns {
             self.ids_recorded_after = None;
         }
+        self.update_gaps(config);
         self.config = config.clone();
         self.config_bytes = super::config_memory::of(config);
         self.prepare_transforms();

@@ -200,6 +200,8 @@ definitions! {
         "Messages that a mirror or source has yet to copy, as of its last contact with the origin. Reported by the stream leader.";
     ORIGIN_FAILING: GAUGE "weir_stream_origin_failing" ["account", "stream", "origin"]
         "1 if a mirror or source has an error, which the stream's info shows. Reported by the stream leader.";
+    ORIGIN_MISSING: GAUGE "weir_stream_origin_missing_messages" ["account", "stream", "origin"]
+        "Sequences that the origin removed before a mirror or source copied them, until the gap is cleared. Reported by the stream leader.";
     CONSUMER_PENDING: GAUGE "weir_consumer_pending_messages" ["account", "stream", "consumer"]
         "Messages not yet delivered. Reported by the stream leader.";
     CONSUMER_ACK_PENDING: GAUGE "weir_consumer_ack_pending_messages" ["account", "stream", "consumer"]

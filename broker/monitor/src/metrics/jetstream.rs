@@ -117,7 +117,7 @@ fn fill_streams(assets: &[Arc<LocalStream>], sheet: &mut Sheet) {
 
 /// Origins of the same name count together, as do all beyond the limit on series.
 fn fill_origins(engine: &Engine, assets: &[Arc<LocalStream>], sheet: &mut Sheet) {
-    let mut series = BTreeMap::<[String; 3], (u64, bool)>::new();
+    let mut series = BTreeMap::<[String; 3], (u64, bool, u64)>::new();
     for asset in assets {
         for origin in engine.origins(asset) {
             let (account, stream) = asset.replica.key();
@@ -125,15 +125,17 @@ fn fill_origins(engine: &Engine, assets: &[Arc<LocalStream>], sheet: &mut Sheet)
                 true => [account, stream, origin.name],
                 false => [OTHER; 3].map(str::to_owned),
             };
-            let (lag, is_failing) = series.entry(names).or_default();
+            let (lag, is_failing, missing) = series.entry(names).or_default();
             *lag += origin.lag;
             *is_failing |= origin.error.is_some();
+            *missing = missing.saturating_add(origin.gap.map_or(0, |gap| gap.missing));
         }
     }
-    for (names, (lag, is_failing)) in &series {
+    for (names, (lag, is_failing, missing)) in &series {
         let names = names.each_ref().map(String::as_str);
         sheet.count(&ORIGIN_LAG, &names, *lag);
         sheet.count(&ORIGIN_FAILING, &names, u64::from(*is_failing));
+        sheet.count(&ORIGIN_MISSING, &names, *missing);
     }
 }
 

@@ -182,6 +182,38 @@ fn nothing_waits_for_a_mirror_that_was_deleted_while_its_origin_was_away() {
     });
 }
 
+#[test]
+fn a_gap_outlasts_the_leader_that_found_it() {
+    play(async |cluster| {
+        let mut client = client(cluster, "one");
+        let origin = json!({ "name": "O", "subjects": ["o"], "num_replicas": 3 });
+        ask(&mut client, "STREAM.CREATE.O", &origin).await;
+        // A full mirror falls behind.
+        let mut mirror = json!({
+            "name": "M", "mirror": { "name": "O" }, "num_replicas": 3, "max_msgs": 2, "discard": "new",
+        });
+        ask(&mut client, "STREAM.CREATE.M", &mirror).await;
+        publish(&mut client, 9).await;
+        until(&mut client, "STREAM.INFO.M", |m| {
+            m["state"]["last_seq"] == 2
+        })
+        .await;
+        ask(&mut client, "STREAM.PURGE.O", &json!({ "keep": 2 })).await;
+        let gap = json!({ "first_seq": 3, "last_seq": 7, "missing": 5 });
+        until(&mut client, "STREAM.INFO.M", |m| m["mirror"]["gap"] == gap).await;
+
+        let (leader, mut client) = elsewhere(cluster).await;
+        cluster.crash(leader).await;
+        until_serving(cluster, "M").await;
+        mirror["max_msgs"] = 9.into();
+        perform(&mut client, "STREAM.UPDATE.M", &mirror).await;
+        until(&mut client, "STREAM.INFO.M", |m| {
+            m["state"]["messages"] == 4 && m["mirror"]["gap"] == gap
+        })
+        .await;
+    });
+}
+
 /// Publishes a message with an id; the sequence in its acknowledgement.
 async fn publish_id(client: &mut Client, subject: &'static str, id: u64) -> u64 {
     let message = Outgoing {

@@ -36,7 +36,7 @@ fn stretch(source: &str, after: u64, seqs: &[u64], up_to: u64) -> Copied {
         after,
         up_to,
         messages: messages.collect(),
-        remembers_ids: false,
+        ..Copied::default()
     }
 }
 
