@@ -225,7 +225,7 @@ impl Copier {
             transforms: setup.source.transforms().unwrap_or_default(),
             patience: Patience::new(setup.is_external()),
             history: match setup.is_mirror && position.seq > 0 && position.identity.is_empty() {
-                true => History::Unknown,
+                true => History::Unknown { replaced_ns: None },
                 false => History::Same,
             },
             setup,
@@ -287,14 +287,12 @@ impl Copier {
         std::mem::take(&mut self.has_restarted)
     }
 
-    /// Tells a mirror the sequence and time of the last message that it holds, if it needs them. Call it before
-    /// [`Copier::run`].
-    pub fn note_last_message(&mut self, last: impl FnOnce() -> Option<(u64, i64)>) {
-        if self.history == History::Unknown {
-            self.history = last().map_or(History::Same, |(seq, time_ns)| History::Comparing {
-                seq,
-                time_ns,
-            });
+    /// Tells a mirror, if it needs them, the sequence of the last message that it holds and the time of the last one that it
+    /// stored. Neither takes a read, which could fail. Call it before [`Copier::run`].
+    pub fn note_last_message(&mut self, last: impl FnOnce() -> (Option<u64>, i64)) {
+        if matches!(self.history, History::Unknown { .. }) {
+            let (held, stored_ns) = last();
+            self.history = self.history.to_compare(self.handed.seq, held, stored_ns);
         }
     }
 

@@ -286,9 +286,8 @@ impl Running {
         self.copier.note_last_message(|| {
             replica.read(|machine| {
                 let store = machine.store();
-                let seq =
-                    store.last_matching(&messages::Filters::everything(), store.last_seq())?;
-                Some((seq, store.get(seq).ok()??.time_ns))
+                let held = store.last_matching(&messages::Filters::everything(), store.last_seq());
+                (held, store.state().last_time_ns)
             })
         });
         self.copier.run(replica.now_ns(), copied, token, &mut sends);

@@ -277,7 +277,8 @@ impl Copier {
             )));
         }
         if is_replaced && self.setup.is_mirror {
-            (self.history, self.error) = (History::Unknown, None);
+            let replaced_ns = Some(info.created_ns());
+            (self.history, self.error) = (History::Unknown { replaced_ns }, None);
         }
         if std::mem::take(&mut self.origin.is_replaced) {
             // The next answer names it.

@@ -34,24 +34,54 @@ pub(super) struct Knowledge {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum History {
     Same,
-    Unknown,
-    /// The origin is read from the time of the mirror's last message, and must have nothing newer up to its sequence.
-    Comparing {
-        seq: u64,
-        time_ns: i64,
+    Unknown {
+        /// When the origin was created, if it replaced the one that the mirror copied.
+        replaced_ns: Option<i64>,
     },
+    /// The origin is read from the earlier of two times, and must have nothing newer up to the sequence of each.
+    Comparing([Bound; 2]),
+}
+
+/// In the history that a mirror copied, no message up to `seq` is newer than `time_ns`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Bound {
+    seq: u64,
+    time_ns: i64,
 }
 
 impl History {
+    /// What to compare for a mirror at `position`. `held` is the sequence of its last message, and `stored_ns` the time of
+    /// the last one that it ever stored.
+    pub(super) fn to_compare(self, position: u64, held: Option<u64>, stored_ns: i64) -> History {
+        let History::Unknown { replaced_ns } = self else {
+            return self;
+        };
+        // A restored mirror knows nothing of the messages that it had lost before its backup.
+        let held = held.map(|seq| Bound {
+            seq,
+            time_ns: stored_ns,
+        });
+        let passed = replaced_ns.filter(|_| position > 0).map(|ns| Bound {
+            seq: position,
+            time_ns: stored_ns.max(ns),
+        });
+        match (held, passed) {
+            (Some(held), Some(passed)) => History::Comparing([held, passed]),
+            (Some(one), None) | (None, Some(one)) => History::Comparing([one; 2]),
+            (None, None) => History::Same,
+        }
+    }
+
     pub(super) fn start_ns(self) -> Option<i64> {
         match self {
-            History::Comparing { time_ns, .. } => Some(time_ns),
-            History::Same | History::Unknown => None,
+            History::Comparing([one, other]) => Some(one.time_ns.min(other.time_ns)),
+            History::Same | History::Unknown { .. } => None,
         }
     }
 
     pub(super) fn is_contradicted_by(self, their_seq: u64, their_time_ns: i64) -> bool {
-        matches!(self, History::Comparing { seq, time_ns } if their_seq <= seq && their_time_ns > time_ns)
+        let is_broken = |bound: &Bound| their_seq <= bound.seq && their_time_ns > bound.time_ns;
+        matches!(self, History::Comparing(bounds) if bounds.iter().any(is_broken))
     }
 }
 
@@ -146,6 +176,10 @@ impl Info {
             last_seq,
             created_ns,
         }
+    }
+
+    pub(super) fn created_ns(&self) -> i64 {
+        self.created.0
     }
 
     pub(super) fn last_seq(&self) -> u64 {

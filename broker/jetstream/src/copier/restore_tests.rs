@@ -153,7 +153,7 @@ fn mirror_of(identity: &str, restored: u64, last_seq: u64) -> Copier {
 }
 
 fn agree_by_time(copier: &mut Copier) {
-    copier.note_last_message(|| Some((COPIED, COPIED as i64)));
+    copier.note_last_message(|| (Some(COPIED), COPIED as i64));
     let (_, body) = request(copier);
     assert!(body.contains("by_start_time"), "{body}");
     let headers = b"NATS/1.0\r\nNats-Stream-Identity: two\r\n\r\n";
@@ -169,6 +169,18 @@ fn a_mirror_never_continues_on_another_history() {
         assert!(!copier.has_stretch());
         agree_by_time(&mut copier);
         assert_eq!(copier.error(), Some(&copier.diverged()));
+    }
+}
+
+#[test]
+fn a_mirror_that_lacks_its_last_messages_still_notices_another_history() {
+    let replaced_ns = Some(CREATED_NS);
+    for held in [None, Some(2)] {
+        let history = History::Unknown { replaced_ns }.to_compare(COPIED, held, 2);
+        assert!(history.start_ns() <= replaced_ns);
+        assert!(history.is_contradicted_by(COPIED, CREATED_NS + 1));
+        assert!(!history.is_contradicted_by(COPIED, CREATED_NS - 1));
+        assert!(!history.is_contradicted_by(COPIED + 1, CREATED_NS + 1));
     }
 }
 
