@@ -416,7 +416,7 @@ pub async fn pause(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>
         return ApiError::CONSUMER_NOT_FOUND.into();
     };
     let now_ns = local.replica.env.now_ns();
-    config.pause_until = body.pause_until.filter(|until| !until.is_unset());
+    config.set_pause(body.pause_until);
     let until = body.pause_until.unwrap_or_default();
     match local
         .replica

@@ -2,8 +2,15 @@
 
 use super::{AckPolicy, ConsumerConfig, PriorityPolicy};
 use crate::level;
+use crate::timestamp::Timestamp;
 
 impl ConsumerConfig {
+    /// Pauses the consumer until then, or resumes it.
+    pub fn set_pause(&mut self, until: Option<Timestamp>) {
+        self.pause_until = until.filter(|until| !until.is_unset());
+        self.state_required_level();
+    }
+
     /// Replaces what a client claims about API levels by what the configuration needs.
     pub(super) fn state_required_level(&mut self) {
         let pauses = self.pause_until.is_some_and(|until| !until.is_unset());

@@ -475,3 +475,12 @@ fn some_things_stay_as_they_were_created() {
         "can not update push consumer to pull based"
     );
 }
+
+#[test]
+fn the_required_level_follows_a_pause() {
+    let mut config = ConsumerConfig::default();
+    for (until, level) in [(Some(crate::timestamp::Timestamp(1)), "1"), (None, "0")] {
+        config.set_pause(until);
+        assert_eq!(config.metadata["_nats.req.level"], level);
+    }
+}
