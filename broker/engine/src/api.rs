@@ -17,6 +17,7 @@ mod leaders;
 mod messages;
 mod moves;
 mod offline;
+pub(crate) mod readers;
 mod servers;
 mod streams;
 

@@ -42,6 +42,8 @@ use origin::{Earlier, History, Knowledge};
 use patience::Patience;
 use stall::Stall;
 
+/// The header of a request for a consumer that stays within one account of one JetStream system.
+pub const LOCAL_HEADER: &str = "Weir-Local-Reader";
 /// The origin sends a heartbeat this often, nanoseconds.
 const HEARTBEAT_NS: i64 = 1_000_000_000;
 /// Whoever lacks fewer messages counts as having caught up.

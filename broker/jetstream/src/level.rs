@@ -16,6 +16,8 @@ const REQUIRED: &str = "_nats.req.level";
 /// The version and the level of the server that answers; only in responses.
 const SERVER_VERSION: &str = "_nats.ver";
 const SERVER_LEVEL: &str = "_nats.level";
+/// Marks the consumer of a mirror or source of this JetStream system. It is never shown, and no client or backup sets it.
+pub(crate) const LOCAL_READER: &str = "_nats.weir.local";
 
 /// Replaces what a client claims by the level that is needed.
 pub(crate) fn stamp(metadata: &mut BTreeMap<String, String>, needed: u32) {
@@ -25,6 +27,7 @@ pub(crate) fn stamp(metadata: &mut BTreeMap<String, String>, needed: u32) {
 
 /// Adds what responses tell about this server.
 pub fn add_server(metadata: &mut BTreeMap<String, String>) {
+    metadata.remove(LOCAL_READER);
     metadata.insert(SERVER_LEVEL.to_owned(), API_LEVEL.to_string());
     metadata
         .entry(REQUIRED.to_owned())

@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use async_nats::jetstream::{self, Context, kv, stream};
+use e2e::upgrade::api;
 use e2e::{
     Broker, Cluster, Ledger, Setup, cluster_info, create_stream, free_port, read_stream,
     stream_config, until,
 };
 use futures::StreamExt as _;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -66,7 +67,8 @@ struct Pair {
     hub: Context,
     edge: Context,
     link: Link,
-    _brokers: [Broker; 2],
+    /// The hub and the edge.
+    brokers: [Broker; 2],
     _files: tempfile::TempDir,
 }
 
@@ -82,7 +84,7 @@ impl Pair {
             hub: jetstream::new(hub.client().await),
             edge: jetstream::new(edge.client().await),
             link,
-            _brokers: [hub, edge],
+            brokers: [hub, edge],
             _files: files,
         }
     }
@@ -103,7 +105,7 @@ fn in_edge(name: &str) -> stream::Source {
 async fn shows(context: &Context, stream: &str, pointer: &str, accept: impl Fn(&Value) -> bool) {
     until(&format!("{pointer} of {stream}"), async || {
         let info = context
-            .request(format!("STREAM.INFO.{stream}"), &serde_json::json!({}))
+            .request(format!("STREAM.INFO.{stream}"), &json!({}))
             .await;
         let info: Value = info.map_err(|error| error.to_string())?;
         match accept(info.pointer(pointer).unwrap_or(&Value::Null)) {
@@ -202,6 +204,153 @@ async fn a_mirror_reports_that_its_origin_was_recreated() {
     link.set_up(true);
     shows(hub, "MIRROR", "/mirror/error", says("recreated")).await;
     assert_eq!(read_stream(hub, "MIRROR").await.messages.len(), 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_report_what_their_origin_removed_during_an_outage() {
+    let pair = Pair::start("domain: hub").await;
+    let (hub, edge) = (&pair.hub, pair.edge.client());
+    let origins = [
+        json!({"name": "TRIMMED", "max_msgs": 3}),
+        json!({"name": "HISTORY", "max_msgs_per_subject": 1}),
+        json!({"name": "DELETED"}),
+    ];
+    let sources = origins
+        .each_ref()
+        .map(|origin| json!({"name": origin["name"], "external": {"api": "$JS.edge.API"}}));
+    let publish = async |count: usize| {
+        for name in ["TRIMMED", "HISTORY", "DELETED"].repeat(count) {
+            edge.request(name, "x".into()).await.unwrap();
+        }
+    };
+    for origin in origins {
+        let call = format!("STREAM.CREATE.{}", origin["name"].as_str().unwrap());
+        api(&edge, &call, origin).await;
+    }
+    publish(1).await;
+    let mut mirror = json!({"name": "MIRROR", "mirror": sources[0]});
+    api(&hub.client(), "STREAM.CREATE.MIRROR", mirror.clone()).await;
+    let all = json!({"name": "ALL", "sources": sources});
+    api(&hub.client(), "STREAM.CREATE.ALL", all).await;
+    shows(hub, "MIRROR", "/state/messages", |count| count == 1).await;
+    shows(hub, "ALL", "/state/messages", |count| count == 3).await;
+
+    pair.link.set_up(false);
+    shows(hub, "MIRROR", "/mirror/error", says("link")).await;
+    publish(9).await;
+    api(&edge, "STREAM.MSG.DELETE.DELETED", json!({"seq": 2})).await;
+    pair.link.set_up(true);
+    shows(hub, "MIRROR", "/state/messages", |count| count == 4).await;
+    shows(hub, "ALL", "/state/messages", |count| count == 4 + 2 + 9).await;
+
+    let [hub, _edge] = pair.brokers;
+    let broker = Broker::start(hub.kill().await).await;
+    let hub = &broker.jetstream().await;
+    let gap = json!({"first_seq": 2, "last_seq": 7, "missing": 6});
+    shows(hub, "MIRROR", "/mirror/gap", |it| *it == gap).await;
+    shows(hub, "ALL", "/sources", |sources| {
+        let gaps = sources.as_array().into_iter().flatten();
+        let gaps = gaps.filter_map(|it| Some((it["name"].as_str()?, it.get("gap")?)));
+        gaps.eq([("TRIMMED", &gap)])
+    })
+    .await;
+    let metrics = broker.page("/metrics").await.unwrap();
+    let series =
+        r#"weir_stream_origin_missing_messages{account="$G",stream="MIRROR",origin="TRIMMED"} 6"#;
+    assert!(metrics.contains(series), "{metrics}");
+
+    mirror["metadata"] = json!({"weir.clear-gaps": "1"});
+    api(&hub.client(), "STREAM.UPDATE.MIRROR", mirror).await;
+    shows(hub, "MIRROR", "/mirror", |it| {
+        it.is_object() && it["gap"].is_null()
+    })
+    .await;
+}
+
+/// Waits until the broker has looked for consumers whose mirror or source is gone.
+async fn await_sweep(context: &Context) {
+    let client = context.client();
+    let origin = json!({"name": "PROBE", "retention": "interest"});
+    api(&client, "STREAM.CREATE.PROBE", origin).await;
+    let mirror = json!({"name": "GONE", "mirror": {"name": "PROBE"}});
+    api(&client, "STREAM.CREATE.GONE", mirror).await;
+    shows(context, "PROBE", "/state/consumer_count", |it| it == 1).await;
+    api(&client, "STREAM.DELETE.GONE", Value::Null).await;
+    shows(context, "PROBE", "/state/consumer_count", |it| it == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_origin_keeps_messages_for_a_leafnode_when_neither_has_a_domain() {
+    let files = tempfile::tempdir().unwrap();
+    let (mut hub, port) = (Setup::alone("hub", files.path()), free_port());
+    hub.extra += &format!("leafnodes {{ listen: \"127.0.0.1:{port}\", no_advertise: true }}\n");
+    hub.extra += "mappings { \"$JS.hub.API.>\": \"$JS.API.>\" }\n";
+    let hub = Broker::start(hub).await;
+    let link = Link::to(port).await;
+    let mut edge = Setup::alone("edge", files.path());
+    let url = format!("nats://127.0.0.1:{}", link.port);
+    edge.extra += &format!("leafnodes {{ remotes: [{{ url: {url:?} }}] }}\n");
+    let edge = Broker::start(edge).await;
+    let (hub, edge) = (&hub.jetstream().await, &edge.jetstream().await);
+    let origin = json!({"name": "O", "subjects": ["o"], "retention": "interest"});
+    api(&hub.client(), "STREAM.CREATE.O", origin).await;
+    let mirror = json!({"name": "M", "mirror": {"name": "O", "external": {"api": "$JS.hub.API"}}});
+    api(&edge.client(), "STREAM.CREATE.M", mirror).await;
+    shows(hub, "O", "/state/consumer_count", |count| count == 1).await;
+
+    link.set_up(false);
+    await_sweep(hub).await;
+    Ledger::default().publish_all(hub, "o", 5).await;
+    link.set_up(true);
+    shows(edge, "M", "/state/messages", |count| count == 5).await;
+    api(&edge.client(), "STREAM.DELETE.M", Value::Null).await;
+    shows(hub, "O", "/state/consumer_count", |count| count == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_origin_keeps_messages_for_a_copy_that_is_restored_later() {
+    let pair = Pair::start("domain: hub").await;
+    let (hub, client) = (&pair.hub, &pair.hub.client());
+    let origin = json!({"name": "O", "subjects": ["o"], "retention": "interest"});
+    api(client, "STREAM.CREATE.O", origin).await;
+    let mirror = json!({"name": "M", "mirror": {"name": "O"}});
+    api(client, "STREAM.CREATE.M", mirror.clone()).await;
+    shows(hub, "O", "/state/consumer_count", |count| count == 1).await;
+    let mut chunks = client.subscribe("backup").await.unwrap();
+    let backup = api(
+        client,
+        "STREAM.SNAPSHOT.O",
+        json!({"deliver_subject": "backup"}),
+    )
+    .await;
+    let mut parts = Vec::new();
+    while parts
+        .last()
+        .is_none_or(|last: &bytes::Bytes| !last.is_empty())
+    {
+        let chunk = tokio::time::timeout(e2e::DEADLINE, chunks.next()).await;
+        let chunk = chunk.unwrap().unwrap();
+        if let Some(reply) = chunk.reply {
+            client.publish(reply, "".into()).await.unwrap();
+        }
+        parts.push(chunk.payload);
+    }
+    for name in ["O", "M"] {
+        api(client, &format!("STREAM.DELETE.{name}"), Value::Null).await;
+    }
+
+    let request = json!({"config": backup["config"], "state": backup["state"]});
+    let restore = api(client, "STREAM.RESTORE.O", request).await;
+    let subject = restore["deliver_subject"].as_str().unwrap();
+    for part in parts {
+        client.request(subject.to_owned(), part).await.unwrap();
+    }
+    await_sweep(hub).await;
+    Ledger::default().publish_all(hub, "o", 5).await;
+    api(client, "STREAM.CREATE.M", mirror).await;
+    shows(hub, "M", "/state/messages", |count| count == 5).await;
+    api(client, "STREAM.DELETE.M", Value::Null).await;
+    shows(hub, "O", "/state/consumer_count", |count| count == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,8 +23,6 @@ impl Pair {
         let mut source = Setup::alone("source", dir.path());
         let mut target = Setup::alone("target", dir.path());
         if is_linked {
-            // Without any domain, the source takes the mirror of an interest stream for a deleted stream of its own.
-            target.set_jetstream_options("domain: new");
             let address = format!("127.0.0.1:{}", free_port());
             source.extra = format!(
                 "leafnodes {{ listen: \"{address}\" }}\nmappings {{ \"$JS.old.API.>\": \"$JS.API.>\" }}\n"

@@ -19,7 +19,7 @@ use jetstream::timestamp::Timestamp;
 use wire::headers::Builder;
 
 use super::account::config_fits;
-use super::{Job, Outcome, account, dead_letters};
+use super::{Job, Outcome, account, dead_letters, readers};
 use crate::api::Api;
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
@@ -41,10 +41,13 @@ pub async fn create(
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {
-    let body = match parse_create(&api.cluster.env, &local.replica, job, request) {
+    let mut body = match parse_create(&api.cluster.env, &local.replica, job, request) {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
+    if readers::is_local(&api.cluster, &local.replica, job, &body.config) {
+        body.config.set_local_reader();
+    }
     if let Err(error) = dead_letters::check_config(local, &body.config).await {
         return error.into();
     }
@@ -211,6 +214,10 @@ fn prepare(
         if existing.config.is_kept_for_copying() && config.is_kept_for_copying() {
             let asked = Box::new(config.clone());
             config.start_like(&existing.config);
+            // A reader that was just deleted may still ask.
+            if existing.config.has_local_reader() {
+                config.set_local_reader();
+            }
             let updated = rules::validate_update(&existing.config, config, &facts, &limits, false)?;
             let action = Action::UpdateConsumer {
                 name: name.clone(),

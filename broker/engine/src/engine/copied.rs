@@ -3,7 +3,8 @@
 //!
 //! Such a consumer keeps messages however long nobody reads them. So it ends when the stream that copies is
 //! deleted, or copies something else, and never only because it is away. The meta state knows that, once it is as
-//! new here as it was in the cluster when the consumer was looked at.
+//! new here as it was in the cluster when the consumer was looked at. It knows nothing of a stream behind a leafnode link,
+//! which deletes its consumer itself, nor of one whose consumer came from a backup and that has not asked for it since.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +12,10 @@ use std::time::Duration;
 use jetstream::command::Action;
 use jetstream::config::Retention;
 use jetstream::consumer::{ConsumerConfig, StreamFacts, config};
-use jetstream::copier::Setup;
 
 use tokio::sync::Notify;
 
-use crate::api::Api;
+use crate::api::{Api, readers};
 use crate::cluster::Cluster;
 use crate::cluster::read_index;
 use crate::federation::Federation;
@@ -162,33 +162,10 @@ fn is_in_use(
     consumer: &ConsumerConfig,
     kept: &[ConsumerConfig],
 ) -> bool {
-    let domain = &cluster.env.options.domain;
-    let Some(reader) = consumer.copying_stream() else {
-        return true;
-    };
-    if !reader.domain.is_empty() && reader.domain != domain {
+    if !consumer.has_local_reader() {
         return true;
     }
-    let config = cluster.meta.read(|meta| {
-        let stream = meta.stream(reader.account, reader.stream);
-        stream.map(|stream| stream.config.clone())
-    });
-    let setups = config.map(|config| Setup::all(reader.account, domain, &config));
-    let (_, origin) = replica.key();
-    let wanted = setups.into_iter().flatten();
-    let wanted =
-        wanted.filter(|setup| setup.source.name == origin && setup.source.consumer.is_none());
-    let mut wanted: Vec<String> = wanted.map(|setup| setup.consumer_name()).collect();
-    cluster.meta.read(|meta| {
-        let readers = meta.directory().holders(reader.account, reader.stream);
-        let origins = readers.flat_map(|(_, entry)| &entry.origins);
-        let origins = origins.filter(|copied| copied.name == origin);
-        wanted.extend(origins.map(|copied| copied.consumer.clone()));
-    });
-    if wanted.is_empty() && reader.domain != domain {
-        // A stream across a leafnode link, on servers without a domain. It deletes the consumer itself.
-        return true;
-    }
+    let wanted = readers::wanted_names(cluster, replica, consumer);
     let is_there = |name: &String| kept.iter().any(|other| other.name == *name);
     wanted.contains(&consumer.name) || !wanted.iter().all(is_there)
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use wire::headers::Builder;
 
 use super::origin::SOURCING_LEVEL;
-use super::{HEARTBEAT_NS, Send, Setup};
+use super::{HEARTBEAT_NS, LOCAL_HEADER, Send, Setup};
 use crate::api::consumer::ResetRequest;
 use crate::consumer::config::DeliverPolicy;
 use crate::consumer::info::SequenceInfo;
@@ -152,12 +152,13 @@ pub(super) fn request(setup: &Setup, terms: &Terms<'_>, token: &str) -> Send {
             config: consumer(setup, terms, &name),
         }),
     };
-    let headers = match terms.is_legacy {
-        true => Vec::new(),
-        false => Builder::new()
-            .add("Nats-Required-Api-Level", SOURCING_LEVEL.to_string())
-            .add(IDENTITY, &position.identity)
-            .build(),
+    let headers = Builder::new()
+        .add("Nats-Required-Api-Level", SOURCING_LEVEL.to_string())
+        .add(IDENTITY, &position.identity);
+    let headers = match (terms.is_legacy, setup.is_external()) {
+        (true, _) => Vec::new(),
+        (false, true) => headers.build(),
+        (false, false) => headers.add(LOCAL_HEADER, "1").build(),
     };
     Send::Request {
         subject: subject(setup, &name),

@@ -173,6 +173,7 @@ impl Restoring {
     ) -> Result<ConsumerConfig, RestoreError> {
         crate::level::forget_all(&mut config.metadata);
         config.name = name.to_owned();
+        config.await_reader();
         let others: Vec<&ConsumerConfig> = match self.config.retention {
             Retention::WorkQueue => self.consumers.iter().collect(),
             _ => Vec::new(),

@@ -1,8 +1,12 @@
 //! The consumers with which mirrors and sources read a stream.
 
 use crate::config::Retention;
+use crate::level::LOCAL_READER;
 
 use super::{AckPolicy, ConsumerConfig};
+
+/// Ends a deliver subject to which nobody listens.
+const AWAITING: &str = ".kept";
 
 impl ConsumerConfig {
     /// Whether a mirror or source reads with it. Such a consumer counts towards no limit, and shares its
@@ -41,9 +45,27 @@ impl ConsumerConfig {
         let (name, _) = self.name.rsplit_once('-')?;
         let mut kept = self.clone();
         kept.name = name.to_owned();
-        kept.deliver_subject.push_str(".kept");
         kept.adapt_to_origin(Retention::Interest, "");
+        kept.await_reader();
         Some(kept)
+    }
+
+    /// Makes a kept consumer deliver nothing until its mirror or source asks for it again, and so checks the stream's
+    /// identity.
+    pub fn await_reader(&mut self) {
+        if self.is_kept_for_copying() && !self.deliver_subject.ends_with(AWAITING) {
+            self.deliver_subject.push_str(AWAITING);
+        }
+    }
+
+    /// Whether its mirror or source was in this JetStream system when it last asked. Only then does the absence of that
+    /// stream mean that it was deleted.
+    pub fn has_local_reader(&self) -> bool {
+        self.metadata.contains_key(LOCAL_READER)
+    }
+
+    pub fn set_local_reader(&mut self) {
+        self.metadata.insert(LOCAL_READER.to_owned(), String::new());
     }
 
     /// Whether [`adapt_to_origin`](Self::adapt_to_origin) made it one that stays.
