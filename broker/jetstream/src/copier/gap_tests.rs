@@ -264,6 +264,22 @@ fn a_filtered_source_of_an_earlier_release_has_no_gap_after_its_last_message() {
 }
 
 #[test]
+fn a_migrated_source_takes_its_start_for_its_position() {
+    let mut rig = Rig::new("source", json!({"opt_start_seq": 10}));
+    rig.apply(Action::Copy(Copied {
+        source: rig.copier.key().to_owned(),
+        up_to: 3,
+        ..Copied::default()
+    }));
+    rig.copier = leader_of(&rig.machine);
+    let asked = format!("{:?}", rig.run(0)).replace('\\', "");
+    assert!(asked.contains(r#""opt_start_seq":10"#), "{asked}");
+    rig.attach(9, 0, "none");
+    rig.heartbeat(9);
+    assert_eq!(rig.state(), (9, None));
+}
+
+#[test]
 fn an_origin_that_withholds_its_info_is_copied_all_the_same() {
     for mut rig in copies(&json!({})) {
         rig.deliver(5, 0);

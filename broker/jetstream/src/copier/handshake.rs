@@ -32,6 +32,7 @@ impl Copier {
             let terms = Terms {
                 position: &self.handed,
                 start_ns: self.history.start_ns(),
+                is_exact: self.setup.is_mirror || self.is_watching,
                 deliver: &deliver,
                 is_legacy: self.origin.is_legacy,
                 // The consumer has to outlast its answer's way here.
@@ -246,7 +247,8 @@ impl Copier {
 
     /// Copies the origin from its beginning.
     fn restart(&mut self) {
-        self.has_restarted |= self.handed.seq > 0;
+        // A migrated source starts after all that it has.
+        self.has_restarted |= self.handed.seq >= self.setup.source.opt_start_seq.max(1);
         self.replaced_seq = self.replaced_seq.max(self.handed.seq);
         self.handed = Position::default();
         self.earlier = None;

@@ -90,6 +90,9 @@ pub(super) struct Terms<'a> {
     pub position: &'a Position,
     /// Replaces the position's sequence as the start.
     pub start_ns: Option<i64>,
+    /// False if the position may come from a backup, which has only that of the last message left. A later start
+    /// sequence then replaces it.
+    pub is_exact: bool,
     pub deliver: &'a str,
     /// The origin does not know sourcing consumers.
     pub is_legacy: bool,
@@ -203,7 +206,7 @@ fn consumer(setup: &Setup, terms: &Terms<'_>, name: &str) -> ConsumerConfig {
     if let Some(start_ns) = terms.start_ns {
         config.deliver_policy = DeliverPolicy::ByStartTime;
         config.opt_start_time = Some(Timestamp(start_ns));
-    } else if position.seq > 0 {
+    } else if position.seq > 0 && (terms.is_exact || position.seq >= source.opt_start_seq) {
         config.deliver_policy = DeliverPolicy::ByStartSequence;
         config.opt_start_seq = position.seq + 1;
     } else if source.opt_start_seq > 0 {
