@@ -321,7 +321,7 @@ spec:
               conditions:
                 description: |-
                   Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`. An Account whose Cluster
-                  stores MQTT sessions also has `MqttAvailable`, and a Stream with a mirror or sources `Replicating`.
+                  stores MQTT sessions also has `MqttAvailable`, and a Stream or KVBucket with a mirror or sources `Replicating`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -768,7 +768,7 @@ spec:
               conditions:
                 description: |-
                   Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`. An Account whose Cluster
-                  stores MQTT sessions also has `MqttAvailable`, and a Stream with a mirror or sources `Replicating`.
+                  stores MQTT sessions also has `MqttAvailable`, and a Stream or KVBucket with a mirror or sources `Replicating`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -870,6 +870,27 @@ spec:
                   error:
                     description: The error that prevents replication, if any.
                     type: string
+                  gap:
+                    description: |-
+                      Set once the origin has removed messages before they were replicated. To clear it, give the key `weir.clear-gaps`
+                      of `spec.metadata` a new value.
+                    properties:
+                      firstSequence:
+                        default: 0
+                        description: The first missing sequence.
+                        minimum: 0.0
+                        type: integer
+                      lastSequence:
+                        default: 0
+                        description: The last missing sequence.
+                        minimum: 0.0
+                        type: integer
+                      missing:
+                        default: 0
+                        description: Number of missing sequences. It is smaller than the range if there were several gaps.
+                        minimum: 0.0
+                        type: integer
+                    type: object
                   lag:
                     default: 0
                     description: Number of messages not yet replicated.
@@ -925,6 +946,27 @@ spec:
                     error:
                       description: The error that prevents replication, if any.
                       type: string
+                    gap:
+                      description: |-
+                        Set once the origin has removed messages before they were replicated. To clear it, give the key `weir.clear-gaps`
+                        of `spec.metadata` a new value.
+                      properties:
+                        firstSequence:
+                          default: 0
+                          description: The first missing sequence.
+                          minimum: 0.0
+                          type: integer
+                        lastSequence:
+                          default: 0
+                          description: The last missing sequence.
+                          minimum: 0.0
+                          type: integer
+                        missing:
+                          default: 0
+                          description: Number of missing sequences. It is smaller than the range if there were several gaps.
+                          minimum: 0.0
+                          type: integer
+                      type: object
                     lag:
                       default: 0
                       description: Number of messages not yet replicated.

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::status::Moving;
-use crate::stream::{Compression, External, Placement, Republish, Storage};
+use crate::stream::{Compression, External, Placement, Republish, SourceStatus, Storage};
 use crate::{
     AccountRef, AdoptionPolicy, Connection, DeletionPolicy, Duration, ManagementPolicy, Policies,
     Quantity, SyncStatus,
@@ -205,6 +205,12 @@ pub struct KVBucketStatus {
     /// Set while the replicas are moving to other servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moving: Option<Moving>,
+    /// Replication status of `mirror`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<SourceStatus>,
+    /// Replication status of `sources`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<SourceStatus>,
 }
 
 /// Limits of a bucket.

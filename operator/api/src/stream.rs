@@ -15,7 +15,7 @@ use crate::{
     Quantity, SyncStatus,
 };
 
-pub use source::{External, SourceConsumer, SourceStatus, StreamSource};
+pub use source::{External, SourceConsumer, SourceGap, SourceStatus, StreamSource};
 
 /// Desired state of the stream.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]

@@ -2,7 +2,7 @@
 
 use api::consumer::DeadLetterStatus;
 use api::status::{Moving, ReplicaStatus};
-use api::stream::SourceStatus;
+use api::stream::{SourceGap, SourceStatus};
 use api::{ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus, StreamStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -69,17 +69,8 @@ pub(crate) async fn reconcile(session: Session<'_>, wanted: ValidatedAsset) -> R
 /// An origin that is only out of reach does not count: edge sites are offline by design.
 async fn is_origin_missing(session: Session<'_>, mirror: &Value, status: &Status) -> bool {
     if mirror["external"].is_object() {
-        let Status::Stream(StreamStatus {
-            mirror: Some(copied),
-            ..
-        }) = status
-        else {
-            return false;
-        };
-        return copied
-            .error
-            .as_ref()
-            .is_some_and(|error| error.contains("stream not found"));
+        let mut errors = status.origins().filter_map(|origin| origin.error.as_ref());
+        return errors.any(|error| error.contains("stream not found"));
     }
     let origin = Address::Stream(mirror["name"].as_str().unwrap_or_default().to_owned());
     matches!(
@@ -386,6 +377,8 @@ fn status(kind: Kind, info: Option<&Value>) -> Status {
             bytes: state["bytes"].as_u64(),
             leader,
             moving,
+            mirror: mirror(info),
+            sources: sources(info),
             ..KVBucketStatus::default()
         }),
         Kind::ObjectStore => Status::ObjectStore(ObjectStoreStatus {
@@ -403,13 +396,8 @@ fn status(kind: Kind, info: Option<&Value>) -> Status {
             leader,
             replicas: replicas(&info["cluster"]["replicas"]),
             moving,
-            mirror: info["mirror"].is_object().then(|| copied(&info["mirror"])),
-            sources: info["sources"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .map(copied)
-                .collect(),
+            mirror: mirror(info),
+            sources: sources(info),
             created: info["created"]
                 .as_str()
                 .and_then(|time| time.parse().ok())
@@ -468,11 +456,26 @@ fn moving(desired: &Value) -> Option<Moving> {
     })
 }
 
+fn mirror(info: &Value) -> Option<SourceStatus> {
+    info["mirror"].is_object().then(|| copied(&info["mirror"]))
+}
+
+fn sources(info: &Value) -> Vec<SourceStatus> {
+    let sources = info["sources"].as_array().into_iter().flatten();
+    sources.map(copied).collect()
+}
+
 fn copied(origin: &Value) -> SourceStatus {
+    let of_gap = |field: &str| origin["gap"][field].as_u64().unwrap_or_default();
     SourceStatus {
         name: origin["name"].as_str().unwrap_or_default().to_owned(),
         lag: origin["lag"].as_u64().unwrap_or_default(),
         error: origin["error"]["description"].as_str().map(str::to_owned),
+        gap: origin["gap"].is_object().then(|| SourceGap {
+            first_sequence: of_gap("first_seq"),
+            last_sequence: of_gap("last_seq"),
+            missing: of_gap("missing"),
+        }),
     }
 }
 
@@ -524,17 +527,16 @@ mod tests {
 
     #[test]
     fn copies_say_how_far_they_are() {
+        let gap = json!({"first_seq": 2, "last_seq": 9, "missing": 5});
         let info = json!({
-            "sources": [{"name": "A", "lag": 7}, {"name": "B", "error": {"description": "away"}}],
+            "sources": [{"name": "A", "lag": 7, "gap": gap}, {"name": "B", "error": {"description": "away"}}],
         });
-        let Status::Stream(status) = status(Kind::Stream, Some(&info)) else {
-            panic!("another status");
-        };
-        assert_eq!(status.mirror, None);
-        let [a, b] = status.sources.as_slice() else {
-            panic!("two sources");
-        };
-        assert_eq!((a.name.as_str(), a.lag, &a.error), ("A", 7, &None));
-        assert_eq!(b.error.as_deref(), Some("away"));
+        let gap = json!({"firstSequence": 2, "lastSequence": 9, "missing": 5});
+        for kind in [Kind::Stream, Kind::KVBucket] {
+            assert_eq!(
+                json!(Vec::from_iter(status(kind, Some(&info)).origins())),
+                json!([{"name": "A", "lag": 7, "gap": gap}, {"name": "B", "lag": 0, "error": "away"}])
+            );
+        }
     }
 }

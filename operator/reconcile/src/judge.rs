@@ -109,9 +109,7 @@ fn outcome(
         let condition = dead_letter_condition(error, generation, before, environment.now());
         consumer.sync.conditions.push(condition);
     }
-    if let Status::Stream(stream) = &mut status {
-        replication::report(stream, before, environment.now());
-    }
+    replication::report(&mut status, before, environment.now());
     let outcome = Outcome {
         id: resource.id(),
         status,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::stream::SourceStatus;
 use api::{
     AccountStatus, ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus, Resource,
     ResourceId, StreamStatus, SyncStatus, UserStatus, status,
@@ -115,6 +116,16 @@ impl Outcome {
 }
 
 impl Status {
+    /// The replication status of its mirror or of each source.
+    pub(crate) fn origins(&self) -> impl Iterator<Item = &SourceStatus> {
+        let (mirror, sources) = match self {
+            Status::Stream(status) => (status.mirror.as_ref(), &status.sources[..]),
+            Status::KVBucket(status) => (status.mirror.as_ref(), &status.sources[..]),
+            _ => (None, &[][..]),
+        };
+        mirror.into_iter().chain(sources)
+    }
+
     /// A status that says nothing yet.
     pub(crate) fn empty(kind: Kind) -> Status {
         match kind {

@@ -443,7 +443,7 @@ spec:
               conditions:
                 description: |-
                   Conditions: `Ready`, `Reconciling`, `Stalled`, `Synced`, `Drifted` and `Conflict`. An Account whose Cluster
-                  stores MQTT sessions also has `MqttAvailable`, and a Stream with a mirror or sources `Replicating`.
+                  stores MQTT sessions also has `MqttAvailable`, and a Stream or KVBucket with a mirror or sources `Replicating`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -519,6 +519,43 @@ spec:
               leader:
                 description: Server that is the bucket's leader.
                 type: string
+              mirror:
+                description: Replication status of `mirror`.
+                properties:
+                  error:
+                    description: The error that prevents replication, if any.
+                    type: string
+                  gap:
+                    description: |-
+                      Set once the origin has removed messages before they were replicated. To clear it, give the key `weir.clear-gaps`
+                      of `spec.metadata` a new value.
+                    properties:
+                      firstSequence:
+                        default: 0
+                        description: The first missing sequence.
+                        minimum: 0.0
+                        type: integer
+                      lastSequence:
+                        default: 0
+                        description: The last missing sequence.
+                        minimum: 0.0
+                        type: integer
+                      missing:
+                        default: 0
+                        description: Number of missing sequences. It is smaller than the range if there were several gaps.
+                        minimum: 0.0
+                        type: integer
+                    type: object
+                  lag:
+                    default: 0
+                    description: Number of messages not yet replicated.
+                    minimum: 0.0
+                    type: integer
+                  name:
+                    default: ''
+                    description: Name of the origin stream on its server.
+                    type: string
+                type: object
               moving:
                 description: Set while the replicas are moving to other servers.
                 properties:
@@ -536,6 +573,46 @@ spec:
                 description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
+              sources:
+                description: Replication status of `sources`.
+                items:
+                  description: Replication status of a mirror or source.
+                  properties:
+                    error:
+                      description: The error that prevents replication, if any.
+                      type: string
+                    gap:
+                      description: |-
+                        Set once the origin has removed messages before they were replicated. To clear it, give the key `weir.clear-gaps`
+                        of `spec.metadata` a new value.
+                      properties:
+                        firstSequence:
+                          default: 0
+                          description: The first missing sequence.
+                          minimum: 0.0
+                          type: integer
+                        lastSequence:
+                          default: 0
+                          description: The last missing sequence.
+                          minimum: 0.0
+                          type: integer
+                        missing:
+                          default: 0
+                          description: Number of missing sequences. It is smaller than the range if there were several gaps.
+                          minimum: 0.0
+                          type: integer
+                      type: object
+                    lag:
+                      default: 0
+                      description: Number of messages not yet replicated.
+                      minimum: 0.0
+                      type: integer
+                    name:
+                      default: ''
+                      description: Name of the origin stream on its server.
+                      type: string
+                  type: object
+                type: array
               values:
                 description: Number of values, including history and delete markers.
                 minimum: 0.0

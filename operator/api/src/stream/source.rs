@@ -82,6 +82,22 @@ pub struct SourceStatus {
     /// The error that prevents replication, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Set once the origin has removed messages before they were replicated. To clear it, give the key `weir.clear-gaps`
+    /// of `spec.metadata` a new value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gap: Option<SourceGap>,
+}
+
+/// Sequences of an origin that were not replicated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct SourceGap {
+    /// The first missing sequence.
+    pub first_sequence: u64,
+    /// The last missing sequence.
+    pub last_sequence: u64,
+    /// Number of missing sequences. It is smaller than the range if there were several gaps.
+    pub missing: u64,
 }
 
 /// How another account or domain is reached.

@@ -1,34 +1,40 @@
-//! The conditions of a Stream that has a mirror or sources. Pure.
+//! The conditions of a Stream or KVBucket that has a mirror or sources. Pure.
 
+use api::SyncStatus;
 use api::status::{READY, REPLICATING};
-use api::{StreamStatus, SyncStatus};
+use api::stream::SourceStatus;
 use k8s_openapi::jiff::Timestamp;
 
 use super::Say;
+use crate::report::Status;
 
 const FAILING: &str = "ReplicationFailing";
-const ERRORS_SHOWN_MAX: usize = 5;
+const ORIGINS_SHOWN_MAX: usize = 5;
 
 /// Adds `Replicating`, and passes a failure on to `Ready`. That stays true while any source works, because some of a hub's
 /// edge sites are always offline.
-pub(crate) fn report(status: &mut StreamStatus, before: Option<&SyncStatus>, now: Timestamp) {
-    let origins = status.mirror.iter().chain(&status.sources);
-    let total = origins.clone().count();
+pub(crate) fn report(status: &mut Status, before: Option<&SyncStatus>, now: Timestamp) {
+    let total = status.origins().count();
     if total == 0 {
         return;
     }
-    let errors: Vec<String> = origins
-        .filter_map(|origin| Some(format!("{}: {}", origin.name, origin.error.as_ref()?)))
-        .collect();
-    let (reason, message) = match errors.len() {
-        0 => ("NoErrors", "no origin reports an error".to_owned()),
-        count => {
-            let shown = errors[..count.min(ERRORS_SHOWN_MAX)].join("; ");
+    let errors = Vec::from_iter(status.origins().filter_map(describe_error));
+    let gaps = Vec::from_iter(status.origins().filter_map(describe_gap));
+    let shown = |all: &[String]| all[..all.len().min(ORIGINS_SHOWN_MAX)].join("; ");
+    let (reason, message) = match (errors.len(), gaps.len()) {
+        (0, 0) => ("NoErrors", "no origin reports an error".to_owned()),
+        (0, _) => {
+            let shown = shown(&gaps);
+            let message = format!("messages were removed before they were replicated: {shown}");
+            ("ReplicationGap", message)
+        }
+        (count, _) => {
+            let shown = shown(&errors);
             let message = format!("replication from {count} of {total} origins fails: {shown}");
             (FAILING, message)
         }
     };
-    let generation = status.sync.observed_generation;
+    let generation = status.sync().observed_generation;
     let condition = |type_, holds: bool| {
         let say = Say {
             type_,
@@ -38,42 +44,71 @@ pub(crate) fn report(status: &mut StreamStatus, before: Option<&SyncStatus>, now
         };
         say.condition(generation, before, now)
     };
-    let conditions = &mut status.sync.conditions;
+    let conditions = &mut status.sync_mut().conditions;
     for found in conditions.iter_mut() {
         if found.type_ == READY && found.status == "True" && !errors.is_empty() {
             *found = condition(READY, errors.len() < total);
         }
     }
-    conditions.push(condition(REPLICATING, errors.is_empty()));
+    conditions.push(condition(REPLICATING, errors.is_empty() && gaps.is_empty()));
+}
+
+fn describe_error(origin: &SourceStatus) -> Option<String> {
+    Some(format!("{}: {}", origin.name, origin.error.as_ref()?))
+}
+
+fn describe_gap(origin: &SourceStatus) -> Option<String> {
+    let (name, gap) = (&origin.name, origin.gap?);
+    Some(format!(
+        "{name}: {} of sequences {} to {}",
+        gap.missing, gap.first_sequence, gap.last_sequence
+    ))
 }
 
 #[cfg(test)]
 mod tests {
-    use api::stream::SourceStatus;
+    use api::KVBucketStatus;
+    use api::stream::SourceGap;
 
     use super::super::{Verdict, sync_status};
     use super::*;
 
     fn conditions(errors: &[Option<&str>]) -> Vec<String> {
-        let now = Timestamp::UNIX_EPOCH;
         let source = |error: &Option<&str>| SourceStatus {
             error: error.map(str::to_owned),
             ..SourceStatus::default()
         };
-        let mut status = StreamStatus {
+        conditions_of(errors.iter().map(source).collect())
+    }
+
+    fn conditions_of(sources: Vec<SourceStatus>) -> Vec<String> {
+        let now = Timestamp::UNIX_EPOCH;
+        let mut status = Status::KVBucket(KVBucketStatus {
             sync: sync_status(&Verdict::Synced, Vec::new(), None, None, now),
-            sources: errors.iter().map(source).collect(),
-            ..StreamStatus::default()
-        };
+            sources,
+            ..KVBucketStatus::default()
+        });
         report(&mut status, None, now);
-        let all = status.sync.conditions.into_iter();
+        let all = status.sync().conditions.iter();
         all.filter(|found| [READY, REPLICATING].contains(&&*found.type_))
             .map(|found| format!("{} {}", found.status, found.reason))
             .collect()
     }
 
     #[test]
-    fn a_stream_whose_origins_all_fail_is_not_ready() {
+    fn a_gap_shows_in_replicating_and_leaves_it_ready() {
+        let source = SourceStatus {
+            gap: Some(SourceGap::default()),
+            ..SourceStatus::default()
+        };
+        assert_eq!(
+            conditions_of(vec![source]),
+            ["True Synced", "False ReplicationGap"]
+        );
+    }
+
+    #[test]
+    fn a_copy_whose_origins_all_fail_is_not_ready() {
         let (failing, partly) = ("False ReplicationFailing", "True ReplicationFailing");
         assert_eq!(conditions(&[]), ["True Synced"]);
         assert_eq!(conditions(&[None]), ["True Synced", "True NoErrors"]);
