@@ -9,7 +9,7 @@ use client::{ConsumerInfo, Endpoint, SourceInfo, codes, unless};
 use serde_json::Value;
 
 use crate::Migration;
-use crate::config::{self, Phase};
+use crate::config::{self, ChangedStart, Phase};
 use crate::plan::Step;
 
 /// How long a stream may take to source the rest of its fenced origins.
@@ -48,7 +48,7 @@ pub async fn await_acknowledgements(migration: &Migration, step: &Step) -> Resul
     Ok(())
 }
 
-/// Deletes the readers that came with a backup. They would deliver over the link to the dependants on the source.
+/// Deletes the readers that came with a backup. They would keep messages for the dependants on the source.
 pub async fn delete_restored_readers(migration: &Migration, step: &Step) -> Result<()> {
     for reader in readers(&migration.target, step).await? {
         let call = format!("CONSUMER.DELETE.{}.{}", step.name, reader.name);
@@ -176,20 +176,29 @@ pub async fn revert_config(migration: &Migration, name: &str) -> Result<Vec<Stri
         config::unmark(&mut config);
     }
     for start in config::changed_starts(&original, &copy) {
-        // Until the origin has answered, the position can be that of the backup, which names another stream.
-        let positions = copy.following(start.origin);
-        let positions = positions.map(|status| if is_attached(status) { status.seq } else { 0 });
-        let next_seq = positions.min().unwrap_or(0) + 1;
-        let is_needed = next_seq < start.start_seq
-            && (target.first_from(start.origin, next_seq).await?)
-                .is_some_and(|next| next.seq < start.start_seq);
-        match is_needed {
-            true => kept.push(start.origin.to_owned()),
-            false => start.revert(&mut config),
+        match reaches_start(target, name, &start).await? {
+            true => start.revert(&mut config),
+            false => kept.push(start.origin.to_owned()),
         }
     }
     if config != copy.config {
         target.update_stream(name, &config).await?;
     }
     Ok(kept)
+}
+
+/// Waits until the stream's position stands in for the start sequence. An idle source gets it with a heartbeat.
+async fn reaches_start(target: &Endpoint, name: &str, start: &ChangedStart<'_>) -> Result<bool> {
+    let began = Instant::now();
+    while began.elapsed() < STALL_MAX {
+        let copy = target.stream(name).await?;
+        // Until the origin has answered, the position can be that of the backup, which names another stream.
+        let has_reached = |it: &SourceInfo| is_attached(it) && it.seq + 1 >= start.start_seq;
+        let statuses = || copy.following(start.origin);
+        if statuses().next().is_some() && statuses().all(has_reached) {
+            return Ok(true);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(false)
 }

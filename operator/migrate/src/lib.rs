@@ -92,8 +92,8 @@ impl Migration {
                 say(
                     &step.name,
                     format_args!(
-                        "warning: its source {origin} keeps an opt_start_seq, so applications that declare the stream \
-                         get an error; run again with --cut-over once it has sourced a new message"
+                        "warning: it does not follow {origin}, so that source keeps an opt_start_seq and applications that \
+                         declare the stream get an error; run again with --cut-over once it does"
                     ),
                 );
             }

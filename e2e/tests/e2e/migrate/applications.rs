@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_nats::{Client, HeaderMap, jetstream};
-use e2e::until;
 use e2e::upgrade::{api, try_api};
+use e2e::{Broker, until};
 use futures::future::join_all;
 use serde_json::{Value, json};
 
@@ -106,6 +106,8 @@ impl Application {
                 (state["messages"] == count).then_some(()).ok_or(state)
             })
             .await;
+            let status = info(client, copy).await.to_string();
+            assert!(!status.contains(r#""gap""#), "{status}");
             let (mut payloads, mut seq) = (BTreeSet::new(), 1);
             for _ in 0..count {
                 let next = json!({"seq": seq, "next_by_subj": ">"});
@@ -165,8 +167,6 @@ async fn moves_under_load(retention: &str) {
     let (count, ()) = tokio::join!(load, migration);
     application.publish(&pair.new, count).await;
     application.await_copies(&pair.new, count + 1).await;
-    // The last stream may have sourced nothing before the first run ended.
-    pair.migrate(&["--cut-over"]).await.unwrap();
     application.start(&pair.new).await;
     application.publish(&pair.new, count + 1).await;
     application.await_copies(&pair.new, count + 2).await;
@@ -188,22 +188,19 @@ async fn copies_of_work_queues_move_under_load() {
 }
 
 #[tokio::test]
-async fn an_idle_stream_has_its_original_configuration_or_a_warning() {
+async fn idle_streams_have_their_original_configuration() {
     let application = Application::with_every_combination();
     let pair = application.on_source().await;
     let said = pair.migrate(&["--cut-over"]).await.unwrap();
-    for config in application.origins.iter().chain(&application.copies) {
-        let name = name(config);
-        let created = try_api(&pair.new, &format!("STREAM.CREATE.{name}"), config).await;
-        let is_warned = said.contains(&format!("{name}: warning: its source"));
-        assert_eq!(created.is_err(), is_warned, "{name}: {said}");
-        assert!(!is_warned || config["sources"].is_array());
-    }
-    application.publish(&pair.new, 1).await;
-    application.await_copies(&pair.new, 2).await;
-    let said = pair.migrate(&["--cut-over"]).await.unwrap();
     assert!(!said.contains("warning"), "{said}");
     application.start(&pair.new).await;
+    let log = pair.target.log();
+    assert!(!log.contains("origin stream"), "{log}");
+    // The positions alone keep the copies from starting again.
+    let target = Broker::start(pair.target.kill().await).await;
+    let client = target.client().await;
+    application.publish(&client, 1).await;
+    application.await_copies(&client, 2).await;
 }
 
 #[tokio::test]
@@ -218,7 +215,11 @@ async fn a_copy_that_moves_after_its_interest_origin_reports_the_gap() {
     let said = pair.migrate(&["--cut-over"]).await.unwrap_err();
     assert!(said.contains("may lack sequences 2 to 2"), "{said}");
     application.publish(&pair.new, 2).await;
-    application.await_copies(&pair.new, 2).await;
+    until("the copy has the new message", async || {
+        let state = info(&pair.new, copy).await["state"].take();
+        (state["messages"] == 2).then_some(()).ok_or(state)
+    })
+    .await;
     pair.migrate(&["--cut-over"]).await.unwrap();
     application.start(&pair.new).await;
 }
