@@ -121,6 +121,13 @@ groups:
           summary: Stream {{ $labels.stream }} cannot copy {{ $labels.origin }}
           description: The mirror or source copies nothing. The Stream's status.mirror.error or status.sources has the cause.
           runbook_url: docs/troubleshooting.md#weiroriginfailing
+      - alert: WeirOriginGap
+        expr: max by (namespace, cluster, account, stream, origin) (weir_stream_origin_missing_messages) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Stream {{ $labels.stream }} lacks messages of {{ $labels.origin }}
+          description: The origin removed them before they were copied. status.mirror.gap or status.sources has the range.
+          runbook_url: docs/troubleshooting.md#weirorigingap
       - alert: WeirOriginLagging
         expr: max by (namespace, cluster, account, stream, origin) (weir_stream_origin_lag) > 10000
         for: 15m

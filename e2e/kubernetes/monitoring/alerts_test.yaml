@@ -162,18 +162,21 @@ tests:
         exp_samples:
           - {labels: '{alertname="WeirDeadLettersBlocked", consumer="stuck"}', value: 1}
           - {labels: '{alertname="WeirDeadLettersDropped", consumer="lossy"}', value: 1}
-  - name: mirrors and sources alert when they fail or stay far behind
+  - name: mirrors and sources alert when they fail, miss messages or stay far behind
     interval: 1m
     input_series:
       - {series: 'weir_stream_origin_failing{pod="c-0", origin="gone"}', values: "1x20"}
       - {series: 'weir_stream_origin_failing{pod="c-0", origin="slow"}', values: "0x20"}
       - {series: 'weir_stream_origin_lag{pod="c-0", origin="gone"}', values: "0x20"}
       - {series: 'weir_stream_origin_lag{pod="c-0", origin="slow"}', values: "20000x20"}
+      - {series: 'weir_stream_origin_missing_messages{pod="c-0", origin="trimmed"}', values: "6x20"}
+      - {series: 'weir_stream_origin_missing_messages{pod="c-0", origin="cleared"}', values: "6x9 0x10"}
     promql_expr_test:
       - expr: 'count by (alertname, origin) (ALERTS{alertstate="firing", alertname=~"WeirOrigin.+"})'
         eval_time: 16m
         exp_samples:
           - {labels: '{alertname="WeirOriginFailing", origin="gone"}', value: 1}
+          - {labels: '{alertname="WeirOriginGap", origin="trimmed"}', value: 1}
           - {labels: '{alertname="WeirOriginLagging", origin="slow"}', value: 1}
   - name: a notification names the broker and links to the runbook
     interval: 15s
