@@ -19,9 +19,16 @@ struct Pair {
 
 impl Pair {
     async fn start(is_linked: bool) -> Pair {
+        Pair::start_with(is_linked, "").await
+    }
+
+    /// Both brokers get the `extra` configuration.
+    async fn start_with(is_linked: bool, extra: &str) -> Pair {
         let dir = tempfile::tempdir().unwrap();
         let mut source = Setup::alone("source", dir.path());
         let mut target = Setup::alone("target", dir.path());
+        source.extra += extra;
+        target.extra += extra;
         if is_linked {
             let address = format!("127.0.0.1:{}", free_port());
             source.extra = format!(
@@ -115,6 +122,29 @@ async fn a_stream_moves_under_load_with_nothing_lost_or_duplicated() {
         info(&pair.old, "LOAD").await["state"]["messages"],
         frozen["messages"]
     );
+}
+
+#[tokio::test]
+async fn backups_and_requests_fit_the_payload_limit_of_the_account() {
+    let account = "accounts { A { jetstream: enabled, limits { max_payload: 4096 }, users: [{user: a, password: a}] } }\n\
+                   no_auth_user: a\n";
+    let pair = Pair::start_with(false, account).await;
+    pair.stream("S", json!({})).await;
+    for _ in 0..20 {
+        let noise = Vec::from_iter((0..2000).map(|_| rand::random::<u8>()));
+        pair.old.request("s", noise.into()).await.unwrap();
+    }
+    let large = json!({"description": "x".repeat(3900)});
+    pair.stream("LARGE", large).await;
+    let said = pair.migrate(&["--offline", "--cut-over"]).await;
+    assert!(said.unwrap_err().contains("max_payload"));
+    assert_eq!(
+        info(&pair.old, "S").await["config"]["subjects"],
+        json!(["s"])
+    );
+    let others = ["--offline", "--cut-over", "--skip", "LARGE"];
+    pair.migrate(&others).await.unwrap();
+    assert_eq!(info(&pair.new, "S").await["state"]["messages"], 30);
 }
 
 #[tokio::test]

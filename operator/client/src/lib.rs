@@ -14,6 +14,7 @@ mod error;
 mod flags;
 mod info;
 mod login;
+pub mod payload;
 pub mod progress;
 pub mod snapshot;
 

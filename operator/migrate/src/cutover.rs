@@ -39,7 +39,7 @@ fn outcome_unknown(error: anyhow::Error) -> anyhow::Error {
 }
 
 /// Moves the subjects and consumers; [`finish`] must follow. Returns the gaps of a stream that copies others.
-pub async fn run(migration: &Migration, step: &Step) -> Result<Vec<String>> {
+pub async fn run(migration: &Migration, step: &Step, chunk_bytes: usize) -> Result<Vec<String>> {
     let name = &step.name;
     let verified_seq = match &step.method {
         Method::Live => Some(live::copy(migration, name).await?),
@@ -51,7 +51,7 @@ pub async fn run(migration: &Migration, step: &Step) -> Result<Vec<String>> {
         Method::Finish => return attach(migration, name).await.map(|()| Vec::new()),
         Method::Done | Method::NeedsLink | Method::Blocked { .. } => return Ok(Vec::new()),
     };
-    let last_seq = match switch(migration, step, verified_seq).await {
+    let last_seq = match switch(migration, step, verified_seq, chunk_bytes).await {
         Ok(last_seq) => last_seq,
         Err(error) if error.is::<OutcomeUnknown>() => return Err(error),
         Err(error) => {
@@ -78,7 +78,12 @@ pub async fn run(migration: &Migration, step: &Step) -> Result<Vec<String>> {
 }
 
 /// The part during which publishes are stopped. Returns the source's last sequence.
-async fn switch(migration: &Migration, step: &Step, verified_seq: Option<u64>) -> Result<u64> {
+async fn switch(
+    migration: &Migration,
+    step: &Step,
+    verified_seq: Option<u64>,
+    chunk_bytes: usize,
+) -> Result<u64> {
     let name = &step.name;
     consumers::pause(&migration.source, name).await?;
     let began = Instant::now();
@@ -88,7 +93,7 @@ async fn switch(migration: &Migration, step: &Step, verified_seq: Option<u64>) -
             live::complete(migration, &original, verified_seq).await?;
             promote(migration, &original).await?;
         }
-        None => by_backup(migration, step, &original).await?,
+        None => by_backup(migration, step, &original, chunk_bytes).await?,
     }
     let (last_seq, pause) = (original.state.last_seq, began.elapsed().as_secs_f64());
     say(
@@ -119,7 +124,12 @@ async fn fence(migration: &Migration, name: &str) -> Result<StreamInfo> {
     bail!("the source keeps storing messages; is something resetting its subjects?")
 }
 
-async fn by_backup(migration: &Migration, step: &Step, original: &StreamInfo) -> Result<()> {
+async fn by_backup(
+    migration: &Migration,
+    step: &Step,
+    original: &StreamInfo,
+    chunk_bytes: usize,
+) -> Result<()> {
     let name = original.name();
     // Schedules are restored only together with their subjects, and a stream with origins starts to consume them.
     let is_staged = !original.has_origins() && !original.has("allow_msg_schedules");
@@ -132,7 +142,7 @@ async fn by_backup(migration: &Migration, step: &Step, original: &StreamInfo) ->
         derived::await_acknowledgements(migration, step).await?;
     }
     let config = target_config(migration, original, phase).await?;
-    let (before, copy) = backup::transfer(migration, original, &config).await?;
+    let (before, copy) = backup::transfer(migration, original, &config, chunk_bytes).await?;
     let verified = async {
         derived::delete_restored_readers(migration, step).await?;
         verify::restored(migration, name, before, copy).await

@@ -13,6 +13,7 @@ mod consumers;
 mod cutover;
 mod derived;
 mod live;
+mod payload;
 mod plan;
 mod reader;
 pub mod redrive;
@@ -46,6 +47,7 @@ impl Migration {
     /// Mirrors the streams that move live, and verifies them. They keep following the source afterwards.
     pub async fn copy(&self, plan: &Plan) -> Result<()> {
         plan.check_unblocked()?;
+        payload::check(self, plan).await?;
         let live = || plan.steps.iter().filter(|step| step.method == Method::Live);
         for step in live() {
             let started = live::start(self, &step.name, &plan.link).await;
@@ -61,6 +63,7 @@ impl Migration {
     /// Copies and verifies each stream, and moves its subjects and consumers to the target. Stops at the first failure.
     pub async fn cut_over(&self, plan: &Plan) -> Result<()> {
         plan.check_unblocked()?;
+        let chunk_bytes = payload::check(self, plan).await?;
         for step in plan.steps.iter().filter(|step| step.method == Method::Live) {
             let started = live::start(self, &step.name, &plan.link).await;
             started.with_context(|| format!("cannot mirror {}", step.name))?;
@@ -69,7 +72,7 @@ impl Migration {
         let failed = |step: &Step| format!("cut-over of {} failed", step.name);
         let mut unfinished = Vec::new();
         for (index, step) in plan.steps.iter().enumerate() {
-            let moved = cutover::run(self, step).await;
+            let moved = cutover::run(self, step, chunk_bytes).await;
             for gap in moved.with_context(|| failed(step))? {
                 say(&step.name, format_args!("warning: {gap}"));
                 gaps.push(gap);
