@@ -536,7 +536,7 @@ spec:
                 description: Connection, subscription and payload limits. Omitted limits are unlimited.
                 properties:
                   connections:
-                    description: Maximum number of client connections. With JetStream, brokers admit two more, for the operator and a backup.
+                    description: Maximum number of client connections. Those of the operator and of backups do not count.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer

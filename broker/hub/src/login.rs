@@ -125,6 +125,7 @@ pub(crate) fn max_subscriptions(login: &Login, server: &Limits) -> usize {
 
 /// The lowest of the user's, the account's and the server's payload limits.
 pub(crate) fn max_payload(login: &Login, account: Option<&Account>, server: &Limits) -> usize {
+    let account = account.filter(|_| !login.is_management);
     let account_limit = account.map(|account| account.limits().max_payload);
     let account_limit = account_limit.and_then(|max| u64::try_from(max).ok());
     let limits = login.limits.max_payload.into_iter().chain(account_limit);

@@ -36,6 +36,9 @@ pub struct Login {
     pub callout: Option<Arc<CalloutGrant>>,
     /// The key of the proxy that vouches for it.
     pub proxy: Option<String>,
+    /// The client proved that it has the key of the account's management user. It has reserved capacity, so that the
+    /// account's limits and other clients cannot lock it out.
+    pub is_management: bool,
 }
 
 /// The user that a callout service issued, kept to verify it again when its account changes.
@@ -99,6 +102,7 @@ impl Login {
             public_jwt: None,
             callout: None,
             proxy: None,
+            is_management: false,
         }
     }
 }

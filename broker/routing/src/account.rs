@@ -36,6 +36,9 @@ use crate::{
 /// No limit, in the fields of [`AccountLimits`].
 pub const UNLIMITED: i64 = -1;
 
+/// Connections of an account's management user to one server that no limit of the account counts.
+const RESERVED_CONNECTIONS: usize = 8;
+
 /// The limits on an account's connections. Negative = no limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountLimits {
@@ -89,8 +92,9 @@ pub struct Account {
     pub response_table: OnceLock<Arc<Responses>>,
     /// Requests whose latency other servers measure; created on first use.
     pub remote_measurements: OnceLock<Arc<RemoteMeasurements>>,
-    /// Clients on this server.
+    /// Clients on this server, without those on reserved connections.
     pub connections: AtomicUsize,
+    reserved_connections: AtomicUsize,
     /// The memory charged for its connections and subscriptions.
     pub(crate) memory: Holding,
     /// Its memory share for operations that are still arriving.
@@ -149,6 +153,7 @@ impl Account {
             response_table: OnceLock::new(),
             remote_measurements: OnceLock::new(),
             connections: AtomicUsize::new(0),
+            reserved_connections: AtomicUsize::new(0),
             memory: memory.sessions.holding(name),
             inbound: memory.inbound.share(name),
             outbound: memory.outbound.of(name),
@@ -233,6 +238,22 @@ impl Account {
     /// Undoes [`Account::join`].
     pub fn leave(&self) {
         self.connections.fetch_sub(1, Ordering::Relaxed);
+        self.memory.release(CONNECTION_BYTES);
+    }
+
+    /// Takes one of the management user's reserved connections, in place of [`Account::join`]. False if none is free.
+    pub fn join_reserved(&self) -> bool {
+        let take = |taken| (taken < RESERVED_CONNECTIONS).then_some(taken + 1);
+        let reserved = &self.reserved_connections;
+        let outcome = reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        outcome
+            .inspect(|_| self.memory.add(CONNECTION_BYTES))
+            .is_ok()
+    }
+
+    /// Undoes [`Account::join_reserved`].
+    pub fn leave_reserved(&self) {
+        self.reserved_connections.fetch_sub(1, Ordering::Relaxed);
         self.memory.release(CONNECTION_BYTES);
     }
 

@@ -152,6 +152,8 @@ pub struct Facts {
     pub is_logging_in: bool,
     /// It was admitted to the account.
     pub was_admitted: bool,
+    /// It holds one of the account's reserved connections.
+    pub is_reserved: bool,
     /// The account whose auth callout refused it; empty if none did.
     pub refused_by: Box<str>,
     /// The reason for that refusal.

@@ -197,7 +197,7 @@ pub struct KeyRotation {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccountLimits {
-    /// Maximum number of client connections. With JetStream, brokers admit two more, for the operator and a backup.
+    /// Maximum number of client connections. Those of the operator and of backups do not count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     #[serde(alias = "maxConnections")]

@@ -13,7 +13,6 @@ pub(crate) mod mqtt;
 mod passwords;
 mod permissions;
 mod quota;
-pub(crate) mod reserve;
 mod resolver;
 mod retained;
 mod revocations;

@@ -185,7 +185,10 @@ impl Session {
     fn leave_account(&mut self) {
         if let Some(sender) = self.sender.take() {
             self.drop_subscriptions(sender.account());
-            sender.account().leave();
+            match std::mem::take(&mut self.connection.facts.lock().is_reserved) {
+                true => sender.account().leave_reserved(),
+                false => sender.account().leave(),
+            }
         }
     }
 
@@ -386,8 +389,9 @@ impl Session {
             });
         }
         let account = sender.account();
-        if self.connection.subs.lock().len() >= self.subscriptions_allowed(account)
-            || !account.has_memory()
+        let count = self.connection.subs.lock().len();
+        if (count >= self.subscriptions_allowed(account) || !account.has_memory())
+            && count >= self.reserved_subscriptions()
         {
             return Err(Error::MaxSubscriptions);
         }

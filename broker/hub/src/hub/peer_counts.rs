@@ -46,6 +46,7 @@ impl Hub {
             return;
         }
         let mut members = self.router.members(account);
+        members.retain(|client| !client.facts.lock().is_reserved);
         members.sort_unstable_by_key(|client| client.id);
         for client in members.iter().skip(max) {
             let reason = CloseReason::MaxAccountConnectionsExceeded;

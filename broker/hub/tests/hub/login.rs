@@ -296,6 +296,52 @@ impl Authenticator for Shared {
 }
 
 #[tokio::test]
+async fn the_management_user_has_a_bounded_reserve_beyond_the_limits() {
+    let next = Arc::new(Changing::default());
+    let log_in_as = |is_management| {
+        *next.0.lock() = Ok(Login {
+            is_management,
+            ..Login::unrestricted("A", "u")
+        });
+    };
+    let server = Server::with(options("NAUTH"), Shared(next.clone())).await;
+    let mut limits = AccountLimits {
+        max_connections: 1,
+        max_subscriptions: 1,
+        max_payload: 2,
+        ..AccountLimits::default()
+    };
+    server.hub.update_account("A", &limits);
+    let too_many = "-ERR 'maximum account active connections exceeded'\r\n";
+    log_in_as(true);
+    let mut manager = login(&server, "u").await;
+    log_in_as(false);
+    let mut client = login(&server, "u").await;
+
+    log_in_as(true);
+    let mut others = Vec::new();
+    for _ in 1..8 {
+        others.push(login(&server, "u").await);
+    }
+    let mut ninth = server.connect().await;
+    ninth.send("CONNECT {\"user\":\"u\"}\r\n").await;
+    ninth.expect(too_many).await;
+
+    limits.max_connections = 0;
+    server.hub.update_account("A", &limits);
+    client.expect(too_many).await;
+    for sid in 1..=16 {
+        manager.send(&format!("SUB s.{sid} {sid}\r\n")).await;
+    }
+    manager.send("PUB s.16 3\r\nabc\r\n").await;
+    manager.expect("MSG s.16 16 3\r\nabc\r\n").await;
+    manager.send("SUB s.17 17\r\n").await;
+    manager
+        .expect("-ERR 'maximum subscriptions exceeded'\r\n")
+        .await;
+}
+
+#[tokio::test]
 async fn changed_rights_reach_live_connections() {
     let rights = Arc::new(Changing::default());
     *rights.0.lock() = Ok(Login::unrestricted("A", "u"));

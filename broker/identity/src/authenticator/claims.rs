@@ -178,12 +178,25 @@ fn candidate<'a>(
         }
     };
     let is_public = origin == Origin::Client && matches!(proof, Proof::Signature(_));
+    let managed = granted.filter(|granted| {
+        let is_client = context.attempt.kind == ConnectionKind::Standard;
+        is_public && is_client && granted.management_user == user.subject
+    });
     let login = Login {
         permissions: Permissions::try_new(rules.unwrap_or_default())?,
-        limits: Limits {
-            rates: limits.rate_limits,
-            ..of_connection
+        limits: match managed {
+            // A restore's request and chunks must fit. The account's rates apply, but apart from its other clients.
+            Some(granted) => Limits {
+                max_payload: limits_of(limits.payload, limits.subs).max_payload,
+                rates: limits.rate_limits.stricter(granted.rate_limits),
+                ..of_connection
+            },
+            None => Limits {
+                rates: limits.rate_limits,
+                ..of_connection
+            },
         },
+        is_management: managed.is_some(),
         expires_at_s: user.expires_at_s,
         account_expires_at_s: account.and_then(|account| account.expires_at_s),
         nkey: Some(user.subject.clone()),

@@ -104,6 +104,10 @@ pub struct OperatorLimits {
     /// An extension, which nats-server ignores.
     #[serde(skip_serializing_if = "crate::Rates::is_unlimited")]
     pub rate_limits: crate::Rates,
+    /// The public key of the user that manages and backs up the account, see [`crate::Login::is_management`]. An
+    /// extension, which nats-server ignores.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub management_user: String,
 }
 
 /// JetStream resources. Zero storage of both kinds means that JetStream is not granted.

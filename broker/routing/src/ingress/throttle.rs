@@ -21,6 +21,8 @@ const FREE_ACK_BYTES: usize = 256;
 pub struct Throttle {
     limits: Arc<RateLimits>,
     user: Option<Arc<Limiter>>,
+    /// False for the management user, whose own limiter has the account's rates.
+    shares_account_limit: bool,
     /// The time at which the delayed message may pass. It has already been charged.
     due: Option<Duration>,
 }
@@ -30,6 +32,7 @@ impl Throttle {
         let limits = account.rate_limits.clone();
         Throttle {
             user: limits.of_user(login),
+            shares_account_limit: !login.is_management,
             limits,
             due: None,
         }
@@ -37,6 +40,7 @@ impl Throttle {
 
     pub fn set_login(&mut self, login: &Login) {
         self.user = self.limits.of_user(login);
+        self.shares_account_limit = !login.is_management;
     }
 
     #[inline]
@@ -65,11 +69,9 @@ impl Throttle {
                 is_api_request: reserved::is_management_request(subject),
             };
             let of_user = self.user.as_ref().map(|user| user.reserve(cost, now));
-            let wait = self
-                .limits
-                .account
-                .reserve(cost, now)
-                .max(of_user.unwrap_or_default());
+            let account = self.shares_account_limit.then_some(&self.limits.account);
+            let of_account = account.map(|account| account.reserve(cost, now));
+            let wait = of_account.max(of_user).unwrap_or_default();
             self.limits
                 .throttled_ns
                 .fetch_add(wait.as_nanos() as u64, Relaxed);

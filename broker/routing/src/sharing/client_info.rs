@@ -67,6 +67,9 @@ pub struct ClientInfo {
     /// The reply subject in the client's account, if the service needs it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reply: String,
+    /// It is its account's management user.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub management: bool,
 }
 
 impl Router {
@@ -109,6 +112,7 @@ impl ClientInfo {
                 .unwrap_or_default(),
             name_tag: login.map_or(String::new(), |login| login.name_tag.clone()),
             tags: login.map_or(Vec::new(), |login| login.tags.clone()),
+            management: login.is_some_and(|login| login.is_management),
             kind: match connection.is_leaf {
                 true => "Leafnode".to_owned(),
                 false => "Client".to_owned(),

@@ -15,7 +15,7 @@ use super::ledger::Ledger;
 use super::signing::Ring;
 use super::{Error, Registry, access, authorization, quota, retained, signing, usage};
 use crate::bootstrap::{RootsError, load, load_or_make};
-use crate::broker::Caller;
+use crate::broker::{Caller, own_user};
 use crate::dereference::AccountPlace;
 use crate::keys::{Entry, Secret};
 use crate::report::Action;
@@ -102,6 +102,11 @@ async fn try_reconcile(
     claims.body = wanted.claims.clone();
     registry.name_resource(&mut claims, id);
     let served = earlier.served.as_ref();
+    claims.body.limits.management_user = match served {
+        // The spec does not mention it, so its absence is no drift.
+        Some(served) if !may_change => served.body.limits.management_user.clone(),
+        _ => own_user(&key).public_key(),
+    };
     let (mut refusal, unexported) = add_imports(registry, id, &mut claims, imports, served).await?;
     if let Some(quota) = &quota {
         let account = (id, &key, served);

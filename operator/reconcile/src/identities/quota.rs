@@ -112,7 +112,6 @@ pub(super) fn excess(limits: &OperatorLimits, available: Amounts) -> Option<Stri
 
 /// Lowers limits until they fit.
 pub(super) fn clamp(limits: &mut OperatorLimits, mut left: Amounts) {
-    limits.conn = super::reserve::without(limits);
     take(&mut limits.conn, 1, &mut left[CONNECTIONS]);
     let Rates {
         messages,
@@ -141,7 +140,6 @@ pub(super) fn clamp(limits: &mut OperatorLimits, mut left: Amounts) {
         }
     }
     limits.tiered_limits.retain(|_, tier| tier.is_enabled());
-    super::reserve::add(limits);
 }
 
 /// What an account uses beyond its new limits, so that lowering them frees no quota while the data remain. `info` is the
@@ -169,8 +167,7 @@ pub(super) fn overuse(
 /// What limits count against a quota.
 fn charge(limits: &OperatorLimits) -> Amounts {
     let [messages, bytes, api_requests] = rate_amounts(limits.rate_limits);
-    let connections = amount(super::reserve::without(limits));
-    let mut sum = [0, 0, 0, connections, messages, bytes, api_requests];
+    let mut sum = [0, 0, 0, amount(limits.conn), messages, bytes, api_requests];
     let tiers = limits.tiered_limits.iter();
     let tiers = tiers.map(|(name, tier)| (replicas(name), tier));
     let tiers = tiers.chain([(1, &limits.jetstream)]);

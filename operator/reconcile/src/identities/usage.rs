@@ -21,7 +21,7 @@ pub(crate) async fn follow(
         return before.cloned();
     };
     let account = key.public_key();
-    // It takes a connection, which counts, so that this comes first.
+    // First, because its connection's subscription is counted below.
     let jetstream = match wanted.has_jetstream() {
         true => jetstream(registry, key).await,
         false => None,

@@ -202,7 +202,7 @@ fn limits(account: &Account) -> jwt::OperatorLimits {
     let limits = account.spec.limits.clone().unwrap_or_default();
     let jetstream = account.spec.jetstream_limits.as_ref();
     let tiers = account.spec.jetstream_tiers.iter();
-    let mut limits = jwt::OperatorLimits {
+    jwt::OperatorLimits {
         conn: limit(limits.connections),
         subs: limit(limits.subscriptions),
         payload: bytes(limits.max_payload),
@@ -212,9 +212,7 @@ fn limits(account: &Account) -> jwt::OperatorLimits {
             .collect(),
         rate_limits: super::rates(account.spec.rate_limits),
         ..jwt::OperatorLimits::unlimited()
-    };
-    crate::identities::reserve::add(&mut limits);
-    limits
+    }
 }
 
 fn jetstream_limits(limits: &JetStreamLimits) -> jwt::JetStreamLimits {

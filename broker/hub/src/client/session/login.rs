@@ -15,6 +15,8 @@ use crate::login::{
 
 /// The newest version of the client protocol.
 const PROTOCOL_MAX: i64 = 1;
+/// For each reserved connection of an account's management user.
+const RESERVED_SUBSCRIPTIONS: usize = 16;
 
 impl Session {
     /// Logs the client in; an error ends the connection.
@@ -104,7 +106,10 @@ impl Session {
             return Ok(());
         }
         self.leave_account();
-        account.join()?;
+        match login.is_management && account.join_reserved() {
+            true => self.connection.facts.lock().is_reserved = true,
+            false => account.join()?,
+        }
         self.sender = Some(Sender::new(
             &self.clients.router,
             account,
@@ -153,7 +158,9 @@ impl Session {
         self.apply_login(&login);
         self.revoke_subscriptions(&account, &login.permissions);
         // The server cannot choose which subscriptions to keep.
-        match self.connection.subs.lock().len() > self.subscriptions_allowed(&account) {
+        let count = self.connection.subs.lock().len();
+        match count > self.subscriptions_allowed(&account) && count > self.reserved_subscriptions()
+        {
             true => Err(ReauthFailure::WithError(Error::MaxSubscriptions)),
             false => Ok(()),
         }
@@ -164,6 +171,14 @@ impl Session {
         let account_limit = usize::try_from(account.limits().max_subscriptions);
         self.max_subscriptions
             .min(account_limit.unwrap_or(usize::MAX))
+    }
+
+    /// How many subscriptions the client may have whatever the limits are.
+    pub(super) fn reserved_subscriptions(&self) -> usize {
+        match self.connection.facts.lock().is_reserved {
+            true => RESERVED_SUBSCRIPTIONS,
+            false => 0,
+        }
     }
 
     fn revoke_subscriptions(&self, account: &Account, permissions: &Permissions) {

@@ -554,3 +554,26 @@ fn a_password_works_only_in_the_account_that_lists_it() {
         Some(AuthError::UserRevoked { .. })
     ));
 }
+
+#[test]
+fn only_the_holder_of_its_key_is_the_management_user() {
+    let mut world = World::new();
+    let limits = &mut world.account.body.limits;
+    (limits.payload, limits.rate_limits.messages) = (100, 7);
+    limits.management_user = key(Kind::User, 4).public_key();
+    let mut user = world.user();
+    assert!(!world.login(&user).expect("a login").is_management);
+
+    world.account.body.limits.management_user = world.user_key.public_key();
+    let login = world.login(&user).expect("a login");
+    assert!(login.is_management);
+    assert_eq!(
+        (login.limits.max_payload, login.limits.rates.messages),
+        (None, 7)
+    );
+
+    user.body.limits.bearer_token = true;
+    let bearer = world.login(&user).expect("a login");
+    assert!(!bearer.is_management);
+    assert_eq!(bearer.limits.max_payload, Some(100));
+}

@@ -233,24 +233,10 @@ fn omitted_limits_and_tiers_do_not_evade_a_quota() {
     assert!(!world.fits(&quota, "a/one", "jetstreamTiers: {R3: {fileStore: 100}}"));
     let limits = world.served("a/one").body.limits;
     let tier = &limits.tiered_limits["R3"];
-    assert_eq!(
-        (tier.disk_storage, tier.streams, limits.conn),
-        (33, 4, 7 + 2)
-    );
+    assert_eq!((tier.disk_storage, tier.streams, limits.conn), (33, 4, 7));
     assert!(!world.fits(&quota, "a/two", &files(1)));
     let limits = world.served("a/two").body.limits;
     assert_eq!((limits.jetstream.is_enabled(), limits.conn), (false, 0));
-}
-
-#[test]
-fn the_operator_and_a_backup_have_connections_beyond_the_limit_and_the_quota() {
-    let world = World::new();
-    let quota = json!({"namespace": "*", "connections": 7});
-    for (id, clients) in [("a/one", 3), ("a/two", 4), ("a/one", 3)] {
-        let spec = format!("limits: {{connections: {clients}}}, {}", files(1));
-        assert!(world.fits(&quota, id, &spec));
-        assert_eq!(world.served(id).body.limits.conn, clients + 2);
-    }
 }
 
 #[test]
