@@ -16,6 +16,7 @@ use crate::format::{CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, STATE_ENTRY, Strea
 use crate::{Account, Repository};
 
 const CHUNK_BYTES: usize = 512 * 1024;
+pub(crate) const CHUNK_BYTES_MAX: usize = 2 * CHUNK_BYTES;
 /// Servers give a restore up after about 4 s of silence, so an empty S2 padding chunk bridges slow downloads and
 /// segments whose messages were deleted.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
@@ -58,12 +59,14 @@ pub(crate) async fn replay(
     stream: &Stream,
     index: &Index,
     last_seq: u64,
+    chunk_bytes: usize,
 ) -> Result<StreamInfo> {
     let messages = count_through(&index.live, last_seq);
     let mut state = json!({"messages": messages, "bytes": bytes_of(stream, messages)});
     let mut sender = Sender {
         upload: Upload::begin(&account.api, &stream.name, &index.config, &state).await?,
         writer: BackupWriter::default(),
+        chunk_bytes,
     };
     state["first_seq"] = stream.first_seq.min(last_seq.saturating_add(1)).into();
     state["last_seq"] = last_seq.into();
@@ -144,6 +147,7 @@ fn rewound(consumer: &RawValue, last_seq: u64) -> Result<String> {
 struct Sender {
     upload: Upload,
     writer: BackupWriter,
+    chunk_bytes: usize,
 }
 
 impl Sender {
@@ -159,9 +163,7 @@ impl Sender {
     /// Sends chunks while at least this many bytes are ready.
     async fn send_while(&mut self, ready_bytes: usize) -> Result<()> {
         while self.writer.ready_bytes() >= ready_bytes {
-            let chunk = self
-                .writer
-                .take(self.upload.chunk_bytes_max().min(2 * CHUNK_BYTES));
+            let chunk = self.writer.take(self.chunk_bytes);
             self.upload.send(chunk).await?;
         }
         Ok(())

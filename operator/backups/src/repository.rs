@@ -186,29 +186,73 @@ impl Repository {
         Ok(None)
     }
 
-    pub(crate) async fn verify_streams(&self, id: &str, streams: &[&Stream]) -> Result<()> {
-        let objects = streams.iter().flat_map(|stream| stream.objects());
+    pub(crate) async fn verify_streams(
+        &self,
+        id: &str,
+        streams: &[(&Stream, Depth)],
+    ) -> Result<()> {
+        let objects = streams.iter().flat_map(|(stream, _)| stream.objects());
         let total = objects.map(|object| object.bytes).sum();
         let mut progress = Progress::new(id, "verifying", total, "bytes");
         let mut done = 0;
-        for stream in streams {
-            let mut reads = self.read_all(stream.objects().cloned().collect());
-            let context = || format!("{}: stream {}", refused(id), stream.label());
-            while let Some(bytes) = reads.try_next().await.with_context(context)? {
-                done += bytes.len() as u64;
+        for &(stream, depth) in streams {
+            let verified = self.verify_stream(stream, depth, |bytes| {
+                done += bytes;
                 progress.set(done);
+            });
+            let context = || format!("{}: stream {}", refused(id), stream.label());
+            verified.await.with_context(context)?;
+        }
+        Ok(())
+    }
+
+    async fn verify_stream(
+        &self,
+        stream: &Stream,
+        depth: Depth,
+        mut on_read: impl FnMut(u64),
+    ) -> Result<()> {
+        let index = self.index(stream).await?;
+        on_read(stream.index.bytes);
+        let objects = stream.segments.iter().map(|it| it.object.clone());
+        let mut reads = self.read_all(objects.collect());
+        let (mut is_live, mut found) = (index.live.cursor(), 0);
+        while let Some(bytes) = reads.try_next().await? {
+            on_read(bytes.len() as u64);
+            if depth == Depth::Messages {
+                let mut messages = Messages::of(&bytes);
+                while let Some(message) = messages.read()? {
+                    found += u64::from(is_live(message.seq..=message.seq));
+                }
             }
         }
+        let count = index.live.count();
+        ensure!(
+            depth == Depth::Checksums || found == count,
+            "it holds {found} of its {count} messages"
+        );
         Ok(())
     }
 }
 
-/// Reads every object of a backup and compares its checksum.
+/// How far a stream's backup is verified.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    Checksums,
+    /// Also decodes and counts the messages.
+    Messages,
+}
+
+/// Reads every object of a backup, compares its checksum, and counts the messages.
 pub async fn verify(repository: &Repository, manifest: &Manifest) -> Result<()> {
     if manifest.keys.is_some() {
         repository.keys(manifest).await?;
     }
-    let streams: Vec<_> = manifest.streams.iter().collect();
+    let streams: Vec<_> = manifest
+        .streams
+        .iter()
+        .map(|it| (it, Depth::Messages))
+        .collect();
     repository.verify_streams(&manifest.id, &streams).await
 }
 

@@ -1,19 +1,22 @@
 //! A restore: [`Restore::prepare`] verifies the backup and makes a [`Plan`], and only [`Restore::run`] changes streams.
 
 mod capacity;
+mod live;
 mod moment;
 mod plan;
+mod probes;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use client::progress::say;
 use client::{code, codes};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::account::StreamInfo;
 use crate::format::{Index, Stream};
 use crate::replay::replay;
 use crate::safety::Safety;
 use crate::{Repository, Wanted, listed};
+use live::{Former, clear, is_used};
 use plan::Step;
 
 pub use plan::{Plan, Planned};
@@ -98,6 +101,7 @@ impl Restore<'_> {
         {
             bail!("stream {} already exists", conflict.stream);
         }
+        self.check_placement().await?;
         let steps = std::mem::take(&mut self.steps);
         let unsaved = steps.iter().filter(|step| {
             self.needs_saving(step)
@@ -171,26 +175,61 @@ impl Restore<'_> {
                 .save(self.repository, &[(account, &step.stream)])
                 .await?;
         }
+        let live = account.stream(name).await?;
+        let former = match &live {
+            Some(live) if !is_used(live) => {
+                let former = Former::of_empty(account, name).await;
+                Some(former.context("cannot save the empty stream that is in the way")?)
+            }
+            _ => self
+                .safety
+                .stream(account, name)
+                .cloned()
+                .map(Former::Saved),
+        };
         let error = match self.restore(step, &index).await {
             Ok(info) => return Ok(info),
             Err(error) => error,
         };
-        match (
-            self.safety.stream(account, name),
-            account.stream(name).await,
-        ) {
-            (Some(former), Ok(None)) => {
-                let put_back = async {
-                    let index = self.repository.index(former).await?;
-                    replay(self.repository, account, former, &index, former.last_seq).await
-                };
-                Err(match put_back.await {
-                    Ok(_) => error.context("the former stream was put back"),
-                    Err(_) => error.context("the former stream was deleted"),
-                })
-            }
-            _ => Err(error),
+        let Some(live) = live else {
+            return Err(error);
+        };
+        if let Ok(Some(now)) = account.stream(name).await
+            && now.created == live.created
+        {
+            return Err(error);
         }
+        let Some(former) = former else {
+            return Err(error.context("the former stream was deleted without a safety backup"));
+        };
+        Err(match former.put_back(self.repository, step).await {
+            Ok(()) => error.context("the former stream was put back"),
+            Err(cause) => error.context(format!(
+                "the former stream was deleted and cannot be put back ({cause:#})"
+            )),
+        })
+    }
+
+    /// Fails if a cluster has no servers for a stream that replaces another, which it might not take back either.
+    async fn check_placement(&self) -> Result<()> {
+        let mut tried = Vec::new();
+        for step in self.steps.iter().filter(|step| step.existing.is_some()) {
+            let Some(placement) = probes::placement_of(&step.config) else {
+                continue;
+            };
+            let key = (&step.account.name, placement);
+            if tried.contains(&key) {
+                continue;
+            }
+            if let Some(refusal) = probes::refusal_to_place(step.account, &key.1).await {
+                bail!(
+                    "nothing was restored, because stream {} cannot be placed: {refusal}",
+                    step.label()
+                );
+            }
+            tried.push(key);
+        }
+        Ok(())
     }
 
     async fn adapted_index(&self, stream: &Stream, adapt: impl Fn(&mut Value)) -> Result<Index> {
@@ -226,9 +265,10 @@ impl Restore<'_> {
     }
 
     async fn restore(&self, step: &Step<'_>, index: &Index) -> Result<StreamInfo> {
+        let approved = step.conflict.as_ref().map(|conflict| &*conflict.created);
         let mut attempts = 0;
         loop {
-            clear(step).await?;
+            clear(step.account, &step.stream.name, approved).await?;
             attempts += 1;
             match replay(
                 self.repository,
@@ -236,6 +276,7 @@ impl Restore<'_> {
                 &step.stream,
                 index,
                 step.last_seq,
+                step.chunk_bytes,
             )
             .await
             {
@@ -259,38 +300,4 @@ impl Restored {
         self.streams += 1;
         self.messages += info.state.messages;
     }
-}
-
-fn is_used(stream: &StreamInfo) -> bool {
-    stream.state.last_seq > 0
-}
-
-/// Deletes the stream that is in the way, if it is the approved one or has never held a message.
-async fn clear(step: &Step<'_>) -> Result<()> {
-    const GOT_MESSAGES: &str =
-        "it has received messages since the restore began, and is left as it is";
-    let (account, name) = (step.account, &step.stream.name);
-    let Some(found) = account.stream(name).await? else {
-        return Ok(());
-    };
-    if step
-        .conflict
-        .as_ref()
-        .is_none_or(|approved| approved.created != found.created)
-    {
-        ensure!(!is_used(&found), GOT_MESSAGES);
-        // Without its subjects, it cannot acknowledge a message between the check and the deletion.
-        if found.config["subjects"].is_array() && found.config["sealed"] != true {
-            let mut fenced = found.config.clone();
-            fenced["subjects"] = json!([account.api.client.new_inbox()]);
-            fenced["subject_transform"] = Value::Null;
-            fenced["republish"] = Value::Null;
-            account.api.update_stream(name, &fenced).await?;
-            if account.stream(name).await?.as_ref().is_some_and(is_used) {
-                account.api.update_stream(name, &found.config).await?;
-                bail!(GOT_MESSAGES);
-            }
-        }
-    }
-    account.api.delete_stream(name).await
 }

@@ -1,6 +1,7 @@
 //! The error codes of the JetStream API that the tools act on.
 
 pub const BAD_REQUEST: u64 = 10003;
+pub const NO_SUITABLE_PEERS: u64 = 10005;
 pub const TEMPORARILY_UNAVAILABLE: u64 = 10008;
 pub const CONSUMER_NAME_EXISTS: u64 = 10013;
 pub const CONSUMER_NOT_FOUND: u64 = 10014;

@@ -232,6 +232,69 @@ async fn a_stream_whose_restore_fails_is_put_back() {
 }
 
 #[tokio::test]
+async fn a_stream_is_put_back_after_its_restore_has_begun() {
+    for is_empty in [false, true] {
+        let mut site = Site::start().await;
+        site.stream(json!({})).await;
+        let greedy =
+            json!({"durable_name": "greedy", "ack_policy": "explicit", "max_ack_pending": 5000});
+        let greedy = json!({"stream_name": "S", "config": greedy});
+        site.call("CONSUMER.CREATE.S.greedy", greedy).await;
+        site.publish(1..=5).await;
+        site.back_up("").await;
+        site.call("STREAM.DELETE.S", Value::Null).await;
+        site.stream(json!({"description": "live"})).await;
+        site.publish((1..=3).filter(|_| !is_empty)).await;
+        // The server applies this limit when the consumer arrives.
+        let mut setup = site.broker.stop().await;
+        setup.set_jetstream_options("limits { max_ack_pending: 2000 }");
+        site.broker = Broker::start(setup).await;
+        site.client = site.broker.client().await;
+        let contents = site.contents().await;
+
+        let error = site.restore("--replace").await.unwrap_err();
+        assert_says(&error, "the former stream was put back");
+        assert_eq!(site.contents().await, contents);
+        let config = site.call("STREAM.INFO.S", Value::Null).await["config"].take();
+        assert_eq!(config["description"], "live");
+        assert_eq!(config["subjects"], json!(["s.*"]));
+    }
+}
+
+#[tokio::test]
+async fn a_restore_fits_its_chunks_to_the_accounts_payload_limit() {
+    let limited = |bytes| format!("jetstream: enabled, limits: {{max_payload: {bytes}}},");
+    let site = Site::start().await.with_account(&limited(2000)).await;
+    site.stream(json!({})).await;
+    site.publish(1..=300).await;
+    site.back_up("").await;
+    let contents = site.contents().await;
+    site.publish([301]).await;
+    site.restore("--replace").await.unwrap();
+    assert_eq!(site.contents().await, contents);
+
+    let site = site.with_account(&limited(300)).await;
+    let refusal = site.restore("--replace").await.unwrap_err();
+    assert_says(&refusal, "its payload limit is below");
+    assert_eq!(site.contents().await, contents);
+}
+
+#[tokio::test]
+async fn a_live_stream_that_is_replaced_later_still_has_its_subjects() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    site.other_stream("T", json!({"subjects": ["t"]})).await;
+    site.back_up("").await;
+    for (name, subject) in [("S", "other"), ("T", "s.*")] {
+        let config = json!({"name": name, "subjects": [subject]});
+        site.call(&format!("STREAM.UPDATE.{name}"), config).await;
+    }
+    let refusal = site.restore("--replace").await.unwrap_err();
+    assert_says(&refusal, "nothing was restored");
+    assert_says(&refusal, "stream T has subjects that overlap s.*: S");
+}
+
+#[tokio::test]
 async fn an_increment_never_continues_another_history() {
     let mut site = Site::start().await;
     site.stream(json!({})).await;

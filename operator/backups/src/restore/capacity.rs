@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::format::Index;
 use crate::listed;
 
 /// What a stream takes of its account's limits.
@@ -16,7 +17,29 @@ pub(super) struct Footprint {
     replicas: u64,
     bytes: u64,
     reserved_bytes: u64,
-    consumers: u64,
+    consumers: Consumers,
+}
+
+/// What a stream's consumers take of the limits.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Consumers {
+    count: u64,
+    /// The highest of any.
+    max_ack_pending: u64,
+}
+
+impl Consumers {
+    pub fn of(index: &Index) -> serde_json::Result<Consumers> {
+        let mut max_ack_pending = 0;
+        for (_, raw) in &index.consumers {
+            let consumer: Value = serde_json::from_str(raw.get())?;
+            max_ack_pending = number(&consumer["config"]["max_ack_pending"]).max(max_ack_pending);
+        }
+        Ok(Consumers {
+            count: index.consumers.len() as u64,
+            max_ack_pending,
+        })
+    }
 }
 
 /// The name of a storage type in configurations, and in account information.
@@ -25,7 +48,7 @@ const FILE: Storage = ("file", "storage");
 const MEMORY: Storage = ("memory", "memory");
 
 impl Footprint {
-    pub fn of(config: &Value, bytes: u64, consumers: usize) -> Footprint {
+    pub fn of(config: &Value, bytes: u64, consumers: Consumers) -> Footprint {
         Footprint {
             name: config["name"].as_str().unwrap_or_default().to_owned(),
             storage: if config["storage"] == MEMORY.0 {
@@ -36,7 +59,7 @@ impl Footprint {
             replicas: number(&config["num_replicas"]).max(1),
             bytes,
             reserved_bytes: number(&config["max_bytes"]),
-            consumers: consumers as u64,
+            consumers,
         }
     }
 }
@@ -83,7 +106,11 @@ pub(super) fn obstacles(
         });
         let max = number(&limits["max_consumers"]);
         refuse(&format!("it allows {max} consumers"), &|it| {
-            max > 0 && it.consumers > max
+            max > 0 && it.consumers.count > max
+        });
+        let max = number(&limits["max_ack_pending"]);
+        refuse(&format!("it allows a max_ack_pending of {max}"), &|it| {
+            max > 0 && it.consumers.max_ack_pending > max
         });
         let max = number(&limits["max_streams"]);
         let total =
@@ -136,7 +163,7 @@ mod tests {
     fn stream(name: &str, storage: &str, replicas: u32, bytes: u64) -> [Footprint; 1] {
         let config =
             json!({"name": name, "storage": storage, "num_replicas": replicas, "max_bytes": -1});
-        [Footprint::of(&config, bytes, 0)]
+        [Footprint::of(&config, bytes, Consumers::default())]
     }
 
     #[test]

@@ -5,16 +5,22 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
-use super::capacity::{self, Footprint};
+use super::capacity::{self, Consumers, Footprint};
 use super::{
-    Conflict, Existing, RUN_KEY, Restore, RestoreOptions, Restored, Until, is_used, moment,
+    Conflict, Existing, RUN_KEY, Restore, RestoreOptions, Restored, Until, is_used, moment, probes,
 };
 use crate::account::StreamInfo;
 use crate::catalog::Chosen;
 use crate::format::{Manifest, Stream, now_ns, time_text};
-use crate::replay::{bytes_of, count_through};
+use crate::replay::{CHUNK_BYTES_MAX, bytes_of, count_through};
+use crate::repository::Depth;
 use crate::safety::{self, Safety};
 use crate::{Account, Repository, listed, order};
+
+/// What a restore's request holds beside the backup's configuration: the state, and added metadata.
+const REQUEST_EXTRA_BYTES: usize = 256;
+/// An estimate for one consumer in a snapshot.
+const CONSUMER_BYTES: u64 = 4096;
 
 /// What will remain after a restore.
 #[derive(Clone, Debug, Default)]
@@ -48,10 +54,12 @@ pub(super) struct Step<'a> {
     started_ns: i64,
     /// The stream's account in the chosen backup.
     origin: String,
-    existing: Option<StreamInfo>,
+    pub existing: Option<StreamInfo>,
     messages: u64,
-    config: Value,
-    consumers: usize,
+    pub config: Value,
+    consumers: Consumers,
+    /// The largest chunk that the account's limits allow.
+    pub chunk_bytes: usize,
 }
 
 impl Plan {
@@ -97,7 +105,12 @@ impl<'a> Restore<'a> {
         let ids: BTreeSet<_> = restore.steps.iter().map(|it| &it.backup_id).collect();
         for id in ids {
             let steps = restore.steps.iter().filter(|it| it.backup_id == *id);
-            let streams: Vec<_> = steps.map(|step| &step.stream).collect();
+            // Where nothing is deleted, the restore itself can find what the checksums do not.
+            let streams = steps.map(|step| match step.existing {
+                Some(_) => (&step.stream, Depth::Messages),
+                None => (&step.stream, Depth::Checksums),
+            });
+            let streams: Vec<_> = streams.collect();
             repository.verify_streams(id, &streams).await?;
             if *id != chosen.manifest.id {
                 let count = streams.len();
@@ -107,15 +120,16 @@ impl<'a> Restore<'a> {
         }
         restore.measure(chosen).await?;
         restore.find_gaps(chosen);
+        restore.put_in_order();
         for account in accounts {
             let found = restore.obstacles(account).await;
-            let found = found.with_context(|| format!("account {}", account.name))?;
+            let mut found = found.with_context(|| format!("account {}", account.name))?;
+            found.extend(restore.size_chunks(account).await);
             let named = found
                 .iter()
                 .map(|it| format!("account {}: {it}", account.name));
             restore.plan.obstacles.extend(named);
         }
-        restore.put_in_order();
         Ok(restore)
     }
 
@@ -160,7 +174,8 @@ impl<'a> Restore<'a> {
                 existing,
                 messages: 0,
                 config: Value::Null,
-                consumers: 0,
+                consumers: Consumers::default(),
+                chunk_bytes: CHUNK_BYTES_MAX,
             });
         }
         if !skipped.is_empty() {
@@ -230,7 +245,7 @@ impl<'a> Restore<'a> {
                 self.plan.losses.extend(loss);
             }
             step.messages = count_through(&index.live, step.last_seq);
-            (step.consumers, step.config) = (index.consumers.len(), index.config);
+            (step.consumers, step.config) = (Consumers::of(&index)?, index.config);
             if let (Some(replicas), Some(config)) = (options.replicas, step.config.as_object_mut())
             {
                 config.insert("num_replicas".to_owned(), replicas.into());
@@ -291,12 +306,15 @@ impl<'a> Restore<'a> {
         });
         let added: Vec<_> = added.collect();
         let removed = steps.iter().filter_map(|step| step.existing.as_ref());
-        let removed = removed.map(|found| Footprint::of(&found.config, found.state.bytes, 0));
+        let removed = removed
+            .map(|found| Footprint::of(&found.config, found.state.bytes, Consumers::default()));
         let removed: Vec<_> = removed.collect();
         let info = account.info().await?;
         let mut found = capacity::obstacles(&info, account.is_standalone(&info), &added, &removed);
-        let names: BTreeSet<_> = steps.iter().map(|step| &step.stream.name).collect();
+        // A live stream keeps its subjects until its own turn.
+        let mut names = BTreeSet::new();
         for step in &steps {
+            names.insert(&step.stream.name);
             let subjects = step.config["subjects"].as_array().into_iter().flatten();
             for subject in subjects.filter_map(Value::as_str) {
                 let owners = account.streams_on(subject).await?;
@@ -309,6 +327,25 @@ impl<'a> Restore<'a> {
             }
         }
         Ok(found)
+    }
+
+    /// Sets the chunk size of an account's steps. Returns an obstacle if its payload limit admits no restore.
+    async fn size_chunks(&mut self, account: &Account) -> Option<String> {
+        let steps = self.steps.iter_mut();
+        let steps: Vec<_> = steps.filter(|it| it.account.name == account.name).collect();
+        let (least, name) = steps
+            .iter()
+            .map(|step| (step.request_bytes(), &step.stream.name))
+            .max()?;
+        let most = steps.iter().map(|step| step.snapshot_bytes()).max()?;
+        let most = most.min(CHUNK_BYTES_MAX as u64) as usize;
+        let Some(chunk_bytes) = probes::chunk_bytes(account, least, most).await else {
+            return Some(format!("its payload limit is below {least} bytes: {name}"));
+        };
+        for step in steps {
+            step.chunk_bytes = chunk_bytes;
+        }
+        None
     }
 
     fn put_in_order(&mut self) {
@@ -337,6 +374,21 @@ impl Step<'_> {
     /// `ACCOUNT/STREAM` of the target.
     pub fn label(&self) -> String {
         format!("{}/{}", self.account.name, self.stream.name)
+    }
+
+    /// Of the request that restores the stream or puts the live one back, whichever is larger.
+    fn request_bytes(&self) -> usize {
+        let live = self.existing.as_ref().map(|found| &found.config);
+        let sizes = live.into_iter().chain([&self.config]);
+        let sizes = sizes.map(|config| config.to_string().len());
+        sizes.max().unwrap_or(0) + REQUEST_EXTRA_BYTES
+    }
+
+    /// The same estimate for what is sent after that request.
+    fn snapshot_bytes(&self) -> u64 {
+        let live = self.existing.as_ref().map(|found| found.state);
+        let live = live.map_or(0, |it| it.bytes + it.consumer_count * CONSUMER_BYTES);
+        live.max(self.stream.bytes + self.stream.index.bytes)
     }
 }
 

@@ -1,0 +1,123 @@
+//! Deletes the live stream that is in a restore's way, and puts it back if the restore fails.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use client::snapshot::{Download, Upload};
+use client::{RequestError, codes};
+use serde_json::{Value, json};
+
+use super::plan::Step;
+use crate::account::StreamInfo;
+use crate::format::Stream;
+use crate::replay::replay;
+use crate::{Account, Repository};
+
+const GOT_MESSAGES: &str = "it has received messages since the restore began, and is left as it is";
+/// A server keeps a failed restore's stream for about 4 s.
+const PUT_BACK_ATTEMPTS: u32 = 15;
+const PUT_BACK_DELAY: Duration = Duration::from_secs(1);
+/// Of the snapshot of a stream without messages, which is kept in memory.
+const EMPTY_SNAPSHOT_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// What can bring a deleted stream back.
+pub(super) enum Former {
+    /// Its entry in the safety backup.
+    Saved(Stream),
+    /// The configuration and snapshot of a stream that has never held a message. It needs no write to the repository.
+    Empty(Value, Vec<u8>),
+}
+
+pub(super) fn is_used(stream: &StreamInfo) -> bool {
+    stream.state.last_seq > 0
+}
+
+impl Former {
+    pub async fn of_empty(account: &Account, name: &str) -> Result<Former> {
+        let (info, mut chunks) = Download::begin(&account.api, name, json!({})).await?;
+        ensure!(!is_used(&info), GOT_MESSAGES);
+        let mut snapshot = Vec::new();
+        while let Some(chunk) = chunks.next_chunk().await? {
+            snapshot.extend_from_slice(&chunk);
+            ensure!(
+                snapshot.len() <= EMPTY_SNAPSHOT_BYTES_MAX,
+                "its consumers take more than {EMPTY_SNAPSHOT_BYTES_MAX} bytes"
+            );
+        }
+        Ok(Former::Empty(info.config, snapshot))
+    }
+
+    pub async fn put_back(&self, repository: &Repository, step: &Step<'_>) -> Result<()> {
+        let may_pass = |error: &RequestError| {
+            error.is_transient() || error.code() == Some(codes::RESTORED_STREAM_EXISTS)
+        };
+        for _ in 1..PUT_BACK_ATTEMPTS {
+            match self.send(repository, step).await {
+                Err(error) if error.downcast_ref().is_some_and(may_pass) => {}
+                outcome => return outcome,
+            }
+            tokio::time::sleep(PUT_BACK_DELAY).await;
+            // An application or an operator may have created it again. If it stays, the next attempt says so.
+            clear(step.account, &step.stream.name, None).await.ok();
+        }
+        self.send(repository, step).await
+    }
+
+    async fn send(&self, repository: &Repository, step: &Step<'_>) -> Result<()> {
+        let (account, chunk_bytes) = (step.account, step.chunk_bytes);
+        let restored = match self {
+            Former::Saved(stream) => {
+                let index = repository.index(stream).await?;
+                replay(
+                    repository,
+                    account,
+                    stream,
+                    &index,
+                    stream.last_seq,
+                    chunk_bytes,
+                )
+                .await
+            }
+            Former::Empty(config, snapshot) => {
+                let state = json!({});
+                let upload = Upload::begin(&account.api, &step.stream.name, config, &state).await?;
+                for chunk in snapshot.chunks(chunk_bytes) {
+                    upload.send(chunk.to_vec().into()).await?;
+                }
+                upload.finish().await
+            }
+        };
+        restored.map(drop)
+    }
+}
+
+/// Deletes a stream if it is the one that was created at `approved`, or has never held a message.
+pub(super) async fn clear(account: &Account, name: &str, approved: Option<&str>) -> Result<()> {
+    let Some(found) = account.stream(name).await? else {
+        return Ok(());
+    };
+    if approved == Some(&*found.created) {
+        return account.api.delete_stream(name).await;
+    }
+    ensure!(!is_used(&found), GOT_MESSAGES);
+    if !found.config["subjects"].is_array() || found.config["sealed"] == true {
+        return account.api.delete_stream(name).await;
+    }
+    // Without its subjects, it cannot acknowledge a message between the check and the deletion.
+    let mut fenced = found.config.clone();
+    fenced["subjects"] = json!([account.api.client.new_inbox()]);
+    fenced["subject_transform"] = Value::Null;
+    fenced["republish"] = Value::Null;
+    let deletion = async {
+        account.api.update_stream(name, &fenced).await?;
+        let now = account.stream(name).await?;
+        ensure!(!now.as_ref().is_some_and(is_used), GOT_MESSAGES);
+        account.api.delete_stream(name).await
+    };
+    let Err(error) = deletion.await else {
+        return Ok(());
+    };
+    let unfenced = account.api.update_stream(name, &found.config).await;
+    unfenced.with_context(|| format!("{error:#}; cannot give it its subjects back"))?;
+    Err(error)
+}
