@@ -46,7 +46,6 @@ use crate::recovery::streams::Losses;
 use crate::replica::Replica;
 use crate::replica::Undecided;
 use crate::router::{Admission, Job, RequestQueue, Router, lookup};
-use budget::Budget;
 
 pub use changes::check_consumers_here;
 pub use consumers::{consumer_info, limits as consumer_limits};
@@ -61,8 +60,7 @@ pub struct Api {
     pub router: Arc<Router>,
     pub(crate) federation: Arc<Federation>,
     pub(crate) losses: Arc<Losses>,
-    /// Permits to send a backup.
-    backups: Arc<Budget>,
+    backups: backup::slots::Slots,
     /// See [`offline::MAX_WAITING`].
     refusals: Arc<Semaphore>,
 }
@@ -75,7 +73,7 @@ impl Api {
             cluster,
             accounts: Arc::default(),
             losses: Arc::default(),
-            backups: Budget::new(backup::AT_ONCE),
+            backups: backup::slots::Slots::default(),
             refusals: Arc::new(Semaphore::new(offline::MAX_WAITING)),
         })
     }

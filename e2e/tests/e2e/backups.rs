@@ -1,8 +1,9 @@
 //! `weir backup` and `weir restore` against a broker and a directory.
 
 mod guards;
+mod managed;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use async_nats::{Client, HeaderMap, jetstream};
 use e2e::upgrade::{api, try_api};
@@ -10,6 +11,21 @@ use e2e::{Broker, Setup, until};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+/// The output of `weir`, as an error if the command failed.
+async fn run_in(dir: &Path, command: &str) -> Result<String, String> {
+    let output = tokio::process::Command::new(e2e::weir())
+        .args(command.split_whitespace())
+        .current_dir(dir)
+        .output()
+        .await
+        .unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    match output.status.success() {
+        true => Ok(text),
+        false => Err(text),
+    }
+}
 
 struct Site {
     broker: Broker,
@@ -33,20 +49,10 @@ impl Site {
         self.dir.path().join(name)
     }
 
-    /// The output, as an error if the command failed. `SERVER` stands for the broker's URL.
+    /// Like [`run_in`]. `SERVER` stands for the broker's URL.
     async fn weir(&self, command: &str) -> Result<String, String> {
         let command = command.replace("SERVER", &self.broker.setup.url());
-        let output = tokio::process::Command::new(e2e::weir())
-            .args(command.split_whitespace())
-            .current_dir(self.dir.path())
-            .output()
-            .await
-            .unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        match output.status.success() {
-            true => Ok(text),
-            false => Err(text),
-        }
+        run_in(self.dir.path(), &command).await
     }
 
     /// Returns the ID.

@@ -8,6 +8,4 @@ pub mod listening;
 mod pages;
 pub mod restore;
 pub mod send;
-
-/// Backups that this server sends at the same time. Those that it receives are bounded by memory.
-pub const AT_ONCE: u64 = 16;
+pub(super) mod slots;

@@ -29,10 +29,9 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome 
     if !subject::is_valid_publish(deliver) || wire::reserved::is_destination(deliver) {
         return ApiError::SNAPSHOT_DELIVER_SUBJECT_INVALID.into();
     }
-    let slot = api.backups.holding(&job.account);
-    if !slot.try_add(1) {
+    let Some(slot) = api.backups.take(&job.account, &job.client) else {
         return ApiError::stream_snapshot("too many concurrent backups, try again later").into();
-    }
+    };
     let now_ns = api.cluster.env.now_ns();
     let (config, contents) = local.replica.read(|machine| {
         let mut contents = Contents::of(machine, !request.no_consumers, now_ns);

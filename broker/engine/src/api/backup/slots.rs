@@ -1,0 +1,60 @@
+//! Limits the backups that this server sends at the same time. Those that it receives are bounded by memory.
+
+use std::sync::Arc;
+
+use budget::{Budget, Holding};
+use serde_json::Value;
+
+const SHARED: u64 = 16;
+/// Further slots that only management users get, so that other clients cannot block an account's backup.
+const RESERVED: u64 = 16;
+const RESERVED_PER_ACCOUNT: u64 = 2;
+
+pub struct Slots {
+    shared: Arc<Budget>,
+    reserved: Arc<Budget>,
+}
+
+impl Default for Slots {
+    fn default() -> Slots {
+        Slots {
+            shared: Budget::new(SHARED),
+            reserved: Budget::new(RESERVED),
+        }
+    }
+}
+
+impl Slots {
+    /// `client` describes the requester. The slot is free again when the result is dropped.
+    pub fn take(&self, account: &str, client: &Value) -> Option<Holding> {
+        let slot = self.shared.holding(account);
+        if slot.try_add(1) {
+            return Some(slot);
+        }
+        // A request through an import may be from the management user of another account.
+        let is_management = client["management"] == true && client["acc"] == account;
+        let slot = self.reserved.holding(account);
+        let is_entitled = is_management && slot.share().used() < RESERVED_PER_ACCOUNT;
+        (is_entitled && slot.try_add(1)).then_some(slot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_an_accounts_own_management_user_gets_its_reserved_slots() {
+        let slots = Slots::default();
+        let take_all = |account: &str, client: Value| {
+            std::iter::from_fn(|| slots.take(account, &client)).collect::<Vec<_>>()
+        };
+        let held = ["A", "B"].map(|account| take_all(account, json!({"acc": account})));
+        assert_eq!(held.each_ref().map(Vec::len), [14, 2]);
+        assert!(take_all("A", json!({"acc": "B", "management": true})).is_empty());
+        let reserved = ["A", "C"].map(|it| take_all(it, json!({"acc": it, "management": true})));
+        assert_eq!(reserved.each_ref().map(Vec::len), [2, 2]);
+    }
+}
