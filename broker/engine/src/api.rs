@@ -403,6 +403,9 @@ async fn dispatch_to_stream(
             StreamMsgGet | ConsumerInfo | ConsumerList => leadership.inbox.settle().await,
             _ => {}
         }
+    } else if matches!(request.verb, ConsumerInfo | ConsumerList) {
+        // Only a leader that has started knows how many messages are pending.
+        return Outcome::Leaderless;
     }
     match request.verb {
         StreamInfo => crate::blocking::run(

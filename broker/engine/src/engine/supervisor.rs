@@ -48,9 +48,10 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
             }
             transfer::until_servable(&api, &local, freezes).await;
             // Nothing else can be done with a stream that waits for its backup.
-            restore::run(&api, &local).await;
+            let restored = restore::run(&api, &local).await;
             let leader = leader.insert(Leader::start(&local, role_count));
             routes.lead(leader.leadership()).await;
+            drop(restored);
             api::announce(&api, &local);
             let leadership = leader.leadership().clone();
             tokio::select! {

@@ -44,31 +44,54 @@ const ENTRY_BYTES_MIN: u64 = 1024 * 1024 + 64 * 1024;
 /// How long until the meta leader is told again that a stream was given up.
 const ABANDON_RETRY: Duration = Duration::from_secs(1);
 
+/// The response that tells the client that its restore is complete. It is sent when this is dropped.
+pub struct Confirmation {
+    replica: Arc<Replica>,
+    response: Outgoing,
+}
+
+impl Drop for Confirmation {
+    fn drop(&mut self) {
+        let response = std::slice::from_ref(&self.response);
+        let bus = &self.replica.env.bus;
+        bus.publish(&self.replica.account(), response);
+    }
+}
+
 /// On the leader of a stream that waits for its backup: makes the stream complete, or gives it up.
-/// Returns only if it is complete.
-pub async fn run(api: &Arc<Api>, local: &Arc<LocalStream>) {
+/// Returns only if it is complete. The caller keeps the result until clients can use the stream.
+pub async fn run(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Confirmation> {
     let restoration = local.replica.read(|machine| machine.restoration());
     if restoration == Restoration::Complete {
-        return;
+        return None;
     }
     let client = local.replica.take_announcements().into_iter().next();
     match (restoration, &client) {
-        (Restoration::Awaited, Some(client)) if receive(api, local, client).await => return,
+        (Restoration::Awaited, Some(client)) => {
+            if let Some(confirmation) = receive(api, local, client).await {
+                return Some(confirmation);
+            }
+        }
         // A memory stream is empty after its server was started again, like others.
         (Restoration::Awaited, None) if local.replica.group().is_none() => {
             local
                 .replica
                 .request(Action::Restore(Restore::End { last_seq: 0 }))
                 .await;
-            return;
+            return None;
         }
         _ => {}
     }
     abandon(&api.cluster, &local.replica).await;
+    None
 }
 
-/// True if all of the backup came.
-async fn receive(api: &Arc<Api>, local: &Arc<LocalStream>, client: &ReplyTo) -> bool {
+/// `None` unless all of the backup came.
+async fn receive(
+    api: &Arc<Api>,
+    local: &Arc<LocalStream>,
+    client: &ReplyTo,
+) -> Option<Confirmation> {
     let env = &api.cluster.env;
     let (account, stream) = local.replica.key();
     let mut transfer = Transfer::new(env.now_ns(), client.client.clone());
@@ -124,8 +147,10 @@ async fn receive(api: &Arc<Api>, local: &Arc<LocalStream>, client: &ReplyTo) -> 
                 info: stream_info(&api.cluster, local),
                 did_create: false,
             };
-            answer(reply, api::respond(create_response, &info));
-            true
+            Some(Confirmation {
+                replica: local.replica.clone(),
+                response: Outgoing::new(reply, api::respond(create_response, &info)),
+            })
         }
         Err((reply, failure)) => {
             tracing::warn!(account, stream, %failure, "stream restore failed");
@@ -133,7 +158,7 @@ async fn receive(api: &Arc<Api>, local: &Arc<LocalStream>, client: &ReplyTo) -> 
             if let Some(reply) = reply {
                 answer(reply, api::refuse(create_response, &failure.into()));
             }
-            false
+            None
         }
     }
 }
