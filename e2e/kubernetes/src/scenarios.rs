@@ -141,6 +141,9 @@ const RECOVERY: &[Scenario] = &[
     shown("volumes in another namespace", |world| {
         Box::pin(copied_volumes::in_another_namespace(world))
     }),
+    shown("protected namespace rescued", |world| {
+        Box::pin(copied_volumes::rescued(world))
+    }),
     shown("backups and a lost namespace", |world| {
         Box::pin(backups::namespace_lost(world))
     }),
@@ -257,6 +260,9 @@ const ALL: &[Scenario] = &[
         Box::pin(links::edge(world))
     }),
     shown("standby promoted", |world| Box::pin(links::standby(world))),
+    shown("standby promoted beside its primary", |world| {
+        Box::pin(links::switchover(world))
+    }),
     shown("gateway between regions", |world| {
         Box::pin(links::gateway(world))
     }),

@@ -1,4 +1,4 @@
-//! The manual's restore from volumes and Secrets, into another namespace.
+//! The manual's restores from volumes and Secrets: into another namespace, and after a protected one was deleted.
 
 use anyhow::ensure;
 use async_nats::jetstream;
@@ -32,15 +32,7 @@ pub async fn in_another_namespace(world: &mut World) -> anyhow::Result<Outcome> 
         .await?;
     let secrets = list(&origin, "secrets").await?;
     let claims = list(&origin, "persistentvolumeclaims").await?;
-    let patch_volumes = async |spec: Value| {
-        for claim in &claims {
-            let volume = claim["spec"]["volumeName"].as_str().unwrap_or_default();
-            let change = json!({"spec": spec});
-            let command = format!("patch persistentvolume {volume} --patch {change}");
-            origin.kubectl(&command).await?;
-        }
-        anyhow::Ok(())
-    };
+    let patch_volumes = async |spec| patch_volumes(&origin, &claims, spec).await;
     patch_volumes(json!({"persistentVolumeReclaimPolicy": "Retain"})).await?;
     origin
         .kubectl("delete namespace volumes-origin --timeout=400s")
@@ -74,6 +66,86 @@ pub async fn in_another_namespace(world: &mut World) -> anyhow::Result<Outcome> 
         "volumes and Secrets copied to another namespace have all {MESSAGES} messages; the old credentials work until their \
          User is deleted"
     )))
+}
+
+/// As in docs/disaster-recovery.md.
+pub async fn rescued(world: &mut World) -> anyhow::Result<Outcome> {
+    const NAMESPACE: &str = "protected";
+    let place = Place::create(world, NAMESPACE).await?;
+    let clusters = place.objects(CLUSTER);
+    let protect = async |is_protected: bool| {
+        let change = json!({"spec": {"deletionProtection": is_protected}});
+        clusters.patch(BROKERS, change).await
+    };
+    place.apply("cluster.yaml", &[]).await?;
+    protect(true).await?;
+    place.apply("orders.yaml", &[]).await?;
+    clusters.ready(LATER, BROKERS).await;
+    place.all_ready().await;
+    let former = place.credentials("clerk").await?;
+    let context = jetstream::new(place.session(BROKERS, &former).await?.client);
+    let ledger = e2e::Ledger::default();
+    ledger
+        .publish_all(&context, "orders.placed", MESSAGES)
+        .await;
+    drop(context);
+
+    place
+        .kubectl(&format!("delete namespace {NAMESPACE} --wait=false"))
+        .await?;
+    let advice = clusters
+        .says(LATER, BROKERS, "Stalled", "NamespaceTerminating")
+        .await;
+    place
+        .kubectl("wait pods --all --for=delete --timeout=300s")
+        .await?;
+    let secrets = list(&place, "secrets -l weir.dev/protected").await?;
+    let claims = list(&place, &format!("pvc -l weir.dev/cluster={BROKERS}")).await?;
+    let patch_volumes = async |spec| patch_volumes(&place, &claims, spec).await;
+    patch_volumes(json!({"persistentVolumeReclaimPolicy": "Retain"})).await?;
+    protect(false).await?;
+    place
+        .kubectl(&format!(
+            "delete namespace {NAMESPACE} --ignore-not-found --timeout=400s"
+        ))
+        .await?;
+
+    let place = Place::create(world, NAMESPACE).await?;
+    patch_volumes(json!({"claimRef": null})).await?;
+    for object in secrets.iter().chain(&claims) {
+        let mut copy = copy(object);
+        copy["metadata"]["annotations"] = json!({});
+        place.apply_text(&copy.to_string()).await?;
+    }
+    place.apply("orders.yaml", &[]).await?;
+    place.apply("cluster.yaml", &[]).await?;
+    protect(true).await?;
+    clusters.ready(LATER, BROKERS).await;
+    place.all_ready().await;
+    let credentials = place.credentials("clerk").await?;
+    let context = jetstream::new(place.session(BROKERS, &credentials).await?.client);
+    ledger.check(&e2e::read_stream(&context, STREAM_NAME).await);
+
+    patch_volumes(json!({"persistentVolumeReclaimPolicy": "Delete"})).await?;
+    protect(false).await?;
+    place
+        .kubectl(&format!("delete namespace {NAMESPACE} --wait=false"))
+        .await?;
+    Ok(Outcome::Passed(format!(
+        "{} Secrets and {} volumes outlast the deletion and bring back all {MESSAGES} messages; the Cluster said: {advice}",
+        secrets.len(),
+        claims.len()
+    )))
+}
+
+async fn patch_volumes(place: &Place<'_>, claims: &[Value], spec: Value) -> anyhow::Result<()> {
+    for claim in claims {
+        let volume = claim["spec"]["volumeName"].as_str().unwrap_or_default();
+        let change = json!({"spec": spec});
+        let command = format!("patch persistentvolume {volume} --patch {change}");
+        place.kubectl(&command).await?;
+    }
+    Ok(())
 }
 
 async fn list(place: &Place<'_>, plural: &str) -> anyhow::Result<Vec<Value>> {

@@ -67,9 +67,19 @@ pub async fn edge(world: &mut World) -> anyhow::Result<Outcome> {
     )))
 }
 
-pub async fn standby(world: &mut World) -> anyhow::Result<Outcome> {
-    let site = Site::new(world, "standby", &["hub", "standby"]).await?;
+async fn with_standby<'a>(world: &'a World, namespace: &'static str) -> anyhow::Result<Site<'a>> {
+    let site = Site::new(world, namespace, &[]).await?;
+    site.create(&["hub", "standby"]).await?;
+    // Its source is in edge.yaml, so it would never be ready.
+    site.objects(STREAM).delete("all-sales").await?;
+    site.objects(STREAM).gone("all-sales").await;
+    site.all_ready().await?;
     site.linked("standby").await;
+    Ok(site)
+}
+
+pub async fn standby(world: &mut World) -> anyhow::Result<Outcome> {
+    let site = with_standby(world, "standby").await?;
     let primary = site.connect("hub", "office").await;
     let standby = site.connect("standby", "standby-office").await;
     publish(&primary, "payments.card", 1..=20).await;
@@ -80,19 +90,7 @@ pub async fn standby(world: &mut World) -> anyhow::Result<Outcome> {
     site.change("hub", json!({"hibernated": true})).await?;
     let clusters = site.objects(CLUSTER);
     let outage = clusters.says(SOON, "standby", LINKS, "Disconnected").await;
-    site.change("standby", json!({"leafnodeRemotes": null}))
-        .await?;
-    let applied = [
-        "wait",
-        "--for=condition=ConfigApplied",
-        "--timeout=5m",
-        "cluster.weir.dev/standby",
-    ];
-    site.kubectl(&applied).await?;
-    let streams = site.objects(STREAM);
-    let promotion = json!({"spec": {"mirror": null, "subjects": ["payments.>"]}});
-    streams.patch("standby-payments", promotion).await?;
-    streams.ready(SOON, "standby-payments").await;
+    site.promote().await?;
     // The first is a retry of what the primary acknowledged.
     publish(&standby, "payments.card", 20..=40).await;
     holds(&standby, "PAYMENTS", 40).await?;
@@ -101,6 +99,23 @@ pub async fn standby(world: &mut World) -> anyhow::Result<Outcome> {
     Ok(Outcome::Passed(format!(
         "the promoted mirror continues at sequence 21 and drops a retry; the loss of the primary read: {outage}"
     )))
+}
+
+pub async fn switchover(world: &mut World) -> anyhow::Result<Outcome> {
+    let site = with_standby(world, "switchover").await?;
+    let primary = site.connect("hub", "office").await;
+    let standby = site.connect("standby", "standby-office").await;
+    publish(&primary, "payments.card", 1..=20).await;
+    holds(&standby, "PAYMENTS", 20).await?;
+    site.promote().await?;
+    publish(&standby, "payments.card", 21..=40).await;
+    holds(&standby, "PAYMENTS", 40).await?;
+    holds(&primary, "PAYMENTS", 20).await?;
+    site.remove().await?;
+    Ok(Outcome::Passed(
+        "after the promotion only the standby stores its publishes, although the primary runs"
+            .to_owned(),
+    ))
 }
 
 pub async fn gateway(world: &mut World) -> anyhow::Result<Outcome> {
@@ -135,6 +150,24 @@ pub async fn gateway(world: &mut World) -> anyhow::Result<Outcome> {
 }
 
 impl Site<'_> {
+    /// The manual's steps, without a pause between them.
+    async fn promote(&self) -> anyhow::Result<()> {
+        self.change("standby", json!({"leafnodeRemotes": null}))
+            .await?;
+        let applied = [
+            "wait",
+            "--for=condition=ConfigApplied",
+            "--timeout=5m",
+            "cluster.weir.dev/standby",
+        ];
+        self.kubectl(&applied).await?;
+        let streams = self.objects(STREAM);
+        let promotion = json!({"spec": {"mirror": null, "subjects": ["payments.>"]}});
+        streams.patch("standby-payments", promotion).await?;
+        streams.ready(SOON, "standby-payments").await;
+        Ok(())
+    }
+
     async fn linked(&self, cluster: &str) {
         let clusters = self.objects(CLUSTER);
         clusters.says(SOON, cluster, LINKS, "Connected").await;

@@ -30,10 +30,19 @@ impl<'a> Site<'a> {
 
     /// Waits until they are ready.
     pub async fn apply(&self, examples: &[&str]) -> anyhow::Result<()> {
+        self.create(examples).await?;
+        self.all_ready().await
+    }
+
+    pub async fn create(&self, examples: &[&str]) -> anyhow::Result<()> {
         for example in examples {
             let file = self.world.path(&format!("examples/{example}.yaml"));
             self.kubectl(&["apply", "-f", &file]).await?;
         }
+        Ok(())
+    }
+
+    pub async fn all_ready(&self) -> anyhow::Result<()> {
         for kind in [CLUSTER, USER, STREAM] {
             for name in self.objects(kind).names().await? {
                 self.objects(kind).ready(LATER, &name).await;
