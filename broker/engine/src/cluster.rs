@@ -7,6 +7,7 @@ pub(crate) mod candidates;
 pub(crate) mod dead_letters;
 mod desired;
 pub(crate) mod drift;
+pub(crate) mod exclusion;
 mod foreign;
 pub(crate) mod info;
 mod leaderless;
@@ -30,7 +31,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::env::Env;
 use crate::meta::ServerFacts;
-use crate::peer::{Lineage, rpc};
+use crate::peer::{Exclusion, Lineage, rpc};
 use crate::tasks::Tasks;
 use meta_group::MetaGroup;
 pub(crate) use registry::Registry;
@@ -44,6 +45,8 @@ pub struct Cluster {
     pub(crate) registry: Registry,
     /// Set once the server is part of its cluster and the meta group runs.
     pub(crate) ready: watch::Sender<bool>,
+    /// Set while the server is no longer a member.
+    pub(crate) exclusion: watch::Sender<Option<Exclusion>>,
     /// `None` on a standalone server.
     name: RwLock<Option<String>>,
     /// A standalone server's cluster name in a super-cluster.
@@ -70,6 +73,7 @@ impl Cluster {
             meta,
             registry: Registry::default(),
             ready: watch::Sender::new(false),
+            exclusion: watch::Sender::new(None),
             peers_up: Mutex::default(),
             leaderless: leaderless::Leaderless::default(),
             formation: Mutex::default(),
@@ -102,7 +106,11 @@ impl Cluster {
     }
 
     pub fn is_ready(&self) -> bool {
-        *self.ready.borrow()
+        *self.ready.borrow() && self.exclusion().is_none()
+    }
+
+    pub(crate) fn exclusion(&self) -> Option<Exclusion> {
+        *self.exclusion.borrow()
     }
 
     /// Renames the cluster. Does nothing on a standalone server.

@@ -42,7 +42,7 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::api::{self, Api};
 use crate::cluster::meta_group::{Change, MetaGroup};
-use crate::cluster::{Cluster, membership};
+use crate::cluster::{Cluster, exclusion, membership};
 use crate::env::{Env, Offer};
 use crate::meta::{META_GROUP, ServerFacts};
 use crate::peer::Lineage;
@@ -219,6 +219,7 @@ impl Engine {
         let (api, quotas) = (|| self.api.clone(), || self.quotas.clone());
         self.cluster.announce_fenced_stores();
         let votes = clocks::compare(&self.cluster).await;
+        exclusion::check(&self.cluster).await;
         let reconciler =
             Reconciler::start(api(), quotas(), self.streams_changed.clone(), changes).await;
         usage::settle_offer(&self.cluster);
@@ -233,6 +234,7 @@ impl Engine {
         tasks.spawn(repacking::run(cluster()));
         if self.env().is_clustered() {
             tasks.spawn(membership::run(cluster()));
+            tasks.spawn(exclusion::run(cluster()));
             tasks.spawn(waiting_pulls::run(cluster()));
             tasks.spawn(recovery::streams::run(cluster(), self.api.losses.clone()));
         }

@@ -63,7 +63,9 @@ pub(crate) fn problem(cluster: &Cluster, key: &StreamKey) -> Option<ReplicaProbl
             return Some(ReplicaProblem::Offline(reason.text.clone()));
         }
         (Some(Drift::Failed(reason)), _) => return Some(ReplicaProblem::Failed(reason.clone())),
-        (Some(Drift::Unassigned { .. }), _) | (_, None) => return Some(ReplicaProblem::Missing),
+        (Some(Drift::Excluded | Drift::Unassigned { .. }), _) | (_, None) => {
+            return Some(ReplicaProblem::Missing);
+        }
         (_, Some(local)) => local,
     };
     if let Some(group) = local.replica.group() {

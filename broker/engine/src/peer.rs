@@ -8,5 +8,5 @@ pub mod rpc;
 
 pub use forwarded::{BatchId, Forwarded, ForwardedRequest, Reader, RequestKey, WaitingPulls};
 pub use hello::{Hello, Lineage};
-pub use replies::{AccountReport, DeadLetterReceipt, GroupReports, LogEnd, MessageCopy};
+pub use replies::{AccountReport, DeadLetterReceipt, Exclusion, GroupReports, LogEnd, MessageCopy};
 pub use rpc::{Request, Rpc, UnsupportedRpc};

@@ -209,6 +209,9 @@ fn invalid_operators(operators: &[Value], now_s: i64) -> Option<String> {
 
 fn look_at_meta(engine: &Engine, found: &mut Found) {
     let kind = ProblemKind::Jetstream;
+    if let Some(exclusion) = engine.exclusion() {
+        return found.add_plain(UNAVAILABLE, kind, exclusion.to_string());
+    }
     if !engine.is_ready() {
         return found.add_plain(UNAVAILABLE, kind, "JetStream is still recovering streams");
     }

@@ -35,10 +35,9 @@ impl Formation {
     }
 
     /// A removal counts when it happens, not when it is read again from the log after a restart: no
-    /// roster is known then.
+    /// roster is known then. The roster lags, so it need not show the server.
     pub(super) fn removed(&mut self, node: NodeId) {
-        let roster = self.roster.iter().flat_map(Roster::values);
-        if roster.copied().any(|member| member == node) {
+        if self.roster.is_some() {
             self.removed.insert(node, self.now_ms);
         }
     }

@@ -561,6 +561,11 @@ fn a_server_that_was_removed_while_it_runs_stays_out_for_a_while() {
     member.on_event(Event::Roster(without), 1250);
     assert!(!asks(&mut member, 1500) && !asks(&mut member, 1000 + STAYS_OUT_MS - 1));
     assert!(asks(&mut member, 1000 + STAYS_OUT_MS));
+    member.on_event(Event::Removed(other), 2 * STAYS_OUT_MS);
+    assert!(
+        !asks(&mut member, 2 * STAYS_OUT_MS),
+        "the roster does not show it"
+    );
 }
 
 #[test]

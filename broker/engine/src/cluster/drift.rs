@@ -15,6 +15,8 @@ use crate::replica::Replica;
 /// The first difference between a stream's replica on this server and its assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Drift {
+    /// The replica is open, but this server is no longer a member, so its meta state says nothing.
+    Excluded,
     /// This group's replica is here, but its stream is deleted or assigned to other servers.
     Unassigned { group: u64 },
     /// The replica is out of service, and waits for its next recovery attempt.
@@ -45,6 +47,9 @@ pub(crate) fn streams(cluster: &Cluster) -> BTreeSet<StreamKey> {
 /// `None` if the stream is as the meta state says. It never waits for a replica's state, which a long apply may hold.
 pub(crate) fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
     let local = cluster.registry.get(&key.0, &key.1);
+    if cluster.exclusion().is_some() {
+        return local.map(|_| Drift::Excluded);
+    }
     let offline = cluster.registry.offline.get(key);
     let (assigned, is_outdated) = cluster.meta.read(|meta| {
         let stream = meta.stream(&key.0, &key.1);

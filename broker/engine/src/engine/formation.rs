@@ -12,11 +12,11 @@ use consensus::{NodeId, Start as GroupStart};
 use tokio::sync::mpsc;
 
 use super::Engine;
-use crate::cluster::Cluster;
 use crate::cluster::membership::{admit, tell};
 use crate::cluster::meta_group::Change;
+use crate::cluster::{Cluster, exclusion};
 use crate::identity::store_identity;
-use crate::peer::{Lineage, rpc};
+use crate::peer::{Exclusion, Lineage, rpc};
 use crate::recovery::{self, migration};
 
 /// The interval at which requests are repeated.
@@ -186,14 +186,8 @@ impl Driver {
             Action::Refuse(node, refusal) => {
                 tracing::error!(peer = %node, %refusal, "refused to admit server to the JetStream cluster");
             }
-            Action::Replaced { by } => {
-                tracing::error!(
-                    %by,
-                    "another server with the same name replaced this one while it was offline; \
-                     JetStream stays disabled on this server: empty the store directory and \
-                     choose another server_name"
-                );
-                self.engine.cluster.ready.send_replace(false);
+            Action::Replaced { .. } => {
+                exclusion::set(&self.engine.cluster, Some(Exclusion::Replaced));
             }
         }
     }

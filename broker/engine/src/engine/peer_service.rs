@@ -5,7 +5,7 @@ use consensus::{GroupId, NodeId};
 
 use super::{Engine, dead_letters, formation, upgrade};
 use crate::api;
-use crate::cluster::read_index;
+use crate::cluster::{exclusion, read_index};
 use crate::health::stop_safety;
 use crate::peer::{Request, Rpc, UnsupportedRpc};
 use crate::recovery;
@@ -37,6 +37,7 @@ impl Engine {
             Request::Time(rpc) => rpc.reply(super::clocks::vote(env)),
             Request::TrustedTime(rpc) => rpc.reply(env.clock.read().trusted_ns()),
             Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(&cluster.meta).await),
+            Request::IsExcluded(rpc) => rpc.reply(exclusion::judge(cluster, from, &rpc.name).await),
             Request::ReportGroups(rpc) => {
                 rpc.reply(stop_safety::report_groups(cluster, rpc.node).await)
             }

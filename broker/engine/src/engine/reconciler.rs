@@ -102,10 +102,16 @@ impl Reconciler {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut count = 0u32;
+        let mut exclusion = self.cluster.exclusion.subscribe();
         loop {
             tokio::select! {
                 biased;
                 Some(finished) = self.finished.1.recv() => self.finish(finished).await,
+                Ok(()) = exclusion.changed() => {
+                    // The replicas that an exclusion closes may have been deleted by the time it ends.
+                    self.has_deleted_orphans = false;
+                    self.resync().await;
+                }
                 _ = ticks.tick() => {
                     count = count.wrapping_add(1);
                     self.tick(count.is_multiple_of(TICKS_PER_RESYNC)).await;
@@ -135,6 +141,10 @@ impl Reconciler {
             self.receive_all();
             let is_assigned = |it: &Assignment| it.is_held_by(cluster.env.node());
             match (drift, stream, local) {
+                (Drift::Excluded, _, Some(local)) => {
+                    registry.remove(key);
+                    local.replica.close().await;
+                }
                 // A lagging meta state may miss that the stream has moved back, and that this replica votes again.
                 (Drift::Unassigned { group }, Some(stream), _)
                     if stream.group == group && (meta == Meta::MayLag || is_assigned(&stream)) =>

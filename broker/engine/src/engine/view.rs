@@ -35,6 +35,11 @@ impl Engine {
         self.cluster.is_ready()
     }
 
+    /// Why this server is no longer a member of its cluster, if it is not.
+    pub fn exclusion(&self) -> Option<crate::peer::Exclusion> {
+        self.cluster.exclusion()
+    }
+
     pub fn store_state(&self) -> StoreState {
         self.cluster.store_state()
     }

@@ -72,3 +72,22 @@ pub struct GroupReports {
     #[serde(default)]
     pub is_full: bool,
 }
+
+/// Why a server is no longer a member of its cluster.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, thiserror::Error,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Exclusion {
+    #[error(
+        "this server was removed from the JetStream cluster and serves no streams; unless it is stopped, \
+         it joins again five minutes after the removal"
+    )]
+    Removed,
+    #[error(
+        "another server with the same name replaced this one while it was offline; \
+         JetStream stays disabled on this server: empty the store directory and \
+         choose another server_name"
+    )]
+    Replaced,
+}

@@ -17,8 +17,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::{
-    AccountReport, BatchId, DeadLetterReceipt, Forwarded, ForwardedRequest, GroupReports, LogEnd,
-    MessageCopy, RequestKey, WaitingPulls,
+    AccountReport, BatchId, DeadLetterReceipt, Exclusion, Forwarded, ForwardedRequest,
+    GroupReports, LogEnd, MessageCopy, RequestKey, WaitingPulls,
 };
 use crate::env::PeerCalls;
 use crate::level::Level;
@@ -125,6 +125,8 @@ rpcs! {
     "trusted_time": TrustedTime {} -> i64;
     /// The meta group's read index; `None` unless the callee is its leader.
     "meta_index": MetaReadIndex {} -> Option<u64>;
+    /// Whether the caller, which has this name, is no longer a member. Only from feature level 3.
+    "excluded": IsExcluded { name: String } -> Option<Exclusion>;
     /// The state of the groups that `node` belongs to, for the safe-to-stop check.
     "reliance": ReportGroups { node: NodeId } -> GroupReports;
 

@@ -6,6 +6,7 @@ mod clocks;
 mod copying;
 mod damage;
 mod dead_letters;
+mod exclusion;
 mod handover;
 mod interruptions;
 mod jepsen;
