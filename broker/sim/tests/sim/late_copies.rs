@@ -4,7 +4,10 @@ use engine::bus::Outgoing;
 use serde_json::{Value, json};
 use sim::cluster::Cluster;
 use sim::network::{Kind, Way};
-use sim::scenario::{PATIENCE, client, perform, play, publish, until_ready, until_serving};
+use sim::run::Plan;
+use sim::scenario::{
+    PATIENCE, client, perform, play, play_plan, publish, system_client, until_ready, until_serving,
+};
 use tokio::time::Instant;
 
 fn config(max_msgs: u64) -> Value {
@@ -83,6 +86,37 @@ fn a_late_update_reverts_no_newer_one() {
             .await;
         };
         let info = deliver_late(cluster, "STREAM.UPDATE.S", config(20), newer).await;
+        assert_eq!(info["config"]["max_msgs"], 30);
+    });
+}
+
+/// The client's cluster relays a request a second time if its meta leader changes.
+#[test]
+fn an_update_that_another_cluster_relays_twice_reverts_no_newer_one() {
+    let plan = Plan {
+        clusters: 2,
+        ..Plan::administration_of(1, 3)
+    };
+    play_plan(&plan, async |cluster| {
+        for node in cluster.nodes() {
+            cluster.start(node);
+        }
+        until_ready(cluster).await;
+        let mut near = client(cluster, "near").at_site(1);
+        perform(&mut near, "STREAM.CREATE.S", &config(10)).await;
+        until_serving(cluster, "S").await;
+        let (system, broker) = (system_client(cluster), cluster.nodes_at(1)[0]);
+        let mut relayed = system.listen(broker, "$JS.FED.API.*".to_owned());
+        tokio::time::sleep(sim::network::PROPAGATION).await;
+        let mut far = client(cluster, "far").at_site(0);
+        perform(&mut far, "STREAM.UPDATE.S", &config(20)).await;
+        let copy = relayed.next(Instant::now() + PATIENCE).await;
+        let copy = copy.expect("the update is relayed");
+
+        perform(&mut near, "STREAM.UPDATE.S", &config(30)).await;
+        system.publish(broker, &Outgoing::new(copy.subject, copy.payload));
+        tokio::time::sleep(PATIENCE).await;
+        let info = perform(&mut near, "STREAM.INFO.S", &json!({})).await;
         assert_eq!(info["config"]["max_msgs"], 30);
     });
 }
