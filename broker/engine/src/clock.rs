@@ -83,6 +83,8 @@ struct State {
     skew_ns: i64,
     stepped_ns: i64,
     unverified_ns: i64,
+    /// The highest skew that was trusted before a step, in this run or an earlier one.
+    highest_skew_ns: i64,
     /// The skew before a forward step, and the monotonic time at which its probation ends.
     probation: Option<(i64, i64)>,
     /// The time of the last run if the clock did not fit it at the start, and until when that counts against it.
@@ -130,8 +132,9 @@ impl State {
     }
 
     fn step(&mut self, step_ns: i64) {
+        let trusted_ns = self.skew_ns - self.doubt_ns();
+        self.highest_skew_ns = self.highest_skew_ns.max(trusted_ns);
         if step_ns > 0 {
-            let trusted_ns = self.skew_ns - self.doubt_ns();
             self.probation = Some((trusted_ns, self.monotonic_ns + CLOCK_PROBATION_NS));
             self.stepped_ns = self.stepped_ns.saturating_add(step_ns);
         }
@@ -210,19 +213,35 @@ impl SteadyClock {
         self.read().wall_ns
     }
 
-    /// Compares the clock with the time at which the broker last ran; whether they fit. Call it once, at the start.
-    pub fn resume(&self, recorded_ns: i64) -> bool {
+    /// Compares the clock with the time at which the broker last ran, and with the [setback](Self::setback_ns) then.
+    /// Returns whether they fit. Call it once, at the start.
+    pub fn resume(&self, recorded_ns: i64, setback_ns: i64) -> bool {
         let mut state = self.state.lock();
-        if can_follow(state.steady_ns, recorded_ns) {
+        state.highest_skew_ns = setback_ns;
+        let absence_ns = state.steady_ns.saturating_sub(recorded_ns);
+        let may_be_corrected = setback_ns > 0 && absence_ns >= setback_ns - CLOCK_TOLERANCE_NS;
+        if can_follow(state.steady_ns, recorded_ns) && !may_be_corrected {
             return true;
         }
         state.last_run = Some((recorded_ns, state.monotonic_ns + CLOCK_PROBATION_NS));
-        let absence_ns = state.steady_ns.saturating_sub(recorded_ns);
         if absence_ns > 0 {
             state.steady_ns = recorded_ns;
             state.step(absence_ns);
+        } else {
+            state.highest_skew_ns = setback_ns.saturating_sub(absence_ns);
         }
         false
+    }
+
+    /// How far the clock has been set back in all, less the forward steps that are trusted. A gap of that length before
+    /// the next start may be the clock's correction instead of downtime.
+    pub fn setback_ns(&self) -> i64 {
+        let state = self.state.lock();
+        let trusted_ns = state.skew_ns - state.doubt_ns();
+        match state.highest_skew_ns.saturating_sub(trusted_ns) {
+            ..=CLOCK_TOLERANCE_NS => 0,
+            setback_ns => setback_ns,
+        }
     }
 
     /// Replaces what is known of the peers' clocks: each minus [`monotonic_ns`](Self::monotonic_ns).

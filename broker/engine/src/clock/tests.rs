@@ -76,11 +76,11 @@ fn a_small_correction_backwards_is_absorbed_at_half_pace() {
 #[test]
 fn only_a_long_absence_is_a_step() {
     let (_, clock) = started_at(START + 20 * DAY);
-    assert!(clock.resume(START));
+    assert!(clock.resume(START, 0));
     assert_eq!(times(&clock), (20 * DAY, 20 * DAY, 0));
 
     let (_, clock) = started_at(START + 40 * DAY);
-    assert!(!clock.resume(START));
+    assert!(!clock.resume(START, 0));
     assert_eq!(times(&clock), (40 * DAY, 0, 40 * DAY));
     assert_eq!(clock.vote_ns(), None);
     clock.set_peers(vec![START + 40 * DAY]);
@@ -91,7 +91,7 @@ fn only_a_long_absence_is_a_step() {
 #[test]
 fn a_clock_behind_the_last_run_has_no_vote_until_it_is_set() {
     let (source, clock) = started_at(START - DAY);
-    clock.resume(START);
+    clock.resume(START, 0);
     assert_eq!(clock.vote_ns(), None);
     clock.set_peers(vec![START]);
     assert_eq!(clock.now_ns(), START, "even one peer outvotes it");
@@ -127,4 +127,34 @@ fn a_step_that_the_peers_do_not_take_never_shows() {
     source.step(DAY);
     assert_eq!(times(&clock), (0, 0, 0));
     assert!(clock.is_doubted());
+}
+
+#[test]
+fn setbacks_add_up_until_the_clock_is_corrected() {
+    let (source, clock) = started_at(START - DAY);
+    clock.resume(START, DAY);
+    source.step(-DAY);
+    clock.read();
+    assert_eq!(clock.setback_ns(), 3 * DAY);
+
+    let (_, clock) = started_at(START + 2 * DAY);
+    assert!(clock.resume(START, 3 * DAY), "too short for the correction");
+    assert_eq!(clock.setback_ns(), 3 * DAY);
+
+    let (source, clock) = started_at(START + 4 * DAY);
+    assert!(!clock.resume(START, 3 * DAY));
+    assert_eq!(times(&clock), (4 * DAY, 0, 4 * DAY));
+    source.pass(CLOCK_PROBATION_NS);
+    clock.read();
+    assert_eq!(clock.setback_ns(), 0);
+}
+
+#[test]
+fn a_step_that_is_taken_back_is_no_setback() {
+    let (source, clock) = started_at(START);
+    for step_ns in [DAY, -DAY] {
+        source.step(step_ns);
+        clock.read();
+    }
+    assert_eq!(clock.setback_ns(), 0);
 }

@@ -1,7 +1,7 @@
 //! Checks this broker's clock against its last run and its peers, and has the streams that it leads follow it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +20,8 @@ use crate::peer::rpc;
 
 const FORMAT: Format = Format::new("clock file", 1);
 const FILE: &str = "clock";
+/// Beside [`FILE`], which older releases read as one number.
+const SETBACK_FILE: &str = "clock-setback";
 const FILE_BYTES_MAX: u64 = 4096;
 const SECOND_NS: i64 = 1_000_000_000;
 /// How often the time is written to the clock file.
@@ -45,8 +47,9 @@ pub(super) fn check_format(fs: &dyn FileSystem, store_dir: &Path) -> Result<(), 
 
 /// Compares the clock with the time at which this broker last ran.
 pub(super) fn resume(env: &Env) {
-    if let Some(recorded_ns) = recorded_ns(env)
-        && !env.clock.resume(recorded_ns)
+    let setback_ns = read_ns(env, SETBACK_FILE).unwrap_or(0);
+    if let Some(recorded_ns) = read_ns(env, FILE)
+        && !env.clock.resume(recorded_ns, setback_ns)
     {
         tracing::warn!(
             gap_seconds = env.now_ns().saturating_sub(recorded_ns) / SECOND_NS,
@@ -71,7 +74,7 @@ pub(super) async fn compare(cluster: &Arc<Cluster>) -> Votes {
         // Below level 3 a stream cannot leave time out.
         Err(_) if env.level.get() < Level::V3 => {}
         Err(_) => {
-            if let Some(recorded_ns) = recorded_ns(env) {
+            if let Some(recorded_ns) = read_ns(env, FILE) {
                 env.clock.verify_downtime(recorded_ns);
                 votes.is_downtime_open = true;
             }
@@ -115,6 +118,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut votes: Votes) {
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut next_record, mut reported) = (Instant::now(), Report::default());
+    let mut recorded_setback_ns = read_ns(env, SETBACK_FILE).unwrap_or(0);
     loop {
         ticks.tick().await;
         let peers = peers_up(&cluster);
@@ -131,10 +135,19 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut votes: Votes) {
         let streams_off = lags.iter().filter(|lag_ns| **lag_ns != 0).count();
         env.clock.set_streams_off(streams_off);
         reported = reported.update(now, streams_off);
+        let setback_ns = env.clock.setback_ns();
+        let is_due = Instant::now() >= next_record || setback_ns != recorded_setback_ns;
         // The next start must not take a step for downtime while a stream has yet to account for it.
-        if Instant::now() >= next_record && lags.iter().all(|lag_ns| *lag_ns <= 0) {
-            record(env, now.trusted_ns()).await;
-            next_record = Instant::now() + RECORD_INTERVAL;
+        if is_due && lags.iter().all(|lag_ns| *lag_ns <= 0) {
+            // A crash between the writes leaves the larger setback.
+            if setback_ns > recorded_setback_ns {
+                write_ns(env, SETBACK_FILE, setback_ns).await;
+            }
+            write_ns(env, FILE, now.trusted_ns()).await;
+            if setback_ns < recorded_setback_ns {
+                write_ns(env, SETBACK_FILE, setback_ns).await;
+            }
+            (next_record, recorded_setback_ns) = (Instant::now() + RECORD_INTERVAL, setback_ns);
         }
     }
 }
@@ -237,20 +250,18 @@ impl Report {
     }
 }
 
-fn file(env: &Env) -> PathBuf {
-    env.options.store_dir.join(FILE)
-}
-
-/// The time in the clock file; without it the clock is taken as it is.
-fn recorded_ns(env: &Env) -> Option<i64> {
-    let text = read_either_copy(&*env.fs, &file(env), FILE_BYTES_MAX).ok()?;
+/// The number in a clock file; without it the clock is taken as it is.
+fn read_ns(env: &Env, file: &str) -> Option<i64> {
+    let path = env.options.store_dir.join(file);
+    let text = read_either_copy(&*env.fs, &path, FILE_BYTES_MAX).ok()?;
     std::str::from_utf8(&text).ok()?.parse().ok()
 }
 
-async fn record(env: &Arc<Env>, time_ns: i64) {
+async fn write_ns(env: &Arc<Env>, file: &str, ns: i64) {
+    let path = env.options.store_dir.join(file);
     let (env, consensus) = (env.clone(), env.consensus.clone());
     let write = move || {
-        let written = write_file_twice(&*env.fs, &file(&env), time_ns.to_string().as_bytes());
+        let written = write_file_twice(&*env.fs, &path, ns.to_string().as_bytes());
         written.map_err(MachineError::new)
     };
     if let Err(error) = consensus.blocking(write).await {

@@ -318,6 +318,27 @@ fn messages_live_for_max_age_when_a_stopped_broker_s_clock_is_corrected() {
     }
 }
 
+/// A stream knows only its last step, and none from before its creation.
+#[test]
+fn a_setback_is_remembered_across_restarts() {
+    for (brokers, is_recreated) in [(1, true), (1, false), (3, true)] {
+        play(brokers, 0, async |site| {
+            site.restart_at(-14 * HOUR).await;
+            if is_recreated {
+                let config = site.api("STREAM.INFO.S", Value::Null).await["config"].take();
+                site.api("STREAM.DELETE.S", Value::Null).await;
+                site.api("STREAM.CREATE.S", config).await;
+            } else {
+                site.publish().await;
+                site.restart_at(-15 * HOUR).await;
+            }
+            let sent = site.publish().await;
+            site.restart_at(0).await;
+            site.expect_expiry(sent, MAX_AGE, 2 * SETTLE).await;
+        });
+    }
+}
+
 #[test]
 fn a_clock_that_is_ahead_for_a_while_removes_and_fires_nothing() {
     for (brokers, offset_ns) in [(1, YEAR), (1, 45 * SECOND), (3, YEAR)] {
