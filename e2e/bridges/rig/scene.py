@@ -82,7 +82,9 @@ class Scene:
         flow, bridge = self.flow, self.bridge
         flow.timestamp = int(time.time() * 1000) - HOUR_MILLIS
         flow.send(4 * STEP)
-        known = [(it["reason"], it["range"]) for it in read_record(self.rig).get("history", {}).get("gaps", [])]
+        # A bridge from a queue has no record.
+        record = {} if self.direction in ["rabbitmq-in", "jms-in"] else read_record(self.rig)
+        known = record.get("history", {}).get("gaps", [])
         bridge.spec["source"], bridge.spec["sink"] = flow.ends()
         bridge.start()
         flow.finish(exactly_once=self.direction in EXACTLY_ONCE and not repeats)
