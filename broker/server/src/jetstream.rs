@@ -34,6 +34,7 @@ use crate::{memory, routes, system_account};
 mod default_store;
 mod federation;
 mod foreign;
+mod incomplete;
 mod recovery;
 
 pub use default_store::DefaultStore;
@@ -190,6 +191,7 @@ fn open_store(
         .create_dir_all(store_dir)
         .with_context(|| format!("could not create storage directory {}", store_dir.display()))?;
     foreign::refuse(&DiskFs, store_dir)?;
+    incomplete::refuse(&DiskFs, store_dir)?;
     let fs = disk(&options.jetstream, store_dir)?;
     engine::check_store(&*fs, store_dir)?;
     let identity = engine::load_identity(&*fs, store_dir, rand::random())?;
