@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::capacity::{self, Consumers, Footprint};
 use super::{
-    Conflict, Existing, RUN_KEY, Restore, RestoreOptions, Restored, Until, is_used, moment, probes,
+    Conflict, Existing, RUN_KEY, Restore, RestoreOptions, Restored, Until, is_used, moment,
 };
 use crate::account::StreamInfo;
 use crate::catalog::Chosen;
@@ -339,7 +339,8 @@ impl<'a> Restore<'a> {
             .max()?;
         let most = steps.iter().map(|step| step.snapshot_bytes()).max()?;
         let most = most.min(CHUNK_BYTES_MAX as u64) as usize;
-        let Some(chunk_bytes) = probes::chunk_bytes(account, least, most).await else {
+        let Some(chunk_bytes) = client::payload::chunk_bytes(&account.api, least, most).await
+        else {
             return Some(format!("its payload limit is below {least} bytes: {name}"));
         };
         for step in steps {

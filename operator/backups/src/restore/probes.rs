@@ -1,88 +1,15 @@
-//! Finds out by trying what servers do not report: how large a request may be, and whether a stream can be placed.
+//! Finds out by trying whether a stream can be placed, which servers do not report.
 
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
-
-use async_nats::Request;
-use client::{RequestError, codes, request};
+use client::{RequestError, codes};
 use serde_json::{Value, json};
 
 use crate::Account;
 use crate::format::new_id;
 
-/// Servers give a restore up after about 4 s without a chunk.
-const REQUEST_TIME_MAX: Duration = Duration::from_secs(1);
-/// One failure may be a stall or an unrelated reconnect.
-const SIZE_ATTEMPTS: u32 = 2;
-const RECONNECT_POLL: Duration = Duration::from_millis(20);
 /// The reservation of a probe stream, for accounts that require one.
 const PROBE_BYTES: i64 = 1024;
 /// Placement errors that the deletion of the replaced stream may end.
 const CAPACITY_ERRORS: [&str; 2] = ["max_ha_assets", "insufficient storage"];
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Passage {
-    Prompt,
-    /// As with a rate limit.
-    Slow,
-    /// As with a payload limit, for which servers close the connection.
-    Refused,
-}
-
-/// The size for a restore's chunks, from `least` to `most`. `None` if a request of `least` bytes is too large.
-///
-/// The client library knows only the server's payload limit, not the account's or the user's.
-pub(super) async fn chunk_bytes(account: &Account, least: usize, most: usize) -> Option<usize> {
-    let of_server = account.api.client.max_payload();
-    if least > of_server || passage(account, least).await == Passage::Refused {
-        return None;
-    }
-    let (mut bytes, most) = (least, most.min(of_server));
-    while bytes < most {
-        let next = most.min(bytes * 2);
-        if passage(account, next).await != Passage::Prompt {
-            break;
-        }
-        bytes = next;
-    }
-    Some(bytes)
-}
-
-async fn passage(account: &Account, bytes: usize) -> Passage {
-    let mut outcome = Passage::Refused;
-    for _ in 0..SIZE_ATTEMPTS {
-        outcome = send_padded(account, bytes).await;
-        if outcome == Passage::Prompt {
-            break;
-        }
-    }
-    outcome
-}
-
-/// Sends a request of this size that changes nothing.
-async fn send_padded(account: &Account, bytes: usize) -> Passage {
-    let client = &account.api.client;
-    let mut body = br#"{"subject":"weir.restore.probe"}"#.to_vec();
-    body.resize(bytes.max(body.len()), b' ');
-    let subject = format!("{}.STREAM.NAMES", account.api.api);
-    let statistics = client.statistics();
-    let connects = statistics.connects.load(Relaxed);
-    let reconnected = async {
-        while statistics.connects.load(Relaxed) == connects {
-            tokio::time::sleep(RECONNECT_POLL).await;
-        }
-    };
-    let started = tokio::time::Instant::now();
-    tokio::select! {
-        () = reconnected => Passage::Refused,
-        response = request(client, &subject, Request::new().payload(body.into())) => {
-            match response.is_ok() && started.elapsed() <= REQUEST_TIME_MAX {
-                true => Passage::Prompt,
-                false => Passage::Slow,
-            }
-        }
-    }
-}
 
 /// The part of a configuration that decides where a stream goes. `None` if any server will do.
 pub(super) fn placement_of(config: &Value) -> Option<Value> {
