@@ -49,7 +49,11 @@ pub(crate) async fn check(cluster: &Cluster) {
     if env.level.get() < Level::V3 || !(has_joined || cluster.exclusion().is_some()) {
         return;
     }
+    let Some(id) = cluster.lineage.borrow().cluster else {
+        return;
+    };
     let request = rpc::IsExcluded {
+        cluster: id,
         name: env.options.server_name.clone(),
     };
     let ask = |peer| rpc::call(&*env.peers, peer, &request, RPC_TIMEOUT);
@@ -60,12 +64,15 @@ pub(crate) async fn check(cluster: &Cluster) {
     }
 }
 
-/// Handles [`rpc::IsExcluded`]. Only a current meta state excludes a server.
-pub(crate) async fn judge(cluster: &Cluster, node: NodeId, name: &str) -> Option<Exclusion> {
+/// Handles [`rpc::IsExcluded`]. Only a current meta state of the server's own cluster excludes it.
+pub(crate) async fn judge(cluster: &Cluster, node: NodeId, request: &rpc::IsExcluded) -> Option<Exclusion> {
+    if cluster.lineage.borrow().cluster != Some(request.cluster) {
+        return None;
+    }
     let judge = || {
         let members = cluster.meta.group()?.members();
         let is_joining = members.voters.contains(&node) || members.learners.contains(&node);
-        cluster.meta.read(|meta| match meta.server_named(name) {
+        cluster.meta.read(|meta| match meta.server_named(&request.name) {
             _ if is_joining || is_listed(meta, node) => None,
             Some(_) => Some(Exclusion::Replaced),
             None => Some(Exclusion::Removed),

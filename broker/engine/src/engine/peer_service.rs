@@ -37,7 +37,7 @@ impl Engine {
             Request::Time(rpc) => rpc.reply(super::clocks::vote(env)),
             Request::TrustedTime(rpc) => rpc.reply(env.clock.read().trusted_ns()),
             Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(&cluster.meta).await),
-            Request::IsExcluded(rpc) => rpc.reply(exclusion::judge(cluster, from, &rpc.name).await),
+            Request::IsExcluded(rpc) => rpc.reply(exclusion::judge(cluster, from, rpc).await),
             Request::ReportGroups(rpc) => {
                 rpc.reply(stop_safety::report_groups(cluster, rpc.node).await)
             }

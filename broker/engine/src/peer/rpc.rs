@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use consensus::formation::ClusterId;
 use consensus::{NodeId, Release};
 use jetstream::ApiError;
 use jetstream::codec::{Damaged, Reader, Writer};
@@ -125,8 +126,8 @@ rpcs! {
     "trusted_time": TrustedTime {} -> i64;
     /// The meta group's read index; `None` unless the callee is its leader.
     "meta_index": MetaReadIndex {} -> Option<u64>;
-    /// Whether the caller, which has this name, is no longer a member. Only from feature level 3.
-    "excluded": IsExcluded { name: String } -> Option<Exclusion>;
+    /// Whether the caller, which has this name, is no longer a member of its cluster. Only from feature level 3.
+    "excluded": IsExcluded { cluster: ClusterId, name: String } -> Option<Exclusion>;
     /// The state of the groups that `node` belongs to, for the safe-to-stop check.
     "reliance": ReportGroups { node: NodeId } -> GroupReports;
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 use sim::broker::ACCOUNT;
 use sim::run::Plan;
-use sim::scenario::{ask, client, play_plan, publish, until, until_ready, until_serving};
+use sim::scenario::{PATIENCE, ask, client, perform, play_plan, publish, until, until_ready, until_serving};
 
 fn strangers() -> Plan {
     Plan {
@@ -90,5 +90,29 @@ fn servers_without_streams_form_a_cluster_as_if_they_were_fresh() {
         let config = json!({ "name": "S", "subjects": ["s"], "num_replicas": 3 });
         ask(&mut client, "STREAM.CREATE.S", &config).await;
         assert_eq!(publish(&mut client).await, 1);
+    });
+}
+
+#[test]
+fn two_stores_with_streams_stay_apart_and_both_keep_serving() {
+    play_plan(&strangers(), async |cluster| {
+        let stores = [(cluster.nodes()[0], "A"), (cluster.nodes()[1], "B")];
+        for (node, name) in stores {
+            let broker = cluster.broker(node).expect("it is there");
+            broker.start_alone().await.expect("it starts");
+            let (subject, config) = (format!("STREAM.CREATE.{name}"), json!({ "name": name }));
+            perform(&mut client(cluster, name), &subject, &config).await;
+            cluster.crash(node).await;
+        }
+        for (node, _) in stores {
+            cluster.start(node);
+        }
+        // Each asks the other whether it is still a member, more than once.
+        tokio::time::sleep(PATIENCE * 3).await;
+        for (node, name) in stores {
+            let engine = cluster.brokers[&node].engine().expect("it runs");
+            assert_eq!(engine.exclusion(), None);
+            assert!(engine.replica(ACCOUNT, name).is_some());
+        }
     });
 }
