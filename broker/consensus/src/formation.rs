@@ -102,12 +102,6 @@ pub enum Action {
     },
     /// Log this and close the route to the peer, after what was sent to it.
     Refuse(NodeId, Refusal),
-    /// Another server took the place of this one while it was away. Stop; with an empty store this
-    /// server may join again under another name.
-    Replaced {
-        /// Who has the name now.
-        by: NodeId,
-    },
 }
 
 /// One server's view of the founding of its cluster.
@@ -123,8 +117,6 @@ pub struct Formation {
     /// Since when a majority is connected.
     majority_since_ms: Option<u64>,
     roster: Option<Roster>,
-    /// Whether a roster has shown this server under its name.
-    was_on_roster: bool,
     /// Servers that were removed lately, and when.
     removed: BTreeMap<NodeId, u64>,
     is_join_only: bool,
@@ -152,7 +144,6 @@ impl Formation {
             attempt: None,
             majority_since_ms: None,
             roster: None,
-            was_on_roster: false,
             removed: BTreeMap::new(),
             is_join_only: false,
             started: false,

@@ -51,18 +51,6 @@ impl Formation {
 
     /// The meta group has new servers, or fewer.
     pub(super) fn new_roster(&mut self, roster: Roster) {
-        let node = self.identity.node;
-        let is_founder = self
-            .membership()
-            .is_some_and(|cluster| cluster.founders.contains(&node));
-        match roster.get(&self.settings.name) {
-            Some(holder) if *holder == node => self.was_on_roster = true,
-            Some(by) if self.was_on_roster || is_founder => {
-                self.actions.push(Action::Replaced { by: *by })
-            }
-            // A server that replaces another sees its predecessor while it catches up.
-            _ => {}
-        }
         if let Some(membership) = self.identity.cluster.clone() {
             let waiting = self.peers.iter().filter(|(peer, hello)| {
                 hello.as_ref().is_some_and(|hello| {

@@ -176,7 +176,6 @@ impl World {
                 }
                 self.disconnect(id, peer.0);
             }
-            Action::Replaced { .. } => self.crash(id),
         }
     }
 
@@ -589,32 +588,4 @@ fn a_member_that_joins_anew_is_let_in_although_its_greeting_was_lost() {
     world.event(2, Event::JoinsAnew, usize::MAX);
     world.settle(1);
     assert_eq!(world.rosters[&cluster].get("n2"), Some(&NodeId(2)));
-}
-
-#[test]
-fn a_replacement_does_not_take_its_predecessor_for_its_successor() {
-    let cluster = ClusterId(7);
-    let settings = Settings {
-        name: "n3".into(),
-        expected: 3,
-        settle_ms: 0,
-        cluster,
-    };
-    let founders = [1, 2, 3].map(NodeId).into();
-    let identity = Identity {
-        cluster: Some(Membership {
-            cluster,
-            founders,
-            fenced: BTreeSet::new(),
-        }),
-        ..Identity::fresh(NodeId(4))
-    };
-    let mut server = Formation::new(settings, identity);
-    let replaced = [3, 4, 5].map(NodeId).map(|by| {
-        let roster = Roster::from([("n3".to_owned(), by)]);
-        server
-            .on_event(Event::Roster(roster), 0)
-            .contains(&Action::Replaced { by })
-    });
-    assert_eq!(replaced, [false, false, true]);
 }

@@ -65,24 +65,30 @@ pub(crate) async fn check(cluster: &Cluster) {
 }
 
 /// Handles [`rpc::IsExcluded`]. Only a current meta state of the server's own cluster excludes it.
-pub(crate) async fn judge(cluster: &Cluster, node: NodeId, request: &rpc::IsExcluded) -> Option<Exclusion> {
+pub(crate) async fn judge(
+    cluster: &Cluster,
+    node: NodeId,
+    request: &rpc::IsExcluded,
+) -> Option<Exclusion> {
     if cluster.lineage.borrow().cluster != Some(request.cluster) {
         return None;
     }
     let judge = || {
         let members = cluster.meta.group()?.members();
         let is_joining = members.voters.contains(&node) || members.learners.contains(&node);
-        cluster.meta.read(|meta| match meta.server_named(&request.name) {
-            _ if is_joining || is_listed(meta, node) => None,
-            Some(_) => Some(Exclusion::Replaced),
-            None => Some(Exclusion::Removed),
-        })
+        cluster
+            .meta
+            .read(|meta| match meta.server_named(&request.name) {
+                _ if is_joining || is_listed(meta, node) => None,
+                Some(_) => Some(Exclusion::Replaced),
+                None => Some(Exclusion::Removed),
+            })
     };
     judge()?;
     read_index::catch_up(cluster).await.then(judge)?
 }
 
-pub(crate) fn set(cluster: &Cluster, exclusion: Option<Exclusion>) {
+fn set(cluster: &Cluster, exclusion: Option<Exclusion>) {
     if cluster.exclusion() == exclusion {
         return;
     }

@@ -12,11 +12,11 @@ use consensus::{NodeId, Start as GroupStart};
 use tokio::sync::mpsc;
 
 use super::Engine;
+use crate::cluster::Cluster;
 use crate::cluster::membership::{admit, tell};
 use crate::cluster::meta_group::Change;
-use crate::cluster::{Cluster, exclusion};
 use crate::identity::store_identity;
-use crate::peer::{Exclusion, Lineage, rpc};
+use crate::peer::{Lineage, rpc};
 use crate::recovery::{self, migration};
 
 /// The interval at which requests are repeated.
@@ -185,9 +185,6 @@ impl Driver {
             }
             Action::Refuse(node, refusal) => {
                 tracing::error!(peer = %node, %refusal, "refused to admit server to the JetStream cluster");
-            }
-            Action::Replaced { .. } => {
-                exclusion::set(&self.engine.cluster, Some(Exclusion::Replaced));
             }
         }
     }

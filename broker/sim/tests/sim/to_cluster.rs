@@ -3,7 +3,9 @@
 use serde_json::json;
 use sim::broker::ACCOUNT;
 use sim::run::Plan;
-use sim::scenario::{PATIENCE, ask, client, perform, play_plan, publish, until, until_ready, until_serving};
+use sim::scenario::{
+    PATIENCE, ask, client, perform, play_plan, publish, until, until_ready, until_serving,
+};
 
 fn strangers() -> Plan {
     Plan {
