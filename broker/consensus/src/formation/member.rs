@@ -34,12 +34,9 @@ impl Formation {
         }
     }
 
-    /// A removal counts when it happens, not when it is read again from the log after a restart: no
-    /// roster is known then. The roster lags, so it need not show the server.
+    /// The roster lags, so it need not show the server, and there may be none yet.
     pub(super) fn removed(&mut self, node: NodeId) {
-        if self.roster.is_some() {
-            self.removed.insert(node, self.now_ms);
-        }
+        self.removed.insert(node, self.now_ms);
     }
 
     fn stays_out(&mut self, node: NodeId) -> bool {
@@ -51,6 +48,16 @@ impl Formation {
 
     /// The meta group has new servers, or fewer.
     pub(super) fn new_roster(&mut self, roster: Roster) {
+        // A removal that was read from the log is over if the server has been admitted since.
+        let was_listed = |node| {
+            self.roster
+                .iter()
+                .flat_map(Roster::values)
+                .any(|it| it == node)
+        };
+        for node in roster.values().filter(|node| !was_listed(*node)) {
+            self.removed.remove(node);
+        }
         if let Some(membership) = self.identity.cluster.clone() {
             let waiting = self.peers.iter().filter(|(peer, hello)| {
                 hello.as_ref().is_some_and(|hello| {

@@ -547,10 +547,15 @@ fn a_server_that_was_removed_while_it_runs_stays_out_for_a_while() {
     };
     member.on_event(Event::Connected(other), 0);
     member.on_event(Event::Received(other, Message::Hello(hello)), 0);
-    // What the log tells of removals before a start.
     member.on_event(Event::Removed(other), 0);
     member.on_event(Event::Roster(without.clone()), 0);
-    assert!(asks(&mut member, 0), "it was removed long ago");
+    assert!(
+        !asks(&mut member, 0),
+        "it was removed before the first roster"
+    );
+    member.on_event(Event::Roster(everybody.clone()), 0);
+    member.on_event(Event::Roster(without.clone()), 0);
+    assert!(asks(&mut member, 0), "it was admitted after that removal");
     member.on_event(Event::Roster(everybody), 0);
     member.on_event(Event::Removed(other), 1000);
     assert!(

@@ -25,8 +25,6 @@ fn play(scenario: impl AsyncFnOnce(&mut Cluster, NodeId)) {
             cluster.start(node);
         }
         until_ready(cluster).await;
-        // Members update their rosters on a timer.
-        sleep(Duration::from_secs(1)).await;
         let holder = create(cluster).await;
         publish(&mut client(cluster, "first")).await;
         scenario(cluster, holder).await;
