@@ -398,11 +398,9 @@ impl Broker {
 
     fn ready_made_identity(&self) -> Identity {
         let mut identity = Identity::fresh(self.setup.node);
-        identity.cluster = Some(Membership {
-            cluster: ClusterId(READY_MADE + topology::site(self.setup.node)),
-            founders: self.setup.nodes.iter().copied().collect(),
-            fenced: Default::default(),
-        });
+        let id = ClusterId(READY_MADE + topology::site(self.setup.node));
+        let founders = self.setup.nodes.iter().copied().collect();
+        identity.cluster = Some(Membership::new(id, founders, Default::default()));
         identity
     }
 }

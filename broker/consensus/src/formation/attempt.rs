@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Action, Formation, Grant, Hello, Membership, Message};
+use super::{Action, Formation, Grant, Hello, Membership, Message, Roster};
 use crate::NodeId;
 
 /// How long founders may take to grant before the initiator gives up and picks anew.
@@ -15,6 +15,7 @@ const REDUCED_EXPECTED_MIN: usize = 2;
 #[derive(Debug)]
 pub(super) struct Attempt {
     grant: Grant,
+    founder_names: Roster,
     granted: BTreeSet<NodeId>,
     begun_ms: u64,
 }
@@ -78,10 +79,8 @@ impl Formation {
             return;
         }
         // Who granted to somebody else would deny; they join later.
-        let founders: BTreeSet<NodeId> = candidates
-            .into_values()
-            .filter(|node| self.is_free(*node))
-            .collect();
+        let mut founders = candidates;
+        founders.retain(|_, node| self.is_free(*node));
         if is_majority(founders.len(), expected) {
             self.begin_attempt(founders);
         }
@@ -97,19 +96,20 @@ impl Formation {
         }
     }
 
-    fn begin_attempt(&mut self, founders: BTreeSet<NodeId>) {
+    fn begin_attempt(&mut self, founder_names: Roster) {
         self.identity.attempt += 1;
         let grant = Grant {
             initiator: self.identity.node,
             initiator_name: self.settings.name.clone(),
             attempt: self.identity.attempt,
-            founders,
+            founders: founder_names.values().copied().collect(),
         };
         self.identity.grant = Some(grant.clone());
         self.persist();
         let granted = BTreeSet::from([self.identity.node]);
         self.attempt = Some(Attempt {
             grant,
+            founder_names,
             granted,
             begun_ms: self.now_ms,
         });
@@ -224,14 +224,15 @@ impl Formation {
         if attempt.granted != attempt.grant.founders {
             return;
         }
-        let founders = attempt.grant.founders.clone();
+        let membership = Membership {
+            cluster: self.settings.cluster,
+            founders: attempt.grant.founders.clone(),
+            founder_names: attempt.founder_names.clone(),
+            fenced: BTreeSet::new(),
+        };
         // Decided, so nothing is given back.
         self.attempt = None;
-        self.become_member(Membership {
-            cluster: self.settings.cluster,
-            founders,
-            fenced: BTreeSet::new(),
-        });
+        self.become_member(membership);
     }
 
     pub(super) fn denied(&mut self, number: u64) {

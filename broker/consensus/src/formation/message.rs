@@ -41,6 +41,9 @@ pub struct Membership {
     pub cluster: ClusterId,
     /// Its first members. The present ones are in its meta group.
     pub founders: BTreeSet<NodeId>,
+    /// The founders' names, for those that never get a record in the meta group. Release 0.1.0 stores none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub founder_names: Roster,
     /// The clusters that forced recoveries replaced with this one.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub fenced: BTreeSet<ClusterId>,
@@ -138,6 +141,22 @@ impl Message {
     /// From the wire; `None` if it is no message.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl Membership {
+    /// Of a cluster whose founders are known without a bootstrap.
+    pub fn new(
+        cluster: ClusterId,
+        founders: BTreeSet<NodeId>,
+        fenced: BTreeSet<ClusterId>,
+    ) -> Self {
+        Self {
+            cluster,
+            founders,
+            founder_names: Roster::new(),
+            fenced,
+        }
     }
 }
 

@@ -379,11 +379,7 @@ fn a_second_server_of_a_name_is_refused() {
 fn a_store_of_another_cluster_is_refused() {
     let mut world = World::new(1, 0);
     let cluster = world.members()[0].1;
-    let foreign = Membership {
-        cluster: ClusterId(5),
-        founders: BTreeSet::from([NodeId(7)]),
-        fenced: BTreeSet::new(),
-    };
+    let foreign = Membership::new(ClusterId(5), [NodeId(7)].into(), BTreeSet::new());
     let hello = Hello {
         name: "x".to_owned(),
         expected: 1,

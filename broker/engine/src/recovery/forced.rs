@@ -33,11 +33,7 @@ pub(crate) fn begin(
     }
     let former = Lineage::of(identity);
     fenced.extend(former.cluster.iter().chain(&former.fenced));
-    identity.cluster = Some(Membership {
-        cluster: id,
-        founders: [env.node()].into(),
-        fenced,
-    });
+    identity.cluster = Some(Membership::new(id, [env.node()].into(), fenced));
     identity.grant = None;
     identity.is_recovering = true;
     Ok(store_identity(&*env.fs, &env.options.store_dir, identity)?)

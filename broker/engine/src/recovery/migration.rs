@@ -60,11 +60,8 @@ async fn try_migrate(
             .map(|()| identity)
             .map_err(|error| error.to_string());
     }
-    identity.cluster = Some(Membership {
-        cluster: id,
-        founders: [env.node()].into(),
-        fenced: Lineage::of(&identity).fenced,
-    });
+    let fenced = Lineage::of(&identity).fenced;
+    identity.cluster = Some(Membership::new(id, [env.node()].into(), fenced));
     identity.grant = None;
     let stored = store_identity(&*env.fs, &env.options.store_dir, &identity);
     stored.map_err(|error| error.to_string())?;
