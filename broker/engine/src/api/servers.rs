@@ -249,12 +249,20 @@ pub async fn purge_account(meta: &MetaGroup, request: &ApiRequest<'_>) -> Outcom
 
 /// The server that a request names; its id counts more than its name.
 fn member(cluster: &Cluster, body: &PeerRequest) -> Result<NodeId, ApiError> {
-    let node = match body.peer_id.as_str() {
-        "" => cluster.server_named(&body.peer),
-        id => cluster.meta.read(|meta| {
-            let mut servers = meta.servers().keys().copied();
+    // A founder may be a voter without a record. Reports show its ID as its name.
+    let with_id = |id: &str| {
+        let group = cluster.meta.group();
+        let voters = group.into_iter().flat_map(|group| group.members().voters);
+        cluster.meta.read(|meta| {
+            let mut servers = meta.servers().keys().copied().chain(voters);
             servers.find(|node| node.to_string() == id)
-        }),
+        })
+    };
+    let node = match body.peer_id.as_str() {
+        "" => cluster
+            .server_named(&body.peer)
+            .or_else(|| with_id(&body.peer)),
+        id => with_id(id),
     };
     node.ok_or(ApiError::CLUSTER_SERVER_NOT_MEMBER)
 }

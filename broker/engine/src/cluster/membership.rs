@@ -126,12 +126,17 @@ async fn resume(cluster: &Arc<Cluster>) -> Result<(), ChangeError> {
     Ok(())
 }
 
-/// Takes the next step of an admission. The server asks again until it is a voter.
-pub(crate) async fn admit(cluster: &Arc<Cluster>, node: NodeId, name: &str) {
+/// Takes the next step of an admission. The server asks again until it is a voter. `founder` had its name at bootstrap.
+pub(crate) async fn admit(
+    cluster: &Arc<Cluster>,
+    node: NodeId,
+    name: &str,
+    founder: Option<NodeId>,
+) {
     let Ok(_turn) = cluster.membership_turn.try_lock() else {
         return;
     };
-    match try_admit(cluster, node, name).await {
+    match try_admit(cluster, node, name, founder).await {
         Ok(()) | Err(ChangeError::InProgress) => {}
         Err(error) => {
             tracing::warn!(server = name, %error, "cannot admit server to the JetStream cluster yet");
@@ -139,7 +144,12 @@ pub(crate) async fn admit(cluster: &Arc<Cluster>, node: NodeId, name: &str) {
     }
 }
 
-async fn try_admit(cluster: &Arc<Cluster>, node: NodeId, name: &str) -> Result<(), ChangeError> {
+async fn try_admit(
+    cluster: &Arc<Cluster>,
+    node: NodeId,
+    name: &str,
+    founder: Option<NodeId>,
+) -> Result<(), ChangeError> {
     let (meta, group) = (&cluster.meta, cluster.meta.group());
     let group = group.ok_or(ChangeError::Closed)?;
     let mut voters = final_voters(&group);
@@ -156,7 +166,9 @@ async fn try_admit(cluster: &Arc<Cluster>, node: NodeId, name: &str) -> Result<(
     let namesakes: Vec<NodeId> = meta.read(|meta| {
         let servers = meta.servers().iter();
         let named = servers.filter(|(other, facts)| **other != node && facts.name == name);
-        named.map(|(other, _)| *other).collect()
+        // A founder votes from the start, and may have lost its store before it got a record.
+        let unrecorded = founder.filter(|it| *it != node && !meta.servers().contains_key(it));
+        named.map(|(other, _)| *other).chain(unrecorded).collect()
     });
     // The store that has the name is back after all.
     if (namesakes.iter()).any(|other| voters.contains(other) && cluster.is_online(*other)) {

@@ -177,9 +177,10 @@ impl Driver {
                 if cluster.meta.is_leader()
                     && let Some(membership) = self.formation.membership().cloned()
                 {
+                    let founder = membership.founder_names.get(&name).copied();
                     // Only with its replica open can it catch up.
                     self.send(node, &Message::Welcome(membership));
-                    let admission = async move { admit(&cluster, node, &name).await };
+                    let admission = async move { admit(&cluster, node, &name, founder).await };
                     self.engine.cluster.tasks.spawn(admission);
                 }
             }

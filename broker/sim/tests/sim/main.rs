@@ -7,6 +7,7 @@ mod copying;
 mod damage;
 mod dead_letters;
 mod exclusion;
+mod founders;
 mod handover;
 mod interruptions;
 mod jepsen;

@@ -1,0 +1,72 @@
+//! A founder that is lost before the meta state has its record does not keep its vote.
+
+use std::collections::BTreeSet;
+
+use consensus::NodeId;
+use serde_json::json;
+use sim::cluster::Cluster;
+use sim::run::Plan;
+use sim::scenario::{perform, play_plan, system_client, until, until_ready};
+
+/// Plays a scenario in which the given founder has crashed, and the other two have a leader.
+fn play(scenario: impl AsyncFnOnce(&mut Cluster, NodeId)) {
+    let plan = Plan {
+        is_founded: false,
+        ..Plan::administration_of(1, 3)
+    };
+    play_plan(&plan, async |cluster| {
+        let nodes = cluster.nodes();
+        for node in &nodes {
+            cluster.start(*node);
+        }
+        let has_joined = |cluster: &Cluster| {
+            let mut engines = cluster.engines_at(0);
+            engines.any(|engine| engine.lineage().borrow().cluster.is_some())
+        };
+        until("the cluster is founded", || {
+            has_joined(cluster).then_some(())
+        })
+        .await;
+        let lost = nodes[2];
+        cluster.crash(lost).await;
+        let has_both = || {
+            let leader = cluster.brokers[&cluster.meta_leader(0)?].engine()?;
+            let servers = leader.meta().read(|meta| meta.servers().len());
+            (servers == 2).then_some(())
+        };
+        until("the others have their records", has_both).await;
+        assert_eq!(voters(cluster), Some(nodes.into_iter().collect()));
+        scenario(cluster, lost).await;
+    });
+}
+
+fn voters(cluster: &Cluster) -> Option<BTreeSet<NodeId>> {
+    let leader = cluster.brokers[&cluster.meta_leader(0)?].engine()?;
+    Some(leader.meta().group()?.members().voters)
+}
+
+async fn until_only_the_running_vote(cluster: &Cluster) {
+    let running = cluster.running().into_iter().collect();
+    let is_so = || (voters(cluster)? == running).then_some(());
+    until("only the running brokers vote", is_so).await;
+    // This includes the feature level, which a silent voter holds back.
+    until_ready(cluster).await;
+}
+
+#[test]
+fn an_empty_store_of_its_name_takes_its_place() {
+    play(async |cluster, lost| {
+        let successor = cluster.replace_store(lost).await;
+        cluster.start(successor);
+        until_only_the_running_vote(cluster).await;
+    });
+}
+
+#[test]
+fn an_administrator_removes_it_by_its_id() {
+    play(async |cluster, lost| {
+        let request = json!({ "peer_id": lost.to_string() });
+        perform(&mut system_client(cluster), "SERVER.REMOVE", &request).await;
+        until_only_the_running_vote(cluster).await;
+    });
+}
