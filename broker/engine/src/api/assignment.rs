@@ -6,6 +6,7 @@ use std::time::Duration;
 use consensus::{Group, NodeId};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};
 
 use crate::cluster::Cluster;
@@ -122,7 +123,29 @@ pub fn place(
     placed.map_err(ApiError::cluster_no_peers)
 }
 
-/// The same, on other servers than `leaving`, all of which are there.
+/// Checks that the servers which keep a stream can reserve what an update adds to its `max_bytes`.
+pub fn check_growth(
+    cluster: &Cluster,
+    plan: &Plan<'_>,
+    old: &Assignment,
+    config: &StreamConfig,
+    replicas: &[NodeId],
+) -> Result<(), ApiError> {
+    let reserved = |config: &StreamConfig| u64::try_from(config.max_bytes).unwrap_or(0);
+    let growth = reserved(config).saturating_sub(reserved(&old.config));
+    if growth == 0 || !cluster.env.is_clustered() {
+        return Ok(());
+    }
+    let candidates = Candidates::new(cluster, plan);
+    let mut staying = replicas.iter().filter(|node| old.is_held_by(**node));
+    match config.storage {
+        storage if staying.all(|node| candidates.has_room(*node, storage, growth)) => Ok(()),
+        Storage::File => Err(ApiError::STORAGE_RESOURCES_EXCEEDED),
+        Storage::Memory => Err(ApiError::MEMORY_RESOURCES_EXCEEDED),
+    }
+}
+
+/// As [`place`], on other servers than `leaving`, all of which are there.
 pub fn place_without(
     cluster: &Arc<Cluster>,
     plan: &Plan<'_>,

@@ -188,6 +188,7 @@ fn propose_update(
         false => old.replicas.clone(),
         true => assignment::place(&api.cluster, &plan, &config, &keep)?,
     };
+    assignment::check_growth(&api.cluster, &plan, &old, &config, &replicas)?;
     let origin = Origin::of(&old);
     let moving = moves.then(|| Move {
         begun_ns: api.cluster.env.now_ns(),

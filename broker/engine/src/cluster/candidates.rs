@@ -118,10 +118,7 @@ impl Candidates {
             .by_node
             .values()
             .map(|candidate| Candidate {
-                free_bytes: match config.storage {
-                    Storage::File => candidate.free_bytes,
-                    Storage::Memory => self.free_memory(candidate.node),
-                },
+                free_bytes: self.free_bytes(candidate, config.storage),
                 ..candidate.clone()
             })
             .collect();
@@ -145,8 +142,21 @@ impl Candidates {
         Ok(chosen)
     }
 
-    fn free_memory(&self, node: NodeId) -> u64 {
-        self.free_memory_bytes.get(&node).copied().unwrap_or(0)
+    /// Whether a server can reserve this much more. One that is being removed or replaced is not asked to.
+    pub fn has_room(&self, node: NodeId, storage: Storage, bytes: u64) -> bool {
+        let candidate = self.by_node.get(&node);
+        candidate.is_none_or(|candidate| self.free_bytes(candidate, storage) >= bytes)
+    }
+
+    fn free_bytes(&self, candidate: &Candidate, storage: Storage) -> u64 {
+        match storage {
+            Storage::File => candidate.free_bytes,
+            Storage::Memory => self
+                .free_memory_bytes
+                .get(&candidate.node)
+                .copied()
+                .unwrap_or(0),
+        }
     }
 }
 

@@ -395,3 +395,21 @@ fn a_stream_can_be_made_after_a_client_gave_up_restoring_it() {
         assert_eq!(answer["config"]["num_replicas"], 3, "{answer}");
     });
 }
+
+#[test]
+fn updates_cannot_reserve_more_than_the_servers_have() {
+    play(async |cluster| {
+        let engine = cluster.engines_at(0).next().expect("it runs");
+        let offered = engine.env().offer().max_file_bytes;
+        let mut client = client(cluster, "one");
+        let config = |name, bytes| json!({ "name": name, "num_replicas": 3, "max_bytes": bytes });
+        for name in ["A", "B"] {
+            let subject = format!("STREAM.CREATE.{name}");
+            perform(&mut client, &subject, &config(name, offered / 4)).await;
+        }
+        let rest = offered - offered / 4;
+        let refused = ask(&mut client, "STREAM.UPDATE.A", &config("A", rest + 1)).await;
+        assert_eq!(refused["error"]["err_code"], 10047, "{refused}");
+        perform(&mut client, "STREAM.UPDATE.A", &config("A", rest)).await;
+    });
+}
