@@ -6,18 +6,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::Group;
 use consensus::formation::{ClusterId, Identity, Membership};
+use jetstream::config::Storage;
 
 use crate::cluster::Cluster;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::offline::Reason;
 use crate::env::Env;
 use crate::identity::store_identity;
-use crate::meta::{Assignment, META_GROUP};
+use crate::meta::{Assignment, META_GROUP, MetaCommand};
 use crate::peer::Lineage;
 use crate::replica::{Replica, is_volatile};
 
 /// Pause after a failed write.
 const RETRY: Duration = Duration::from_secs(1);
+const APPLY_POLL: Duration = Duration::from_millis(5);
 
 /// Migrates the store if it is a standalone one, and returns the server's identity. `id` names the cluster that results.
 pub(crate) async fn migrate_store(
@@ -48,9 +52,13 @@ async fn try_migrate(
     }
     let local = env.consensus.local(META_GROUP, meta.clone()).await;
     let local = local.map_err(|error| error.to_string())?;
-    let kept = local.checkpoint().await;
+    let kept = async {
+        recreate_restored_memory_streams(meta, &local).await?;
+        local.checkpoint().await.map_err(|error| error.to_string())
+    };
+    let kept = kept.await;
     local.shutdown().await;
-    kept.map_err(|error| error.to_string())?;
+    kept?;
     let streams = meta.read(|meta| meta.streams().iter().count());
     // A former member must not appear to its old cluster as a new server.
     if streams == 0 && identity.cluster.is_none() {
@@ -73,6 +81,47 @@ async fn try_migrate(
          streams"
     );
     Ok(identity)
+}
+
+/// A standalone server's memory streams have no log. In a cluster, one that came from a backup would start an empty
+/// log, pass for an interrupted restore and be deleted.
+async fn recreate_restored_memory_streams(meta: &MetaGroup, group: &Group) -> Result<(), String> {
+    let restored: Vec<Assignment> = meta.read(|meta| {
+        let streams = meta.streams().iter();
+        let restored = streams.filter(|it| it.is_restored && it.config.storage == Storage::Memory);
+        restored.cloned().collect()
+    });
+    for stream in restored {
+        let (account, name) = stream.key();
+        let stream = Box::new(Assignment {
+            is_restored: false,
+            changed_from: None,
+            version: 0,
+            ..stream
+        });
+        let applied = group.applied_index();
+        let remove = MetaCommand::RemoveStream {
+            account,
+            name,
+            reply: None,
+        };
+        let commands = [
+            remove,
+            MetaCommand::AddStream {
+                stream,
+                reply: None,
+            },
+        ];
+        for command in &commands {
+            group
+                .propose(command.encode())
+                .map_err(|error| error.to_string())?;
+        }
+        while group.applied_index() < applied + commands.len() as u64 && !group.is_stopped() {
+            tokio::time::sleep(APPLY_POLL).await;
+        }
+    }
+    Ok(())
 }
 
 /// Converts the local group of a closed stream replica to a replicated one, if this server is clustered now.

@@ -1,6 +1,7 @@
 //! What becomes of streams when a server that stood alone is started in a cluster.
 
 use serde_json::json;
+use sim::backup::Backup;
 use sim::broker::ACCOUNT;
 use sim::run::Plan;
 use sim::scenario::{
@@ -116,5 +117,29 @@ fn two_stores_with_streams_stay_apart_and_both_keep_serving() {
             assert_eq!(engine.exclusion(), None);
             assert!(engine.replica(ACCOUNT, name).is_some());
         }
+    });
+}
+
+#[test]
+fn a_memory_stream_that_came_from_a_backup_stays() {
+    play_plan(&strangers(), async |cluster| {
+        let first = cluster.nodes()[0];
+        let broker = cluster.broker(first).expect("it is there");
+        broker.start_alone().await.expect("it starts");
+        let mut client = client(cluster, "one");
+        let config = json!({ "name": "S", "subjects": ["s"], "storage": "memory" });
+        perform(&mut client, "STREAM.CREATE.S", &config).await;
+        let backup = Backup::take(&mut client, "S").await.expect("a backup");
+        perform(&mut client, "STREAM.DELETE.S", &json!({})).await;
+        let restored = backup.restore(&mut client).await.expect("an answer");
+        assert!(restored.get("error").is_none(), "{restored}");
+
+        cluster.crash(first).await;
+        for node in cluster.nodes() {
+            cluster.start(node);
+        }
+        until_ready(cluster).await;
+        until_serving(cluster, "S").await;
+        assert_eq!(publish(&mut client).await, 1);
     });
 }
