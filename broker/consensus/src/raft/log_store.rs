@@ -1,5 +1,6 @@
 //! openraft's log, on the server's shared write-ahead log.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
@@ -8,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
+use openraft::entry::RaftEntry as _;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
@@ -19,7 +21,8 @@ use super::record::{
     decode_entry, decode_log_id, decode_log_id_option, decode_vote, encode_entry,
     encode_log_id_option, encode_vote,
 };
-use super::types::{Command, Entry, LogId, Types, Vote};
+use super::types::{Command, Entry, LogId, Membership, Types, Vote};
+use crate::NodeId;
 use crate::codec::Malformed;
 
 /// Keys of the small values that are kept beside the entries of a group.
@@ -71,6 +74,29 @@ impl LogStore {
         let committed = store.position(key::COMMITTED)?;
         store.invariants.check(Step::Commit(committed))?;
         Ok(store)
+    }
+
+    /// Writes the group's first entry, which is the same on every founder, unless the log has begun. Returns whether
+    /// it did. Raft must not be running.
+    ///
+    /// openraft's `initialize` is refused once a replica has voted. Founders that voted for one that then died would
+    /// know no members, and never elect another.
+    pub(super) async fn bootstrap(&self, founders: &BTreeSet<NodeId>) -> io::Result<bool> {
+        if self.log.next_index() > 0 || self.purged()?.is_some() {
+            return Ok(false);
+        }
+        let membership = Membership::new_with_defaults(vec![founders.clone()], []);
+        let entry = Entry::new(
+            LogId::new_term_index(0, 0),
+            EntryPayload::Membership(membership),
+        );
+        // It is durable before any vote or entry that follows it in the WAL. A full disk fails the opening.
+        loop {
+            match self.log.append(0, vec![encode_entry(&entry)], |_| {}) {
+                Err(wal::Error::Busy { .. }) => tokio::time::sleep(BUSY_RETRY).await,
+                appended => return appended.map(|()| true).map_err(to_io),
+            }
+        }
     }
 
     /// The last position that was purged.

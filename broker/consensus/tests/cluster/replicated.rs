@@ -85,6 +85,28 @@ async fn a_group_is_founded_at_once_without_a_member_that_is_known_to_be_away() 
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_group_gets_a_leader_although_its_first_candidate_dies_with_their_votes() {
+    for millis in 0..12 {
+        let mut cluster = Cluster::off(3, 2);
+        for id in 1..=3 {
+            cluster.server_mut(id).boot();
+        }
+        for id in 1..=3 {
+            cluster.found(id).await;
+        }
+        tokio::time::sleep(Duration::from_millis(millis)).await;
+        let candidate = (1..=3).max_by_key(|id| {
+            let group = cluster.server(*id).group();
+            group.progress().voted_for == Some(node(*id))
+        });
+        cluster.crash(candidate.expect("there are three")).await;
+        let leader = cluster.leader().await;
+        cluster.commit(leader, 10).await;
+        cluster.end().await;
+    }
+}
+
 /// Whichever it is: the one whose turn it is to found the group, too.
 #[tokio::test(start_paused = true)]
 async fn a_group_has_a_leader_soon_after_the_last_replica_is_opened() {

@@ -27,6 +27,7 @@ fn play(scenario: impl AsyncFnOnce(&mut Cluster, NodeId)) {
             has_joined(cluster).then_some(())
         })
         .await;
+        // The others have voted for it, and have received no entry.
         let lost = nodes[2];
         cluster.crash(lost).await;
         let has_both = || {

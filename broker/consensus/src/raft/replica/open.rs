@@ -47,6 +47,21 @@ impl Replica {
                 reason: error.to_string(),
             })?;
         }
+        let former_end = tombstone::former_end(&log);
+        let is_new = match &settled {
+            Start::Founding(founders) if !founders.contains(&options.node) => {
+                tracing::warn!(%group, "cannot bootstrap Raft group: this server is not an initial member");
+                false
+            }
+            Start::Founding(founders) if state.voters().is_none() && former_end.is_none() => {
+                let written = store.bootstrap(founders).await;
+                written.map_err(|error| StorageError::Log {
+                    group,
+                    reason: error.to_string(),
+                })?
+            }
+            _ => false,
+        };
         let unanswered = Unanswered::default();
         let network = Network {
             group,
@@ -73,7 +88,7 @@ impl Replica {
             continuity,
             in_flight: InFlight::new(limits.in_flight_count_max, limits.in_flight_bytes_max),
             requests: InFlight::new(config::REQUESTS_MAX, config::REQUEST_BYTES_MAX),
-            former_end: tombstone::former_end(&log),
+            former_end,
             log,
             reachable: reachable.clone(),
             follower_lease,
@@ -89,11 +104,11 @@ impl Replica {
             stop,
             receiver: Receiver::default(),
         });
-        replica.take_part(settled).await;
+        replica.take_part(is_new).await;
         Ok(replica)
     }
 
-    async fn take_part(self: &Arc<Self>, start: Start) {
+    async fn take_part(self: &Arc<Self>, is_new: bool) {
         self.stop.spawn(self.clone().watch_roles());
         self.stop.spawn(self.clone().resolve_split_votes());
         if !self.may_campaign() {
@@ -106,11 +121,10 @@ impl Replica {
             // Nobody else could be elected, so there is nothing to wait for.
             let _ = self.raft.trigger().elect(false).await;
         }
-        match start {
-            Start::Founding(members) if voters.is_empty() => {
-                self.stop.spawn(self.clone().found(members));
-            }
-            _ => self.stop.spawn(self.clone().wake()),
+        if !is_new {
+            self.stop.spawn(self.clone().wake());
+        } else if voters.len() > 1 {
+            self.stop.spawn(self.clone().campaign_as_founder(voters));
         }
     }
 }

@@ -20,28 +20,20 @@ const ANSWER_MAX: Duration = Duration::from_millis(100);
 const SETTLED_POLL: Duration = Duration::from_millis(20);
 
 impl Replica {
-    /// Founds the group, unless it exists. Any member may do it, because all write the same first
-    /// entry; they take turns, so that they do not stand against each other in the first election.
-    /// Whose turn is first depends on the group: leaders spread over the servers. Nobody waits for a
-    /// member that is known to be away.
-    pub(super) async fn found(self: Arc<Self>, members: BTreeSet<NodeId>) {
-        if !members.contains(&self.options.node) {
-            tracing::warn!(group = %self.group, "cannot bootstrap Raft group: this server is not an initial member");
-            return;
-        }
+    /// Starts a new group's first election, unless there has been one. The founders take turns, so that they do not
+    /// split the vote. The order depends on the group, which spreads leaders over the servers. Nobody waits for a
+    /// founder that is known to be away.
+    pub(super) async fn campaign_as_founder(self: Arc<Self>, members: BTreeSet<NodeId>) {
         tokio::select! {
             biased;
             () = self.stop.stopped() => return,
             () = self.founding_turn(&members) => {}
         }
-        if matches!(self.raft.is_initialized().await, Ok(true)) {
+        // Once openraft answers, it has published its vote.
+        if self.raft.is_initialized().await.is_err() || self.term() > 0 {
             return;
         }
-        if let Err(error) = self.raft.initialize(members).await {
-            // The first entry came from another member at the last moment.
-            tracing::debug!(group = %self.group, %error, "Raft group is already bootstrapped");
-            return;
-        }
+        self.raft.trigger().elect(false).await.ok();
         // Who has not opened its replica yet did not hear of the first election.
         for _ in 0..FOUNDING_ELECTIONS {
             tokio::select! {
