@@ -334,7 +334,7 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
         };
     }
     if !api.federation.is_active() {
-        return match federated::check_unjoined(api, job, request) {
+        return match federated::check_unjoined(&api.cluster, &api.federation, job, request) {
             Ok(()) => execute(api, job, request).await,
             Err(error) => error.into(),
         };
@@ -359,25 +359,29 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
         AccountInfo => account::info(api, job).await,
         StreamCreate => {
             assignment::wait_for_servers(&api.cluster).await;
-            changes::create(api, job, request).await
+            changes::create(&api.cluster, &api.accounts, job, request).await
         }
-        StreamUpdate => changes::update(api, job, request).await,
+        StreamUpdate => changes::update(&api.cluster, &api.accounts, job, request).await,
         StreamDelete => changes::delete(&api.cluster.meta, job, request),
         StreamRestore => {
             assignment::wait_for_servers(&api.cluster).await;
-            backups::restore(api, job, request).await
+            backups::restore(&api.cluster, &api.accounts, job, request).await
         }
-        StreamNames => streams::names(api, job).await,
-        StreamList => streams::list(api, job).await,
+        StreamNames => streams::names(&api.cluster, &api.federation, job).await,
+        StreamList => streams::list(&api.cluster, &api.federation, job).await,
         MetaLeaderStepDown => leaders::meta_step_down(&api.cluster, job).await,
-        MetaClusterRemove => federated::remove_cluster(api, job).await,
+        MetaClusterRemove => federated::remove_cluster(&api.cluster, &api.federation, job).await,
         ServerRemove => servers::remove(&api.cluster, job).await,
         ServerEvacuate => servers::evacuate(&api.cluster, job).await,
         ServerFence => servers::fence(&api.cluster, &api.losses, job).await,
         AccountPurge => servers::purge_account(&api.cluster.meta, request).await,
-        AccountStreamMove => moves::move_stream(api, job, request),
-        AccountStreamCancelMove => moves::cancel_move(api, request.rest, request).await,
-        StreamCancelMove => moves::cancel_move(api, &job.account, request).await,
+        AccountStreamMove => moves::move_stream(&api.cluster, &api.accounts, job, request),
+        AccountStreamCancelMove => {
+            moves::cancel_move(&api.cluster, &api.accounts, request.rest, request).await
+        }
+        StreamCancelMove => {
+            moves::cancel_move(&api.cluster, &api.accounts, &job.account, request).await
+        }
         StreamPeerRemove | StreamPeerEvacuate => {
             moves::remove_peer(&api.cluster, job, request).await
         }
@@ -422,7 +426,9 @@ async fn dispatch_to_stream(
         ConsumerPeerRemove | ConsumerPeerEvacuate => {
             moves::remove_consumer_peer(&api.cluster, &local.replica, job, request)
         }
-        ConsumerCreate | ConsumerDurableCreate => consumers::create(api, local, job, request).await,
+        ConsumerCreate | ConsumerDurableCreate => {
+            consumers::create(&api.cluster, &api.accounts, local, job, request).await
+        }
         ConsumerNames => consumers::names(&local.replica, job),
         ConsumerList => consumers::list(&api.cluster, local, job),
         ConsumerInfo => consumers::info(&api.cluster, local, job, request),

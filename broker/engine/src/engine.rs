@@ -216,12 +216,12 @@ impl Engine {
     /// Opens the assigned replicas, and starts the controllers.
     pub(crate) async fn run_meta(&self, changes: mpsc::UnboundedReceiver<Change>) {
         let (cluster, tasks) = (|| self.cluster.clone(), &self.cluster.tasks);
-        let (api, quotas) = (|| self.api.clone(), || self.quotas.clone());
+        let (api, quotas) = (self.api.clone(), || self.quotas.clone());
         self.cluster.announce_fenced_stores();
         let votes = clocks::compare(&self.cluster).await;
         exclusion::check(&self.cluster).await;
         let reconciler =
-            Reconciler::start(api(), quotas(), self.streams_changed.clone(), changes).await;
+            Reconciler::start(api, quotas(), self.streams_changed.clone(), changes).await;
         usage::settle_offer(&self.cluster);
         self.cluster.ready.send_replace(true);
         tasks.spawn(reconciler.run());
@@ -239,7 +239,9 @@ impl Engine {
             tasks.spawn(recovery::streams::run(cluster(), self.api.losses.clone()));
         }
         tasks.spawn(archiving::run(cluster()));
-        tasks.spawn(copied::run(api(), self.streams_changed.clone()));
+        let (accounts, federation) = (self.api.accounts.clone(), self.api.federation.clone());
+        let changed = self.streams_changed.clone();
+        tasks.spawn(copied::run(cluster(), accounts, federation, changed));
         tasks.spawn(checkpoints::run(cluster()));
         tasks.spawn(upgrade::run(cluster()));
     }

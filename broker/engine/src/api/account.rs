@@ -155,13 +155,14 @@ fn has_memory_for_stream(cluster: &Cluster, plan: &Plan<'_>, account: &str) -> b
 
 /// Whether the account may have this stream, new or in place of `old`.
 pub fn check_room_for_stream(
-    api: &Arc<Api>,
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
     plan: &Plan<'_>,
     account: &str,
     config: &StreamConfig,
     old: Option<&StreamConfig>,
 ) -> Result<(), ApiError> {
-    let allowance = allowance_of(&api.accounts, account);
+    let allowance = allowance_of(accounts, account);
     let replicas = replicas_of(config);
     let limits = allowance.of(replicas).ok_or(ApiError::NO_LIMITS)?;
     let mut promises = plan.promises(account);
@@ -175,8 +176,8 @@ pub fn check_room_for_stream(
     if old.is_none() && exceeds(others.streams as u128 + 1, limits.max_streams) {
         return Err(ApiError::MAXIMUM_STREAMS_LIMIT);
     }
-    if !config_fits(&api.cluster.env.memory.state.share(account), config, old)
-        || old.is_none() && !has_memory_for_stream(&api.cluster, plan, account)
+    if !config_fits(&cluster.env.memory.state.share(account), config, old)
+        || old.is_none() && !has_memory_for_stream(cluster, plan, account)
     {
         return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
     }
@@ -189,13 +190,13 @@ pub fn check_room_for_stream(
         Storage::File => (
             others.file_bytes,
             limits.max_storage,
-            api.cluster.env.offer().max_file_bytes,
+            cluster.env.offer().max_file_bytes,
             ApiError::STORAGE_RESOURCES_EXCEEDED,
         ),
         Storage::Memory => (
             others.memory_bytes,
             limits.max_memory,
-            api.cluster.env.offer().max_memory_bytes,
+            cluster.env.offer().max_memory_bytes,
             ApiError::MEMORY_RESOURCES_EXCEEDED,
         ),
     };
@@ -210,7 +211,7 @@ pub fn check_room_for_stream(
     if exceeds(all, limit) {
         return Err(full);
     }
-    let alone = !api.cluster.env.is_clustered();
+    let alone = !cluster.env.is_clustered();
     if alone && all > u128::from(server_limit) {
         return Err(full);
     }
@@ -242,10 +243,15 @@ pub fn limits_of(accounts: &Accounts, account: &str, replicas: u64) -> AccountLi
 }
 
 /// The limits that a stream's configuration is checked against.
-pub fn config_limits(api: &Arc<Api>, account: &str, replicas: u64) -> Limits {
-    let limits = limits_of(&api.accounts, account, replicas);
+pub fn config_limits(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    account: &str,
+    replicas: u64,
+) -> Limits {
+    let limits = limits_of(accounts, account, replicas);
     Limits {
-        max_duplicate_window_ns: api.cluster.env.offer().ceilings.duplicate_window_ns,
+        max_duplicate_window_ns: cluster.env.offer().ceilings.duplicate_window_ns,
         max_bytes_required: limits.max_bytes_required,
         memory_max_stream_bytes: limits.memory_max_stream_bytes.max(0),
         store_max_stream_bytes: limits.storage_max_stream_bytes.max(0),

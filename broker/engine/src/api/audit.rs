@@ -8,13 +8,13 @@ use jetstream::api::advisory::ApiAudit;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::meta::{Audit, ReplyTo};
 use crate::peer::{RequestKey, rpc};
 use crate::replica::advisory;
 use crate::router::Job;
+use crate::router::Router;
 
 const SUBJECT: &str = "$JS.EVENT.ADVISORY.API";
 /// How long another server may take to say whose request it was.
@@ -43,11 +43,14 @@ pub async fn client(cluster: &Arc<Cluster>, job: &Job) -> Value {
 }
 
 /// The client of this server that wants an answer there; null if none does.
-pub fn client_here(api: &Arc<Api>, reply: &str, request: &RequestKey) -> Value {
-    let connection = api.router.queue.asker(reply, request);
-    connection.map_or(Value::Null, |connection| {
-        api.cluster.env.bus.client(connection)
-    })
+pub fn client_here(
+    cluster: &Arc<Cluster>,
+    router: &Router,
+    reply: &str,
+    request: &RequestKey,
+) -> Value {
+    let connection = router.queue.asker(reply, request);
+    connection.map_or(Value::Null, |connection| cluster.env.bus.client(connection))
 }
 
 async fn client_elsewhere(cluster: &Arc<Cluster>, job: &Job) -> Value {

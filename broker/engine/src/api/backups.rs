@@ -12,6 +12,8 @@ use jetstream::{ApiError, StreamConfig};
 use super::{Job, Outcome, account, assignment, changes};
 use crate::api::Api;
 use crate::api::backup;
+use crate::cluster::Cluster;
+use crate::cluster::accounts::Accounts;
 use crate::cluster::meta_plan::Plan;
 use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaCommand};
@@ -56,13 +58,18 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome 
     }
 }
 
-pub async fn restore(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !api.cluster.meta.is_leader() {
+pub async fn restore(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Outcome {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    changes::wait_for_backup(&api.cluster, &job.account, request.stream).await;
-    let mut plan = api.cluster.meta.plan();
-    match prepared(api, &plan, job, request) {
+    changes::wait_for_backup(cluster, &job.account, request.stream).await;
+    let mut plan = cluster.meta.plan();
+    match prepared(cluster, accounts, &plan, job, request) {
         Ok(stream) => {
             let command = MetaCommand::AddStream {
                 stream: Box::new(stream),
@@ -76,12 +83,13 @@ pub async fn restore(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Out
 
 /// The stream that the backup goes into.
 fn prepared(
-    api: &Arc<Api>,
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
     plan: &Plan<'_>,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<Assignment, ApiError> {
-    if api.accounts.account_limits(&job.account).is_none() {
+    if accounts.account_limits(&job.account).is_none() {
         return Err(ApiError::NOT_ENABLED_FOR_ACCOUNT);
     }
     if jetstream::json::says_nothing(&job.payload) {
@@ -96,7 +104,7 @@ fn prepared(
         return Err(ApiError::STREAM_MISMATCH);
     }
     level::forget_all(&mut config.metadata);
-    let context = changes::context(api, plan, &job.account, &config, false);
+    let context = changes::context(cluster, accounts, plan, &job.account, &config, false);
     if plan.stream(&job.account, &config.name).is_some() {
         return Err(ApiError::STREAM_NAME_EXIST_RESTORE_FAILED);
     }
@@ -106,16 +114,24 @@ fn prepared(
         sealed,
         ..validate_create(&config, &context)?
     };
-    check_room(api, plan, &job.account, &config, body.state.bytes)?;
+    check_room(
+        cluster,
+        accounts,
+        plan,
+        &job.account,
+        &config,
+        body.state.bytes,
+    )?;
     Ok(Assignment {
         is_restored: true,
-        ..assignment::assign(&api.cluster, plan, &job.account, config)?
+        ..assignment::assign(cluster, plan, &job.account, config)?
     })
 }
 
 /// The account must have room for all that the backup holds.
 fn check_room(
-    api: &Arc<Api>,
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
     plan: &Plan<'_>,
     account: &str,
     config: &StreamConfig,
@@ -129,5 +145,5 @@ fn check_room(
         max_bytes: config.max_bytes.max(bytes),
         ..config.clone()
     };
-    account::check_room_for_stream(api, plan, account, &filled, None)
+    account::check_room_for_stream(cluster, accounts, plan, account, &filled, None)
 }

@@ -15,9 +15,9 @@ use jetstream::{ApiError, StreamConfig};
 
 use super::streams::gathered_info;
 use super::{Job, Outcome, account, assignment, offline};
-use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
+use crate::cluster::accounts::Accounts;
 use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::meta_plan::{Commit, Plan};
 use crate::meta::allowance::replicas_of;
@@ -34,15 +34,20 @@ const UPDATE_TRIES: usize = 5;
 /// How long a creation waits for a restore of the same name, in nanoseconds: longer than a restore's client may be silent.
 const RESTORING_MAX_NS: i64 = 4_500_000_000;
 
-pub async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !api.cluster.meta.is_leader() {
+pub async fn create(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Outcome {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    wait_for_backup(&api.cluster, &job.account, request.stream).await;
-    match propose_new(api, job, request) {
+    wait_for_backup(cluster, &job.account, request.stream).await;
+    match propose_new(cluster, accounts, job, request) {
         Ok(New::Proposed(outcome)) => outcome,
         Ok(New::Exists { created_ns }) => {
-            info_once_led(&api.cluster, &job.account, request.stream, created_ns).await
+            info_once_led(cluster, &job.account, request.stream, created_ns).await
         }
         Err(error) => error.into(),
     }
@@ -87,11 +92,16 @@ enum New {
     },
 }
 
-fn propose_new(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Result<New, ApiError> {
+fn propose_new(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Result<New, ApiError> {
     let (config, pedantic) = checked_config(job, request)?;
-    account::check_tier(&api.accounts, &job.account, &config)?;
-    let mut plan = api.cluster.meta.plan();
-    let context = context(api, &plan, &job.account, &config, pedantic);
+    account::check_tier(accounts, &job.account, &config)?;
+    let mut plan = cluster.meta.plan();
+    let context = context(cluster, accounts, &plan, &job.account, &config, pedantic);
     let config = validate_create(&config, &context)?;
     if let Some(existing) = plan.stream(&job.account, &config.name) {
         let created_ns = existing.created_ns;
@@ -100,8 +110,8 @@ fn propose_new(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Result<Ne
             false => Err(ApiError::STREAM_NAME_EXIST),
         };
     }
-    account::check_room_for_stream(api, &plan, &job.account, &config, None)?;
-    let stream = assignment::assign(&api.cluster, &plan, &job.account, config)?;
+    account::check_room_for_stream(cluster, accounts, &plan, &job.account, &config, None)?;
+    let stream = assignment::assign(cluster, &plan, &job.account, config)?;
     let command = MetaCommand::AddStream {
         stream: Box::new(stream),
         reply: Some(job.reply_to()),
@@ -109,22 +119,34 @@ fn propose_new(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Result<Ne
     Ok(New::Proposed(propose(&mut plan, &command)))
 }
 
-pub async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !api.cluster.meta.is_leader() {
+pub async fn update(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Outcome {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     let (mut checked, mut ranking) = (None, None);
     for _ in 0..UPDATE_TRIES {
-        match propose_update(api, job, request, checked.as_ref(), ranking.as_deref()) {
+        match propose_update(
+            cluster,
+            accounts,
+            job,
+            request,
+            checked.as_ref(),
+            ranking.as_deref(),
+        ) {
             Ok(Update::Proposed(outcome)) => return outcome,
             Ok(Update::LimitsConsumers(stream, limits)) => {
-                if let Some(refusal) = check_consumers_of(&api.cluster, &stream, &limits).await {
+                if let Some(refusal) = check_consumers_of(cluster, &stream, &limits).await {
                     return refusal.into();
                 }
                 checked = Some(limits);
             }
             Ok(Update::DropsReplicas(stream)) => {
-                ranking = Some(assignment::by_progress(&api.cluster, &stream).await);
+                ranking = Some(assignment::by_progress(cluster, &stream).await);
             }
             Err(error) => return error.into(),
         }
@@ -144,29 +166,30 @@ enum Update {
 /// `checked` are the limits that all consumers of the stream are known to keep. `ranking` has its best
 /// replicas first.
 fn propose_update(
-    api: &Arc<Api>,
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
     job: &Job,
     request: &ApiRequest<'_>,
     checked: Option<&ConsumerLimits>,
     ranking: Option<&[NodeId]>,
 ) -> Result<Update, ApiError> {
     let (config, pedantic) = checked_config(job, request)?;
-    let mut plan = api.cluster.meta.plan();
+    let mut plan = cluster.meta.plan();
     let old = plan.stream(&job.account, &config.name);
     let old = old.ok_or(ApiError::STREAM_NOT_FOUND)?;
-    if let Some(reason) = api.cluster.unsupported(&old.key()) {
+    if let Some(reason) = cluster.unsupported(&old.key()) {
         return Err(ApiError::stream_offline_reason(reason));
     }
     if old.is_changing_cluster() {
         return Err(ApiError::STREAM_MOVE_IN_PROGRESS);
     }
-    if offline::is_absent(&api.cluster, &old) {
+    if offline::is_absent(cluster, &old) {
         return Err(ApiError::STREAM_OFFLINE);
     }
-    let context = context(api, &plan, &job.account, &config, pedantic);
+    let context = context(cluster, accounts, &plan, &job.account, &config, pedantic);
     let config = validate_update(&old.config, &config, &context)?;
     let before = Some(&old.config);
-    account::check_room_for_stream(api, &plan, &job.account, &config, before)?;
+    account::check_room_for_stream(cluster, accounts, &plan, &job.account, &config, before)?;
     let limits = &config.consumer_limits;
     if *limits != old.config.consumer_limits && checked != Some(limits) {
         return Ok(Update::LimitsConsumers(Box::new(old), limits.clone()));
@@ -180,18 +203,18 @@ fn propose_update(
     let ranking = ranking.unwrap_or_default();
     keep.sort_by_key(|node| ranking.iter().take_while(|ranked| *ranked != node).count());
     // A stream that becomes replicated starts to count towards `max_ha_assets` on its server.
-    let most = api.cluster.env.offer().ceilings.max_replicated_streams;
+    let most = cluster.env.offer().ceilings.max_replicated_streams;
     if most > 0 && !old.counts_as_replicated() && replicas_of(&config) > 1 {
         keep.retain(|node| plan.load(*node).replicated < most);
     }
     let replicas = match moves {
         false => old.replicas.clone(),
-        true => assignment::place(&api.cluster, &plan, &config, &keep)?,
+        true => assignment::place(cluster, &plan, &config, &keep)?,
     };
-    assignment::check_growth(&api.cluster, &plan, &old, &config, &replicas)?;
+    assignment::check_growth(cluster, &plan, &old, &config, &replicas)?;
     let origin = Origin::of(&old);
     let moving = moves.then(|| Move {
-        begun_ns: api.cluster.env.now_ns(),
+        begun_ns: cluster.env.now_ns(),
         leaving: Vec::new(),
         origin: Some(origin),
     });
@@ -324,15 +347,16 @@ pub fn checked_config(
 }
 
 pub fn context(
-    api: &Arc<Api>,
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
     plan: &Plan<'_>,
     account: &str,
     config: &StreamConfig,
     pedantic: bool,
 ) -> Context {
     Context {
-        limits: account::config_limits(api, account, replicas_of(config)),
-        clustered: api.cluster.env.is_clustered(),
+        limits: account::config_limits(cluster, accounts, account, replicas_of(config)),
+        clustered: cluster.env.is_clustered(),
         pedantic,
         streams: plan.neighbours(account, config),
     }

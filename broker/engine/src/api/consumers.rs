@@ -20,9 +20,9 @@ use wire::headers::Builder;
 
 use super::account::config_fits;
 use super::{Job, Outcome, account, dead_letters, readers};
-use crate::api::Api;
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
+use crate::cluster::accounts::Accounts;
 use crate::env::Env;
 use crate::leader::ConsumerLock;
 use crate::leader::LocalStream;
@@ -36,16 +36,17 @@ const NAME_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvw
 const NAME_LENGTH: usize = 8;
 
 pub async fn create(
-    api: &Arc<Api>,
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
     local: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Outcome {
-    let mut body = match parse_create(&api.cluster.env, &local.replica, job, request) {
+    let mut body = match parse_create(&cluster.env, &local.replica, job, request) {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if readers::is_local(&api.cluster, &local.replica, job, &body.config) {
+    if readers::is_local(cluster, &local.replica, job, &body.config) {
         body.config.set_local_reader();
     }
     if let Err(error) = dead_letters::check_config(local, &body.config).await {
@@ -54,7 +55,7 @@ pub async fn create(
     let Some(lock) = ConsumerLock::acquire(local, &body.config.name).await else {
         return Outcome::Leaderless;
     };
-    match create_locked(api, local, job, request, body, &lock).await {
+    match create_locked(cluster, accounts, local, job, request, body, &lock).await {
         Outcome::Response(response) => {
             let asked = wire::headers::get(&job.headers, IDENTITY);
             let headers = asked.map_or(Vec::new(), |_| identity_header(&local.replica));
@@ -69,14 +70,15 @@ pub async fn create(
 }
 
 async fn create_locked(
-    api: &Arc<Api>,
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
     local: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
     body: CreateRequest,
     lock: &ConsumerLock,
 ) -> Outcome {
-    let prepared = match prepare(api, &local.replica, body, lock) {
+    let prepared = match prepare(cluster, accounts, &local.replica, body, lock) {
         Ok(prepared) => prepared,
         Err(error) => return error.into(),
     };
@@ -86,7 +88,7 @@ async fn create_locked(
     match prepared {
         Prepared::Unchanged(name) => {
             crate::replica::advisory::consumer_still_paused(&local.replica, &name);
-            respond_info(&api.cluster, local, request.verb, &name)
+            respond_info(cluster, local, request.verb, &name)
         }
         Prepared::Change { name, action } => {
             let is_new = matches!(action, Action::CreateConsumer { .. });
@@ -94,11 +96,11 @@ async fn create_locked(
                 Ok(Ok(_)) => {
                     if is_new {
                         crate::replica::advisory::consumer_created(&local.replica, &name);
-                        crate::cluster::advisory::consumer_led(&api.cluster, local, &name);
+                        crate::cluster::advisory::consumer_led(cluster, local, &name);
                     } else {
                         crate::replica::advisory::consumer_still_paused(&local.replica, &name);
                     }
-                    respond_info(&api.cluster, local, request.verb, &name)
+                    respond_info(cluster, local, request.verb, &name)
                 }
                 Ok(Err(error)) => error.into(),
                 Err(undecided) => undecided.into(),
@@ -120,7 +122,7 @@ async fn create_locked(
             leadership.with_settled_consumers(&local.replica, |consumers| {
                 consumers.resume(&local.replica, &name, &asked)
             });
-            respond_info(&api.cluster, local, request.verb, &name)
+            respond_info(cluster, local, request.verb, &name)
         }
     }
 }
@@ -171,7 +173,8 @@ fn parse_create(
 }
 
 fn prepare(
-    api: &Arc<Api>,
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
     replica: &Replica,
     body: CreateRequest,
     lock: &ConsumerLock,
@@ -179,7 +182,7 @@ fn prepare(
     let mut config = body.config;
     let mut in_flight = lock.changes_in_flight();
     let replicas = replica.read(|machine| config.replicas(machine.config()));
-    let limits = limits(api, replica, replicas, body.pedantic);
+    let limits = limits(cluster, accounts, replica, replicas, body.pedantic);
     replica.read(|machine| {
         let name = config.name.clone();
         let existing = machine.consumers().get(&name);
@@ -230,7 +233,7 @@ fn prepare(
             });
         }
         // A server that stands alone compares with what it filled in for whoever named no time.
-        let is_taken_for_another = !api.cluster.env.is_clustered()
+        let is_taken_for_another = !cluster.env.is_clustered()
             && !existing.config.is_durable()
             && config.inactive_threshold_ns == 0
             && machine.config().consumer_limits.inactive_threshold_ns == 0;
@@ -319,16 +322,22 @@ fn chosen_name(random: &Random) -> String {
 }
 
 /// What a consumer with this number of replicas must keep to.
-pub fn limits(api: &Arc<Api>, replica: &Replica, replicas: u64, pedantic: bool) -> CreateLimits {
-    let of_account = account::limits_of(&api.accounts, &replica.account(), replicas);
-    let of_server = api.cluster.env.offer().ceilings;
+pub fn limits(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    replica: &Replica,
+    replicas: u64,
+    pedantic: bool,
+) -> CreateLimits {
+    let of_account = account::limits_of(accounts, &replica.account(), replicas);
+    let of_server = cluster.env.offer().ceilings;
     CreateLimits {
         server_max_ack_pending: of_server.max_ack_pending,
         account_max_ack_pending: of_account.max_ack_pending.max(0),
         max_request_batch: of_server.max_request_batch,
         account_max_consumers: of_account.max_consumers.max(0),
         default_max_consumers: of_server.max_consumers,
-        clustered: api.cluster.env.is_clustered(),
+        clustered: cluster.env.is_clustered(),
         pedantic,
     }
 }

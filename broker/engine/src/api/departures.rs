@@ -6,7 +6,8 @@ use jetstream::api::Verb;
 use jetstream::{ApiError, StreamConfig, level};
 
 use super::federated::no_such_place;
-use super::{Api, Outcome, offline, streams};
+use super::{Outcome, offline, streams};
+use crate::cluster::Cluster;
 use crate::federation::Federation;
 use crate::federation::wire::{Arrival, Prepared};
 use crate::meta::directory::EntryState;
@@ -14,15 +15,16 @@ use crate::meta::{Assignment, Departure, MetaCommand, Ownership, Phase};
 
 /// An update that names another cluster as `target`, or any update of a stream that is leaving.
 pub(super) async fn update(
-    api: &Arc<Api>,
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
     old: &Assignment,
     config: StreamConfig,
     target: Option<&str>,
 ) -> Outcome {
     let begun = match (old.departure(), target) {
-        (None, Some(target)) => begin(api, old, &config, target).await,
+        (None, Some(target)) => begin(cluster, federation, old, &config, target).await,
         (Some(_), None) if config == old.config => {
-            return cancel(api, old, Verb::StreamUpdate).await;
+            return cancel(cluster, federation, old, Verb::StreamUpdate).await;
         }
         (Some(moving), _) if moving.config == config && moving.phase != Phase::Cancelled => Ok(()),
         _ => Err(ApiError::STREAM_MOVE_IN_PROGRESS),
@@ -31,7 +33,7 @@ pub(super) async fn update(
         return error.into();
     }
     let names = [config.name.clone()];
-    let infos = streams::gather_infos(&api.cluster, &old.account, &names).await;
+    let infos = streams::gather_infos(cluster, &old.account, &names).await;
     let Some(mut info) = infos.into_iter().next() else {
         return ApiError::CLUSTER_NOT_AVAIL.into();
     };
@@ -42,7 +44,8 @@ pub(super) async fn update(
 }
 
 async fn begin(
-    api: &Arc<Api>,
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
     old: &Assignment,
     config: &StreamConfig,
     target: &str,
@@ -64,21 +67,21 @@ async fn begin(
     if let Some(reason) = old.suspension().or_else(|| old.unsupported()) {
         return Err(ApiError::stream_offline_reason(reason));
     }
-    if offline::is_absent(&api.cluster, old) {
+    if offline::is_absent(cluster, old) {
         return Err(ApiError::STREAM_OFFLINE);
     }
-    if !api.federation.is_member(target) || !api.federation.is_reachable(target) {
-        return Err(no_such_place(&api.federation, target));
+    if !federation.is_member(target) || !federation.is_reachable(target) {
+        return Err(no_such_place(federation, target));
     }
-    check_settled(&api.federation, old).await?;
+    check_settled(federation, old).await?;
     let departure = Departure {
-        id: api.cluster.env.random.draw(),
+        id: cluster.env.random.draw(),
         to: target.to_owned(),
         config: config.clone(),
         phase: Phase::Copying,
     };
     let leaving = departure.in_phase(Phase::Copying);
-    if !set_ownership(api, old, Some(leaving.clone())).await {
+    if !set_ownership(cluster, federation, old, Some(leaving.clone())).await {
         return Err(ApiError::CLUSTER_NOT_AVAIL);
     }
     let (account, stream) = old.key();
@@ -88,11 +91,11 @@ async fn begin(
         ..old.clone()
     };
     // Without an answer the move goes on: the controller asks again.
-    let prepared = prepare(&api.federation, &old, &departure)
+    let prepared = prepare(federation, &old, &departure)
         .await
         .unwrap_or(Ok(()));
     if let Err(error) = &prepared {
-        abandon(api, &old, &error.description).await;
+        abandon(cluster, federation, &old, &error.description).await;
     }
     prepared
 }
@@ -113,11 +116,22 @@ pub(crate) async fn prepare(
 }
 
 /// Ends a move that cannot succeed. The stream stays here.
-pub(crate) async fn abandon(api: &Api, stream: &Assignment, reason: &str) -> bool {
+pub(crate) async fn abandon(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    stream: &Assignment,
+    reason: &str,
+) -> bool {
     let Some(departure) = stream.departure() else {
         return false;
     };
-    let is_cancelled = set_ownership(api, stream, Some(departure.in_phase(Phase::Cancelled))).await;
+    let is_cancelled = set_ownership(
+        cluster,
+        federation,
+        stream,
+        Some(departure.in_phase(Phase::Cancelled)),
+    )
+    .await;
     if is_cancelled {
         let (account, stream) = stream.key();
         let to = &departure.to;
@@ -126,15 +140,18 @@ pub(crate) async fn abandon(api: &Api, stream: &Assignment, reason: &str) -> boo
     is_cancelled
 }
 
-pub(super) async fn cancel(api: &Arc<Api>, stream: &Assignment, verb: Verb) -> Outcome {
+pub(super) async fn cancel(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    stream: &Assignment,
+    verb: Verb,
+) -> Outcome {
     let is_cancelled = match stream.departure().map(|departure| departure.phase) {
-        Some(Phase::Copying) => abandon(api, stream, "requested by a client").await,
+        Some(Phase::Copying) => abandon(cluster, federation, stream, "requested by a client").await,
         phase => phase == Some(Phase::Cancelled),
     };
     match is_cancelled {
-        true => {
-            streams::gathered_info(&api.cluster, &stream.account, &stream.config.name, verb).await
-        }
+        true => streams::gathered_info(cluster, &stream.account, &stream.config.name, verb).await,
         false => ApiError::STREAM_MOVE_IN_PROGRESS.into(),
     }
 }
@@ -166,13 +183,14 @@ pub(super) async fn check_settled(
 
 /// On the meta leader: replaces the ownership if the stream still is as in `before`. True once that is applied.
 pub(crate) async fn set_ownership(
-    api: &Api,
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
     before: &Assignment,
     ownership: Option<Ownership>,
 ) -> bool {
     let (account, name) = before.key();
     let is_proposed = {
-        let mut plan = api.cluster.meta.plan();
+        let mut plan = cluster.meta.plan();
         let command = MetaCommand::SetOwnership {
             account: account.clone(),
             name: name.clone(),
@@ -184,7 +202,7 @@ pub(crate) async fn set_ownership(
         });
         is_unchanged && command.is_readable() && plan.propose(&command).is_ok()
     };
-    let applied = api.federation.applied(|meta| {
+    let applied = federation.applied(|meta| {
         let stream = meta.stream(&account, &name);
         stream.is_some_and(|stream| stream.ownership == ownership)
     });

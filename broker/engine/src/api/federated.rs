@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::{Api, Job, Outcome, assignment, changes, departures};
 use crate::bus::Outgoing;
+use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
 use crate::cluster::placement;
 use crate::federation::Federation;
@@ -61,7 +62,7 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
             }
         }
         (Some(local), StreamCancelMove) if local.departure().is_some() => {
-            Break(departures::cancel(api, &local, request.verb).await)
+            Break(departures::cancel(&api.cluster, &api.federation, &local, request.verb).await)
         }
         (Some(_), _) => Continue(None),
         (None, _) => {
@@ -82,21 +83,21 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
 
 /// On a server that has links but has met no other cluster yet: refuses streams that are not meant to be here.
 pub(super) fn check_unjoined(
-    api: &Api,
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<(), ApiError> {
     use Verb::*;
     if !matches!(request.verb, StreamCreate | StreamRestore | StreamUpdate)
-        || !api.cluster.meta.is_leader()
+        || !cluster.meta.is_leader()
     {
         return Ok(());
     }
-    let Some(membership) = api.federation.membership() else {
+    let Some(membership) = federation.membership() else {
         return Ok(());
     };
-    let old = api
-        .cluster
+    let old = cluster
         .meta
         .assignment(&(job.account.clone(), request.stream.to_owned()));
     if membership.awaits_hub && old.is_none() && request.verb != StreamUpdate {
@@ -106,10 +107,10 @@ pub(super) fn check_unjoined(
     }
     if membership.has_gateway
         && let Some((asked, _)) = asked_config(job, request)
-        && let Some(cluster) = placed_elsewhere(&api.federation, &asked)
+        && let Some(cluster) = placed_elsewhere(federation, &asked)
         && old.is_none_or(|old| old.config.placement != asked.placement)
     {
-        return Err(no_such_place(&api.federation, cluster));
+        return Err(no_such_place(federation, cluster));
     }
     Ok(())
 }
@@ -213,12 +214,19 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
             true => _ = federation.sync_all().await,
             false => refresh_origins(&api.federation, account, &asked).await,
         }
-        let context = changes::context(api, &api.cluster.meta.plan(), account, &asked, pedantic);
+        let context = changes::context(
+            &api.cluster,
+            &api.accounts,
+            &api.cluster.meta.plan(),
+            account,
+            &asked,
+            pedantic,
+        );
         match validate_create(&asked, &context) {
             Ok(config) => claim.subjects = config.subjects,
             Err(error) => return Break(error.into()),
         }
-        if let Some(routed) = try_claim(api, &claim, deadline).await {
+        if let Some(routed) = try_claim(&api.cluster, &api.federation, &claim, deadline).await {
             return routed;
         }
     }
@@ -283,7 +291,8 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
     loop {
         api.federation.refresh_rivals(&claim).await;
         let context = changes::context(
-            api,
+            &api.cluster,
+            &api.accounts,
             &api.cluster.meta.plan(),
             &job.account,
             &asked,
@@ -298,27 +307,34 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
             api.federation.is_member(cluster) || config.placement != old.config.placement
         });
         if target.is_some() || old.departure().is_some() {
-            return Break(departures::update(api, old, config, target).await);
+            return Break(
+                departures::update(&api.cluster, &api.federation, old, config, target).await,
+            );
         }
         claim.subjects = added(&config.subjects);
         if claim.subjects.is_empty() {
             return Continue(None);
         }
-        if let Some(routed) = try_claim(api, &claim, deadline).await {
+        if let Some(routed) = try_claim(&api.cluster, &api.federation, &claim, deadline).await {
             return routed;
         }
     }
 }
 
 /// `None`, after a pause, if another cluster wants or has the same and the request is to be looked at again.
-async fn try_claim(api: &Api, claim: &Claim, deadline: Instant) -> Option<Routed> {
-    match api.federation.claim(claim).await {
+async fn try_claim(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    claim: &Claim,
+    deadline: Instant,
+) -> Option<Routed> {
+    match federation.claim(claim).await {
         Ok(reservation) => Some(Continue(Some(reservation))),
         Err(Refusal::Deposed) => Some(Break(Outcome::Leaderless)),
         Err(Refusal::Rival(rival)) if Instant::now() < deadline => {
-            let pause = api.cluster.env.random.draw() % CLAIM_BACKOFF_MS;
+            let pause = cluster.env.random.draw() % CLAIM_BACKOFF_MS;
             tokio::time::sleep(Duration::from_millis(pause)).await;
-            api.federation.sync(&rival).await;
+            federation.sync(&rival).await;
             None
         }
         Err(refusal) => Some(Break(unavailable(refusal).into())),
@@ -335,20 +351,23 @@ pub(crate) fn unavailable(cause: impl std::fmt::Display) -> ApiError {
 }
 
 /// Takes a cluster that is lost for good out of the super-cluster, here and in every reachable cluster.
-pub(super) async fn remove_cluster(api: &Api, job: &Job) -> Outcome {
+pub(super) async fn remove_cluster(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    job: &Job,
+) -> Outcome {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Request {
         cluster: String,
     }
-    if !api.cluster.meta.is_leader() {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     let cluster = match job.read(jetstream::json::parse) {
         Ok(Request { cluster }) => cluster,
         Err(error) => return error.into(),
     };
-    let federation = &api.federation;
     let refuse =
         |why: &str| ApiError::stream_general_error(format_args!("cluster {cluster:?} {why}"));
     if !federation.is_member(&cluster) {

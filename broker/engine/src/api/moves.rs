@@ -8,8 +8,8 @@ use jetstream::api::{ApiRequest, PeerRequest, SUCCESS, StreamMoveRequest};
 use std::sync::Arc;
 
 use super::{Job, Outcome, assignment, changes, streams};
-use crate::api::Api;
 use crate::cluster::Cluster;
+use crate::cluster::accounts::Accounts;
 use crate::cluster::meta_plan::Plan;
 use crate::meta::{Assignment, MetaCommand, Origin};
 use crate::replica::Replica;
@@ -67,22 +67,27 @@ pub fn remove_consumer_peer(
 }
 
 /// Moves one replica of a stream off a server, or all that lack the tags; for the system account.
-pub fn move_stream(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !api.cluster.meta.is_leader() {
+pub fn move_stream(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Outcome {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    let mut plan = api.cluster.meta.plan();
+    let mut plan = cluster.meta.plan();
     let body: StreamMoveRequest = match job.read(jetstream::json::parse) {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if !api.accounts.knows_account(request.rest) {
+    if !accounts.knows_account(request.rest) {
         return ApiError::NO_ACCOUNT.into();
     }
     let Some(stream) = plan.stream(request.rest, request.stream) else {
         return ApiError::STREAM_NOT_FOUND.into();
     };
-    match moved(&api.cluster, &plan, &stream, &body) {
+    match moved(cluster, &plan, &stream, &body) {
         Ok(moved) => {
             let command = MetaCommand::UpdateStream {
                 stream: Box::new(moved),
@@ -134,22 +139,32 @@ fn moved(
 }
 
 /// Cancels a move. `account` is that of the stream.
-pub async fn cancel_move(api: &Arc<Api>, account: &str, request: &ApiRequest<'_>) -> Outcome {
-    if !api.cluster.meta.is_leader() {
+pub async fn cancel_move(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    account: &str,
+    request: &ApiRequest<'_>,
+) -> Outcome {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
-    match take_back(api, account, request.stream).await {
-        Ok(()) => streams::gathered_info(&api.cluster, account, request.stream, request.verb).await,
+    match take_back(cluster, accounts, account, request.stream).await {
+        Ok(()) => streams::gathered_info(cluster, account, request.stream, request.verb).await,
         Err(error) => error.into(),
     }
 }
 
-async fn take_back(api: &Api, account: &str, name: &str) -> Result<(), ApiError> {
-    if !api.accounts.knows_account(account) {
+async fn take_back(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    account: &str,
+    name: &str,
+) -> Result<(), ApiError> {
+    if !accounts.knows_account(account) {
         return Err(ApiError::NO_ACCOUNT);
     }
     let commit = {
-        let mut plan = api.cluster.meta.plan();
+        let mut plan = cluster.meta.plan();
         let mut stream = plan
             .stream(account, name)
             .ok_or(ApiError::STREAM_NOT_FOUND)?;
@@ -160,11 +175,7 @@ async fn take_back(api: &Api, account: &str, name: &str) -> Result<(), ApiError>
         let origin = origin.ok_or(ApiError::STREAM_RECONFIGURE_NOT_IN_PROGRESS)?;
         stream.config.num_replicas = origin.num_replicas;
         stream.config.placement = origin.placement;
-        let is_listed = |node| {
-            api.cluster
-                .meta
-                .read(|meta| meta.servers().contains_key(node))
-        };
+        let is_listed = |node| cluster.meta.read(|meta| meta.servers().contains_key(node));
         stream.replicas = match origin.replicas.iter().all(is_listed) {
             true => origin.replicas,
             // One of them has been removed or replaced since.
@@ -175,7 +186,7 @@ async fn take_back(api: &Api, account: &str, name: &str) -> Result<(), ApiError>
                     .copied()
                     .chain(stream.holders())
                     .collect();
-                assignment::place(&api.cluster, &plan, &stream.config, &keep)?
+                assignment::place(cluster, &plan, &stream.config, &keep)?
             }
         };
         plan.commit(&MetaCommand::UpdateStream {

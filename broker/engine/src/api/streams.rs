@@ -18,9 +18,10 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{Job, Outcome, federated, offline};
-use crate::api::Api;
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
+use crate::cluster::accounts::Accounts;
+use crate::federation::Federation;
 use crate::federation::wire::Infos;
 use crate::leader::LocalStream;
 use crate::peer::rpc;
@@ -33,15 +34,15 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 /// announced by an earlier leader.
 const AWAITED_NS: i64 = 10_000_000_000;
 
-pub async fn names(api: &Arc<Api>, job: &Job) -> Outcome {
-    if !api.cluster.meta.is_leader() {
+pub async fn names(cluster: &Arc<Cluster>, federation: &Arc<Federation>, job: &Job) -> Outcome {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     let request: ListRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let names = names_matching(api, &job.account, &request.subject).await;
+    let names = names_matching(cluster, federation, &job.account, &request.subject).await;
     let (paged, streams) = Paged::slice(&names, request.offset, NAMES_PAGE);
     Outcome::respond(
         Verb::StreamNames,
@@ -64,15 +65,15 @@ struct List {
     offline: BTreeMap<String, String>,
 }
 
-pub async fn list(api: &Arc<Api>, job: &Job) -> Outcome {
-    if !api.cluster.meta.is_leader() {
+pub async fn list(cluster: &Arc<Cluster>, federation: &Arc<Federation>, job: &Job) -> Outcome {
+    if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
     let request: ListRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let names = names_matching(api, &job.account, &request.subject).await;
+    let names = names_matching(cluster, federation, &job.account, &request.subject).await;
     let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
     if page.is_empty() {
         let empty = List {
@@ -83,23 +84,23 @@ pub async fn list(api: &Arc<Api>, job: &Job) -> Outcome {
         };
         return Outcome::respond(Verb::StreamList, &empty);
     }
-    let mut streams = gather_everywhere(api, &job.account, page).await;
+    let mut streams = gather_everywhere(cluster, federation, &job.account, page).await;
     let found: Vec<&str> = streams.iter().filter_map(name_of).collect();
     let missing = page.iter().filter(|name| !found.contains(&name.as_str()));
     let missing: Vec<String> = missing.cloned().collect();
     let absent = missing
         .iter()
-        .filter_map(|name| offline::absent_info(&api.cluster, &job.account, name))
+        .filter_map(|name| offline::absent_info(cluster, &job.account, name))
         .filter_map(|info| serde_json::to_value(info).ok());
     streams.extend(absent);
     streams.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
     let offline = missing.iter().filter_map(|name| {
         let key = (job.account.clone(), name.clone());
         let unreachable = || {
-            let owner = api.federation.owner(&key.0, name)?;
+            let owner = federation.owner(&key.0, name)?;
             Some(federated::unreachable(&owner))
         };
-        let reason = api.cluster.unsupported(&key).or_else(unreachable)?;
+        let reason = cluster.unsupported(&key).or_else(unreachable)?;
         Some((key.1, reason))
     });
     let offline = offline.collect();
@@ -224,17 +225,17 @@ pub fn stream_info(cluster: &Arc<Cluster>, local: &LocalStream) -> StreamInfo {
 }
 
 /// Answers the requests that created the stream, now that it has a leader.
-pub fn announce(api: &Arc<Api>, local: &Arc<LocalStream>) {
+pub fn announce(cluster: &Arc<Cluster>, accounts: &Accounts, local: &Arc<LocalStream>) {
     let replies = local.replica.take_announcements();
     let (account, stream) = local.replica.key();
-    crate::cluster::advisory::leader_elected(&api.cluster, local);
+    crate::cluster::advisory::leader_elected(cluster, local);
     // Whoever led before answered before it did anything else.
     let is_first = local.replica.read(|machine| machine.applied_index() == 0);
-    let age_ns = api.cluster.env.now_ns() - local.replica.read(|machine| machine.created_ns());
+    let age_ns = cluster.env.now_ns() - local.replica.read(|machine| machine.created_ns());
     if replies.is_empty() || !is_first || age_ns > AWAITED_NS {
         return;
     }
-    let info = stream_info(&api.cluster, local);
+    let info = stream_info(cluster, local);
     let response = respond(
         Verb::StreamCreate.response_name(),
         &CreateResponse {
@@ -243,13 +244,13 @@ pub fn announce(api: &Arc<Api>, local: &Arc<LocalStream>) {
         },
     );
     for reply in replies {
-        api.accounts.count_request(&account, false);
+        accounts.count_request(&account, false);
         let message = Outgoing::new(reply.subject.clone(), response.clone());
-        api.cluster.env.bus.publish(&reply.account, &[message]);
-        crate::api::audit::tell_late(&api.cluster.env, &reply, &response);
+        cluster.env.bus.publish(&reply.account, &[message]);
+        crate::api::audit::tell_late(&cluster.env, &reply, &response);
     }
     crate::replica::advisory::stream_action(
-        &api.cluster.env,
+        &cluster.env,
         &account,
         &stream,
         jetstream::api::advisory::ActionKind::Create,
@@ -271,27 +272,32 @@ pub fn local_stream_infos(cluster: &Arc<Cluster>, account: &str, names: &[String
 }
 
 /// The infos of streams of any cluster that answers.
-async fn gather_everywhere(api: &Arc<Api>, account: &str, names: &[String]) -> Vec<Value> {
+async fn gather_everywhere(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    account: &str,
+    names: &[String],
+) -> Vec<Value> {
     let (mut local, mut remote) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
     for name in names {
-        let is_here = api.cluster.meta.read(|meta| {
+        let is_here = cluster.meta.read(|meta| {
             meta.stream(account, name)
                 .is_some_and(|it| !it.is_arriving())
         });
-        match api.federation.owner(account, name).filter(|_| !is_here) {
+        match federation.owner(account, name).filter(|_| !is_here) {
             Some(owner) => remote.entry(owner).or_default().push(name.clone()),
             None => local.push(name.clone()),
         }
     }
-    remote.retain(|owner, _| api.federation.is_reachable(owner));
+    remote.retain(|owner, _| federation.is_reachable(owner));
     let ask = async |(owner, names): (String, Vec<String>)| {
         let account = account.to_owned();
-        api.federation.call(&owner, Infos { account, names }).await
+        federation.call(&owner, Infos { account, names }).await
     };
     let here = async {
         match local.is_empty() {
             true => Vec::new(),
-            false => gather_infos(&api.cluster, account, &local).await,
+            false => gather_infos(cluster, account, &local).await,
         }
     };
     let elsewhere = futures::future::join_all(remote.into_iter().map(ask));
@@ -348,13 +354,18 @@ fn name_of(info: &Value) -> Option<&str> {
 }
 
 /// In order, and of all clusters. Those of an unreachable one are the last known.
-async fn names_matching(api: &Arc<Api>, account: &str, filter: &str) -> Vec<String> {
-    api.federation.sync_all().await;
+async fn names_matching(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    account: &str,
+    filter: &str,
+) -> Vec<String> {
+    federation.sync_all().await;
     let matches = |subjects: &[String]| {
         let overlaps = |s: &String| subject::overlaps(s.as_bytes(), filter.as_bytes());
         filter.is_empty() || subjects.iter().any(overlaps)
     };
-    api.cluster.meta.read(|meta| {
+    cluster.meta.read(|meta| {
         let local = meta.streams().of(account).map(|stream| &stream.config);
         let local = local.filter(|config| matches(&config.subjects));
         let remote = meta.directory().of(account);

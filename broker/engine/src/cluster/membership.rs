@@ -17,6 +17,7 @@ use consensus::{ChangeError, Group, NodeId, ProposeError};
 use tokio::time::Instant;
 
 use super::candidates::Candidates;
+use super::meta_group::MetaGroup;
 use super::meta_plan::{Commit, Plan};
 use super::{Cluster, advisory, drift, succession};
 use crate::level::Level;
@@ -207,7 +208,7 @@ pub(crate) async fn remove(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), C
             "removing server once its replicas have left it"
         );
     }
-    set_evacuating(cluster, node, is_online).await?;
+    set_evacuating(&cluster.meta, node, is_online).await?;
     set_retiring(true).await?;
     let deadline = Instant::now() + DRAIN_WAIT;
     loop {
@@ -219,7 +220,7 @@ pub(crate) async fn remove(cluster: &Arc<Cluster>, node: NodeId) -> Result<(), C
             Ok(_) => return Ok(()),
             Err(error @ ChangeError::Away(_)) => {
                 set_retiring(false).await?;
-                return set_evacuating(cluster, node, was_evacuating)
+                return set_evacuating(&cluster.meta, node, was_evacuating)
                     .await
                     .and(Err(error));
             }
@@ -251,19 +252,18 @@ pub(crate) async fn cancel_evacuation(cluster: &Cluster, node: NodeId) -> Result
     };
     let commit = cluster.meta.plan().commit(&command);
     committed(commit).await?;
-    set_evacuating(cluster, node, false).await
+    set_evacuating(&cluster.meta, node, false).await
 }
 
 async fn set_evacuating(
-    cluster: &Cluster,
+    meta: &MetaGroup,
     node: NodeId,
     evacuating: bool,
 ) -> Result<(), ChangeError> {
-    if cluster.meta.read(|meta| meta.is_evacuating(node)) == evacuating {
+    if meta.read(|meta| meta.is_evacuating(node)) == evacuating {
         return Ok(());
     }
-    let commit = cluster
-        .meta
+    let commit = meta
         .plan()
         .commit(&MetaCommand::SetEvacuating { node, evacuating });
     committed(commit).await
@@ -290,7 +290,7 @@ async fn continue_removal(
     if successor.is_none() && final_voters(&group).contains(&node) {
         if cluster.is_online(node) {
             // It may have been offline when its removal was requested.
-            set_evacuating(cluster, node, true).await?;
+            set_evacuating(&cluster.meta, node, true).await?;
             let reassigned = reassign_streams(cluster, &mut cluster.meta.plan(), node, None);
             reassigned.map_err(|_| ChangeError::NotLeader { leader: None })?;
         }

@@ -15,7 +15,8 @@ use jetstream::config::Retention;
 use tokio::time::timeout;
 
 use super::copied;
-use crate::api::{self, Api};
+use crate::api;
+use crate::cluster::accounts::Accounts;
 use crate::cluster::{Cluster, drift, read_index, succession};
 use crate::leader::{LocalStream, Update};
 use crate::level::Level;
@@ -29,9 +30,9 @@ const MEMBERS_RETRY: Duration = Duration::from_millis(500);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs for one leadership and never returns. An update does not wait for a new replica to catch up.
-pub(super) async fn run(api: &Arc<Api>, local: &LocalStream) {
-    let members = converge_members(&api.cluster, &local.replica);
-    futures::future::join(converge_config(api, local), members).await;
+pub(super) async fn run(cluster: &Arc<Cluster>, accounts: &Accounts, local: &LocalStream) {
+    let members = converge_members(cluster, &local.replica);
+    futures::future::join(converge_config(cluster, accounts, local), members).await;
 }
 
 /// Makes sure that no newer assignment has been in the log, and records this one's version there.
@@ -55,7 +56,7 @@ async fn commit(replica: &Replica, action: Action) -> bool {
     matches!(replica.request(action).await, Some(Ok(_)))
 }
 
-async fn converge_config(api: &Arc<Api>, local: &LocalStream) {
+async fn converge_config(cluster: &Arc<Cluster>, accounts: &Accounts, local: &LocalStream) {
     let mut changes = local.replica.assignment_changes();
     if drift::has_assigned_config(&local.replica) {
         // An earlier leader wrote these, and responded.
@@ -65,8 +66,8 @@ async fn converge_config(api: &Arc<Api>, local: &LocalStream) {
         changes.mark_unchanged();
         // Taken first, so that the assignment which is written includes all of them.
         let updates = local.updates.take();
-        if write_config(api, &local.replica).await {
-            respond_to_updates(&api.cluster, local, updates).await;
+        if write_config(cluster, accounts, &local.replica).await {
+            respond_to_updates(cluster, local, updates).await;
             changes.changed().await.ok();
         } else {
             local.updates.restore(updates);
@@ -76,12 +77,12 @@ async fn converge_config(api: &Arc<Api>, local: &LocalStream) {
 }
 
 /// True once the log has the configuration that was assigned at the time of the call.
-async fn write_config(api: &Arc<Api>, replica: &Replica) -> bool {
+async fn write_config(cluster: &Arc<Cluster>, accounts: &Accounts, replica: &Replica) -> bool {
     if drift::has_assigned_config(replica) {
         return true;
     }
     let assignment = replica.assignment.read().clone();
-    if !claim(&api.cluster, replica, &assignment).await {
+    if !claim(cluster, replica, &assignment).await {
         return false;
     }
     let config = assignment.config;
@@ -92,7 +93,7 @@ async fn write_config(api: &Arc<Api>, replica: &Replica) -> bool {
         return false;
     }
     if config.retention != Retention::Limits {
-        copied::keep_for_copies(api, replica).await;
+        copied::keep_for_copies(cluster, accounts, replica).await;
     }
     commit(replica, Action::UpdateConfig(Box::new(config))).await
 }

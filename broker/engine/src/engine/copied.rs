@@ -15,8 +15,9 @@ use jetstream::consumer::{ConsumerConfig, StreamFacts, config};
 
 use tokio::sync::Notify;
 
-use crate::api::{Api, readers};
+use crate::api::readers;
 use crate::cluster::Cluster;
+use crate::cluster::accounts::Accounts;
 use crate::cluster::read_index;
 use crate::federation::Federation;
 use crate::federation::wire::Refresh;
@@ -35,18 +36,27 @@ struct Abandoned {
 }
 
 /// Looks after each change of a stream, and now and then. Never ends.
-pub(super) async fn run(api: Arc<Api>, streams_changed: Arc<Notify>) {
+pub(super) async fn run(
+    cluster: Arc<Cluster>,
+    accounts: Arc<Accounts>,
+    federation: Arc<Federation>,
+    streams_changed: Arc<Notify>,
+) {
     loop {
         let changed = streams_changed.notified();
-        end_abandoned(&api).await;
-        end_short_lived(&api).await;
+        end_abandoned(&cluster, &federation).await;
+        end_short_lived(&cluster, &accounts).await;
         let _ = tokio::time::timeout(LOOK, changed).await;
     }
 }
 
 /// Keeps what mirrors and sources have not stored, if they read this stream with consumers that end by themselves.
-pub(super) async fn keep_for_copies(api: &Arc<Api>, replica: &Replica) {
-    let limits = crate::api::consumer_limits(api, replica, 1, false);
+pub(super) async fn keep_for_copies(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    replica: &Replica,
+) {
+    let limits = crate::api::consumer_limits(cluster, accounts, replica, 1, false);
     let kept: Vec<ConsumerConfig> = replica.read(|machine| {
         let facts = StreamFacts {
             config: machine.config(),
@@ -69,8 +79,8 @@ pub(super) async fn keep_for_copies(api: &Arc<Api>, replica: &Replica) {
 
 /// Has mirrors and sources that go on with a consumer from before the stream removed what was read ask for the one
 /// that is kept: they do when they hear nothing more.
-async fn end_short_lived(api: &Arc<Api>) {
-    for local in api.cluster.registry.all() {
+async fn end_short_lived(cluster: &Arc<Cluster>, accounts: &Accounts) {
+    for local in cluster.registry.all() {
         if !local.replica.is_leader() || local.replica.config().retention == Retention::Limits {
             continue;
         }
@@ -80,7 +90,7 @@ async fn end_short_lived(api: &Arc<Api>) {
             short_lived.map(|(name, _)| name.clone()).collect()
         });
         if !short_lived.is_empty() {
-            keep_for_copies(api, &local.replica).await;
+            keep_for_copies(cluster, accounts, &local.replica).await;
         }
         for name in short_lived {
             local.replica.request(Action::DeleteConsumer { name }).await;
@@ -93,11 +103,11 @@ async fn is_directory_current(federation: &Arc<Federation>) -> bool {
     !federation.is_active() || federation.call(&federation.name(), Refresh).await == Some(true)
 }
 
-async fn end_abandoned(api: &Arc<Api>) {
-    let seen = abandoned(&api.cluster);
+async fn end_abandoned(cluster: &Arc<Cluster>, federation: &Arc<Federation>) {
+    let seen = abandoned(cluster);
     if seen.is_empty()
-        || !is_directory_current(&api.federation).await
-        || !read_index::catch_up(&api.cluster).await
+        || !is_directory_current(federation).await
+        || !read_index::catch_up(cluster).await
     {
         return;
     }
@@ -105,7 +115,7 @@ async fn end_abandoned(api: &Arc<Api>) {
         local,
         name,
         deliver_subject,
-    } in abandoned(&api.cluster)
+    } in abandoned(cluster)
     {
         let is_same = |seen: &Abandoned| {
             Arc::ptr_eq(&seen.local, &local)

@@ -117,8 +117,13 @@ async fn run(api: Arc<Api>, quotas: Arc<Quotas>) {
         {}
     }
     api.federation.listen();
-    api.cluster.tasks.spawn(moves::run(Arc::clone(&api)));
-    api.cluster.tasks.spawn(conflicts::run(Arc::clone(&api)));
+    let (cluster, federation) = (&api.cluster, &api.federation);
+    cluster
+        .tasks
+        .spawn(moves::run(cluster.clone(), federation.clone()));
+    cluster
+        .tasks
+        .spawn(conflicts::run(cluster.clone(), federation.clone()));
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -277,19 +282,40 @@ async fn answer(api: &Arc<Api>, Envelope { from, votes, call }: Envelope) -> Opt
         Call::Forget(call) if federation.is_reachable(&call.cluster) => call.reply(false),
         Call::Forget(call) => call.reply(federation.forget(&call.cluster).await.then_some(true)?),
         Call::Refresh => wire::Refresh.reply(federation.sync_all().await),
-        Call::Prepare(arrival) => {
-            arrival.reply(moves::prepare(api, from, (**arrival).clone()).await?)
-        }
-        Call::Activate(call) => {
-            call.reply(moves::activate(api, &call.key, call.id, call.created_ns).await?)
-        }
+        Call::Prepare(arrival) => arrival.reply(
+            moves::prepare(
+                &api.cluster,
+                &api.accounts,
+                federation,
+                from,
+                (**arrival).clone(),
+            )
+            .await?,
+        ),
+        Call::Activate(call) => call.reply(
+            moves::activate(
+                &api.cluster,
+                &api.federation,
+                &call.key,
+                call.id,
+                call.created_ns,
+            )
+            .await?,
+        ),
         Call::Abort(call) => call.reply(
-            moves::abort(api, &call.key, call.id)
+            moves::abort(&api.cluster, &api.federation, &call.key, call.id)
                 .await
                 .then_some(true)?,
         ),
-        Call::Conclude(call) => {
-            call.reply(moves::conclude(api, &call.key, call.id, call.failure.clone()).await)
-        }
+        Call::Conclude(call) => call.reply(
+            moves::conclude(
+                &api.cluster,
+                &api.federation,
+                &call.key,
+                call.id,
+                call.failure.clone(),
+            )
+            .await,
+        ),
     })
 }

@@ -91,9 +91,12 @@ impl Engine {
                 }
                 rpc.reply(())
             }
-            Request::DescribeRequester(rpc) => {
-                rpc.reply(api::audit::client_here(api, &rpc.reply, &rpc.request))
-            }
+            Request::DescribeRequester(rpc) => rpc.reply(api::audit::client_here(
+                &api.cluster,
+                &api.router,
+                &rpc.reply,
+                &rpc.request,
+            )),
             Request::IsCongested(rpc) => {
                 rpc.reply(env.bus.backlog(&rpc.account, &rpc.subject).is_congested)
             }

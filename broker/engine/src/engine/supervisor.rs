@@ -10,7 +10,7 @@ use jetstream::consumer::End;
 use super::{convergence, dead_letters, mqtt_store, transfer};
 use crate::api::backup::restore;
 use crate::api::{self, Api};
-use crate::cluster::Cluster;
+use crate::cluster::meta_group::MetaGroup;
 use crate::leader::Leader;
 use crate::leader::LocalStream;
 use crate::meta::MetaState;
@@ -46,20 +46,20 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
             if !leads {
                 return routes.follow().await;
             }
-            transfer::until_servable(&api, &local, freezes).await;
+            transfer::until_servable(&api.cluster, &api.federation, &local, freezes).await;
             // Nothing else can be done with a stream that waits for its backup.
             let restored = restore::run(&api, &local).await;
             let leader = leader.insert(Leader::start(&local, role_count));
             routes.lead(leader.leadership()).await;
             drop(restored);
-            api::announce(&api, &local);
+            api::announce(&api.cluster, &api.accounts, &local);
             let leadership = leader.leadership().clone();
             tokio::select! {
                 biased;
                 () = leader.run() => {}
                 () = mqtt_store::run(&local.replica, &leadership, role_count) => {}
                 () = dead_letters::run(&api.cluster, &local, &leadership) => {}
-                is_due = transfer::until_suspended(&api, &local) => is_cut_over_due = is_due,
+                is_due = transfer::until_suspended(&api.federation, &local) => is_cut_over_due = is_due,
             }
         };
         tokio::select! {
@@ -68,23 +68,23 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
             // The sender lives as long as the replica.
             _ = roles.changed() => {}
             () = work => {}
-            () = Box::pin(convergence::run(&api, &local)), if leads => {}
+            () = Box::pin(convergence::run(&api.cluster, &api.accounts, &local)), if leads => {}
         }
         if let Some(leader) = leader {
-            routes.step_down(leader, reason(&api.cluster, &local.replica));
+            routes.step_down(leader, reason(&api.cluster.meta, &local.replica));
         }
     }
 }
 
 /// The status for waiting pulls. Clients retry after a leader change, and stop after a deletion.
-fn reason(cluster: &Arc<Cluster>, replica: &Replica) -> End {
+fn reason(meta: &MetaGroup, replica: &Replica) -> End {
     let stream = replica.assignment.read().clone();
     let (account, name) = stream.key();
     let exists = |meta: &MetaState| {
         let now = meta.stream(&account, &name);
         now.is_some_and(|now| now.group == stream.group)
     };
-    match cluster.meta.read(exists) {
+    match meta.read(exists) {
         true => End::LeadershipChange,
         false => End::ConsumerDeleted,
     }

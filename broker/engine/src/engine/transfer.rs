@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use jetstream::command::{Action, Restore};
 
-use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::cluster::read_index;
+use crate::federation::Federation;
 use crate::leader::LocalStream;
 use crate::meta::{Departure, Ownership, Phase};
 use crate::replica::Replica;
@@ -44,7 +44,10 @@ async fn changed(replica: &Replica, known: &Option<Ownership>) {
 }
 
 /// Runs beside a leader that serves, and returns when it has to stop: true if the stream is to be frozen.
-pub(super) async fn until_suspended(api: &Arc<Api>, local: &Arc<LocalStream>) -> bool {
+pub(super) async fn until_suspended(
+    federation: &Arc<Federation>,
+    local: &Arc<LocalStream>,
+) -> bool {
     loop {
         let now = ownership(&local.replica);
         if now.as_ref().and_then(Ownership::suspension).is_some() {
@@ -52,7 +55,7 @@ pub(super) async fn until_suspended(api: &Arc<Api>, local: &Arc<LocalStream>) ->
         }
         let catch_up = async {
             match copying(&now) {
-                Some(departure) => Box::pin(source::catch_up(api, local, departure)).await,
+                Some(departure) => Box::pin(source::catch_up(federation, local, departure)).await,
                 None => std::future::pending().await,
             }
         };
@@ -65,7 +68,12 @@ pub(super) async fn until_suspended(api: &Arc<Api>, local: &Arc<LocalStream>) ->
 }
 
 /// On a leader that does not serve: returns once it may.
-pub(super) async fn until_servable(api: &Arc<Api>, local: &Arc<LocalStream>, freezes: bool) {
+pub(super) async fn until_servable(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    local: &Arc<LocalStream>,
+    freezes: bool,
+) {
     while freezes
         && local
             .replica
@@ -84,7 +92,7 @@ pub(super) async fn until_servable(api: &Arc<Api>, local: &Arc<LocalStream>, fre
         let work = Box::pin(async {
             match (&now, copying(&now)) {
                 (Some(Ownership::Arriving { id, .. }), _) => {
-                    target::run(api, &local.replica, *id).await
+                    target::run(cluster, federation, &local.replica, *id).await
                 }
                 _ if is_suspended => std::future::pending().await,
                 (_, Some(departure)) => {
@@ -95,9 +103,9 @@ pub(super) async fn until_servable(api: &Arc<Api>, local: &Arc<LocalStream>, fre
                         to,
                         "stream frozen for the cut-over of its move"
                     );
-                    source::cut_over(api, local, departure).await;
+                    source::cut_over(federation, local, departure).await;
                 }
-                (_, None) => thaw(&api.cluster, &local.replica).await,
+                (_, None) => thaw(cluster, &local.replica).await,
             }
         });
         tokio::select! {

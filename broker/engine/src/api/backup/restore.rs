@@ -248,7 +248,7 @@ struct Session<'a> {
 impl<'a> Session<'a> {
     fn new(api: &Arc<Api>, local: &'a LocalStream, memory: &Arc<Share>) -> Self {
         let replicas = local.replica.read(|machine| replicas_of(machine.config()));
-        let limits = consumer_limits(api, &local.replica, replicas, false);
+        let limits = consumer_limits(&api.cluster, &api.accounts, &local.replica, replicas, false);
         Session {
             local,
             reader: BackupReader::new(ENTRY_BYTES_MAX),

@@ -4,35 +4,37 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::{Api, departures};
+use crate::api::departures;
+use crate::cluster::Cluster;
+use crate::federation::Federation;
 use crate::federation::rules::{self, Conflict};
 use crate::meta::{Assignment, Ownership, Phase, StreamKey};
 
 const LOOK: Duration = Duration::from_millis(250);
 
-pub(super) async fn run(api: Arc<Api>) {
+pub(super) async fn run(cluster: Arc<Cluster>, federation: Arc<Federation>) {
     let mut settled_at = None;
     loop {
         tokio::time::sleep(LOOK).await;
-        let applied = Some(api.cluster.meta.applied_index());
-        if !api.cluster.meta.is_leader() {
+        let applied = Some(cluster.meta.applied_index());
+        if !cluster.meta.is_leader() {
             settled_at = None;
-        } else if settled_at != applied && settle(&api).await {
+        } else if settled_at != applied && settle(&cluster, &federation).await {
             settled_at = applied;
         }
     }
 }
 
-fn find(api: &Api) -> BTreeMap<StreamKey, Conflict> {
-    let here = api.federation.name();
-    api.cluster.meta.read(|meta| rules::conflicts(meta, &here))
+fn find(cluster: &Arc<Cluster>, federation: &Arc<Federation>) -> BTreeMap<StreamKey, Conflict> {
+    let here = federation.name();
+    cluster.meta.read(|meta| rules::conflicts(meta, &here))
 }
 
 /// Returns whether nothing is left to do.
-async fn settle(api: &Api) -> bool {
+async fn settle(cluster: &Arc<Cluster>, federation: &Arc<Federation>) -> bool {
     // A stale entry suspends nothing.
-    let rivals = find(api).into_iter().filter(|(key, _)| {
-        let stream = api.cluster.meta.assignment(key);
+    let rivals = find(cluster, federation).into_iter().filter(|(key, _)| {
+        let stream = cluster.meta.assignment(key);
         stream.is_some_and(|stream| stream.suspension().is_none())
     });
     let mut confirmed = BTreeSet::new();
@@ -40,12 +42,12 @@ async fn settle(api: &Api) -> bool {
         .map(|(_, rival)| rival.cluster)
         .collect::<BTreeSet<_>>()
     {
-        if api.federation.sync(&cluster).await {
+        if federation.sync(&cluster).await {
             confirmed.insert(cluster);
         }
     }
-    let conflicts = find(api);
-    let affected: Vec<Assignment> = api.cluster.meta.read(|meta| {
+    let conflicts = find(cluster, federation);
+    let affected: Vec<Assignment> = cluster.meta.read(|meta| {
         let suspended = meta.streams().iter();
         let suspended =
             suspended.filter(|one| matches!(one.ownership, Some(Ownership::Conflict { .. })));
@@ -60,7 +62,7 @@ async fn settle(api: &Api) -> bool {
         let key = local.key();
         let (account, stream) = (&key.0, &key.1);
         let Some(rival) = conflicts.get(&key) else {
-            if departures::set_ownership(api, local, None).await {
+            if departures::set_ownership(cluster, federation, local, None).await {
                 tracing::info!(account, stream, "stream resumed: its conflict is resolved");
             }
             continue;
@@ -74,14 +76,14 @@ async fn settle(api: &Api) -> bool {
         );
         match local.departure() {
             Some(departure) if departure.phase == Phase::Copying => {
-                departures::abandon(api, local, &reason).await;
+                departures::abandon(cluster, federation, local, &reason).await;
             }
             Some(_) => {}
             None => {
                 let conflict = Ownership::Conflict {
                     reason: reason.clone(),
                 };
-                if departures::set_ownership(api, local, Some(conflict)).await {
+                if departures::set_ownership(cluster, federation, local, Some(conflict)).await {
                     tracing::error!(
                         account,
                         stream,

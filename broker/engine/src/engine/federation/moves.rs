@@ -9,7 +9,10 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::ApiError;
 
-use crate::api::{Api, assignment, departures, federated};
+use crate::api::{assignment, departures, federated};
+use crate::cluster::Cluster;
+use crate::cluster::accounts::Accounts;
+use crate::federation::Federation;
 use crate::federation::rules::{Claim, Refusal};
 use crate::federation::wire::{Abort, Activate, Arrival, Prepared};
 use crate::meta::directory::EntryState;
@@ -19,7 +22,7 @@ const LOOK: Duration = Duration::from_millis(50);
 /// Time between two attempts of the same step.
 const RETRY: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(api: Arc<Api>) {
+pub(super) async fn run(cluster: Arc<Cluster>, federation: Arc<Federation>) {
     let (mut moving, mut seen_at) = (Vec::new(), None);
     let (mut steps, mut running) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
@@ -28,12 +31,12 @@ pub(super) async fn run(api: Arc<Api>) {
             Some(step) = steps.next() => drop(running.remove(&step)),
             () = tokio::time::sleep(LOOK) => {}
         }
-        if !api.cluster.meta.is_leader() {
+        if !cluster.meta.is_leader() {
             continue;
         }
-        let applied = Some(api.cluster.meta.applied_index());
+        let applied = Some(cluster.meta.applied_index());
         if std::mem::replace(&mut seen_at, applied) != applied {
-            moving = api.cluster.meta.read(|meta| {
+            moving = cluster.meta.read(|meta| {
                 let streams = meta.streams().iter();
                 let streams = streams.filter(|stream| stream.is_changing_cluster());
                 streams.cloned().collect()
@@ -43,9 +46,9 @@ pub(super) async fn run(api: Arc<Api>) {
             let departure = stream.departure().map(|it| (it.id, it.phase as u8));
             let step = (stream.group, departure);
             if running.insert(step) {
-                let (api, stream) = (&api, stream.clone());
+                let (cluster, federation, stream) = (&cluster, &federation, stream.clone());
                 steps.push(async move {
-                    advance(api, &stream).await;
+                    advance(cluster, federation, &stream).await;
                     tokio::time::sleep(RETRY).await;
                     step
                 });
@@ -54,28 +57,28 @@ pub(super) async fn run(api: Arc<Api>) {
     }
 }
 
-async fn advance(api: &Api, stream: &Assignment) {
+async fn advance(cluster: &Arc<Cluster>, federation: &Arc<Federation>, stream: &Assignment) {
     let Some(departure) = stream.departure() else {
-        return drop_if_abandoned(api, stream).await;
+        return drop_if_abandoned(cluster, federation, stream).await;
     };
-    let (federation, key, id, to) = (&api.federation, stream.key(), departure.id, &departure.to);
+    let (federation, key, id, to) = (federation, stream.key(), departure.id, &departure.to);
     if !federation.is_member(to) {
-        departures::set_ownership(api, stream, None).await;
+        departures::set_ownership(cluster, federation, stream, None).await;
         return;
     }
     match departure.phase {
         Phase::Copying => {
             // The client may know the move as accepted. A claim that timed out, or a target that has just started and
             // has not heard the other clusters, is no reason to give it up.
-            if let Some(Err(error)) = departures::prepare(&api.federation, stream, departure).await
+            if let Some(Err(error)) = departures::prepare(federation, stream, departure).await
                 && error.err_code != ApiError::CLUSTER_NOT_AVAIL.err_code
             {
-                departures::abandon(api, stream, &error.description).await;
+                departures::abandon(cluster, federation, stream, &error.description).await;
             }
         }
         Phase::Cancelled => {
             if federation.call(to, Abort { key, id }).await == Some(true) {
-                departures::set_ownership(api, stream, None).await;
+                departures::set_ownership(cluster, federation, stream, None).await;
             }
         }
         Phase::Committed => {
@@ -86,11 +89,19 @@ async fn advance(api: &Api, stream: &Assignment) {
             };
             match federation.call(to, activate).await {
                 // Requests have to find the copy before the original is gone.
-                Some(true) if federation.sync(to).await && remove(api, stream).await => {
+                Some(true)
+                    if federation.sync(to).await && remove(cluster, federation, stream).await =>
+                {
                     tracing::info!(account = key.0, stream = key.1, to, "stream move completed");
                 }
                 Some(false) => {
-                    departures::abandon(api, stream, "the target has lost its copy").await;
+                    departures::abandon(
+                        cluster,
+                        federation,
+                        stream,
+                        "the target has lost its copy",
+                    )
+                    .await;
                 }
                 _ => {}
             }
@@ -100,9 +111,13 @@ async fn advance(api: &Api, stream: &Assignment) {
 
 /// On the target: deletes a copy while another cluster serves the stream and is not moving it. A delayed call can create
 /// one after its move has ended, and no source would ever abort it.
-async fn drop_if_abandoned(api: &Api, copy: &Assignment) {
+async fn drop_if_abandoned(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    copy: &Assignment,
+) {
     let serving = || {
-        api.federation.directory(|directory| {
+        federation.directory(|directory| {
             let mut holders = directory.holders(&copy.account, &copy.config.name);
             let serving = holders.find(|(_, entry)| {
                 (entry.created_ns, entry.state) == (copy.created_ns, EntryState::Serving)
@@ -110,10 +125,10 @@ async fn drop_if_abandoned(api: &Api, copy: &Assignment) {
             serving.map(|(cluster, _)| cluster.clone())
         })
     };
-    if let Some(cluster) = serving()
-        && api.federation.sync(&cluster).await
-        && serving() == Some(cluster)
-        && remove(api, copy).await
+    if let Some(source) = serving()
+        && federation.sync(&source).await
+        && serving() == Some(source)
+        && remove(cluster, federation, copy).await
     {
         let (account, stream) = copy.key();
         tracing::info!(account, stream, "deleted the copy of a move that has ended");
@@ -121,11 +136,11 @@ async fn drop_if_abandoned(api: &Api, copy: &Assignment) {
 }
 
 /// Deletes one side of a move, unless it has changed since. True once that is applied.
-async fn remove(api: &Api, stream: &Assignment) -> bool {
+async fn remove(cluster: &Arc<Cluster>, federation: &Arc<Federation>, stream: &Assignment) -> bool {
     let (account, name) = stream.key();
     let is_same = |now: &Assignment| now.group == stream.group && now.ownership == stream.ownership;
     let is_proposed = {
-        let mut plan = api.cluster.meta.plan();
+        let mut plan = cluster.meta.plan();
         let command = MetaCommand::RemoveStream {
             account: account.clone(),
             name: name.clone(),
@@ -136,12 +151,18 @@ async fn remove(api: &Api, stream: &Assignment) -> bool {
             && plan.propose(&command).is_ok()
     };
     let is_gone = |meta: &MetaState| !meta.stream(&account, &name).is_some_and(is_same);
-    is_proposed && api.federation.applied(is_gone).await
+    is_proposed && federation.applied(is_gone).await
 }
 
 /// On the source: records what the stream's leader reports. Only a move that is still copying can end either way.
-pub(super) async fn conclude(api: &Api, key: &StreamKey, id: u64, failure: Option<String>) -> bool {
-    let Some(stream) = api.cluster.meta.assignment(key) else {
+pub(super) async fn conclude(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    key: &StreamKey,
+    id: u64,
+    failure: Option<String>,
+) -> bool {
+    let Some(stream) = cluster.meta.assignment(key) else {
         return false;
     };
     let departure = stream.departure();
@@ -150,10 +171,10 @@ pub(super) async fn conclude(api: &Api, key: &StreamKey, id: u64, failure: Optio
         failure,
     ) {
         (None, _) => false,
-        (Some(_), Some(reason)) => departures::abandon(api, &stream, &reason).await,
+        (Some(_), Some(reason)) => departures::abandon(cluster, federation, &stream, &reason).await,
         (Some(departure), None) => {
             let committed = departure.in_phase(Phase::Committed);
-            departures::set_ownership(api, &stream, Some(committed)).await
+            departures::set_ownership(cluster, federation, &stream, Some(committed)).await
         }
     }
 }
@@ -163,7 +184,13 @@ fn is_copy(stream: &Assignment, of_move: u64) -> bool {
 }
 
 /// On the target: creates the stream that receives the copy.
-pub(super) async fn prepare(api: &Arc<Api>, from: String, arrival: Arrival) -> Option<Prepared> {
+pub(super) async fn prepare(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    federation: &Arc<Federation>,
+    from: String,
+    arrival: Arrival,
+) -> Option<Prepared> {
     let Arrival {
         id,
         account,
@@ -171,7 +198,7 @@ pub(super) async fn prepare(api: &Arc<Api>, from: String, arrival: Arrival) -> O
         created_ns,
     } = arrival;
     let name = config.name.clone();
-    let planned = api.cluster.meta.plan().stream(&account, &name);
+    let planned = cluster.meta.plan().stream(&account, &name);
     match planned {
         Some(stream) if is_copy(&stream, id) => return Some(Ok(())),
         // Activated since this was sent.
@@ -180,18 +207,18 @@ pub(super) async fn prepare(api: &Arc<Api>, from: String, arrival: Arrival) -> O
         }
         // Left by an earlier move of this stream, which the source has given up.
         Some(stream) if stream.created_ns == created_ns && stream.is_arriving() => {
-            remove(api, &stream).await.then_some(())?;
+            remove(cluster, federation, &stream).await.then_some(())?;
         }
         Some(_) => return Some(Err(ApiError::STREAM_NAME_EXIST)),
         None => {}
     }
-    if api.accounts.allowance(&account).is_none() {
+    if accounts.allowance(&account).is_none() {
         return Some(Err(ApiError::NOT_ENABLED_FOR_ACCOUNT));
     }
     if let Some(reason) = config.unsupported() {
         return Some(Err(ApiError::stream_update(reason)));
     }
-    if config.num_replicas > 1 && !api.cluster.env.is_clustered() {
+    if config.num_replicas > 1 && !cluster.env.is_clustered() {
         return Some(Err(ApiError::STREAM_REPLICAS_NOT_SUPPORTED));
     }
     let claim = Claim {
@@ -200,15 +227,15 @@ pub(super) async fn prepare(api: &Arc<Api>, from: String, arrival: Arrival) -> O
         subjects: config.subjects.clone(),
         created_ns: Some(created_ns),
     };
-    api.federation.sync(&from).await.then_some(())?;
-    let reservation = match api.federation.claim(&claim).await {
+    federation.sync(&from).await.then_some(())?;
+    let reservation = match federation.claim(&claim).await {
         Ok(reservation) => reservation,
         Err(Refusal::Deposed) => return None,
         Err(refusal) => return Some(Err(federated::unavailable(refusal))),
     };
-    let mut plan = api.cluster.meta.plan();
+    let mut plan = cluster.meta.plan();
     if plan.stream(&account, &name).is_none() {
-        let stream = match assignment::assign(&api.cluster, &plan, &account, config) {
+        let stream = match assignment::assign(cluster, &plan, &account, config) {
             Ok(stream) => Box::new(Assignment {
                 created_ns,
                 is_restored: true,
@@ -226,20 +253,31 @@ pub(super) async fn prepare(api: &Arc<Api>, from: String, arrival: Arrival) -> O
 }
 
 /// On the target: lets the copy serve. False if there is none.
-pub(super) async fn activate(api: &Api, key: &StreamKey, id: u64, created_ns: i64) -> Option<bool> {
-    match api.cluster.meta.assignment(key) {
+pub(super) async fn activate(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    key: &StreamKey,
+    id: u64,
+    created_ns: i64,
+) -> Option<bool> {
+    match cluster.meta.assignment(key) {
         Some(stream) if is_copy(&stream, id) => {
-            (departures::set_ownership(api, &stream, None).await).then_some(true)
+            (departures::set_ownership(cluster, federation, &stream, None).await).then_some(true)
         }
         stream => Some(stream.is_some_and(|it| it.created_ns == created_ns && !it.is_arriving())),
     }
 }
 
 /// On the target: deletes the copy. True once there is none.
-pub(super) async fn abort(api: &Api, key: &StreamKey, id: u64) -> bool {
-    let planned = api.cluster.meta.plan().stream(&key.0, &key.1);
+pub(super) async fn abort(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    key: &StreamKey,
+    id: u64,
+) -> bool {
+    let planned = cluster.meta.plan().stream(&key.0, &key.1);
     match planned.filter(|stream| is_copy(stream, id)) {
-        Some(stream) => remove(api, &stream).await,
+        Some(stream) => remove(cluster, federation, &stream).await,
         None => true,
     }
 }

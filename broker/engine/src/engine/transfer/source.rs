@@ -10,7 +10,6 @@ use tokio::time::{Instant, sleep};
 
 use super::RETRY;
 use super::wire::{Part, Progress, Reply, WINDOW, encode_action};
-use crate::api::Api;
 use crate::federation::Federation;
 use crate::federation::wire::{Conclude, transfer_subject};
 use crate::leader::LocalStream;
@@ -32,12 +31,16 @@ enum Failure {
 }
 
 /// Returns once the copy is close behind the stream.
-pub(super) async fn catch_up(api: &Api, local: &LocalStream, departure: &Departure) {
+pub(super) async fn catch_up(
+    federation: &Arc<Federation>,
+    local: &LocalStream,
+    departure: &Departure,
+) {
     // Without a log, what an earlier run of this server sent is of messages that are gone.
     let mut resumes = local.replica.group().is_some();
     loop {
         let attempt = async {
-            let mut session = Session::open(api, local, departure, PART_TIMEOUT).await?;
+            let mut session = Session::open(federation, local, departure, PART_TIMEOUT).await?;
             if session.progress.is_complete || session.progress.has_begun && !resumes {
                 return Err(Failure::Fatal("the memory stream was reset".into()));
             }
@@ -56,28 +59,36 @@ pub(super) async fn catch_up(api: &Api, local: &LocalStream, departure: &Departu
             Ok(()) => return,
             Err(Failure::Interrupted) => sleep(RETRY).await,
             Err(Failure::Fatal(reason)) => {
-                conclude(&api.federation, &local.replica, departure, Some(reason)).await
+                conclude(federation, &local.replica, departure, Some(reason)).await
             }
         }
     }
 }
 
 /// Completes the copy of a frozen stream, and has the move committed or cancelled. Never ends.
-pub(super) async fn cut_over(api: &Api, local: &LocalStream, departure: &Departure) {
+pub(super) async fn cut_over(
+    federation: &Arc<Federation>,
+    local: &LocalStream,
+    departure: &Departure,
+) {
     let deadline = Instant::now() + FROZEN_PATIENCE;
     let failure = loop {
-        match complete(api, local, departure).await {
+        match complete(federation, local, departure).await {
             Ok(()) => break None,
             Err(Failure::Fatal(reason)) => break Some(reason),
             Err(Failure::Interrupted) if Instant::now() < deadline => sleep(RETRY).await,
             Err(Failure::Interrupted) => break Some("the target did not complete the copy".into()),
         }
     };
-    conclude(&api.federation, &local.replica, departure, failure).await;
+    conclude(federation, &local.replica, departure, failure).await;
 }
 
-async fn complete(api: &Api, local: &LocalStream, departure: &Departure) -> Result<(), Failure> {
-    let mut session = Session::open(api, local, departure, FROZEN_PATIENCE).await?;
+async fn complete(
+    federation: &Arc<Federation>,
+    local: &LocalStream,
+    departure: &Departure,
+) -> Result<(), Failure> {
+    let mut session = Session::open(federation, local, departure, FROZEN_PATIENCE).await?;
     if session.progress.is_complete {
         return Ok(());
     }
@@ -120,7 +131,7 @@ async fn conclude(
 }
 
 struct Session<'a> {
-    api: &'a Api,
+    federation: &'a Federation,
     replica: &'a LocalStream,
     subject: String,
     id: u64,
@@ -134,16 +145,16 @@ struct Session<'a> {
 
 impl<'a> Session<'a> {
     async fn open(
-        api: &'a Api,
+        federation: &'a Federation,
         replica: &'a LocalStream,
         departure: &Departure,
         timeout: Duration,
     ) -> Result<Session<'a>, Failure> {
         let mut session = Session {
-            api,
+            federation,
             replica,
             subject: transfer_subject(departure.id),
-            id: api.cluster.env.random.draw(),
+            id: replica.replica.env.random.draw(),
             number: 0,
             timeout: OPEN_TIMEOUT,
             unconfirmed: VecDeque::new(),
@@ -167,7 +178,7 @@ impl<'a> Session<'a> {
             commands,
         };
         self.number += 1;
-        let federation = &self.api.federation;
+        let federation = self.federation;
         let reply = federation.request(self.subject.clone(), part.encode(), self.timeout);
         self.unconfirmed.push_back(Box::pin(reply));
         Ok(())

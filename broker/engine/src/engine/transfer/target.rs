@@ -9,21 +9,27 @@ use jetstream::{ApiError, Command};
 use tokio::sync::mpsc;
 
 use super::wire::{Part, Progress, Reply, WINDOW};
-use crate::api::Api;
 use crate::api::backup::listening::Listening;
 use crate::bus::Outgoing;
+use crate::cluster::Cluster;
 use crate::engine::federation::Mailbox;
+use crate::federation::Federation;
 use crate::federation::wire::{json, transfer_subject};
 use crate::replica::Replica;
 
 /// Never ends.
-pub(super) async fn run(api: &Api, replica: &Replica, id: u64) {
+pub(super) async fn run(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    replica: &Replica,
+    id: u64,
+) {
     // A standalone server opens its streams before it has a system account.
-    while api.federation.membership().is_none() {
+    while federation.membership().is_none() {
         tokio::time::sleep(super::RETRY).await;
     }
     let (sender, mut letters) = mpsc::channel(2 * WINDOW);
-    let (env, mailbox) = (&api.cluster.env, Arc::new(Mailbox(sender)));
+    let (env, mailbox) = (&cluster.env, Arc::new(Mailbox(sender)));
     let subject = transfer_subject(id);
     let _listening = Listening::open(&env.bus, env.system_account(), &subject, mailbox.clone());
     let mut expected = None;
@@ -39,7 +45,7 @@ pub(super) async fn run(api: &Api, replica: &Replica, id: u64) {
         } else {
             Reply::Interrupted
         };
-        api.federation.send(Outgoing::new(to, json(&reply)));
+        federation.send(Outgoing::new(to, json(&reply)));
     }
 }
 
