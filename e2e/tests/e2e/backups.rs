@@ -2,6 +2,7 @@
 
 mod guards;
 mod managed;
+mod races;
 
 use std::path::{Path, PathBuf};
 
@@ -25,6 +26,10 @@ async fn run_in(dir: &Path, command: &str) -> Result<String, String> {
         true => Ok(text),
         false => Err(text),
     }
+}
+
+fn assert_says(text: &str, part: &str) {
+    assert!(text.contains(part), "{text}");
 }
 
 struct Site {

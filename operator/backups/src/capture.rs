@@ -75,13 +75,19 @@ enum Outcome {
     Interrupted(anyhow::Error),
 }
 
+pub(crate) struct Captured {
+    pub stream: Stream,
+    /// What it lacks, if values were replaced during every pass.
+    pub shortfall: Option<String>,
+}
+
 /// Returns `None` if the stream does not exist any more.
 pub(crate) async fn capture(
     account: &Account,
     name: &str,
     mut stored: Stored,
     uploads: &mut Uploads,
-) -> Result<Option<Stream>> {
+) -> Result<Option<Captured>> {
     let label = format!("{}/{name}", account.name);
     let (mut failures, mut catch_ups) = (0, 0);
     loop {
@@ -99,25 +105,16 @@ pub(crate) async fn capture(
                     .await?
                     .is_some_and(|after| after.created == before.created)
                 {
-                    // A value that was replaced before it was read is missing, and so is its successor.
-                    let replaces = info.config["max_msgs_per_subject"].as_i64() > Some(0)
-                        || info.config["allow_rollup_hdrs"] == true;
-                    let missed = info.state.messages.saturating_sub(stored.live.count());
-                    if replaces && missed > 0 {
+                    let missed = missed_values(&info, &stored);
+                    if missed > 0 && catch_ups < CATCH_UPS_MAX {
                         catch_ups += 1;
-                        if catch_ups <= CATCH_UPS_MAX {
-                            continue;
-                        }
-                        say(
-                            &label,
-                            format_args!(
-                                "warning: {missed} values were replaced while they were read and are missing"
-                            ),
-                        );
+                        continue;
                     }
-                    return finish(account, name, stored, *info, consumers, uploads)
-                        .await
-                        .map(Some);
+                    let shortfall = (missed > 0).then(|| {
+                        format!("up to {missed} of its values, which were replaced faster than they could be read")
+                    });
+                    let stream = finish(account, name, stored, *info, consumers, uploads).await?;
+                    return Ok(Some(Captured { stream, shortfall }));
                 }
                 anyhow!("the stream was deleted while it was read")
             }
@@ -140,6 +137,16 @@ pub(crate) async fn capture(
             return Err(error);
         }
         say(&label, format_args!("starting again: {error:#}"));
+    }
+}
+
+/// A value that was replaced before it was read is missing, and so is its successor.
+fn missed_values(info: &StreamInfo, stored: &Stored) -> u64 {
+    let evicts =
+        info.limit("max_msgs_per_subject").is_some() && !info.has("discard_new_per_subject");
+    match evicts || info.has("allow_rollup_hdrs") {
+        true => info.state.messages.saturating_sub(stored.live.count()),
+        false => 0,
     }
 }
 

@@ -41,11 +41,17 @@ pub struct Summary {
     /// The manifest has no selection, so `selection` is what it holds.
     pub(crate) is_inferred: bool,
     pub(crate) missing: Vec<Missing>,
+    /// The missing parts of which it holds nothing.
+    pub(crate) absent: Vec<Missing>,
 }
 
 impl Summary {
     pub(crate) fn of(manifest: &Manifest) -> Summary {
         let selection = manifest.selection.clone();
+        let absent = manifest.missing.iter().filter(|part| {
+            let mut streams = manifest.streams.iter();
+            !streams.any(|it| part.is_same_part(&Missing::stream(&it.account, &it.name, "")))
+        });
         Summary {
             id: manifest.id.clone(),
             started_ns: manifest.started_ns,
@@ -58,6 +64,7 @@ impl Summary {
             is_inferred: selection.is_none(),
             selection: selection.unwrap_or_else(|| Selection::held_by(manifest)),
             missing: manifest.missing.clone(),
+            absent: absent.cloned().collect(),
         }
     }
 

@@ -6,7 +6,7 @@ use anyhow::{Result, bail, ensure};
 use client::progress::say;
 use serde_json::Value;
 
-use crate::capture::{Stored, capture};
+use crate::capture::{Captured, Stored, capture};
 use crate::format::{Manifest, Missing, Object, Selection, Stream, new_id, now_ns};
 use crate::repository::Uploads;
 use crate::safety::protected_series;
@@ -84,12 +84,13 @@ async fn create_locked(
             None => Stored::default(),
         };
         match capture(account, &name, base, &mut uploads).await {
-            Ok(Some(stream)) => {
+            Ok(Some(Captured { stream, shortfall })) => {
                 say(
                     &label,
                     format_args!("{} messages backed up", stream.messages),
                 );
                 streams.push(stream);
+                missing.extend(shortfall.map(|it| Missing::stream(&account.name, &name, it)));
             }
             Ok(None) => say(&label, "deleted during the backup"),
             Err(error) if uploads.has_failed => return Err(error),

@@ -68,7 +68,7 @@ pub struct Selection {
     pub keys: bool,
 }
 
-/// A part of the selection that could not be read.
+/// A part of the selection that could not be read. A stream that is also in [`Manifest::streams`] lacks only some values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Missing {
     /// Absent for a selected stream that no account has.

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::catalog::Summary;
-use crate::format::now_ns;
+use crate::format::{Missing, now_ns};
 use crate::safety::protected_series;
 use crate::{Repository, lock};
 
@@ -64,8 +64,14 @@ fn supersedes(newer: &Summary, older: &Summary) -> bool {
         true => newer.selection.covers(&older.selection),
         false => newer.selection == older.selection,
     };
-    let mut missing = newer.missing.iter();
-    is_same_selection && missing.all(|part| older.missing.iter().any(|it| it.is_same_part(part)))
+    is_same_selection
+        && is_subset(&newer.missing, &older.missing)
+        && is_subset(&newer.absent, &older.absent)
+}
+
+fn is_subset(parts: &[Missing], others: &[Missing]) -> bool {
+    let mut parts = parts.iter();
+    parts.all(|part| others.iter().any(|it| it.is_same_part(part)))
 }
 
 /// Whether each backup stays. They come oldest first. Pure.
@@ -197,7 +203,7 @@ impl fmt::Display for Pruned {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::{Missing, Selection};
+    use crate::format::Selection;
 
     fn backup(change: impl FnOnce(&mut Summary)) -> Summary {
         let mut summary = Summary {
@@ -213,6 +219,20 @@ mod tests {
         expiry.retention.keep_last = Some(1);
         let backups: Vec<Summary> = backups.iter().copied().cloned().collect();
         decide(&backups, &expiry, 0)
+    }
+
+    #[test]
+    fn a_backup_without_a_stream_never_expires_one_with_most_of_it() {
+        let partial = backup(|it| it.missing = vec![Missing::stream("a", "S", "one value")]);
+        let without = Summary {
+            absent: partial.missing.clone(),
+            ..partial.clone()
+        };
+        assert_eq!(keep_last(&[&partial, &without]), [true, true]);
+        assert_eq!(
+            keep_last(&[&without, &partial, &partial]),
+            [false, false, true]
+        );
     }
 
     #[test]

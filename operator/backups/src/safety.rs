@@ -2,10 +2,10 @@
 //!
 //! It has a series of its own, so that it is never restored by default, and expires with the series that was restored.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use client::progress::say;
 
-use crate::capture::{Stored, capture};
+use crate::capture::{Captured, Stored, capture};
 use crate::format::{Manifest, Selection, Stream, new_id, now_ns};
 use crate::repository::Uploads;
 use crate::{Account, Repository};
@@ -99,14 +99,18 @@ impl Safety {
             let parent = self.stream(account, name).unwrap_or(earlier);
             let base = Stored::read(repository, parent).await;
             let saved = capture(account, name, base, &mut uploads).await;
-            if let Some(saved) = saved.with_context(|| format!("stream {label}"))? {
-                let (count, id) = (saved.messages, &manifest.id);
+            let saved = saved.with_context(|| format!("stream {label}"))?;
+            if let Some(Captured { stream, shortfall }) = saved {
+                if let Some(shortfall) = shortfall {
+                    bail!("stream {label} would lack {shortfall}; stop its publishers");
+                }
+                let (count, id) = (stream.messages, &manifest.id);
                 say(
                     &label,
                     format_args!("{count} messages read for backup {id}"),
                 );
                 manifest.streams.retain(|stream| stream.label() != label);
-                manifest.streams.push(saved);
+                manifest.streams.push(stream);
             }
         }
         uploads.wait_until(0).await?;

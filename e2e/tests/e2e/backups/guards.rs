@@ -4,7 +4,7 @@ use e2e::{Broker, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::Site;
+use super::{Site, assert_says};
 
 impl Site {
     async fn messages(&self, stream: &str) -> Value {
@@ -38,10 +38,6 @@ impl Site {
         self.client = self.broker.client().await;
         self
     }
-}
-
-fn assert_says(text: &str, part: &str) {
-    assert!(text.contains(part), "{text}");
 }
 
 #[tokio::test]

@@ -1,0 +1,93 @@
+//! Events at a chosen step of a backup or restore. The command's requests pass through the test, which holds one back.
+
+use async_nats::{Client, Message, Subscriber};
+use futures::StreamExt as _;
+use serde_json::{Value, json};
+
+use super::{Site, assert_says};
+
+const PREFIX: &str = "$JS.relay.API.";
+
+/// Serves the JetStream API in the domain `relay`.
+struct Relay {
+    client: Client,
+    requests: Subscriber,
+}
+
+impl Relay {
+    async fn start(site: &Site) -> Relay {
+        let client = site.client.clone();
+        let requests = client.subscribe(format!("{PREFIX}>")).await.unwrap();
+        site.call("INFO", Value::Null).await;
+        Relay { client, requests }
+    }
+
+    /// Forwards requests up to this call, and returns that.
+    async fn hold(&mut self, call: &str) -> Message {
+        loop {
+            let request = self.requests.next().await.unwrap();
+            if request.subject.strip_prefix(PREFIX) == Some(call) {
+                return request;
+            }
+            self.forward(request).await;
+        }
+    }
+
+    async fn forward(&self, request: Message) {
+        let subject = request.subject.replace(PREFIX, "$JS.API.");
+        let reply = request.reply.unwrap();
+        let sent = self
+            .client
+            .publish_with_reply(subject, reply, request.payload);
+        sent.await.unwrap();
+    }
+
+    /// Replaces the latest value of `S` after the start of each snapshot. A server reads no message before it has a subscriber.
+    async fn outrun_snapshots(&mut self, site: &Site) -> ! {
+        loop {
+            let request = self.hold("STREAM.SNAPSHOT.S").await;
+            let mut body: Value = serde_json::from_slice(&request.payload).unwrap();
+            // As with nats-server. Weir would read so small a snapshot together with its state.
+            body.as_object_mut().unwrap().remove("weir_after_seq");
+            let inbox = self.client.new_inbox();
+            let deliver = std::mem::replace(&mut body["deliver_subject"], json!(inbox));
+            let begun = site.call("STREAM.SNAPSHOT.S", body).await;
+            site.publish([1]).await;
+            let mut chunks = self.client.subscribe(inbox).await.unwrap();
+            let response = self
+                .client
+                .publish(request.reply.unwrap(), begun.to_string().into());
+            response.await.unwrap();
+            // One chunk, and the end.
+            for _ in 0..2 {
+                let chunk = chunks.next().await.unwrap().payload;
+                let deliver = deliver.as_str().unwrap().to_owned();
+                self.client.publish(deliver, chunk).await.unwrap();
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_bucket_that_lacks_values_makes_its_backup_incomplete() {
+    let site = Site::start().await;
+    site.stream(json!({"max_msgs_per_subject": 1})).await;
+    site.publish(1..=5).await;
+    let good = site.back_up("").await;
+    site.publish([6, 1]).await;
+    let mut relay = Relay::start(&site).await;
+    for command in [
+        format!("restore repo --replace --backup {good}"),
+        "backup create repo --keep-last 1".to_owned(),
+    ] {
+        let command = format!("{command} -s SERVER --domain relay");
+        tokio::select! {
+            said = site.weir(&command) => assert_says(&said.unwrap_err(), "up to 1 of its values"),
+            never = relay.outrun_snapshots(&site) => never,
+        }
+    }
+    assert_says(&site.weir("backup list repo").await.unwrap(), &good);
+    assert_says(&site.restore("--replace").await.unwrap_err(), "incomplete");
+    let said = site.restore("--replace --accept-loss").await.unwrap();
+    assert_says(&said, "with 5 messages");
+}
