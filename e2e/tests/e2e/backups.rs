@@ -5,22 +5,41 @@ mod managed;
 mod races;
 
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use async_nats::{Client, HeaderMap, jetstream};
 use e2e::upgrade::{api, try_api};
 use e2e::{Broker, Setup, until};
 use futures::StreamExt as _;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::process::{Child, Command};
 
-/// The output of `weir`, as an error if the command failed.
-async fn run_in(dir: &Path, command: &str) -> Result<String, String> {
-    let output = tokio::process::Command::new(e2e::weir())
+fn spawn_in(dir: &Path, command: &str) -> Child {
+    Command::new(e2e::weir())
         .args(command.split_whitespace())
         .current_dir(dir)
-        .output()
-        .await
-        .unwrap();
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap()
+}
+
+fn signal(weir: &Child, signal: Signal) {
+    let pid = Pid::from_raw(weir.id().unwrap().cast_signed()).unwrap();
+    kill_process(pid, signal).unwrap();
+}
+
+async fn run_in(dir: &Path, command: &str) -> Result<String, String> {
+    output_of(spawn_in(dir, command)).await
+}
+
+/// As an error if the command failed.
+async fn output_of(weir: Child) -> Result<String, String> {
+    let output = weir.wait_with_output().await.unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     match output.status.success() {
         true => Ok(text),
@@ -54,10 +73,14 @@ impl Site {
         self.dir.path().join(name)
     }
 
-    /// Like [`run_in`]. `SERVER` stands for the broker's URL.
-    async fn weir(&self, command: &str) -> Result<String, String> {
+    /// `SERVER` stands for the broker's URL.
+    fn spawn(&self, command: &str) -> Child {
         let command = command.replace("SERVER", &self.broker.setup.url());
-        run_in(self.dir.path(), &command).await
+        spawn_in(self.dir.path(), &command)
+    }
+
+    async fn weir(&self, command: &str) -> Result<String, String> {
+        output_of(self.spawn(command)).await
     }
 
     /// Returns the ID.

@@ -4,6 +4,7 @@
 //! - [`create`]: one backup; `capture` copies one stream, in the `order` of mirrors and sources. `history` links it to
 //!   earlier ones.
 //! - `catalog` chooses a backup. [`verify`], then [`Restore`]; `safety` saves what it replaces, and `replay` sends one stream.
+//!   `interruption` lets it put a deleted stream back before a signal ends the process.
 //! - [`prune`]: retention, and deletion of what no backup needs. `lock` keeps that away from running backups.
 //! - [`keys`]: encryption of the keys that a backup carries.
 //!
@@ -15,6 +16,7 @@ mod catalog;
 mod create;
 pub mod format;
 mod history;
+mod interruption;
 pub mod keys;
 mod lock;
 mod order;

@@ -11,7 +11,6 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use stream_snapshot::{BackupReader, BackupWriter, Entry, Item, SequenceSet};
 
-use crate::account::StreamInfo;
 use crate::format::{CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, STATE_ENTRY, Stream};
 use crate::{Account, Repository};
 
@@ -52,7 +51,7 @@ pub(crate) fn bytes_of(stream: &Stream, messages: u64) -> u64 {
     (u128::from(stream.bytes) * u128::from(messages) / u128::from(stream.messages.max(1))) as u64
 }
 
-/// Restores the stream up to `last_seq`. A restore that fails leaves no stream.
+/// Sends the stream up to `last_seq`. A restore that fails, or that the caller does not finish, leaves no stream.
 pub(crate) async fn replay(
     repository: &Repository,
     account: &Account,
@@ -60,7 +59,7 @@ pub(crate) async fn replay(
     index: &Index,
     last_seq: u64,
     chunk_bytes: usize,
-) -> Result<StreamInfo> {
+) -> Result<Upload> {
     let messages = count_through(&index.live, last_seq);
     let mut state = json!({"messages": messages, "bytes": bytes_of(stream, messages)});
     let mut sender = Sender {
@@ -118,7 +117,9 @@ pub(crate) async fn replay(
         sent == messages,
         "the backup holds {sent} of its {messages} messages"
     );
-    sender.finish().await
+    sender.writer.finish();
+    sender.send_while(1).await?;
+    Ok(sender.upload)
 }
 
 /// A consumer that has seen nothing after `last_seq`.
@@ -167,11 +168,5 @@ impl Sender {
             self.upload.send(chunk).await?;
         }
         Ok(())
-    }
-
-    async fn finish(mut self) -> Result<StreamInfo> {
-        self.writer.finish();
-        self.send_while(1).await?;
-        self.upload.finish().await
     }
 }

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use client::progress::Progress;
 use futures::{StreamExt as _, TryStreamExt as _};
 use stream_snapshot::Entry;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use crate::format::{Index, Manifest, Object, Segment, Stream, checksum};
+use crate::interruption::Interruption;
 use crate::lock::Lock;
 use crate::replay::Messages;
 use crate::storage::Storage;
@@ -28,6 +28,7 @@ const TRANSFERS_MAX: usize = 3;
 pub struct Repository {
     pub(crate) store: Storage,
     lock: Arc<Mutex<Option<Lock>>>,
+    pub(crate) interruption: Arc<Interruption>,
 }
 
 impl Repository {
@@ -36,6 +37,7 @@ impl Repository {
         Ok(Repository {
             store: store.with_context(|| format!("cannot open {}", options.url))?,
             lock: Arc::default(),
+            interruption: Arc::default(),
         })
     }
 
@@ -46,13 +48,7 @@ impl Repository {
 
     /// Runs a backup or restore until it ends or the process gets SIGINT or SIGTERM, and then releases its lock.
     pub async fn session<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
-        let outcome = tokio::select! {
-            outcome = work => outcome,
-            _ = interrupt.recv() => Err(anyhow!("interrupted")),
-            _ = terminate.recv() => Err(anyhow!("terminated")),
-        };
+        let outcome = self.interruption.watch(work).await;
         self.unlock().await;
         outcome
     }

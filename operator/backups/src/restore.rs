@@ -15,16 +15,14 @@ use crate::account::StreamInfo;
 use crate::format::{Index, Stream};
 use crate::replay::replay;
 use crate::safety::Safety;
-use crate::{Repository, Wanted, listed};
-use live::{Former, clear, is_used};
+use crate::{Account, Repository, Wanted, listed};
+use live::{ATTEMPTS_MAX, Former, RETRY_DELAY, clear, is_used};
 use plan::Step;
 
 pub use plan::{Plan, Planned};
 
 /// Stream metadata with [`RestoreOptions::run_id`].
 const RUN_KEY: &str = "weir.dev/restore";
-/// An operator may create the stream again between its deletion and the restore.
-const ATTEMPTS_MAX: u32 = 5;
 /// Failed streams after which no others are tried.
 const FAILURES_MAX: usize = 10;
 
@@ -93,7 +91,7 @@ impl Restore<'_> {
     }
 
     /// Carries out the plan, whose losses the caller has accepted. `adapt` may change each stream's and each consumer's
-    /// metadata. After a failure it goes on with the streams that replace nothing.
+    /// metadata. After a failure it goes on with the streams that replace nothing; after a signal, with none.
     pub async fn run(mut self, adapt: impl Fn(&mut Value)) -> Result<Restored> {
         self.plan.check()?;
         if let (Existing::Refuse, Some(conflict)) =
@@ -114,9 +112,12 @@ impl Restore<'_> {
         let saved = self.safety.save(self.repository, &unsaved).await;
         saved.context("nothing was restored")?;
         let (mut errors, mut left_out) = (Vec::new(), Vec::new());
+        let interruption = &self.repository.interruption;
+        let _deferral = interruption.defer().await;
         for step in &steps {
             let label = step.label();
-            if !errors.is_empty() && (step.conflict.is_some() || errors.len() >= FAILURES_MAX) {
+            let is_over = errors.len() >= FAILURES_MAX || interruption.has_happened();
+            if !errors.is_empty() && (step.conflict.is_some() || is_over) {
                 left_out.push(label);
                 continue;
             }
@@ -155,13 +156,9 @@ impl Restore<'_> {
         step.conflict.is_some() && !self.options.skips_safety_backup
     }
 
-    async fn run_step(
-        &mut self,
-        step: &Step<'_>,
-        adapt: impl Fn(&mut Value),
-    ) -> Result<StreamInfo> {
+    /// Brings the safety backup up to date. Returns the live stream, and what can bring it back.
+    async fn save_live(&mut self, step: &Step<'_>) -> Result<(Option<StreamInfo>, Option<Former>)> {
         let (account, name) = (step.account, &step.stream.name);
-        let index = self.adapted_index(&step.stream, adapt).await?;
         // The streams before this one may have taken long.
         if self.needs_saving(step)
             && let Some(live) = account.stream(name).await?
@@ -187,6 +184,36 @@ impl Restore<'_> {
                 .cloned()
                 .map(Former::Saved),
         };
+        Ok((live, former))
+    }
+
+    async fn run_step(
+        &mut self,
+        step: &Step<'_>,
+        adapt: impl Fn(&mut Value),
+    ) -> Result<StreamInfo> {
+        let (account, name, label) = (step.account, &step.stream.name, step.label());
+        let interruption = &self.repository.interruption;
+        let preparation = async {
+            let index = self.adapted_index(&step.stream, adapt).await?;
+            // The stream that a killed restore left unfinished cannot be read, and goes away by itself.
+            for _ in 1..ATTEMPTS_MAX {
+                match self.save_live(step).await {
+                    Err(error) if code(&error) == Some(codes::RESTORE_FAILED) => {}
+                    saved => return Ok((index, saved?)),
+                }
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+            Ok((index, self.save_live(step).await?))
+        };
+        let (index, (live, former)) = interruption.cancels(preparation).await?;
+        // All that is left of a process that is killed.
+        if let (Some(Former::Saved(_)), Some(id)) = (&former, self.safety.id()) {
+            say(
+                &label,
+                format_args!("replacing it; restoring backup {id} undoes that"),
+            );
+        }
         let error = match self.restore(step, &index).await {
             Ok(info) => return Ok(info),
             Err(error) => error,
@@ -202,6 +229,7 @@ impl Restore<'_> {
         let Some(former) = former else {
             return Err(error.context("the former stream was deleted without a safety backup"));
         };
+        say(&label, "putting the former stream back");
         Err(match former.put_back(self.repository, step).await {
             Ok(()) => error.context("the former stream was put back"),
             Err(cause) => error.context(format!(
@@ -270,20 +298,23 @@ impl Restore<'_> {
         loop {
             clear(step.account, &step.stream.name, approved).await?;
             attempts += 1;
-            match replay(
+            let sent = replay(
                 self.repository,
                 step.account,
                 &step.stream,
                 index,
                 step.last_seq,
                 step.chunk_bytes,
-            )
-            .await
-            {
+            );
+            // A signal cancels neither the deletion nor the completion: their outcome would be unknown.
+            match self.repository.interruption.cancels(sent).await {
                 Err(error)
                     if code(&error) == Some(codes::RESTORED_STREAM_EXISTS)
-                        && attempts < ATTEMPTS_MAX => {}
-                outcome => return outcome,
+                        && attempts < ATTEMPTS_MAX =>
+                {
+                    tokio::time::sleep(RETRY_DELAY).await
+                }
+                sent => return sent?.finish().await,
             }
         }
     }

@@ -1,10 +1,10 @@
 //! Backups say what they lack, and neither retention nor a restore loses data without saying so first.
 
 use e2e::{Broker, until};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{Site, assert_says};
+use super::{Site, assert_says, signal};
 
 impl Site {
     async fn messages(&self, stream: &str) -> Value {
@@ -329,13 +329,7 @@ async fn an_interrupted_backup_releases_its_lock() {
     let site = Site::start().await;
     let _silent = site.client.subscribe("$JS.silent.API.>").await.unwrap();
     site.client.flush().await.unwrap();
-    let mut backup = tokio::process::Command::new(e2e::weir())
-        .args(["backup", "create", "repo", "--domain", "silent", "-s"])
-        .arg(site.broker.setup.url())
-        .current_dir(site.dir.path())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap();
+    let mut backup = site.spawn("backup create repo --domain silent -s SERVER");
     // One that is still being written has a suffix.
     let locks = || {
         let files = site
@@ -352,8 +346,7 @@ async fn an_interrupted_backup_releases_its_lock() {
         (locks() == 1).then_some(()).ok_or("no lock")
     })
     .await;
-    let pid = Pid::from_raw(backup.id().unwrap().cast_signed()).unwrap();
-    kill_process(pid, Signal::INT).unwrap();
+    signal(&backup, Signal::INT);
     assert_eq!(backup.wait().await.unwrap().code(), Some(1));
     assert_eq!(locks(), 0);
 }

@@ -2,9 +2,10 @@
 
 use async_nats::{Client, Message, Subscriber};
 use futures::StreamExt as _;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{Site, assert_says};
+use super::{Site, assert_says, output_of, signal};
 
 const PREFIX: &str = "$JS.relay.API.";
 
@@ -40,6 +41,13 @@ impl Relay {
             .client
             .publish_with_reply(subject, reply, request.payload);
         sent.await.unwrap();
+    }
+
+    async fn forward_all(&mut self) -> ! {
+        loop {
+            let request = self.requests.next().await.unwrap();
+            self.forward(request).await;
+        }
     }
 
     /// Replaces the latest value of `S` after the start of each snapshot. A server reads no message before it has a subscriber.
@@ -90,4 +98,57 @@ async fn a_bucket_that_lacks_values_makes_its_backup_incomplete() {
     assert_says(&site.restore("--replace").await.unwrap_err(), "incomplete");
     let said = site.restore("--replace --accept-loss").await.unwrap();
     assert_says(&said, "with 5 messages");
+}
+
+/// Sends the signal to a restore that has deleted `S`, and whose replacement the server awaits. Returns the former contents,
+/// and the output.
+async fn interrupt_restore(site: &Site, with: Signal) -> (Value, String) {
+    site.stream(json!({})).await;
+    site.call("STREAM.CREATE.T", json!({"name": "T"})).await;
+    site.publish(1..=5).await;
+    site.back_up("").await;
+    site.call("STREAM.DELETE.T", Value::Null).await;
+    site.publish(6..=8).await;
+    site.consume(&[true, false]).await;
+    let contents = site.contents().await;
+
+    let mut relay = Relay::start(site).await;
+    let restore = site.spawn("restore repo -s SERVER --domain relay --replace");
+    let request = relay.hold("STREAM.RESTORE.S").await;
+    let body = serde_json::from_slice(&request.payload).unwrap();
+    site.call("STREAM.RESTORE.S", body).await;
+    signal(&restore, with);
+    tokio::select! {
+        said = output_of(restore) => (contents, said.unwrap_err()),
+        never = relay.forward_all() => never,
+    }
+}
+
+#[tokio::test]
+async fn a_restore_puts_the_stream_back_on_a_signal() {
+    let cases = [Signal::INT, Signal::TERM].map(async |signal| {
+        let site = Site::start().await;
+        let (contents, said) = interrupt_restore(&site, signal).await;
+        assert_says(&said, "the former stream was put back");
+        assert_eq!(site.contents().await, contents);
+        let names = site.call("STREAM.NAMES", Value::Null).await;
+        assert_eq!(names["streams"], json!(["S"]));
+        let locks = site.path("repo/locks").read_dir();
+        assert_eq!(locks.into_iter().flatten().count(), 0);
+    });
+    futures::future::join_all(cases).await;
+}
+
+#[tokio::test]
+async fn a_killed_restore_and_the_next_one_name_the_safety_backup() {
+    let site = Site::start().await;
+    let (contents, said) = interrupt_restore(&site, Signal::KILL).await;
+    let (_, rest) = said.split_once("restoring backup ").unwrap();
+    let (safety, _) = rest.split_once(' ').unwrap();
+    let said = site.restore("--replace").await.unwrap();
+    assert_says(&said, &format!("safety backup {safety} has"));
+    assert_says(&said, "default/S (8 messages)");
+    let undo = format!("--replace --backup {safety}");
+    site.restore(&undo).await.unwrap();
+    assert_eq!(site.contents().await, contents);
 }

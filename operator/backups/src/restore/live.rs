@@ -1,4 +1,4 @@
-//! Deletes the live stream that is in a restore's way, and puts it back if the restore fails.
+//! Deletes the live stream that is in a restore's way, and puts it back if the restore fails or is interrupted.
 
 use std::time::Duration;
 
@@ -14,9 +14,10 @@ use crate::replay::replay;
 use crate::{Account, Repository};
 
 const GOT_MESSAGES: &str = "it has received messages since the restore began, and is left as it is";
-/// A server keeps a failed restore's stream for about 4 s.
-const PUT_BACK_ATTEMPTS: u32 = 15;
-const PUT_BACK_DELAY: Duration = Duration::from_secs(1);
+/// At a name that is taken. A server keeps an unfinished restore's stream for about 4 s, and an operator may create the
+/// stream again after its deletion.
+pub(super) const ATTEMPTS_MAX: u32 = 15;
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Of the snapshot of a stream without messages, which is kept in memory.
 const EMPTY_SNAPSHOT_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -51,12 +52,12 @@ impl Former {
         let may_pass = |error: &RequestError| {
             error.is_transient() || error.code() == Some(codes::RESTORED_STREAM_EXISTS)
         };
-        for _ in 1..PUT_BACK_ATTEMPTS {
+        for _ in 1..ATTEMPTS_MAX {
             match self.send(repository, step).await {
                 Err(error) if error.downcast_ref().is_some_and(may_pass) => {}
                 outcome => return outcome,
             }
-            tokio::time::sleep(PUT_BACK_DELAY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             // An application or an operator may have created it again. If it stays, the next attempt says so.
             clear(step.account, &step.stream.name, None).await.ok();
         }
@@ -65,7 +66,7 @@ impl Former {
 
     async fn send(&self, repository: &Repository, step: &Step<'_>) -> Result<()> {
         let (account, chunk_bytes) = (step.account, step.chunk_bytes);
-        let restored = match self {
+        let upload = match self {
             Former::Saved(stream) => {
                 let index = repository.index(stream).await?;
                 replay(
@@ -76,7 +77,7 @@ impl Former {
                     stream.last_seq,
                     chunk_bytes,
                 )
-                .await
+                .await?
             }
             Former::Empty(config, snapshot) => {
                 let state = json!({});
@@ -84,10 +85,10 @@ impl Former {
                 for chunk in snapshot.chunks(chunk_bytes) {
                     upload.send(chunk.to_vec().into()).await?;
                 }
-                upload.finish().await
+                upload
             }
         };
-        restored.map(drop)
+        upload.finish().await.map(drop)
     }
 }
 

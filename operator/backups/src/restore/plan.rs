@@ -120,6 +120,7 @@ impl<'a> Restore<'a> {
         }
         restore.measure(chosen).await?;
         restore.find_gaps(chosen);
+        restore.note_unfinished(&chosen.manifest).await?;
         restore.put_in_order();
         for account in accounts {
             let found = restore.obstacles(account).await;
@@ -292,6 +293,34 @@ impl<'a> Restore<'a> {
             }
         }
         self.plan.losses.splice(..0, gaps);
+    }
+
+    /// Names the safety backups of streams that are gone, as a restore that was killed leaves them.
+    async fn note_unfinished(&mut self, chosen: &Manifest) -> Result<()> {
+        let gone = self.steps.iter().filter(|step| step.conflict.is_none());
+        let mut gone: BTreeSet<_> = gone.map(Step::label).collect();
+        if gone.is_empty() {
+            return Ok(());
+        }
+        let later = safety::since(self.repository, chosen.started_ns).await?;
+        let is_related = |it: &&Manifest| it.id != chosen.id && it.history() == chosen.history();
+        for manifest in later.iter().rev().filter(is_related) {
+            let held = manifest
+                .streams
+                .iter()
+                .filter(|it| gone.remove(&it.label()));
+            let held: Vec<_> = held
+                .map(|it| format!("{} ({} messages)", it.label(), it.messages))
+                .collect();
+            if !held.is_empty() {
+                self.plan.notes.push(format!(
+                    "safety backup {} has these absent or empty streams as they were before an earlier restore: {}",
+                    manifest.id,
+                    listed(held)
+                ));
+            }
+        }
+        Ok(())
     }
 
     async fn obstacles(&self, account: &Account) -> Result<Vec<String>> {

@@ -25,6 +25,8 @@ const CONTAINER: &str = "backup";
 const RUN_LABEL: &str = "weir.dev/run";
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(6 * 3600);
 const RETRIES: u32 = 2;
+/// For a restore to put back the stream that it has deleted. Any other work ends at once.
+const TERMINATION_GRACE_S: u32 = 600;
 /// How long the log of a finished Job stays.
 const KEPT_S: u32 = 24 * 3600;
 /// A Secret holds 1 MiB, and the first also has certificates.
@@ -279,6 +281,7 @@ impl<'a, K: Kind> Stage<'a, K> {
         };
         json!({
             "restartPolicy": "Never",
+            "terminationGracePeriodSeconds": TERMINATION_GRACE_S,
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
             "imagePullSecrets": self.context.pods.pull_secrets(),
