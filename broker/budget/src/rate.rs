@@ -22,6 +22,16 @@ impl Rates {
         *self == Rates::default()
     }
 
+    /// Raises each limited rate to that of `floor`.
+    pub fn at_least(self, floor: Rates) -> Rates {
+        let raised = |rate: u64, floor: u64| if rate == 0 { 0 } else { rate.max(floor) };
+        Rates {
+            messages: raised(self.messages, floor.messages),
+            bytes: raised(self.bytes, floor.bytes),
+            api_requests: raised(self.api_requests, floor.api_requests),
+        }
+    }
+
     /// The stricter of both for each rate.
     pub fn stricter(self, other: Rates) -> Rates {
         let min = |a: u64, b: u64| {

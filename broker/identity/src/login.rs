@@ -39,6 +39,8 @@ pub struct Login {
     /// The client proved that it has the key of the account's management user. It has reserved capacity, so that the
     /// account's limits and other clients cannot lock it out.
     pub is_management: bool,
+    /// It manages an account that has JetStream of its own, so no mapping or import diverts its JetStream requests.
+    pub has_direct_api: bool,
 }
 
 /// The user that a callout service issued, kept to verify it again when its account changes.
@@ -103,6 +105,7 @@ impl Login {
             callout: None,
             proxy: None,
             is_management: false,
+            has_direct_api: false,
         }
     }
 }

@@ -109,6 +109,11 @@ pub fn is_management_request(subject: &[u8]) -> bool {
     })
 }
 
+/// Whether this is a request of the local JetStream API, or a chunk or acknowledgement of one of its snapshots.
+pub fn is_local_jetstream(subject: &[u8]) -> bool {
+    subject.starts_with(b"$JS.API.") || subject.starts_with(b"$JS.SNAPSHOT.")
+}
+
 /// Whether the server itself executes requests to this subject.
 pub fn is_server_api(subject: &[u8]) -> bool {
     [b"$JS.API.", RELAYED, FEDERATION, b"$SYS."]

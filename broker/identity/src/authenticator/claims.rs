@@ -6,7 +6,14 @@ use super::admission::{Candidate, Context, Proof};
 use super::scope::expand;
 use super::{AuthError, Authenticator, ConnectionKind, OwnKey};
 use crate::jwt::{AccountClaims, NO_LIMIT, UserClaims, UserLimits};
-use crate::{Limits, Login, Permissions};
+use crate::{Limits, Login, Permissions, Rates};
+
+/// Below these rates, the requests of a backup or restore would time out.
+const MANAGEMENT_RATES_MIN: Rates = Rates {
+    messages: 100,
+    bytes: 256 * 1024,
+    api_requests: 20,
+};
 
 /// Where a user JWT came from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -188,7 +195,9 @@ fn candidate<'a>(
             // A restore's request and chunks must fit. The account's rates apply, but apart from its other clients.
             Some(granted) => Limits {
                 max_payload: limits_of(limits.payload, limits.subs).max_payload,
-                rates: limits.rate_limits.stricter(granted.rate_limits),
+                rates: limits
+                    .rate_limits
+                    .stricter(granted.rate_limits.at_least(MANAGEMENT_RATES_MIN)),
                 ..of_connection
             },
             None => Limits {
@@ -197,6 +206,8 @@ fn candidate<'a>(
             },
         },
         is_management: managed.is_some(),
+        has_direct_api: managed
+            .is_some_and(|it| it.jetstream.is_enabled() || !it.tiered_limits.is_empty()),
         expires_at_s: user.expires_at_s,
         account_expires_at_s: account.and_then(|account| account.expires_at_s),
         nkey: Some(user.subject.clone()),

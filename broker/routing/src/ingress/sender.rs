@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use identity::{Login, Permissions};
-use subject::MatchCache;
+use subject::{MatchCache, Matches};
 use wire::{Field, client::Publish};
 
 use super::{Envelope, Principal, Refusal, Throttle, authorize};
@@ -14,7 +14,7 @@ use crate::{
     deliver::{self, MaybeTrace, Message, NoTrace},
     delivery::{Origin, OriginKind},
     reserved,
-    subscription::Sub,
+    subscription::{Sub, Target},
 };
 
 /// The size of one publisher's match cache.
@@ -25,6 +25,7 @@ pub struct Sender {
     connection: Arc<Connection>,
     permissions: Permissions,
     is_in_system_account: bool,
+    has_direct_api: bool,
     cache: MatchCache<Sub>,
     pub throttle: Throttle,
 }
@@ -39,6 +40,7 @@ impl Sender {
         Sender {
             permissions: login.permissions.clone(),
             is_in_system_account: account.name() == router.system_account(),
+            has_direct_api: login.has_direct_api,
             cache: router.match_cache(&account, MATCHES_CACHED),
             throttle: Throttle::new(&account, login),
             account,
@@ -49,6 +51,7 @@ impl Sender {
     /// Replaces the login with another in the same account.
     pub fn set_login(&mut self, login: &Login) {
         self.permissions = login.permissions.clone();
+        self.has_direct_api = login.has_direct_api;
         self.throttle.set_login(login);
     }
 
@@ -95,6 +98,12 @@ impl Sender {
         unanswered: impl FnOnce(&Message<'_>),
     ) -> Result<(), Refusal> {
         let (account, reply) = (&self.account, publish.reply.as_deref());
+        if self.has_direct_api && reserved::is_local_jetstream(&publish.subject) {
+            self.authorize(&publish.subject, reply)?;
+            accepted();
+            deliver_direct(&self.message(publish), traced, unanswered);
+            return Ok(());
+        }
         // Permissions apply to the mapped subject.
         let is_restricted = self.permissions.rules().is_some();
         let mapped = match is_restricted || reserved::is_closed_to_clients(&publish.subject) {
@@ -180,6 +189,21 @@ fn message<'a>(
         },
         chain: None,
         relayed: None,
+    }
+}
+
+/// Delivers without the account's mappings and service imports.
+#[cold]
+fn deliver_direct<F: MaybeTrace>(
+    message: &Message<'_>,
+    traced: F,
+    unanswered: impl FnOnce(&Message<'_>),
+) {
+    let mut matches = Matches::default();
+    message.account.match_into(&message.subject, &mut matches);
+    matches.retain_plain(|sub: &Sub| !matches!(sub.target, Target::Service(_)));
+    if !deliver::deliver(message, &matches, traced) {
+        unanswered(message);
     }
 }
 

@@ -49,6 +49,11 @@ impl<T> Matches<T> {
         self.plain.is_empty() && self.used == 0
     }
 
+    /// Keeps only some of the subscriptions outside queue groups.
+    pub fn retain_plain(&mut self, keep: impl FnMut(&T) -> bool) {
+        self.plain.retain(keep);
+    }
+
     /// Forgets the matches and keeps the memory.
     #[inline]
     pub fn clear(&mut self) {

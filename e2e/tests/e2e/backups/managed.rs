@@ -8,7 +8,7 @@ use e2e::upgrade::{api, try_api};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 
-use super::run_in;
+use super::{assert_says, run_in};
 
 const STREAM: &str = "---
 apiVersion: weir.dev/v1alpha1
@@ -49,6 +49,32 @@ async fn an_account_at_its_limits_is_backed_up_and_restored() {
     publish(&client, 1).await;
     weir(format!("restore {site} --replace")).await;
     assert_eq!(state(&client).await["messages"], 20);
+}
+
+#[tokio::test]
+async fn mappings_imports_and_rates_do_not_block_a_backup() {
+    const OTHER: &str = "---
+apiVersion: weir.dev/v1alpha1
+kind: Account
+metadata: {name: other}
+spec: {jetstreamLimits: {fileStore: 1Gi}, exports: [{subject: '$JS.API.>', type: Service}]}
+";
+    let cases = [
+        "mappings: [{subject: '$JS.>', destinations: [{subject: nowhere}]}]",
+        "imports: [{accountRef: {name: other}, subject: '$JS.API.>', type: Service}]",
+        "rateLimits: {messages: 5, bytes: 200, apiRequests: 1}",
+    ];
+    for setting in cases {
+        let dir = tempfile::tempdir().unwrap();
+        let shop = SHOP.replace("jetstreamLimits", &format!("{setting}, jetstreamLimits"));
+        let (_up, client, site) = start(dir.path(), &format!("{shop}{OTHER}")).await;
+        publish(&client, 2).await;
+        let weir = async |command: String| run_in(dir.path(), &command).await.expect(setting);
+        let said = weir(format!("backup create {site}")).await;
+        assert_says(&said, "1 streams, 2 messages");
+        let said = weir(format!("restore {site} --replace")).await;
+        assert_says(&said, "Restored 1 streams with 2 messages");
+    }
 }
 
 #[tokio::test]

@@ -559,7 +559,8 @@ fn a_password_works_only_in_the_account_that_lists_it() {
 fn only_the_holder_of_its_key_is_the_management_user() {
     let mut world = World::new();
     let limits = &mut world.account.body.limits;
-    (limits.payload, limits.rate_limits.messages) = (100, 7);
+    (limits.payload, limits.rate_limits.messages) = (100, 700);
+    limits.rate_limits.api_requests = 1;
     limits.management_user = key(Kind::User, 4).public_key();
     let mut user = world.user();
     assert!(!world.login(&user).expect("a login").is_management);
@@ -567,13 +568,22 @@ fn only_the_holder_of_its_key_is_the_management_user() {
     world.account.body.limits.management_user = world.user_key.public_key();
     let login = world.login(&user).expect("a login");
     assert!(login.is_management);
+    assert_eq!(login.limits.max_payload, None);
+    let rates = login.limits.rates;
     assert_eq!(
-        (login.limits.max_payload, login.limits.rates.messages),
-        (None, 7)
+        (rates.messages, rates.bytes, rates.api_requests),
+        (700, 0, 20)
     );
+
+    // Without JetStream of its own, the account may use that of another account or domain.
+    for bytes in [0, 1] {
+        world.account.body.limits.jetstream.disk_storage = bytes;
+        let login = world.login(&user).expect("a login");
+        assert_eq!(login.has_direct_api, bytes > 0);
+    }
 
     user.body.limits.bearer_token = true;
     let bearer = world.login(&user).expect("a login");
-    assert!(!bearer.is_management);
+    assert!(!bearer.is_management && !bearer.has_direct_api);
     assert_eq!(bearer.limits.max_payload, Some(100));
 }
