@@ -1,43 +1,52 @@
-//! `weir migrate` between two brokers, and backups of nats-server 2.10 to 2.14.
+//! `weir migrate` from a broker to a broker or a cluster, and backups of nats-server 2.10 to 2.14.
 
 mod applications;
 
 use async_nats::{Client, jetstream};
 use e2e::upgrade::{api, try_api};
-use e2e::{Broker, Ledger, Setup, free_port, read_stream, until};
+use e2e::{Broker, Cluster, Ledger, Setup, free_port, read_stream, until};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+/// The sizes of the target that a test runs with. Streams get a replica on each of its brokers.
+const TARGET_SIZES: [usize; 2] = [1, 3];
+
 struct Pair {
     source: Broker,
-    target: Broker,
+    target: Cluster,
     old: Client,
     new: Client,
     _dir: TempDir,
 }
 
 impl Pair {
-    async fn start(is_linked: bool) -> Pair {
-        Pair::start_with(is_linked, "").await
+    async fn start(is_linked: bool, size: usize) -> Pair {
+        Pair::start_with(is_linked, size, "").await
     }
 
-    /// Both brokers get the `extra` configuration.
-    async fn start_with(is_linked: bool, extra: &str) -> Pair {
+    /// All brokers get the `extra` configuration.
+    async fn start_with(is_linked: bool, size: usize, extra: &str) -> Pair {
         let dir = tempfile::tempdir().unwrap();
         let mut source = Setup::alone("source", dir.path());
-        let mut target = Setup::alone("target", dir.path());
+        let mut targets = match size {
+            1 => vec![Setup::alone("target", dir.path())],
+            _ => Cluster::setups(size, dir.path()),
+        };
         source.extra += extra;
-        target.extra += extra;
+        let mut extra = extra.to_owned();
         if is_linked {
             let address = format!("127.0.0.1:{}", free_port());
             source.extra = format!(
                 "leafnodes {{ listen: \"{address}\" }}\nmappings {{ \"$JS.old.API.>\": \"$JS.API.>\" }}\n"
             );
-            target.extra +=
-                &format!("leafnodes {{ remotes: [{{ url: \"nats-leaf://{address}\" }}] }}\n");
+            extra += &format!("leafnodes {{ remotes: [{{ url: \"nats-leaf://{address}\" }}] }}\n");
         }
-        let (source, target) = (Broker::start(source).await, Broker::start(target).await);
+        for target in &mut targets {
+            target.extra += &extra;
+        }
+        let source = Broker::start(source).await;
+        let target = Cluster::start_with(targets).await;
         Pair {
             old: source.client().await,
             new: target.client().await,
@@ -47,11 +56,17 @@ impl Pair {
         }
     }
 
+    fn replicas(&self) -> usize {
+        self.target.brokers.len()
+    }
+
     /// The output, as an error if the command failed.
     async fn migrate(&self, args: &[&str]) -> Result<String, String> {
+        let replicas = (self.replicas() > 1).then(|| format!("--replicas={}", self.replicas()));
         let output = tokio::process::Command::new(e2e::weir())
             .args(["migrate", "--from", &self.source.setup.url()])
-            .args(["--to", &self.target.setup.url()])
+            .args(["--to", &self.target.urls().join(",")])
+            .args(replicas)
             .args(args)
             .output()
             .await
@@ -106,29 +121,31 @@ async fn info(client: &Client, stream: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_moves_under_load_with_nothing_lost_or_duplicated() {
-    let pair = Pair::start(true).await;
-    let old = jetstream::new(pair.old.clone());
-    e2e::create_stream(&old, &e2e::stream_config("LOAD", 1)).await;
-    pair.await_link().await;
-    let ledger = Ledger::default();
-    ledger.publish_all(&old, "load", 300).await;
-    let load = ledger.steady_load(old, "load", std::time::Duration::from_millis(20));
-    pair.migrate(&["--cut-over"]).await.unwrap();
-    let frozen = info(&pair.old, "LOAD").await["state"].take();
-    ledger.grows(10).await;
-    load.end().await;
-    ledger.check(&read_stream(&jetstream::new(pair.new.clone()), "LOAD").await);
-    assert_eq!(
-        info(&pair.old, "LOAD").await["state"]["messages"],
-        frozen["messages"]
-    );
+    for size in TARGET_SIZES {
+        let pair = Pair::start(true, size).await;
+        let old = jetstream::new(pair.old.clone());
+        e2e::create_stream(&old, &e2e::stream_config("LOAD", 1)).await;
+        pair.await_link().await;
+        let ledger = Ledger::default();
+        ledger.publish_all(&old, "load", 300).await;
+        let load = ledger.steady_load(old, "load", std::time::Duration::from_millis(20));
+        pair.migrate(&["--cut-over"]).await.unwrap();
+        let frozen = info(&pair.old, "LOAD").await["state"].take();
+        ledger.grows(10).await;
+        load.end().await;
+        ledger.check(&read_stream(&jetstream::new(pair.new.clone()), "LOAD").await);
+        assert_eq!(
+            info(&pair.old, "LOAD").await["state"]["messages"],
+            frozen["messages"]
+        );
+    }
 }
 
 #[tokio::test]
 async fn backups_and_requests_fit_the_payload_limit_of_the_account() {
     let account = "accounts { A { jetstream: enabled, limits { max_payload: 4096 }, users: [{user: a, password: a}] } }\n\
                    no_auth_user: a\n";
-    let pair = Pair::start_with(false, account).await;
+    let pair = Pair::start_with(false, 1, account).await;
     pair.stream("S", json!({})).await;
     for _ in 0..20 {
         let noise = Vec::from_iter((0..2000).map(|_| rand::random::<u8>()));
@@ -149,69 +166,75 @@ async fn backups_and_requests_fit_the_payload_limit_of_the_account() {
 
 #[tokio::test]
 async fn deletions_after_the_copy_and_consumer_positions_reach_the_target() {
-    let pair = Pair::start(true).await;
-    pair.stream("LIMITS", json!({})).await;
-    pair.stream("INTEREST", json!({"retention": "interest"}))
-        .await;
-    pair.await_link().await;
-    pair.migrate(&[]).await.unwrap();
-    assert_eq!(
-        info(&pair.old, "LIMITS").await["config"]["subjects"],
-        json!(["limits"])
-    );
-    for seq in [5, 10] {
-        api(&pair.old, "STREAM.MSG.DELETE.LIMITS", json!({"seq": seq})).await;
+    for size in TARGET_SIZES {
+        let pair = Pair::start(true, size).await;
+        pair.stream("LIMITS", json!({})).await;
+        pair.stream("INTEREST", json!({"retention": "interest"}))
+            .await;
+        pair.await_link().await;
+        pair.migrate(&[]).await.unwrap();
+        assert_eq!(
+            info(&pair.old, "LIMITS").await["config"]["subjects"],
+            json!(["limits"])
+        );
+        for seq in [5, 10] {
+            api(&pair.old, "STREAM.MSG.DELETE.LIMITS", json!({"seq": seq})).await;
+        }
+        pair.migrate(&["--cut-over"]).await.unwrap();
+        for (name, retention, messages, next) in [
+            ("LIMITS", "limits", 8, "5"),
+            ("INTEREST", "interest", 6, "4"),
+        ] {
+            let moved = info(&pair.new, name).await;
+            assert_eq!(moved["config"]["retention"], retention);
+            assert_eq!(moved["config"]["num_replicas"], size);
+            assert_eq!(moved["state"]["messages"], messages);
+            assert_eq!(moved["state"]["last_seq"], 10);
+            assert_eq!(next_message(&pair.new, name).await.payload, next);
+        }
+        let refusal = pair.migrate(&["--undo"]).await.unwrap_err();
+        assert!(refusal.contains("already cut over"), "{refusal}");
+        assert_eq!(info(&pair.new, "LIMITS").await["state"]["messages"], 8);
     }
-    pair.migrate(&["--cut-over"]).await.unwrap();
-    for (name, retention, messages, next) in [
-        ("LIMITS", "limits", 8, "5"),
-        ("INTEREST", "interest", 6, "4"),
-    ] {
-        let moved = info(&pair.new, name).await;
-        assert_eq!(moved["config"]["retention"], retention);
-        assert_eq!(moved["state"]["messages"], messages);
-        assert_eq!(moved["state"]["last_seq"], 10);
-        assert_eq!(next_message(&pair.new, name).await.payload, next);
-    }
-    let refusal = pair.migrate(&["--undo"]).await.unwrap_err();
-    assert!(refusal.contains("already cut over"), "{refusal}");
-    assert_eq!(info(&pair.new, "LIMITS").await["state"]["messages"], 8);
 }
 
 #[tokio::test]
 async fn without_a_link_streams_move_by_backup_on_request() {
-    let pair = Pair::start(false).await;
-    pair.stream("PLAIN", json!({})).await;
-    pair.stream("QUEUE", json!({"retention": "workqueue"}))
-        .await;
-    let plan = pair.migrate(&["--cut-over"]).await.unwrap_err();
-    assert!(plan.contains("leafnodes { remotes:"), "{plan}");
-    assert_eq!(api(&pair.new, "INFO", Value::Null).await["streams"], 0);
-    pair.migrate(&["--cut-over", "--offline"]).await.unwrap();
-    for (name, messages) in [("PLAIN", 10), ("QUEUE", 6)] {
-        for client in [&pair.old, &pair.new] {
-            assert_eq!(info(client, name).await["state"]["messages"], messages);
+    for size in TARGET_SIZES {
+        let pair = Pair::start(false, size).await;
+        pair.stream("PLAIN", json!({})).await;
+        pair.stream("QUEUE", json!({"retention": "workqueue"}))
+            .await;
+        let plan = pair.migrate(&["--cut-over"]).await.unwrap_err();
+        assert!(plan.contains("leafnodes { remotes:"), "{plan}");
+        assert_eq!(api(&pair.new, "INFO", Value::Null).await["streams"], 0);
+        pair.migrate(&["--cut-over", "--offline"]).await.unwrap();
+        for (name, messages) in [("PLAIN", 10), ("QUEUE", 6)] {
+            for client in [&pair.old, &pair.new] {
+                assert_eq!(info(client, name).await["state"]["messages"], messages);
+            }
+            assert_eq!(next_message(&pair.new, name).await.payload, "4");
         }
-        assert_eq!(next_message(&pair.new, name).await.payload, "4");
+        assert_eq!(
+            info(&pair.new, "QUEUE").await["config"]["subjects"],
+            json!(["queue"])
+        );
+        assert!(pair.old.request("queue", "x".into()).await.is_err());
     }
-    assert_eq!(
-        info(&pair.new, "QUEUE").await["config"]["subjects"],
-        json!(["queue"])
-    );
-    assert!(pair.old.request("queue", "x".into()).await.is_err());
 }
 
 #[tokio::test]
 async fn a_failed_or_interrupted_cut_over_leaves_the_stream_to_the_source() {
-    let pair = Pair::start(false).await;
+    let mut pair = Pair::start(false, 1).await;
     pair.stream("S", json!({})).await;
     let original = info(&pair.old, "S").await["config"].take();
 
     // The target has no room for the restore.
-    let mut setup = pair.target.stop().await;
-    setup.set_jetstream_options("max_file_store: 100");
-    let target = Broker::start(setup).await;
-    let pair = Pair { target, ..pair };
+    pair.target.stop(0).await;
+    pair.target
+        .setup_mut(0)
+        .set_jetstream_options("max_file_store: 100");
+    pair.target.restart(0).await;
     let failure = pair
         .migrate(&["--cut-over", "--offline"])
         .await
@@ -251,7 +274,7 @@ async fn restore_old_backup(client: &async_nats::Client, version: &str, name: &s
 #[tokio::test]
 async fn a_new_cluster_restores_an_old_backup_as_its_first_request() {
     let dir = tempfile::tempdir().unwrap();
-    let setups = e2e::Cluster::setups(3, dir.path()).into_iter();
+    let setups = Cluster::setups(3, dir.path()).into_iter();
     let brokers: Vec<Broker> = setups.map(Broker::spawn).collect();
     let client = brokers[0].client().await;
     e2e::until("the broker is healthy", async || {

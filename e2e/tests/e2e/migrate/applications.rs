@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_nats::{Client, HeaderMap, jetstream};
+use e2e::until;
 use e2e::upgrade::{api, try_api};
-use e2e::{Broker, until};
 use futures::future::join_all;
 use serde_json::{Value, json};
 
-use super::{Pair, info};
+use super::{Pair, TARGET_SIZES, info};
 
 const RETENTIONS: [&str; 3] = ["limits", "interest", "workqueue"];
 
@@ -54,10 +54,12 @@ impl Application {
         all
     }
 
-    async fn start(&self, client: &Client) {
+    async fn start(&self, client: &Client, replicas: usize) {
         for config in self.origins.iter().chain(&self.copies) {
             let name = name(config);
-            let created = try_api(client, &format!("STREAM.CREATE.{name}"), config).await;
+            let mut config = config.clone();
+            config["num_replicas"] = replicas.into();
+            let created = try_api(client, &format!("STREAM.CREATE.{name}"), &config).await;
             created.expect(name);
             let mut consumer = json!({"durable_name": "c", "ack_policy": "explicit"});
             if config["subjects"].is_array() {
@@ -70,11 +72,13 @@ impl Application {
         let context = jetstream::new(client.clone());
         let bucket = jetstream::kv::Config {
             bucket: "settings".to_owned(),
+            num_replicas: replicas,
             ..Default::default()
         };
         context.create_key_value(bucket).await.unwrap();
         let store = jetstream::object_store::Config {
             bucket: "files".to_owned(),
+            num_replicas: replicas,
             ..Default::default()
         };
         context.create_object_store(store).await.unwrap();
@@ -120,9 +124,9 @@ impl Application {
     }
 
     /// Starts it on the source, with one message in every stream.
-    async fn on_source(&self) -> Pair {
-        let pair = Pair::start(true).await;
-        self.start(&pair.old).await;
+    async fn on_source(&self, size: usize) -> Pair {
+        let pair = Pair::start(true, size).await;
+        self.start(&pair.old, 1).await;
         // An interest stream keeps messages only for the copies that have reached it.
         for copy in self.copies.iter().map(name) {
             until("the copy follows its origin", async || {
@@ -149,27 +153,29 @@ fn name(config: &Value) -> &str {
 }
 
 async fn moves_under_load(retention: &str) {
-    let application = Application::with(retention);
-    let pair = application.on_source().await;
-    let has_moved = AtomicBool::new(false);
-    let load = async {
-        let mut count = 1;
-        while !has_moved.load(Ordering::Relaxed) {
-            application.publish(&pair.old, count).await;
-            count += 1;
-        }
-        count
-    };
-    let migration = async {
-        pair.migrate(&["--cut-over"]).await.unwrap();
-        has_moved.store(true, Ordering::Relaxed);
-    };
-    let (count, ()) = tokio::join!(load, migration);
-    application.publish(&pair.new, count).await;
-    application.await_copies(&pair.new, count + 1).await;
-    application.start(&pair.new).await;
-    application.publish(&pair.new, count + 1).await;
-    application.await_copies(&pair.new, count + 2).await;
+    for size in TARGET_SIZES {
+        let application = Application::with(retention);
+        let pair = application.on_source(size).await;
+        let has_moved = AtomicBool::new(false);
+        let load = async {
+            let mut count = 1;
+            while !has_moved.load(Ordering::Relaxed) {
+                application.publish(&pair.old, count).await;
+                count += 1;
+            }
+            count
+        };
+        let migration = async {
+            pair.migrate(&["--cut-over"]).await.unwrap();
+            has_moved.store(true, Ordering::Relaxed);
+        };
+        let (count, ()) = tokio::join!(load, migration);
+        application.publish(&pair.new, count).await;
+        application.await_copies(&pair.new, count + 1).await;
+        application.start(&pair.new, pair.replicas()).await;
+        application.publish(&pair.new, count + 1).await;
+        application.await_copies(&pair.new, count + 2).await;
+    }
 }
 
 #[tokio::test]
@@ -189,25 +195,32 @@ async fn copies_of_work_queues_move_under_load() {
 
 #[tokio::test]
 async fn idle_streams_have_their_original_configuration() {
-    let application = Application::with_every_combination();
-    let pair = application.on_source().await;
-    let said = pair.migrate(&["--cut-over"]).await.unwrap();
-    assert!(!said.contains("warning"), "{said}");
-    application.start(&pair.new).await;
-    let log = pair.target.log();
-    assert!(!log.contains("origin stream"), "{log}");
-    // The positions alone keep the copies from starting again.
-    let target = Broker::start(pair.target.kill().await).await;
-    let client = target.client().await;
-    application.publish(&client, 1).await;
-    application.await_copies(&client, 2).await;
+    for size in TARGET_SIZES {
+        let application = Application::with_every_combination();
+        let mut pair = application.on_source(size).await;
+        let said = pair.migrate(&["--cut-over"]).await.unwrap();
+        assert!(!said.contains("warning"), "{said}");
+        application.start(&pair.new, pair.replicas()).await;
+        for number in 0..size {
+            let log = pair.target.broker(number).log();
+            assert!(!log.contains("origin stream"), "{log}");
+            pair.target.kill(number).await;
+        }
+        // The positions alone keep the copies from starting again.
+        for number in 0..size {
+            pair.target.restart(number).await;
+        }
+        let client = pair.target.client().await;
+        application.publish(&client, 1).await;
+        application.await_copies(&client, 2).await;
+    }
 }
 
 #[tokio::test]
 async fn a_copy_that_moves_after_its_interest_origin_reports_the_gap() {
     let application = Application::with("interest-sources-limits");
     let (origin, copy) = (name(&application.origins[0]), name(&application.copies[0]));
-    let pair = application.on_source().await;
+    let pair = application.on_source(1).await;
     let refusal = pair.migrate(&["--cut-over", "--stream", origin]).await;
     assert!(refusal.unwrap_err().contains("blocked"));
     pair.migrate(&["--cut-over", "--skip", copy]).await.unwrap();
@@ -221,13 +234,13 @@ async fn a_copy_that_moves_after_its_interest_origin_reports_the_gap() {
     })
     .await;
     pair.migrate(&["--cut-over"]).await.unwrap();
-    application.start(&pair.new).await;
+    application.start(&pair.new, pair.replicas()).await;
 }
 
 #[tokio::test]
 async fn another_run_removes_the_mark_of_release_0_1() {
     let application = Application::with("limits-mirror-limits");
-    let pair = application.on_source().await;
+    let pair = application.on_source(1).await;
     pair.migrate(&["--cut-over"]).await.unwrap();
     for (config, phase) in [
         (&application.origins[0], "done"),
@@ -243,5 +256,5 @@ async fn another_run_removes_the_mark_of_release_0_1() {
         .await;
     }
     pair.migrate(&["--cut-over"]).await.unwrap();
-    application.start(&pair.new).await;
+    application.start(&pair.new, pair.replicas()).await;
 }
