@@ -152,3 +152,30 @@ async fn a_killed_restore_and_the_next_one_name_the_safety_backup() {
     site.restore(&undo).await.unwrap();
     assert_eq!(site.contents().await, contents);
 }
+
+#[tokio::test]
+async fn a_restored_stream_takes_publishes_when_its_restore_is_confirmed() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    site.publish(1..=5).await;
+    let mut chunks = site.client.subscribe("chunks").await.unwrap();
+    let request = json!({"deliver_subject": "chunks"});
+    let snapshot = site.call("STREAM.SNAPSHOT.S", request).await;
+    let chunk = chunks.next().await.unwrap().payload;
+    site.call("STREAM.DELETE.S", Value::Null).await;
+
+    let request = json!({"config": snapshot["config"], "state": snapshot["state"]});
+    let begun = site.call("STREAM.RESTORE.S", request).await;
+    let upload = begun["deliver_subject"].as_str().unwrap().to_owned();
+    site.client.request(upload.clone(), chunk).await.unwrap();
+    // No client can publish sooner than the confirmation itself, which goes to a subject of the stream.
+    let end = site
+        .client
+        .publish_with_reply(upload, "s.confirmed", "".into());
+    end.await.unwrap();
+    let stored = json!({"last_by_subj": "s.confirmed"});
+    assert_eq!(
+        site.call("STREAM.MSG.GET.S", stored).await["message"]["seq"],
+        6
+    );
+}
