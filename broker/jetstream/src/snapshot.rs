@@ -14,10 +14,11 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use messages::{ReadLimits, StoredMessage};
+use serde::{Deserialize, Serialize};
 use stream_snapshot::{Entry, RETAINED_ENTRY, SequenceSet};
 
 use crate::api::stream::{InfoRequest, StreamState};
-use crate::stream::StreamMachine;
+use crate::stream::{Position, StreamMachine};
 
 pub use restoring::{RestoreError, Restoring};
 
@@ -33,6 +34,38 @@ const FIRST_BATCH: ReadLimits = ReadLimits {
     messages_max: 4096,
     bytes_max: 1024 * 1024,
 };
+
+#[derive(Serialize)]
+struct StateFile<'a> {
+    #[serde(flatten)]
+    state: &'a StreamState,
+    /// An extension, which nats-server ignores.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    weir_positions: Vec<SourcePosition>,
+}
+
+/// How far a source was copied. Its last message says so too, but the stream may have removed that.
+#[derive(Debug, Serialize, Deserialize)]
+struct SourcePosition {
+    source: String,
+    seq: u64,
+    identity: String,
+}
+
+impl SourcePosition {
+    fn all(stream: &StreamMachine) -> Vec<SourcePosition> {
+        let positions = stream.config().sources.iter().filter_map(|source| {
+            let source = source.key();
+            let Position { seq, identity } = stream.position(&source);
+            (seq > 0).then_some(SourcePosition {
+                source,
+                seq,
+                identity,
+            })
+        });
+        positions.collect()
+    }
+}
 
 /// What a backup begins with, as it was at one moment, and which messages follow.
 pub struct Contents {
@@ -57,7 +90,11 @@ impl Contents {
         });
         let mut files: VecDeque<Entry> = consumers.collect();
         state.consumer_count = files.len();
-        files.push_front(text_entry(STATE_FILE.to_owned(), now_ns, &state));
+        let file = StateFile {
+            state: &state,
+            weir_positions: SourcePosition::all(stream),
+        };
+        files.push_front(text_entry(STATE_FILE.to_owned(), now_ns, &file));
         state.consumer_count = stream.consumers().public_len();
         Contents {
             next_seq: state.first_seq,
@@ -122,7 +159,7 @@ pub fn message_entry(message: StoredMessage) -> Entry {
     }
 }
 
-fn text_entry(name: String, now_ns: i64, content: &impl serde::Serialize) -> Entry {
+fn text_entry(name: String, now_ns: i64, content: &impl Serialize) -> Entry {
     Entry {
         name: name.into(),
         time_ns: now_ns,

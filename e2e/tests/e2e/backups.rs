@@ -250,6 +250,30 @@ async fn copies_of_a_restored_stream_neither_repeat_nor_miss_a_message() {
 }
 
 #[tokio::test]
+async fn a_restored_stream_does_not_source_again_what_it_had_removed() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    let config = json!({"name": "JOBS", "sources": [{"name": "S"}], "retention": "workqueue"});
+    site.call("STREAM.CREATE.JOBS", config).await;
+    // It arrives after any repeats.
+    let seq_of = async |key: u32| {
+        let last = json!({"last_by_subj": format!("s.{key}")});
+        site.call("STREAM.MSG.GET.JOBS", last).await["message"]["seq"].take()
+    };
+    site.publish(1..=10).await;
+    assert_eq!(seq_of(10).await, 10);
+    site.call("STREAM.PURGE.JOBS", Value::Null).await;
+    site.back_up("").await;
+    for (key, flags) in [(11, ""), (12, "--stream JOBS")] {
+        site.restore(&format!("--replace {flags}")).await.unwrap();
+        site.publish([key]).await;
+        assert_eq!(seq_of(key).await, key);
+    }
+    let rewind = site.restore("--replace --stream JOBS --until-sequence 5 --accept-loss");
+    assert_says(&rewind.await.unwrap(), "can be copied again");
+}
+
+#[tokio::test]
 async fn every_kind_of_login_and_a_domain_work() {
     let mut site = Site::start().await;
     site.stream(json!({})).await;

@@ -9,12 +9,14 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use client::progress::{Progress, say};
 use client::snapshot::Download;
 use client::{code, codes};
-use serde_json::json;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use stream_snapshot::{BackupReader, BackupWriter, Entry, Item, RETAINED_ENTRY, SequenceSet};
 
 use crate::account::StreamInfo;
-use crate::format::{CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, STATE_ENTRY, Segment, Stream};
+use crate::format::{
+    CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, POSITIONS_FIELD, STATE_ENTRY, Segment, Stream,
+};
 use crate::repository::Uploads;
 use crate::{Account, Repository};
 
@@ -68,8 +70,15 @@ impl Stored {
     }
 }
 
+/// What a snapshot has beside its messages.
+#[derive(Default)]
+struct Files {
+    consumers: Vec<(String, Box<RawValue>)>,
+    positions: Value,
+}
+
 enum Outcome {
-    Complete(Box<StreamInfo>, Vec<(String, Box<RawValue>)>),
+    Complete(Box<StreamInfo>, Files),
     /// The server's messages are not those in the repository: the stream lost its tail and reused the sequences.
     Diverged,
     Interrupted(anyhow::Error),
@@ -99,7 +108,7 @@ pub(crate) async fn capture(
         }
         let through_seq = stored.through_seq;
         let error = match pass(account, name, &mut stored, uploads).await? {
-            Outcome::Complete(info, consumers) => {
+            Outcome::Complete(info, files) => {
                 if account
                     .stream(name)
                     .await?
@@ -113,7 +122,7 @@ pub(crate) async fn capture(
                     let shortfall = (missed > 0).then(|| {
                         format!("up to {missed} of its values, which were replaced faster than they could be read")
                     });
-                    let stream = finish(account, name, stored, *info, consumers, uploads).await?;
+                    let stream = finish(account, name, stored, *info, files, uploads).await?;
                     return Ok(Some(Captured { stream, shortfall }));
                 }
                 anyhow!("the stream was deleted while it was read")
@@ -155,7 +164,10 @@ async fn finish(
     name: &str,
     stored: Stored,
     StreamInfo { config, state, .. }: StreamInfo,
-    consumers: Vec<(String, Box<RawValue>)>,
+    Files {
+        consumers,
+        positions,
+    }: Files,
     uploads: &mut Uploads,
 ) -> Result<Stream> {
     let Stored {
@@ -173,6 +185,7 @@ async fn finish(
         config,
         consumers,
         live,
+        positions,
     })?;
     Ok(Stream {
         account: account.name.clone(),
@@ -260,7 +273,7 @@ async fn pass(
         (stored.through_seq, stored.live) = (through_seq, seen.live);
     }
     Ok(match ended {
-        Ok(()) => Outcome::Complete(Box::new(info), seen.consumers),
+        Ok(()) => Outcome::Complete(Box::new(info), seen.files),
         Err(error) => Outcome::Interrupted(error),
     })
 }
@@ -295,7 +308,7 @@ async fn begin(account: &Account, name: &str, after_seq: u64) -> Result<(StreamI
 struct Seen {
     stored_seq: u64,
     stored_newest_ns: Option<i64>,
-    consumers: Vec<(String, Box<RawValue>)>,
+    files: Files,
     live: SequenceSet,
     has_diverged: bool,
     /// Messages were listed, and none was sent that could show that they are the stored ones.
@@ -313,7 +326,7 @@ impl Seen {
                 .iter()
                 .map(|segment| segment.newest_ns)
                 .max(),
-            consumers: Vec::new(),
+            files: Files::default(),
             live: SequenceSet::default(),
             has_diverged: false,
             lacks_proof: false,
@@ -342,7 +355,7 @@ impl Seen {
         if let Some(consumer) = name.strip_prefix(CONSUMER_ENTRIES) {
             let state = serde_json::from_slice(&entry.payload);
             let state = state.with_context(|| format!("invalid state of consumer {consumer}"))?;
-            self.consumers.push((consumer.to_owned(), state));
+            self.files.consumers.push((consumer.to_owned(), state));
         } else if name == RETAINED_ENTRY {
             self.live = SequenceSet::from_bytes(&entry.payload)?;
             self.lacks_proof = self.live.count() > 0;
@@ -351,6 +364,8 @@ impl Seen {
                 name == STATE_ENTRY,
                 "the snapshot has the unknown entry {name:?}; upgrade Weir"
             );
+            let state: Value = serde_json::from_slice(&entry.payload).context("invalid state")?;
+            self.files.positions = state[POSITIONS_FIELD].clone();
         }
         Ok(())
     }

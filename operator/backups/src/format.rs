@@ -29,6 +29,8 @@ pub(crate) const ENTRY_BYTES_MAX: u64 = 64 * 1024 * 1024 + 64 * 1024;
 /// Entries of a snapshot that are not messages.
 pub(crate) const STATE_ENTRY: &str = "state.json";
 pub(crate) const CONSUMER_ENTRIES: &str = "consumers/";
+/// The field of the state entry that has [`Index::positions`].
+pub(crate) const POSITIONS_FIELD: &str = "weir_positions";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Manifest {
@@ -121,6 +123,9 @@ pub(crate) struct Index {
     pub consumers: Vec<(String, Box<RawValue>)>,
     #[serde(serialize_with = "write_set", deserialize_with = "read_set")]
     pub live: SequenceSet,
+    /// How far the stream had copied its sources, as Weir's snapshots say.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub positions: Value,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -11,7 +11,9 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use stream_snapshot::{BackupReader, BackupWriter, Entry, Item, SequenceSet};
 
-use crate::format::{CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, STATE_ENTRY, Stream};
+use crate::format::{
+    CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, POSITIONS_FIELD, STATE_ENTRY, Stream,
+};
 use crate::{Account, Repository};
 
 const CHUNK_BYTES: usize = 512 * 1024;
@@ -51,6 +53,11 @@ pub(crate) fn bytes_of(stream: &Stream, messages: u64) -> u64 {
     (u128::from(stream.bytes) * u128::from(messages) / u128::from(stream.messages.max(1))) as u64
 }
 
+/// The positions of the stream's sources, which hold only for its end.
+pub(crate) fn positions<'a>(stream: &Stream, index: &'a Index, last_seq: u64) -> Option<&'a Value> {
+    Some(&index.positions).filter(|it| !it.is_null() && last_seq == stream.last_seq)
+}
+
 /// Sends the stream up to `last_seq`. A restore that fails, or that the caller does not finish, leaves no stream.
 pub(crate) async fn replay(
     repository: &Repository,
@@ -70,6 +77,9 @@ pub(crate) async fn replay(
     state["first_seq"] = stream.first_seq.min(last_seq.saturating_add(1)).into();
     state["last_seq"] = last_seq.into();
     state["consumer_count"] = index.consumers.len().into();
+    if let Some(positions) = positions(stream, index, last_seq) {
+        state[POSITIONS_FIELD] = positions.clone();
+    }
     sender
         .file(STATE_ENTRY.to_owned(), state.to_string())
         .await?;

@@ -1,5 +1,7 @@
 //! Judges the entries of a backup one by one.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde::Deserialize;
 use stream_snapshot::legacy::Part;
@@ -7,7 +9,7 @@ use stream_snapshot::{Entry, Item};
 use wire::{Escaped, Field};
 
 use super::consumer::{ConsumerFile, Delivered};
-use super::{CONSUMERS, STATE_FILE};
+use super::{CONSUMERS, STATE_FILE, SourcePosition};
 use crate::ApiError;
 use crate::command::{CopiedMessage, Publish, Restore};
 use crate::config::{Retention, StreamConfig};
@@ -15,6 +17,8 @@ use crate::consumer::{ConsumerConfig, CreateLimits, StreamFacts, validate_create
 
 /// Highest sequence a stream can have, so that counting on never overflows.
 const SEQ_MAX: u64 = i64::MAX as u64;
+/// Of an origin's identity, as when the origin names it.
+const IDENTITY_BYTES_MAX: usize = 1024;
 
 /// Why a backup is no stream.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +60,7 @@ struct Held {
     first_seq: u64,
     last_seq: u64,
     consumer_count: u64,
+    weir_positions: Vec<SourcePosition>,
 }
 
 /// A stream on its way out of a backup.
@@ -126,6 +131,19 @@ impl Restoring {
                 .message(entry)
                 .map(|message| Restore::Messages(vec![message])),
         }
+    }
+
+    /// The positions of the sources that the stream still has. They follow the messages, whose headers have earlier ones.
+    pub fn positions(&self) -> Vec<Restore> {
+        let mut keys: BTreeSet<String> = self.config.sources.iter().map(|it| it.key()).collect();
+        let saved = self.held.iter().flat_map(|held| &held.weir_positions);
+        let kept = saved.filter(|it| keys.remove(&it.source));
+        let parts = kept.map(|it| Restore::Position {
+            source: it.source.clone(),
+            seq: it.seq,
+            identity: it.identity.clone(),
+        });
+        parts.collect()
     }
 
     /// What is left to do when the archive has ended.
@@ -234,6 +252,11 @@ fn state(entry: &Entry) -> Result<Held, RestoreError> {
         return Err(RestoreError::NoState);
     }
     let held: Held = serde_json::from_slice(&entry.payload).map_err(RestoreError::State)?;
+    let is_possible =
+        |it: &SourcePosition| it.seq <= SEQ_MAX && it.identity.len() <= IDENTITY_BYTES_MAX;
+    if !held.weir_positions.iter().all(is_possible) {
+        return Err(RestoreError::Impossible("invalid position of a source"));
+    }
     let next_seq = held.last_seq.checked_add(1).filter(|seq| *seq <= SEQ_MAX);
     let range = next_seq.and_then(|next_seq| next_seq.checked_sub(held.first_seq.max(1)));
     match range.is_some_and(|range| held.messages <= range) {

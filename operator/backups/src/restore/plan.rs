@@ -12,7 +12,7 @@ use super::{
 use crate::account::StreamInfo;
 use crate::catalog::Chosen;
 use crate::format::{Manifest, Stream, now_ns, time_text};
-use crate::replay::{CHUNK_BYTES_MAX, bytes_of, count_through};
+use crate::replay::{CHUNK_BYTES_MAX, bytes_of, count_through, positions};
 use crate::repository::Depth;
 use crate::safety::{self, Safety};
 use crate::{Account, Repository, listed, order};
@@ -246,6 +246,15 @@ impl<'a> Restore<'a> {
                 self.plan.losses.extend(loss);
             }
             step.messages = count_through(&index.live, step.last_seq);
+            if index.config["sources"][0].is_object()
+                && step.messages < step.last_seq
+                && positions(&step.stream, &index, step.last_seq).is_none()
+            {
+                self.plan.notes.push(format!(
+                    "{} resumes each source after the last message that it holds of it, so removed ones can be copied again",
+                    step.label()
+                ));
+            }
             (step.consumers, step.config) = (Consumers::of(&index)?, index.config);
             if let (Some(replicas), Some(config)) = (options.replicas, step.config.as_object_mut())
             {

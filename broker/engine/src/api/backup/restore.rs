@@ -305,6 +305,13 @@ impl<'a> Session<'a> {
         }
         let end = self.restoring.end()?;
         self.flush().await?;
+        let positions = self.restoring.positions();
+        // Every replica has to know `Restore::Position`. Without it, the messages' headers give the positions.
+        if !positions.is_empty() && self.local.replica.env.level.allows(Level::V2).await {
+            for position in positions {
+                self.store(position).await?;
+            }
+        }
         self.store(end).await
     }
 
