@@ -18,30 +18,45 @@ const COMPARISONS_MAX: usize = 8;
 pub(crate) async fn identify(repository: &Repository, new: &Manifest) -> Result<String> {
     let summary = Summary::of(new);
     let mut seen = BTreeSet::new();
-    let mut fallback = None;
+    // The histories of its own source, the latest first, and whether it could displace messages in each.
+    let mut own: Vec<(String, bool)> = Vec::new();
     for id in repository.ids().await?.iter().rev() {
         let Ok(Some(old)) = repository.find_manifest(id).await else {
             continue;
         };
         let history = old.history().to_owned();
+        let lacks = old
+            .missing
+            .iter()
+            .map(|it| (it.account.clone(), it.stream.clone()));
+        let lacks: BTreeSet<_> = lacks.collect();
+        // Of each history, the latest complete backup and those after it that lack different parts.
         if old.series != new.series
-            || !old.missing.is_empty()
             || !Summary::of(&old).has_same_names(&summary)
-            || !seen.insert((old.source.clone(), history.clone()))
+            || seen.contains(&(old.source.clone(), history.clone(), BTreeSet::new()))
+            || !seen.insert((old.source.clone(), history.clone(), lacks))
         {
             continue;
         }
         if continues(repository, new, &old).await {
             return Ok(history);
         }
-        // Nothing is at stake: the old backup never held a message, or the new one expires no complete backup.
-        let is_unused = old.streams.iter().all(|stream| stream.last_seq == 0);
-        if old.source == new.source && (is_unused || !new.missing.is_empty()) {
-            fallback.get_or_insert(history);
+        if old.source == new.source {
+            own.push((history, could_displace(&summary, &old)));
         }
     }
-    let is_taken = seen.iter().any(|(_, history)| *history == new.source);
-    Ok(fallback.unwrap_or_else(|| if is_taken { &new.id } else { &new.source }.clone()))
+    let mut histories = own.iter().map(|(history, _)| history);
+    let harmless = histories.find(|history| !own.contains(&((*history).clone(), true)));
+    let is_taken = seen.iter().any(|(_, history, _)| *history == new.source);
+    Ok(harmless
+        .unwrap_or(if is_taken { &new.id } else { &new.source })
+        .clone())
+}
+
+/// Whether the old backup has a stream that was used, and that the new one does not report as missing.
+fn could_displace(new: &Summary, old: &Manifest) -> bool {
+    let mut used = old.streams.iter().filter(|stream| stream.last_seq > 0);
+    used.any(|stream| !new.absent.iter().any(|part| part.includes(stream)))
 }
 
 /// Whether any stream is the same one as before, or was restored from it.

@@ -140,6 +140,11 @@ impl Missing {
         }
     }
 
+    pub(crate) fn includes(&self, stream: &Stream) -> bool {
+        self.account.iter().all(|it| *it == stream.account)
+            && self.stream.iter().all(|it| *it == stream.name)
+    }
+
     pub(crate) fn is_same_part(&self, other: &Missing) -> bool {
         (&self.account, &self.stream) == (&other.account, &other.stream)
     }

@@ -172,6 +172,31 @@ async fn an_incomplete_backup_keeps_the_rest_and_says_what_it_lacks() {
 }
 
 #[tokio::test]
+async fn an_incomplete_backup_of_a_new_store_never_displaces_a_good_one() {
+    for was_complete in [false, true] {
+        let site = Site::start().await;
+        site.stream(json!({})).await;
+        site.publish(1..=5).await;
+        if was_complete {
+            site.other_stream("T", json!({})).await;
+        }
+        let back_up = "backup create repo -s SERVER --stream S,T --keep-last 1";
+        assert_eq!(site.weir(back_up).await.is_ok(), was_complete);
+        for name in ["S", "T"].iter().take(1 + usize::from(was_complete)) {
+            site.call(&format!("STREAM.DELETE.{name}"), Value::Null)
+                .await;
+        }
+        site.stream(json!({})).await;
+        for _ in 0..2 {
+            assert_says(&site.weir(back_up).await.unwrap_err(), "lacks stream T");
+        }
+        assert_eq!(site.backups(), 2);
+        let refusal = site.restore("--stream S").await.unwrap_err();
+        assert_says(&refusal, "streams, 5 messages)");
+    }
+}
+
+#[tokio::test]
 async fn a_restore_that_cannot_finish_changes_nothing() {
     let site = Site::start().await;
     site.stream(json!({})).await;
