@@ -40,6 +40,8 @@ pub struct Summary {
     pub(crate) selection: Selection,
     /// The manifest has no selection, so `selection` is what it holds.
     pub(crate) is_inferred: bool,
+    /// The accounts of its streams.
+    pub(crate) accounts: BTreeSet<String>,
     pub(crate) missing: Vec<Missing>,
     /// The missing parts of which it holds nothing.
     pub(crate) absent: Vec<Missing>,
@@ -63,6 +65,11 @@ impl Summary {
             history: manifest.history().to_owned(),
             is_inferred: selection.is_none(),
             selection: selection.unwrap_or_else(|| Selection::held_by(manifest)),
+            accounts: manifest
+                .streams
+                .iter()
+                .map(|it| it.account.clone())
+                .collect(),
             missing: manifest.missing.clone(),
             absent: absent.cloned().collect(),
         }

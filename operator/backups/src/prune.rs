@@ -58,7 +58,11 @@ fn supersedes(newer: &Summary, older: &Summary) -> bool {
         return false;
     }
     if newer.series != older.series {
-        return protected_series(&older.series) == Some(&*newer.series) && newer.missing.is_empty();
+        return protected_series(&older.series) == Some(&*newer.series)
+            && newer.missing.is_empty()
+            && newer.selection.covers(&older.selection)
+            // The restore may have gone to an account that the series does not back up.
+            && older.accounts.is_subset(&newer.accounts);
     }
     let is_same_selection = match older.is_inferred {
         true => newer.selection.covers(&older.selection),
@@ -233,6 +237,27 @@ mod tests {
             keep_last(&[&without, &partial, &partial]),
             [false, false, true]
         );
+    }
+
+    #[test]
+    fn a_safety_backup_expires_only_by_backups_of_its_streams() {
+        let of = |account: &str, stream: &str| {
+            backup(|it| {
+                it.accounts = [account.to_owned()].into();
+                it.selection.streams = Selection::named(&[stream.to_owned()]);
+            })
+        };
+        let safety = Summary {
+            series: "s.before-restore".to_owned(),
+            ..of("a", "S")
+        };
+        for (later, stays) in [
+            (of("a", "S"), false),
+            (of("a", "T"), true),
+            (of("b", "S"), true),
+        ] {
+            assert_eq!(keep_last(&[&safety, &later]), [stays, true], "{later:?}");
+        }
     }
 
     #[test]
