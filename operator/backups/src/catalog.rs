@@ -116,7 +116,11 @@ impl Repository {
         };
         let manifest = self.manifest(&id).await?;
         let earlier = match selector.covering_ns {
-            Some(time_ns) => self.finished_by(time_ns, &manifest, wanted).await?,
+            Some(time_ns) => {
+                let fits =
+                    |it: &Manifest| it.finished_ns <= time_ns && wanted.absent_from(it).is_none();
+                self.predecessor(&manifest, fits).await?
+            }
             None => None,
         };
         Ok(Chosen {
@@ -160,18 +164,17 @@ impl Repository {
             })
     }
 
-    async fn finished_by(
+    /// The latest backup of the same series and history that fits.
+    pub(crate) async fn predecessor(
         &self,
-        time_ns: i64,
         later: &Manifest,
-        wanted: &Wanted,
+        fits: impl Fn(&Manifest) -> bool,
     ) -> Result<Option<Manifest>> {
         let series = protected_series(&later.series).unwrap_or(&later.series);
         for id in self.ids().await?.iter().rev() {
             if let Ok(Some(found)) = self.find_manifest(id).await
-                && found.finished_ns <= time_ns
                 && (&*found.series, found.history()) == (series, later.history())
-                && wanted.absent_from(&found).is_none()
+                && fits(&found)
             {
                 return Ok(Some(found));
             }

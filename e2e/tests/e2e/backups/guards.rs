@@ -94,10 +94,39 @@ async fn a_time_that_cannot_be_reproduced_needs_consent() {
             .await;
         assert_says(&refusal.unwrap_err(), &warning);
     }
+    let refusal = site.restore("--replace --until-sequence 10").await;
+    assert_says(
+        &refusal.unwrap_err(),
+        &format!("backup {earlier} has 7 of them"),
+    );
     assert_eq!(site.messages("S").await, 11);
     let flags = format!("--replace --until-time {time} --accept-loss");
     site.restore(&flags).await.unwrap();
     assert_eq!(site.messages("S").await, 4);
+}
+
+#[tokio::test]
+async fn a_stream_that_was_created_after_the_time_is_named() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    site.other_stream("T", json!({})).await;
+    site.back_up("").await;
+    site.publish([1]).await;
+    let time = site.moment().await;
+    site.call("STREAM.DELETE.T", Value::Null).await;
+    for name in ["T", "U"] {
+        site.other_stream(name, json!({})).await;
+    }
+    site.back_up("").await;
+    let refusal = site
+        .restore(&format!("--replace --until-time {time}"))
+        .await;
+    let refusal = refusal.unwrap_err();
+    assert_says(
+        &refusal,
+        "warning: default/T was created again after that time",
+    );
+    assert_says(&refusal, "note: default/U was created after that time");
 }
 
 #[tokio::test]

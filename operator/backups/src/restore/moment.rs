@@ -1,6 +1,7 @@
 //! Restores up to a time or sequence: where a stream ends, and what the backups cannot reproduce.
 
 use anyhow::{Result, ensure};
+use jiff::Timestamp;
 use stream_snapshot::SequenceSet;
 
 use super::Until;
@@ -39,8 +40,13 @@ pub(super) async fn last_seq(
     Ok(stream.last_seq)
 }
 
+pub(super) fn is_created_after(stream: &Stream, time_ns: i64) -> bool {
+    let created = stream.created.parse::<Timestamp>();
+    created.is_ok_and(|created| created.as_nanosecond() > time_ns.into())
+}
+
 /// Describes the messages up to `last_seq` that a later backup lacks, unless the `earlier` backup shows that they were
-/// gone before the wanted time. Servers do not record when a message was deleted.
+/// gone before the wanted time or sequence. Servers do not record when a message was deleted.
 pub(super) async fn deleted_since(
     repository: &Repository,
     (stream, index, last_seq): (&Stream, &Index, u64),
@@ -69,7 +75,7 @@ pub(super) async fn deleted_since(
     };
     let count = held + unknown;
     Ok((count > 0).then(|| {
-        format!("{label} lacks up to {count} messages that existed at that time and were deleted or replaced later{remedy}")
+        format!("{label} lacks up to {count} messages that existed at that point and were deleted or replaced later{remedy}")
     }))
 }
 

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::account::StreamInfo;
 use crate::catalog::Chosen;
-use crate::format::{Manifest, Stream, now_ns, time_text};
+use crate::format::{Index, Manifest, Stream, now_ns, time_text};
 use crate::replay::{CHUNK_BYTES_MAX, bytes_of, count_through, positions};
 use crate::repository::Depth;
 use crate::safety::{self, Safety};
@@ -231,20 +231,7 @@ impl<'a> Restore<'a> {
                 continue;
             }
             let index = repository.index(&step.stream).await?;
-            if self
-                .time_ns()
-                .is_some_and(|time_ns| step.started_ns >= time_ns)
-            {
-                let earlier = chosen.earlier.as_ref().and_then(|manifest| {
-                    let mut streams = manifest.streams.iter();
-                    let is_same =
-                        |it: &&Stream| it.account == step.origin && it.name == step.stream.name;
-                    Some((manifest, streams.find(is_same)?))
-                });
-                let later = (&step.stream, &index, step.last_seq);
-                let loss = moment::deleted_since(repository, later, earlier).await?;
-                self.plan.losses.extend(loss);
-            }
+            self.find_losses(chosen, &step, &index).await?;
             step.messages = count_through(&index.live, step.last_seq);
             if index.config["sources"][0].is_object()
                 && step.messages < step.last_seq
@@ -262,6 +249,45 @@ impl<'a> Restore<'a> {
             }
             self.steps.push(step);
         }
+        Ok(())
+    }
+
+    /// Adds what the backup lacks of a stream as it was at the wanted time or sequence.
+    async fn find_losses(&mut self, chosen: &Chosen, step: &Step<'_>, index: &Index) -> Result<()> {
+        let (repository, stream) = (self.repository, &step.stream);
+        let is_same = |it: &Stream| it.account == step.origin && it.name == stream.name;
+        let by_sequence;
+        let earlier = match self.options.until {
+            Some(Until::TimeNs(time_ns)) if step.started_ns >= time_ns => &chosen.earlier,
+            Some(Until::Sequence(seq)) if seq < stream.last_seq => {
+                let ends_before =
+                    |it: &Stream| is_same(it) && it.created == stream.created && it.last_seq <= seq;
+                let fits = |it: &Manifest| it.streams.iter().any(ends_before);
+                by_sequence = repository.predecessor(&chosen.manifest, fits).await?;
+                &by_sequence
+            }
+            _ => return Ok(()),
+        };
+        let earlier = earlier
+            .as_ref()
+            .and_then(|manifest| Some((manifest, manifest.streams.iter().find(|it| is_same(it))?)));
+        let later = (stream, index, step.last_seq);
+        let loss = moment::deleted_since(repository, later, earlier).await?;
+        let is_younger = self
+            .time_ns()
+            .is_some_and(|time_ns| moment::is_created_after(stream, time_ns));
+        if loss.is_none() && is_younger && count_through(&index.live, step.last_seq) == 0 {
+            let label = stream.label();
+            match earlier {
+                Some(_) => self.plan.losses.push(format!(
+                    "{label} was created again after that time, and no backup has the messages of its predecessor"
+                )),
+                None => self.plan.notes.push(format!(
+                    "{label} was created after that time and will be empty; if it had a predecessor, no backup has that"
+                )),
+            }
+        }
+        self.plan.losses.extend(loss);
         Ok(())
     }
 

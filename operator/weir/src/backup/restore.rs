@@ -58,7 +58,7 @@ pub struct Options {
     /// Replace streams without backing them up first, as a read-only repository requires.
     #[arg(long, requires = "replace")]
     no_safety_backup: bool,
-    /// Restore although the backup is incomplete, or cannot reproduce the state at --until-time.
+    /// Restore although the backup is incomplete, or cannot reproduce the state at --until-time or --until-sequence.
     #[arg(long)]
     accept_loss: bool,
     /// Verify the backup and show what would remain, but change neither streams nor the repository.
