@@ -130,6 +130,22 @@ async fn a_stream_that_was_created_after_the_time_is_named() {
 }
 
 #[tokio::test]
+async fn a_plan_does_not_count_messages_that_expire_at_once() {
+    let site = Site::start().await;
+    site.stream(json!({"max_age": 3_000_000_000u64})).await;
+    site.publish(1..=5).await;
+    site.back_up("").await;
+    until("the messages expire", async || {
+        let messages = site.messages("S").await;
+        (messages == 0).then_some(()).ok_or(messages)
+    })
+    .await;
+    let said = site.restore("--replace --dry-run").await.unwrap();
+    assert_says(&said, "Would restore 1 streams with 0 messages");
+    assert_says(&said, "expire at once: 5 of default/S");
+}
+
+#[tokio::test]
 async fn a_backup_of_less_never_displaces_a_good_one() {
     let site = Site::start()
         .await

@@ -6,7 +6,7 @@ use stream_snapshot::SequenceSet;
 
 use super::Until;
 use crate::Repository;
-use crate::format::{Index, Manifest, Stream};
+use crate::format::{Index, Manifest, Stream, now_ns};
 use crate::replay::{Messages, count_through};
 
 pub(super) async fn last_seq(
@@ -38,6 +38,21 @@ pub(super) async fn last_seq(
         }
     }
     Ok(stream.last_seq)
+}
+
+/// How many messages up to `end_seq` are older than the stream's `max_age`.
+pub(super) async fn expired(
+    repository: &Repository,
+    stream: &Stream,
+    index: &Index,
+    end_seq: u64,
+) -> Result<u64> {
+    let Some(age_ns) = index.config["max_age"].as_i64().filter(|age| *age > 0) else {
+        return Ok(0);
+    };
+    let oldest = Until::TimeNs(now_ns().saturating_sub(age_ns));
+    let seq = last_seq(repository, stream, Some(oldest)).await?;
+    Ok(count_through(&index.live, seq.min(end_seq)))
 }
 
 pub(super) fn is_created_after(stream: &Stream, time_ns: i64) -> bool {

@@ -41,6 +41,8 @@ pub struct Planned {
     pub backup_id: String,
     /// Before the stream's limits are applied.
     pub messages: u64,
+    /// Those of them that are older than the stream's `max_age` now.
+    pub expired: u64,
     pub last_seq: u64,
     pub conflict: Option<Conflict>,
 }
@@ -56,10 +58,17 @@ pub(super) struct Step<'a> {
     origin: String,
     pub existing: Option<StreamInfo>,
     messages: u64,
+    expired: u64,
     pub config: Value,
     consumers: Consumers,
     /// The largest chunk that the account's limits allow.
     pub chunk_bytes: usize,
+}
+
+impl Planned {
+    pub fn remaining(&self) -> u64 {
+        self.messages - self.expired
+    }
 }
 
 impl Plan {
@@ -68,7 +77,7 @@ impl Plan {
     }
 
     pub fn messages(&self) -> u64 {
-        self.streams.iter().map(|it| it.messages).sum()
+        self.streams.iter().map(Planned::remaining).sum()
     }
 
     /// Fails if the restore cannot finish.
@@ -174,6 +183,7 @@ impl<'a> Restore<'a> {
                 origin: stream.account.clone(),
                 existing,
                 messages: 0,
+                expired: 0,
                 config: Value::Null,
                 consumers: Consumers::default(),
                 chunk_bytes: CHUNK_BYTES_MAX,
@@ -233,6 +243,7 @@ impl<'a> Restore<'a> {
             let index = repository.index(&step.stream).await?;
             self.find_losses(chosen, &step, &index).await?;
             step.messages = count_through(&index.live, step.last_seq);
+            step.expired = moment::expired(repository, &step.stream, &index, step.last_seq).await?;
             if index.config["sources"][0].is_object()
                 && step.messages < step.last_seq
                 && positions(&step.stream, &index, step.last_seq).is_none()
@@ -248,6 +259,13 @@ impl<'a> Restore<'a> {
                 config.insert("num_replicas".to_owned(), replicas.into());
             }
             self.steps.push(step);
+        }
+        let expiring = self.steps.iter().filter(|step| step.expired > 0);
+        let expiring = listed(expiring.map(|it| format!("{} of {}", it.expired, it.label())));
+        if !expiring.is_empty() {
+            let note =
+                format!("these messages are older than max_age and expire at once: {expiring}");
+            self.plan.notes.push(note);
         }
         Ok(())
     }
@@ -428,6 +446,7 @@ impl<'a> Restore<'a> {
             stream: step.label(),
             backup_id: step.backup_id.clone(),
             messages: step.messages,
+            expired: step.expired,
             last_seq: step.last_seq,
             conflict: step.conflict.clone(),
         });

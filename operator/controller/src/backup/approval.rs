@@ -4,7 +4,7 @@ use backups::Plan;
 use sha2::{Digest as _, Sha256};
 
 /// The annotation's value, if the plan replaces streams or loses data. It names the backup, the very streams, what will
-/// remain of them and the losses, so that an old annotation approves nothing else. Live counts keep changing and are left out.
+/// remain of them and the losses, so that an old annotation approves nothing else. Live and expired counts keep changing and are left out.
 pub fn value(backup_id: &str, plan: &Plan) -> Option<String> {
     let replaced = plan.streams.iter().filter_map(|planned| {
         let created = &planned.conflict.as_ref()?.created;
@@ -41,7 +41,7 @@ pub fn details(plan: &Plan) -> Vec<String> {
     let losses = plan.losses.iter().map(|loss| format!("warning: {loss}"));
     let streams = plan.streams.iter().map(|planned| {
         let now = planned.conflict.as_ref().map_or(0, |it| it.messages);
-        let (stream, messages) = (&planned.stream, planned.messages);
+        let (stream, messages) = (&planned.stream, planned.remaining());
         format!("{stream} has {now} messages and will have {messages}")
     });
     losses
@@ -67,6 +67,7 @@ mod tests {
             stream,
             backup_id: "id".to_owned(),
             messages,
+            expired: 0,
             last_seq: messages,
         };
         Plan {
@@ -86,6 +87,11 @@ mod tests {
             text.ends_with("shop/ORDERS has 100 messages and will have 10"),
             "{text}"
         );
+
+        let mut aged = plan(Some(100), 10);
+        aged.streams[0].expired = 4;
+        assert_eq!(value("id", &aged), approved);
+        assert!(request(&aged, true).ends_with("will have 6"));
 
         let mut harmless = plan(None, 10);
         assert_eq!(value("id", &harmless), None);

@@ -173,7 +173,7 @@ fn show(plan: &Plan) -> Result<()> {
         [
             planned.stream.clone(),
             now.unwrap_or_else(|| "-".to_owned()),
-            planned.messages.to_string(),
+            planned.remaining().to_string(),
             planned.last_seq.to_string(),
             planned.backup_id.clone(),
         ]
