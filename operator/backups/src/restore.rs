@@ -45,7 +45,7 @@ pub struct RestoreOptions {
     /// Replace streams without backing them up first.
     pub skips_safety_backup: bool,
     pub replicas: Option<u32>,
-    /// Marks the restored streams, so that another attempt with the same ID continues after them.
+    /// Marks the restored streams, until all are done, so that another attempt with the same ID continues after them.
     pub run_id: Option<String>,
 }
 
@@ -74,6 +74,7 @@ pub struct Restored {
     pub messages: u64,
     /// The backup of the streams that were replaced.
     pub safety_backup_id: Option<String>,
+    pub warnings: Vec<String>,
 }
 
 pub struct Restore<'a> {
@@ -81,11 +82,13 @@ pub struct Restore<'a> {
     options: &'a RestoreOptions,
     steps: Vec<Step<'a>>,
     done: Restored,
+    /// The restored streams that have [`RUN_KEY`].
+    marked: Vec<(&'a Account, String)>,
     safety: Safety,
     plan: Plan,
 }
 
-impl Restore<'_> {
+impl<'a> Restore<'a> {
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
@@ -127,7 +130,7 @@ impl Restore<'_> {
                         &label,
                         format_args!("{} messages restored", info.state.messages),
                     );
-                    self.done.add(&info);
+                    self.add_done(step.account, &info);
                 }
                 Err(error) => {
                     errors.push(format!("stream {label}: {error:#}"));
@@ -137,6 +140,14 @@ impl Restore<'_> {
         }
         self.done.safety_backup_id = self.safety.id().map(str::to_owned);
         if errors.is_empty() {
+            for (account, name) in &self.marked {
+                if let Err(error) = unmark(account, name).await {
+                    self.done.warnings.push(format!(
+                        "remove the metadata {RUN_KEY} from stream {}/{name}, or applications cannot declare it: {error:#}",
+                        account.name
+                    ));
+                }
+            }
             return Ok(self.done);
         }
         let undo = self
@@ -150,6 +161,14 @@ impl Restore<'_> {
             undo.unwrap_or_default(),
             errors.join("; ")
         )
+    }
+
+    fn add_done(&mut self, account: &'a Account, info: &StreamInfo) {
+        self.done.streams += 1;
+        self.done.messages += info.state.messages;
+        if info.config["metadata"][RUN_KEY].is_string() && !info.has("sealed") {
+            self.marked.push((account, info.name().to_owned()));
+        }
     }
 
     fn needs_saving(&self, step: &Step<'_>) -> bool {
@@ -326,9 +345,11 @@ impl std::fmt::Display for Conflict {
     }
 }
 
-impl Restored {
-    fn add(&mut self, info: &StreamInfo) {
-        self.streams += 1;
-        self.messages += info.state.messages;
+/// An application can create a stream that exists only with an identical configuration.
+async fn unmark(account: &Account, name: &str) -> Result<()> {
+    let mut config = account.api.stream(name).await?.config;
+    if let Some(metadata) = config["metadata"].as_object_mut() {
+        metadata.remove(RUN_KEY);
     }
+    account.api.update_stream(name, &config).await
 }

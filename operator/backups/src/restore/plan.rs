@@ -106,6 +106,7 @@ impl<'a> Restore<'a> {
             options,
             steps: Vec::new(),
             done: Restored::default(),
+            marked: Vec::new(),
             safety: Safety::before(&chosen.manifest),
             plan: Plan::default(),
         };
@@ -237,7 +238,7 @@ impl<'a> Restore<'a> {
                 && found.config["metadata"][RUN_KEY] == **run_id
                 && found.state.last_seq >= step.last_seq
             {
-                self.done.add(found);
+                self.add_done(step.account, found);
                 continue;
             }
             let index = repository.index(&step.stream).await?;

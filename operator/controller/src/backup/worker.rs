@@ -151,7 +151,11 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
             let restored = restore.run(adapt).await?;
             (report.streams, report.messages) = (Some(restored.streams), Some(restored.messages));
             report.safety_backup_id = restored.safety_backup_id;
-            let remarks = planned.losses.iter().chain(&planned.notes);
+            let remarks = restored
+                .warnings
+                .iter()
+                .chain(&planned.losses)
+                .chain(&planned.notes);
             report.note = remarks.map(|text| format!("; {text}")).collect();
         }
     }
