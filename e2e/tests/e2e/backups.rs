@@ -331,6 +331,8 @@ async fn every_kind_of_login_and_a_domain_work() {
     }
     for (flags, error) in [
         ("--token wrong", "authorization violation"),
+        ("--creds env://ABSENT", "ABSENT is not set"),
+        ("--creds data:;base64,eA==", "in a data: URI"),
         ("--nkey user.nk --creds x", "cannot be used with"),
         ("--nkey user.nk --domain a.b", "one token"),
     ] {

@@ -78,6 +78,17 @@ pub fn resolve(
     })
 }
 
+impl Credentials {
+    /// From a credentials file or a URI, as `--creds` takes them.
+    pub fn load(location: &str) -> Result<Credentials> {
+        let layers = Layers {
+            all: Default::default(),
+            variables: &|name| std::env::var(name).ok(),
+        };
+        layers.parse_file("credentials", location, Credentials::from_creds)
+    }
+}
+
 impl Layers<'_> {
     fn get(&self, flag: &str) -> Option<&str> {
         self.all

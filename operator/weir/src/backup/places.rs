@@ -101,8 +101,12 @@ impl Servers {
     fn credentials(&self) -> Result<Vec<(String, Option<Credentials>)>> {
         let mut all = Vec::new();
         for given in self.login.values("creds") {
-            let (name, file) = given.split_once('=').unwrap_or((DEFAULT_ACCOUNT, given));
-            all.push((name.to_owned(), Some(Credentials::read(Path::new(file))?)));
+            // Base64 can end in `=`.
+            let named = given
+                .split_once('=')
+                .filter(|_| !given.starts_with("data:"));
+            let (name, location) = named.unwrap_or((DEFAULT_ACCOUNT, given));
+            all.push((name.to_owned(), Some(Credentials::load(location)?)));
         }
         match &self.keys {
             _ if !all.is_empty() => {}
