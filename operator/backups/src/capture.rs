@@ -195,6 +195,7 @@ async fn finish(
         bytes: state.bytes,
         first_seq: state.first_seq,
         last_seq: state.last_seq,
+        origin_seq: None,
         index: uploads.add(index.into()).await?,
         segments,
     })

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Result, bail, ensure};
 use client::progress::say;
-use serde_json::Value;
 
+use crate::account::StreamInfo;
 use crate::capture::{Captured, Stored, capture};
 use crate::format::{Manifest, Missing, Object, Selection, Stream, new_id, now_ns};
 use crate::repository::Uploads;
@@ -71,9 +71,9 @@ async fn create_locked(
         });
     }
     let mut uploads = Uploads::new(repository, &id);
-    let mut streams = Vec::new();
+    let (mut streams, mut surveyed) = (Vec::new(), Vec::new());
     let mut silent = BTreeSet::new();
-    for (account, name) in found {
+    for (account, name, info) in found {
         if silent.contains(&account.name) {
             missing.push(Missing::stream(&account.name, &name, NO_RESPONSE));
             continue;
@@ -90,6 +90,7 @@ async fn create_locked(
                     format_args!("{} messages backed up", stream.messages),
                 );
                 streams.push(stream);
+                surveyed.push(info);
                 missing.extend(shortfall.map(|it| Missing::stream(&account.name, &name, it)));
             }
             Ok(None) => say(&label, "deleted during the backup"),
@@ -103,6 +104,7 @@ async fn create_locked(
             }
         }
     }
+    align_mirrors(&mut streams, &surveyed);
     for name in request.selection.streams.iter().flatten() {
         // An account that is missing as a whole may have it.
         let may_be = |it: &Missing| it.stream.as_ref().is_none_or(|stream| stream == name);
@@ -147,12 +149,26 @@ async fn create_locked(
     Ok(manifest)
 }
 
+/// `surveyed` has each stream as it was before any was saved.
+fn align_mirrors(streams: &mut [Stream], surveyed: &[StreamInfo]) {
+    let nodes = streams.iter().zip(surveyed);
+    let nodes: Vec<_> = nodes
+        .map(|(it, info)| (&*it.account, &*it.name, &info.config))
+        .collect();
+    let before: Vec<_> = surveyed.iter().map(|it| it.state.last_seq).collect();
+    let mut ends: Vec<_> = streams.iter().map(|it| it.last_seq).collect();
+    order::align_mirrors(&nodes, &before, &mut ends);
+    for (stream, end) in streams.iter_mut().zip(ends) {
+        stream.origin_seq = (end < stream.last_seq).then_some(end);
+    }
+}
+
 /// The selected streams in the order to save them, and the parts that cannot be read.
 async fn survey<'a>(
     accounts: &'a [Account],
     request: &mut Request,
     previous: &HashMap<String, Stream>,
-) -> (Vec<(&'a Account, String)>, Vec<Missing>) {
+) -> (Vec<(&'a Account, String, StreamInfo)>, Vec<Missing>) {
     let mut missing = std::mem::take(&mut request.unreachable);
     let mut disabled = std::mem::take(&mut request.without_jetstream);
     let (mut found, mut has_jetstream) = (Vec::new(), false);
@@ -164,7 +180,7 @@ async fn survey<'a>(
                 if let Some(selected) = &request.selection.streams {
                     names.retain(|name| selected.contains(name));
                 }
-                found.extend(configs(account, names, &mut missing).await);
+                found.extend(infos(account, names, &mut missing).await);
             }
             Ok(None) => disabled.push(account.name.clone()),
             Err(error) => missing.push(Missing::account(&account.name, error)),
@@ -180,21 +196,19 @@ async fn survey<'a>(
         }
     }
     let nodes = found.iter();
-    let nodes = nodes.map(|(account, name, config)| (&*account.name, &**name, config));
+    let nodes = nodes.map(|(account, name, info)| (&*account.name, &**name, &info.config));
     let ranks = order::for_backup(&nodes.collect::<Vec<_>>());
     let mut ranked: Vec<_> = ranks.into_iter().zip(found).collect();
     ranked.sort_by_key(|(rank, _)| *rank);
-    let ordered = ranked
-        .into_iter()
-        .map(|(_, (account, name, _))| (account, name));
+    let ordered = ranked.into_iter().map(|(_, found)| found);
     (ordered.collect(), missing)
 }
 
-async fn configs<'a>(
+async fn infos<'a>(
     account: &'a Account,
     names: BTreeSet<String>,
     missing: &mut Vec<Missing>,
-) -> Vec<(&'a Account, String, Value)> {
+) -> Vec<(&'a Account, String, StreamInfo)> {
     let (mut found, mut is_silent) = (Vec::new(), false);
     for name in names {
         if is_silent {
@@ -202,7 +216,7 @@ async fn configs<'a>(
             continue;
         }
         match account.stream(&name).await {
-            Ok(info) => found.extend(info.map(|info| (account, name, info.config))),
+            Ok(info) => found.extend(info.map(|info| (account, name, info))),
             Err(error) => {
                 missing.push(Missing::stream(&account.name, &name, error));
                 is_silent = account.stream_names().await.is_err();

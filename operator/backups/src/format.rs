@@ -91,6 +91,9 @@ pub struct Stream {
     pub bytes: u64,
     pub first_seq: u64,
     pub last_seq: u64,
+    /// Where a restore ends by default, for a mirror that was saved after its origin and had passed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin_seq: Option<u64>,
     /// The [`Index`].
     pub index: Object,
     /// In ascending order.

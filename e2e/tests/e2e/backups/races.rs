@@ -1,6 +1,7 @@
 //! Events at a chosen step of a backup or restore. The command's requests pass through the test, which holds one back.
 
 use async_nats::{Client, Message, Subscriber};
+use e2e::until;
 use futures::StreamExt as _;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -23,11 +24,11 @@ impl Relay {
         Relay { client, requests }
     }
 
-    /// Forwards requests up to this call, and returns that.
+    /// Forwards requests up to a call that begins so, and returns that.
     async fn hold(&mut self, call: &str) -> Message {
         loop {
             let request = self.requests.next().await.unwrap();
-            if request.subject.strip_prefix(PREFIX) == Some(call) {
+            if request.subject[PREFIX.len()..].starts_with(call) {
                 return request;
             }
             self.forward(request).await;
@@ -98,6 +99,43 @@ async fn a_bucket_that_lacks_values_makes_its_backup_incomplete() {
     assert_says(&site.restore("--replace").await.unwrap_err(), "incomplete");
     let said = site.restore("--replace --accept-loss").await.unwrap();
     assert_says(&said, "with 5 messages");
+}
+
+#[tokio::test]
+async fn a_work_queue_and_its_mirror_are_restored_as_of_one_moment() {
+    let site = Site::start().await;
+    let queue = json!({"name": "S", "subjects": ["s.*"], "retention": "workqueue"});
+    site.call("STREAM.CREATE.S", queue).await;
+    site.call(
+        "STREAM.CREATE.M",
+        json!({"name": "M", "mirror": {"name": "S"}}),
+    )
+    .await;
+    let drained = async || {
+        until("the mirror has taken everything", async || {
+            let state = site.call("STREAM.INFO.S", Value::Null).await["state"].take();
+            (state["messages"] == 0).then_some(()).ok_or(state)
+        })
+        .await;
+    };
+    let mut relay = Relay::start(&site).await;
+    let backup = site.spawn("backup create repo -s SERVER --domain relay");
+    for keys in [1..=3, 4..=6] {
+        let request = relay.hold("STREAM.SNAPSHOT.").await;
+        site.publish(keys).await;
+        drained().await;
+        relay.forward(request).await;
+    }
+    tokio::select! {
+        said = output_of(backup) => said.unwrap(),
+        never = relay.forward_all() => never,
+    };
+    site.restore("--replace").await.unwrap();
+    site.publish([7]).await;
+    drained().await;
+    let mirror = site.call("STREAM.INFO.M", Value::Null).await;
+    assert_eq!(mirror["state"]["messages"], 4, "{mirror}");
+    assert!(mirror["mirror"]["gap"].is_null(), "{mirror}");
 }
 
 /// Sends the signal to a restore that has deleted `S`, and whose replacement the server awaits. Returns the former contents,

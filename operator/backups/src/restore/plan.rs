@@ -234,6 +234,11 @@ impl<'a> Restore<'a> {
         let (repository, options) = (self.repository, self.options);
         for mut step in std::mem::take(&mut self.steps) {
             step.last_seq = moment::last_seq(repository, &step.stream, options.until).await?;
+            if !matches!(options.until, Some(Until::Sequence(_))) {
+                step.last_seq = step
+                    .last_seq
+                    .min(step.stream.origin_seq.unwrap_or(u64::MAX));
+            }
             if let (Some(found), Some(run_id)) = (&step.existing, &options.run_id)
                 && found.config["metadata"][RUN_KEY] == **run_id
                 && found.state.last_seq >= step.last_seq
