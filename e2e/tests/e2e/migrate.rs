@@ -171,6 +171,8 @@ async fn deletions_after_the_copy_and_consumer_positions_reach_the_target() {
         pair.stream("LIMITS", json!({})).await;
         pair.stream("INTEREST", json!({"retention": "interest"}))
             .await;
+        let capped = json!({"consumer_limits": {"max_ack_pending": 50}});
+        pair.stream("CAPPED", capped).await;
         pair.await_link().await;
         pair.migrate(&[]).await.unwrap();
         assert_eq!(
@@ -184,6 +186,7 @@ async fn deletions_after_the_copy_and_consumer_positions_reach_the_target() {
         for (name, retention, messages, next) in [
             ("LIMITS", "limits", 8, "5"),
             ("INTEREST", "interest", 6, "4"),
+            ("CAPPED", "limits", 10, "4"),
         ] {
             let moved = info(&pair.new, name).await;
             assert_eq!(moved["config"]["retention"], retention);

@@ -374,6 +374,10 @@ fn why_not_live(
                 .is_some_and(|limit| consumers > limit),
             "max_consumers allows no consumer for the copy",
         ),
+        (
+            stream.config["consumer_limits"]["max_ack_pending"].as_i64() > Some(0),
+            "consumer_limits.max_ack_pending allows no consumer for a mirror",
+        ),
         (choices.offline, "--offline was given"),
         (
             choices.by_backup.iter().any(|name| name == stream.name()),
