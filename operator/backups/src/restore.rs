@@ -215,14 +215,6 @@ impl<'a> Restore<'a> {
         let interruption = &self.repository.interruption;
         let preparation = async {
             let index = self.adapted_index(&step.stream, adapt).await?;
-            // The stream that a killed restore left unfinished cannot be read, and goes away by itself.
-            for _ in 1..ATTEMPTS_MAX {
-                match self.save_live(step).await {
-                    Err(error) if code(&error) == Some(codes::RESTORE_FAILED) => {}
-                    saved => return Ok((index, saved?)),
-                }
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
             Ok((index, self.save_live(step).await?))
         };
         let (index, (live, former)) = interruption.cancels(preparation).await?;

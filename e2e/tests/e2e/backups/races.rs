@@ -55,6 +55,10 @@ impl Relay {
     async fn outrun_snapshots(&mut self, site: &Site) -> ! {
         loop {
             let request = self.hold("STREAM.SNAPSHOT.S").await;
+            if request.payload.is_empty() {
+                self.forward(request).await;
+                continue;
+            }
             let mut body: Value = serde_json::from_slice(&request.payload).unwrap();
             // As with nats-server. Weir would read so small a snapshot together with its state.
             body.as_object_mut().unwrap().remove("weir_after_seq");
@@ -175,6 +179,26 @@ async fn a_restore_puts_the_stream_back_on_a_signal() {
         assert_eq!(locks.into_iter().flatten().count(), 0);
     });
     futures::future::join_all(cases).await;
+}
+
+#[tokio::test]
+async fn a_stream_is_put_back_over_the_part_that_was_restored() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    site.publish(1..=5).await;
+    site.back_up("").await;
+    let contents = site.contents().await;
+    let mut relay = Relay::start(&site).await;
+    let restore = site.spawn("restore repo -s SERVER --domain relay --replace");
+    relay.hold("STREAM.RESTORE.S").await;
+    // What nats-server keeps of an unfinished restore.
+    site.restore("--until-sequence 2").await.unwrap();
+    signal(&restore, Signal::TERM);
+    tokio::select! {
+        said = output_of(restore) => assert_says(&said.unwrap_err(), "was put back"),
+        never = relay.forward_all() => never,
+    }
+    assert_eq!(site.contents().await, contents);
 }
 
 #[tokio::test]

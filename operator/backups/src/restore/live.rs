@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use client::snapshot::{Download, Upload};
-use client::{RequestError, codes};
+use client::{RequestError, code, codes};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::plan::Step;
@@ -33,6 +34,40 @@ pub(super) fn is_used(stream: &StreamInfo) -> bool {
     stream.state.last_seq > 0
 }
 
+/// The live stream. Waits for the server to remove one that a killed restore has left unfinished.
+pub(super) async fn find(account: &Account, name: &str) -> Result<Option<StreamInfo>> {
+    let call = format!("STREAM.SNAPSHOT.{name}");
+    for _ in 0..ATTEMPTS_MAX {
+        let Some(found) = account.stream(name).await? else {
+            return Ok(None);
+        };
+        // Stream info does not show that. Any other stream refuses the empty request as invalid.
+        let refusal = account.api.call_once::<Value>(&call, &Value::Null).await;
+        match refusal.as_ref().err().and_then(code) {
+            Some(codes::RESTORE_FAILED | codes::STREAM_NOT_FOUND) => {
+                tokio::time::sleep(RETRY_DELAY).await
+            }
+            _ => return Ok(Some(found)),
+        }
+    }
+    bail!("another restore of it is in progress")
+}
+
+/// The creation time of a stream that holds only restored messages. nats-server keeps those of an unfinished restore.
+async fn remnant(account: &Account, name: &str) -> Option<String> {
+    let call = format!("STREAM.INFO.{name}");
+    let info: Value = account.api.call(&call, &Value::Null).await.ok()?;
+    let time = |field: &Value| field.as_str()?.parse::<Timestamp>().ok();
+    let is_remnant = info["state"]["messages"].as_u64() > Some(0)
+        && time(&info["state"]["last_ts"])? < time(&info["created"])?
+        // A new mirror has old messages too.
+        && !info["config"]["mirror"].is_object();
+    info["created"]
+        .as_str()
+        .filter(|_| is_remnant)
+        .map(str::to_owned)
+}
+
 impl Former {
     pub async fn of_empty(account: &Account, name: &str) -> Result<Former> {
         let (info, mut chunks) = Download::begin(&account.api, name, json!({})).await?;
@@ -59,7 +94,10 @@ impl Former {
             }
             tokio::time::sleep(RETRY_DELAY).await;
             // An application or an operator may have created it again. If it stays, the next attempt says so.
-            clear(step.account, &step.stream.name, None).await.ok();
+            let (account, name) = (step.account, &step.stream.name);
+            clear(account, name, remnant(account, name).await.as_deref())
+                .await
+                .ok();
         }
         self.send(repository, step).await
     }

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::capacity::{self, Consumers, Footprint};
 use super::{
-    Conflict, Existing, RUN_KEY, Restore, RestoreOptions, Restored, Until, is_used, moment,
+    Conflict, Existing, RUN_KEY, Restore, RestoreOptions, Restored, Until, is_used, live, moment,
 };
 use crate::account::StreamInfo;
 use crate::catalog::Chosen;
@@ -163,7 +163,7 @@ impl<'a> Restore<'a> {
         for stream in &streams {
             let account = target(stream, &streams, accounts, self.options)?;
             let label = format!("{}/{}", account.name, stream.name);
-            let existing = account.stream(&stream.name).await;
+            let existing = live::find(account, &stream.name).await;
             let existing = existing.with_context(|| format!("stream {label}"))?;
             let conflict = existing.as_ref().filter(|it| is_used(it));
             if conflict.is_some() && self.options.existing == Existing::Skip {
