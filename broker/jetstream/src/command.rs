@@ -136,6 +136,30 @@ pub struct Copied {
     /// The origin removed these sequences before they were copied. Such a stretch has no messages; an empty one says that
     /// gaps are watched for from here on. Needs feature level 3.
     pub is_gap: bool,
+    /// Comes with an empty stretch. Needs feature level 3.
+    pub note: Option<OriginNote>,
+}
+
+/// What a leader has learned about an origin, besides its messages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OriginNote {
+    /// Replaces the mark.
+    Mark(Option<Mark>),
+    /// The stream with this identity was replaced before the sequences in `after + 1..=up_to` were copied.
+    Lost {
+        identity: String,
+        after: u64,
+        up_to: u64,
+    },
+}
+
+/// A point that tells the history which was copied from others. For a source, it is a message that it copied. For a
+/// mirror, it is where the origin left the mirror's history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mark {
+    pub seq: u64,
+    /// By the origin's clock.
+    pub time_ns: i64,
 }
 
 /// Dead letters of one consumer.

@@ -513,6 +513,7 @@ impl Copier {
         Some(Copied {
             remembers_ids: false,
             is_gap,
+            note: None,
             source: self.key.clone(),
             identity: self.handed.identity.clone(),
             after,

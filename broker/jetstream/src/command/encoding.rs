@@ -6,8 +6,8 @@ use serde::de::DeserializeOwned;
 
 use super::{
     Action, BatchBounds, Command, ConsumerProgress, Copied, CopiedMessage, DeadLetterBatch,
-    MAX_ATOMIC_MESSAGES, MAX_BATCH_IDS, MAX_BATCH_MESSAGES, MessageId, ProposalId, Publish, Purge,
-    Restore,
+    MAX_ATOMIC_MESSAGES, MAX_BATCH_IDS, MAX_BATCH_MESSAGES, Mark, MessageId, OriginNote,
+    ProposalId, Publish, Purge, Restore,
 };
 use crate::codec::{Damaged, Reader, Writer};
 use crate::consumer::{ConsumerConfig, Progress, State};
@@ -41,6 +41,11 @@ const STORE_DEAD_LETTERS: u8 = 16;
 const SET_CLOCK: u8 = 17;
 const SET_ASSIGNMENT_VERSION: u8 = 18;
 const COPY_GAP: u8 = 19;
+const COPY_NOTE: u8 = 20;
+
+const NOTE_NO_MARK: u8 = 1;
+const NOTE_MARK: u8 = 2;
+const NOTE_LOST: u8 = 3;
 
 const RESTORE_BEGIN: u8 = 1;
 const RESTORE_CONSUMER: u8 = 2;
@@ -141,6 +146,7 @@ impl Action {
             Action::PublishBatch(_) => PUBLISH_BATCH,
             Action::FastBatch { .. } => FAST_BATCH,
             Action::AtomicBatch { .. } => ATOMIC_BATCH,
+            Action::Copy(copied) if copied.note.is_some() => COPY_NOTE,
             Action::Copy(copied) if copied.is_gap => COPY_GAP,
             Action::Copy(copied) if copied.remembers_ids => COPY_REMEMBERING_IDS,
             Action::Copy(_) => COPY,
@@ -226,7 +232,9 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
             id: read_name(input)?,
             messages: read_messages(input, MAX_ATOMIC_MESSAGES)?,
         },
-        COPY | COPY_REMEMBERING_IDS | COPY_GAP => Action::Copy(read_copied(kind, input)?),
+        COPY | COPY_REMEMBERING_IDS | COPY_GAP | COPY_NOTE => {
+            Action::Copy(read_copied(kind, input)?)
+        }
         REMEMBER_IDS => Action::RememberIds(read_ids(input)?),
         STORE_DEAD_LETTERS => Action::StoreDeadLetters(DeadLetterBatch::read(input)?),
         DELETE_MSG => Action::DeleteMsg {
@@ -310,6 +318,25 @@ fn write_copied(out: &mut Writer, copied: &Copied) {
     out.u64(copied.after);
     out.u64(copied.up_to);
     write_copies(out, &copied.messages);
+    match &copied.note {
+        None => {}
+        Some(OriginNote::Mark(None)) => out.u8(NOTE_NO_MARK),
+        Some(OriginNote::Mark(Some(mark))) => {
+            out.u8(NOTE_MARK);
+            out.u64(mark.seq);
+            out.i64(mark.time_ns);
+        }
+        Some(OriginNote::Lost {
+            identity,
+            after,
+            up_to,
+        }) => {
+            out.u8(NOTE_LOST);
+            out.str(identity);
+            out.u64(*after);
+            out.u64(*up_to);
+        }
+    }
 }
 
 fn write_copies(out: &mut Writer, copies: &[CopiedMessage]) {
@@ -379,6 +406,23 @@ fn read_copied(kind: u8, input: &mut Reader) -> Result<Copied, Damaged> {
         messages: read_copies(input)?,
         remembers_ids: kind == COPY_REMEMBERING_IDS,
         is_gap: kind == COPY_GAP,
+        note: (kind == COPY_NOTE).then(|| read_note(input)).transpose()?,
+    })
+}
+
+fn read_note(input: &mut Reader) -> Result<OriginNote, Damaged> {
+    Ok(match input.u8("note kind")? {
+        NOTE_NO_MARK => OriginNote::Mark(None),
+        NOTE_MARK => OriginNote::Mark(Some(Mark {
+            seq: input.u64("mark sequence")?,
+            time_ns: input.i64("mark time")?,
+        })),
+        NOTE_LOST => OriginNote::Lost {
+            identity: read_name(input)?,
+            after: input.u64("begin of loss")?,
+            up_to: input.u64("end of loss")?,
+        },
+        _ => return Err(input.newer("note kind")),
     })
 }
 

@@ -59,6 +59,13 @@ fn every_command_is_read_back() {
             is_gap: true,
             ..Copied::default()
         }),
+        noted(OriginNote::Mark(None)),
+        noted(OriginNote::Mark(Some(Mark { seq: 1, time_ns: 2 }))),
+        noted(OriginNote::Lost {
+            identity: "one".to_owned(),
+            after: 1,
+            up_to: 2,
+        }),
         Action::RememberIds(vec![MessageId {
             id: "id".into(),
             seq: 4,
@@ -165,4 +172,11 @@ proptest! {
         bytes[at] ^= 1 << bit;
         let _ = Command::decode(bytes.into());
     }
+}
+
+fn noted(note: OriginNote) -> Action {
+    Action::Copy(Copied {
+        note: Some(note),
+        ..Copied::default()
+    })
 }

@@ -76,6 +76,9 @@ impl StreamMachine {
         if let Some(after) = gap_after {
             self.record_gap(&copied.source, after, self.position(&copied.source).seq);
         }
+        if let Some(note) = &copied.note {
+            self.record_note(&copied.source, note);
+        }
         effects.push(Effect::Copied {
             source: copied.source.clone(),
             stalled,

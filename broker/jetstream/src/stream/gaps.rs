@@ -1,4 +1,4 @@
-//! The gaps of mirrors and sources: sequences that an origin removed before they were copied.
+//! The gaps of mirrors and sources: sequences that an origin removed before they were copied. Also their [`Mark`]s.
 //!
 //! They are kept among the positions, so they follow the stream through checkpoints and moves. An entry without missing
 //! sequences says that the copy watches its origin: from then on its position covers all that it has passed over.
@@ -6,10 +6,14 @@
 use super::StreamMachine;
 use super::copy::Position;
 use crate::api::source::Gap;
+use crate::command::{Mark, OriginNote};
 use crate::config::StreamConfig;
 
 /// No stream name begins with it.
 pub(super) const GAP_PREFIX: &str = ">";
+const MARK_PREFIX: &str = ">>";
+/// The entry names the last [`OriginNote::Lost`], so that a repeated one counts once.
+const LOST_PREFIX: &str = ">>>";
 /// An update that gives this metadata key a new value clears the stream's gaps.
 const CLEAR_KEY: &str = "weir.clear-gaps";
 
@@ -30,6 +34,46 @@ impl StreamMachine {
         self.copied.contains_key(&key(source))
     }
 
+    /// The mark of the mirror or source with this key.
+    pub fn origin_mark(&self, source: &str) -> Option<Mark> {
+        let entry = self.copied.get(&format!("{MARK_PREFIX}{source}"))?;
+        Some(Mark {
+            seq: entry.seq,
+            time_ns: entry.identity.parse().ok()?,
+        })
+    }
+
+    pub(super) fn record_note(&mut self, source: &str, note: &OriginNote) {
+        match note {
+            OriginNote::Mark(None) => {
+                self.copied.remove(&format!("{MARK_PREFIX}{source}"));
+            }
+            OriginNote::Mark(Some(mark)) => {
+                let entry = Position {
+                    seq: mark.seq,
+                    identity: mark.time_ns.to_string(),
+                };
+                self.copied.insert(format!("{MARK_PREFIX}{source}"), entry);
+            }
+            OriginNote::Lost {
+                identity,
+                after,
+                up_to,
+            } => {
+                let entry = Position {
+                    seq: *up_to,
+                    identity: identity.clone(),
+                };
+                let last = self
+                    .copied
+                    .insert(format!("{LOST_PREFIX}{source}"), entry.clone());
+                if last != Some(entry) {
+                    self.record_gap(source, *after, *up_to);
+                }
+            }
+        }
+    }
+
     /// Adds the sequences in `after + 1..=up_to`, which may be none.
     pub(super) fn record_gap(&mut self, source: &str, after: u64, up_to: u64) {
         let earlier = self.gap(source);
@@ -45,7 +89,7 @@ impl StreamMachine {
         entry.identity = format!("{first} {last}");
     }
 
-    /// Clears the gaps if `next` asks for that, and forgets those of origins that it does not name.
+    /// Clears the gaps if `next` asks for that, and forgets the gaps and marks of origins that it does not name.
     pub(super) fn update_gaps(&mut self, next: &StreamConfig) {
         let asked = next.metadata.get(CLEAR_KEY);
         let clears = asked.is_some() && asked != self.config.metadata.get(CLEAR_KEY);
@@ -55,10 +99,10 @@ impl StreamMachine {
             let Some(source) = key.strip_prefix(GAP_PREFIX) else {
                 return true;
             };
-            if clears {
+            if clears && !source.starts_with(GAP_PREFIX) {
                 *entry = Position::default();
             }
-            kept.contains(source)
+            kept.contains(source.trim_start_matches(GAP_PREFIX))
         });
     }
 }
