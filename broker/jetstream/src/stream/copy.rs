@@ -36,6 +36,13 @@ pub struct Position {
     pub identity: String,
 }
 
+impl Position {
+    /// Whether `identity` is another stream of that name, which begins anew.
+    fn is_replaced_by(&self, identity: &str) -> bool {
+        !self.identity.is_empty() && !identity.is_empty() && self.identity != identity
+    }
+}
+
 impl StreamMachine {
     /// How far the mirror or source with this key has been copied.
     pub fn position(&self, source: &str) -> Position {
@@ -59,8 +66,13 @@ impl StreamMachine {
         changes: &mut Changes,
         effects: &mut Vec<Effect>,
     ) -> Result<(), messages::Error> {
-        let gap_after =
-            (copied.is_gap).then(|| self.position(&copied.source).seq.max(copied.after));
+        let gap_after = copied.is_gap.then(|| {
+            let before = self.position(&copied.source);
+            match !self.is_mirror_of(&copied.source) && before.is_replaced_by(&copied.identity) {
+                true => copied.after,
+                false => before.seq.max(copied.after),
+            }
+        });
         let stalled = if self.is_mirror_of(&copied.source) {
             self.copy_mirrored(copied, changes, effects)?
         } else if self
@@ -208,11 +220,10 @@ impl StreamMachine {
         effects: &mut Vec<Effect>,
     ) -> Result<Option<ApiError>, messages::Error> {
         let mut position = self.copied.get(&copied.source).cloned().unwrap_or_default();
-        if copied.identity != position.identity && !copied.identity.is_empty() {
-            if !position.identity.is_empty() {
-                // Another stream of that name, which begins anew.
-                position.seq = 0;
-            }
+        if position.is_replaced_by(&copied.identity) {
+            position.seq = 0;
+        }
+        if !copied.identity.is_empty() {
             position.identity.clone_from(&copied.identity);
         }
         if copied.after > position.seq {
