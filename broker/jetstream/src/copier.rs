@@ -15,9 +15,13 @@ mod external_tests;
 mod gap_tests;
 mod gaps;
 mod handshake;
+mod history;
+#[cfg(test)]
+mod history_tests;
 mod message;
 mod origin;
 mod patience;
+mod predecessor;
 mod request;
 #[cfg(test)]
 mod restore_tests;
@@ -28,7 +32,9 @@ mod tests;
 use bytes::Bytes;
 
 use crate::api::source::SourceInfo;
-use crate::command::{Copied, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
+use crate::command::{
+    Copied, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES, Mark, OriginNote,
+};
 use crate::config::source::short_hash;
 use crate::config::{StreamConfig, StreamSource};
 use crate::consumer::status;
@@ -37,9 +43,11 @@ use crate::stream::Position;
 use subject::Transform;
 
 use gaps::{Span, Watch};
+use history::{Doubt, Trace};
 use message::Kind;
-use origin::{Earlier, History, Knowledge};
+use origin::Knowledge;
 use patience::Patience;
+use predecessor::{Earlier, Owed};
 use stall::Stall;
 
 /// The header of a request for a consumer that stays within one account of one JetStream system.
@@ -207,7 +215,16 @@ pub struct Copier {
     has_restarted: bool,
     /// What a source had copied before it began again.
     earlier: Option<Earlier>,
-    history: History,
+    owed: Option<Owed>,
+    /// A loss that the log has not been told.
+    lost: Option<OriginNote>,
+    /// A mirror does not know yet whether its origin has the same history.
+    doubt: Option<Doubt>,
+    /// What a mirror had when it last asked the origin.
+    trace: Trace,
+    mark: Option<Mark>,
+    /// The log has not been told the mark.
+    is_mark_due: bool,
     watch: Watch,
     /// The log has been told that gaps are watched for.
     is_watching: bool,
@@ -226,10 +243,21 @@ impl Copier {
             key: setup.source.key(),
             transforms: setup.source.transforms().unwrap_or_default(),
             patience: Patience::new(setup.is_external()),
-            history: match setup.is_mirror && position.seq > 0 && position.identity.is_empty() {
-                true => History::Unknown { replaced_ns: None },
-                false => History::Same,
+            // A restored mirror does not know which stream it copied.
+            doubt: (setup.is_mirror && position.seq > 0 && position.identity.is_empty()).then_some(
+                Doubt {
+                    is_credible: true,
+                    ..Doubt::default()
+                },
+            ),
+            trace: Trace {
+                position: position.seq,
+                ..Trace::default()
             },
+            owed: None,
+            lost: None,
+            mark: None,
+            is_mark_due: false,
             setup,
             phase: Phase::Waiting { until_ns: 0 },
             is_acknowledging: false,
@@ -263,6 +291,17 @@ impl Copier {
         }
     }
 
+    /// Takes over [`StreamMachine::origin_mark`](crate::stream::StreamMachine::origin_mark).
+    #[must_use]
+    pub fn marked(mut self, mark: Option<Mark>) -> Copier {
+        self.mark = mark;
+        if let Some(mark) = mark.filter(|_| self.setup.is_mirror) {
+            self.fork(mark.time_ns);
+            self.error = Some(self.diverged());
+        }
+        self
+    }
+
     pub fn key(&self) -> &str {
         &self.key
     }
@@ -292,9 +331,17 @@ impl Copier {
     /// Tells a mirror, if it needs them, the sequence of the last message that it holds and the time of the last one that it
     /// stored. Neither takes a read, which could fail. Call it before [`Copier::run`].
     pub fn note_last_message(&mut self, last: impl FnOnce() -> (Option<u64>, i64)) {
-        if matches!(self.history, History::Unknown { .. }) {
-            let (held, stored_ns) = last();
-            self.history = self.history.to_compare(self.handed.seq, held, stored_ns);
+        if self.setup.is_mirror && matches!(self.phase, Phase::Waiting { .. }) {
+            let (position, (held, stored_ns)) = (self.handed.seq, last());
+            self.trace = Trace {
+                position,
+                held,
+                stored_ns,
+            };
+            // There is nothing to compare.
+            self.doubt.take_if(|doubt| {
+                held.is_none() && doubt.is_credible && doubt.replaced_ns.is_none()
+            });
         }
     }
 
@@ -372,6 +419,8 @@ impl Copier {
         let gap_ns = now_ns - self.last_heard_ns.replace(now_ns).unwrap_or(now_ns);
         self.patience.heard(gap_ns);
         *silent_at_ns = now_ns.saturating_add(self.patience.silence_ns);
+        // The origin has sent all that it has up to this sequence.
+        let mut reached = 0;
         let (is_next, copy) = match message::kind(&delivered) {
             Kind::FlowControl => {
                 self.flow_control = Some(FlowControl {
@@ -394,6 +443,9 @@ impl Copier {
                         self.lag = 0;
                     }
                     self.seen_seq = after.max(up_to);
+                    if up_to > after || self.lag == 0 {
+                        reached = up_to;
+                    }
                 }
                 if let Some(subject) = stalled_on {
                     // Heartbeats that queued on a slow link arrive together, and are older than any reply.
@@ -417,7 +469,7 @@ impl Copier {
                 let (after, up_to) = (self.seen_seq, token.stream_seq.saturating_sub(1));
                 let has_lost_pending = token.num_pending < self.lag.saturating_sub(1);
                 self.watch.passed(Span { after, up_to }, has_lost_pending);
-                self.lag = token.num_pending;
+                (self.lag, reached) = (token.num_pending, token.stream_seq);
                 self.unstall();
                 (is_next, Some((token, delivered)))
             }
@@ -426,28 +478,50 @@ impl Copier {
         if !is_next {
             return self.retry(now_ns);
         }
-        if let Some((token, _)) = &copy
-            && self
-                .history
-                .is_contradicted_by(token.stream_seq, token.time_ns)
-        {
-            self.error = Some(self.diverged());
-            return self.retry(now_ns);
+        if let Some(doubt) = self.doubt {
+            let message = copy.map(|(token, _)| (token.stream_seq, token.time_ns));
+            return self.compare(now_ns, doubt, message, reached);
         }
-        // A diverged origin repeats the mirror's last message at every attempt.
-        if self.error.as_ref().is_none_or(|it| *it != self.diverged()) {
-            self.retry_ns = RETRY_NS.0;
-        }
+        self.retry_ns = RETRY_NS.0;
         if let Some((token, delivered)) = copy
             && token.stream_seq > self.seen_seq
         {
             self.take(token.stream_seq, token.time_ns, delivered);
         }
-        if self.seen_seq > self.handed.seq && self.history.start_ns().is_some() {
-            // Only a start by sequence is sure to skip nothing.
-            (self.history, self.error, self.retry_ns) = (History::Same, None, RETRY_NS.0);
-            self.retry(now_ns);
+        if self.lag == 0 {
+            self.settle_owed();
         }
+    }
+
+    /// Judges an origin in doubt by the sequence and time of a message, and by how far it has been read.
+    fn compare(
+        &mut self,
+        now_ns: i64,
+        mut doubt: Doubt,
+        message: Option<(u64, i64)>,
+        reached: u64,
+    ) {
+        if let Some((seq, time_ns)) = message {
+            if doubt.is_contradicted_by(self.trace, seq, time_ns) {
+                self.fork(time_ns);
+                self.error = Some(self.diverged());
+                return self.retry(now_ns);
+            }
+            doubt.is_credible |= doubt.is_answered_by(self.trace, seq, time_ns);
+            self.doubt = Some(doubt);
+        }
+        if reached < self.handed.seq {
+            return;
+        }
+        if doubt.is_credible {
+            (self.doubt, self.error, self.retry_ns) = (None, None, RETRY_NS.0);
+            // The note also stores the origin's identity, while the proof is still there.
+            (self.mark, self.is_mark_due) = (None, true);
+        } else {
+            self.error = Some(self.diverged());
+        }
+        // Only a start by sequence is sure to skip nothing.
+        self.retry(now_ns);
     }
 
     fn unstall(&mut self) {
@@ -469,8 +543,7 @@ impl Copier {
     /// The gap at the position, or the empty one with which the watch begins.
     fn next_gap(&self) -> Option<Span> {
         let seq = self.handed.seq;
-        let begins =
-            !self.is_watching && self.history == History::Same && self.watch.expects_all_after(seq);
+        let begins = !self.is_watching && self.doubt.is_none() && self.watch.expects_all_after(seq);
         let empty = Span {
             after: seq,
             up_to: seq,
@@ -522,6 +595,21 @@ impl Copier {
         })
     }
 
+    /// An empty stretch with what the log should know about the origin.
+    pub fn take_noted(&mut self) -> Option<Copied> {
+        let note = self.take_note()?;
+        let is_confirmed = self.setup.is_mirror && self.doubt.is_none();
+        Some(Copied {
+            source: self.key.clone(),
+            identity: match is_confirmed {
+                true => self.handed.identity.clone(),
+                false => String::new(),
+            },
+            note: Some(note),
+            ..Copied::default()
+        })
+    }
+
     fn take_messages(&mut self, up_to: u64, max_bytes: usize) -> Vec<CopiedMessage> {
         let (mut count, mut bytes) = (0, 0);
         let ready = self.waiting.iter().take_while(|copy| copy.seq <= up_to);
@@ -557,7 +645,7 @@ impl Copier {
     /// Whether nearly all that the origin has is here.
     pub fn has_caught_up(&self) -> bool {
         let lag = self.lag + self.waiting.len() as u64;
-        matches!(self.phase, Phase::Following { .. }) && lag < CAUGHT_UP_LAG
+        matches!(self.phase, Phase::Following { .. }) && lag < CAUGHT_UP_LAG && !self.has_forked()
     }
 
     /// What the API tells of the origin.
@@ -594,11 +682,17 @@ impl Copier {
 
     fn take(&mut self, seq: u64, time_ns: i64, delivered: Delivered) {
         (self.seen_seq, self.seen_time_ns) = (seq, time_ns);
-        if self
-            .earlier
-            .is_some_and(|earlier| earlier.has(seq, time_ns))
-        {
-            return;
+        match self.earlier {
+            Some(earlier) if earlier.has(seq, time_ns) => return,
+            Some(earlier) if earlier.is_restored(seq, time_ns) => {
+                if let Some(owed) = &mut self.owed {
+                    owed.span.after = owed.span.after.max(seq);
+                }
+            }
+            _ => self.settle_owed(),
+        }
+        if !self.setup.is_mirror && self.mark.is_none() {
+            (self.mark, self.is_mark_due) = (Some(Mark { seq, time_ns }), true);
         }
         let subject = &delivered.subject;
         let rewritten = self

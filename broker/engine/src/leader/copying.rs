@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use jetstream::ApiError;
 use jetstream::api::source::SourceInfo;
-use jetstream::command::{Action, Copied};
+use jetstream::command::{Action, Copied, OriginNote};
 use jetstream::config::source::short_hash;
 use jetstream::copier::{Copier, Delivered, Send, Setup};
 use parking_lot::Mutex;
@@ -119,7 +119,7 @@ impl Copying {
             };
             running.in_flight = running.in_flight.saturating_sub(1);
             if stalled.is_some() {
-                running.held = None;
+                running.held.take_if(|(copied, _)| copied.note.is_none());
                 let position = replica.read(|machine| machine.position(&source));
                 let now_ns = replica.now_ns();
                 running.copier.begin_anew(now_ns, position, stalled);
@@ -203,8 +203,11 @@ impl Running {
         let key = setup.source.key();
         let (position, is_watching) =
             replica.read(|machine| (machine.position(&key), machine.is_watching(&key)));
+        let mark = replica.read(|machine| machine.origin_mark(&key));
         Running {
-            copier: Copier::new(setup, position).watching(is_watching),
+            copier: Copier::new(setup, position)
+                .watching(is_watching)
+                .marked(mark),
             arrived: Arc::default(),
             answers: None,
             deliveries: None,
@@ -375,21 +378,28 @@ impl Running {
         Subscription { bus, id }
     }
 
-    /// Below feature level 3, a gap is only logged.
+    /// Below feature level 3, a gap is only logged, and a mark lasts as long as this leadership.
     fn take_stretch(&mut self, replica: &Replica, max_bytes: usize) -> Option<Copied> {
-        let mut copied = self.copier.take_stretch(max_bytes)?;
-        if copied.is_gap && copied.up_to > copied.after {
+        let stretch = self.copier.take_stretch(max_bytes);
+        let mut copied = stretch.or_else(|| self.copier.take_noted())?;
+        let gap = match copied.note {
+            Some(OriginNote::Lost { after, up_to, .. }) => Some((after, up_to)),
+            _ => copied.is_gap.then_some((copied.after, copied.up_to)),
+        };
+        if let Some((after, up_to)) = gap.filter(|(after, up_to)| after < up_to) {
             let (account, stream) = replica.key();
             tracing::warn!(
                 account,
                 stream,
                 origin = self.copier.setup().source.name,
-                first_seq = copied.after + 1,
-                last_seq = copied.up_to,
+                first_seq = after + 1,
+                last_seq = up_to,
                 "origin stream removed messages before they were copied"
             );
         }
-        copied.is_gap &= replica.env.level.get() >= Level::V3;
+        if replica.env.level.get() < Level::V3 {
+            (copied.is_gap, copied.note) = (false, None);
+        }
         Some(copied)
     }
 

@@ -143,7 +143,6 @@ fn a_mirror_follows_a_new_origin_only_if_it_continues_the_old_one() {
         (info("limits", EARLIER, LATER, (1, 30)), false),
         (info("limits", LATER, EARLIER, (1, 3)), false),
         (info("limits", LATER, EARLIER, (1, 7)), true),
-        (info("limits", EARLIER, LATER, (8, 9)), true),
     ] {
         let mut rig = Rig::new(true, 7, "zero");
         rig.asks(CREATE);

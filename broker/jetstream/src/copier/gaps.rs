@@ -125,7 +125,7 @@ impl Watch {
         Some(probe.token.clone())
     }
 
-    pub(super) fn settle(&mut self, info: &Info) {
+    pub(super) fn settle(&mut self, info: &Info, replaced_seq: u64) {
         let Some(probe) = self.probe.take() else {
             return;
         };
@@ -134,7 +134,7 @@ impl Watch {
         }
         let settled = self.suspects.drain(..probe.covers);
         self.gaps
-            .extend(settled.filter_map(|span| info.removed_of(span)));
+            .extend(settled.filter_map(|span| info.removed_of(span, replaced_seq)));
     }
 
     /// Suspects nothing more of this consumer.

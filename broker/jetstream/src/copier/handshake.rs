@@ -1,16 +1,18 @@
 //! From asking the origin to following it, and the reasons for which that fails.
 
-use super::gaps::Watch;
-use super::origin::{History, Info};
+use super::gaps::{Span, Watch};
+use super::origin::Info;
+use super::predecessor::{Earlier, Owed};
 use super::request::{self, Terms};
 use super::{Copier, INACTIVE_NS, Phase, RETRY_NS, Send};
+use crate::command::{Mark, OriginNote};
 use crate::error::ApiError;
 use crate::stream::Position;
 
 const RECREATED: &str = "the origin stream was recreated and reuses sequences that this mirror already has; \
                          recreate the mirror, or give the origin a higher first sequence";
-const DIVERGED: &str = "the origin stream was restored or recreated, and has other messages under sequences that this \
-                        mirror already has; recreate the mirror";
+const DIVERGED: &str = "the origin stream was restored or recreated, and does not show that it has the history that this \
+                        mirror copied; recreate the mirror, or restore the origin up to the mirror's last message";
 const UNSAFE: &str = "the origin has workqueue or interest retention, and its server would remove messages before \
                       they are stored here; upgrade it to nats-server 2.14 or later, or use limits retention";
 
@@ -31,7 +33,7 @@ impl Copier {
             };
             let terms = Terms {
                 position: &self.handed,
-                start_ns: self.history.start_ns(),
+                start_ns: self.doubt.map(|_| self.trace.stored_ns.max(1)),
                 is_exact: self.setup.is_mirror || self.is_watching,
                 deliver: &deliver,
                 is_legacy: self.origin.is_legacy,
@@ -187,9 +189,11 @@ impl Copier {
         };
         self.lag = agreement.num_pending;
         // Only its messages show whether the origin still diverges.
-        let diverged = self.diverged();
-        self.error
-            .take_if(|error| *error != diverged || agreement.num_pending == 0);
+        let is_refused = self.has_forked() || self.error == Some(self.diverged());
+        self.error = (is_refused && self.doubt.is_some()).then(|| self.diverged());
+        if self.lag == 0 {
+            self.settle_owed();
+        }
         self.last_heard_ns = Some(now_ns);
         Ok(())
     }
@@ -197,8 +201,8 @@ impl Copier {
     /// The sequence after which a missing message is a gap; `None` if the copy starts with whatever the origin has.
     fn expected_after(&self, is_filtered: bool) -> Option<u64> {
         let source = &self.setup.source;
-        let seq = self.handed.seq.max(self.replaced_seq);
-        let is_known = match seq {
+        let seq = self.handed.seq;
+        let is_known = match seq.max(self.replaced_seq) {
             0 => self.is_watching && source.opt_start_time.is_none(),
             // A backup or an earlier release gives a filtered source the position of its last message.
             _ => self.is_watching || self.setup.is_mirror || !is_filtered,
@@ -211,7 +215,7 @@ impl Copier {
         if has_no_responders(headers) {
             self.probe_undelivered();
         } else if let Ok(info) = Info::read(payload) {
-            self.watch.settle(&info);
+            self.watch.settle(&info, self.replaced_seq);
         }
     }
 
@@ -237,22 +241,68 @@ impl Copier {
             return self.ask_for_info(now_ns, self.failure(RECREATED));
         }
         // Another system's clocks cannot be trusted to tell restored messages from new ones.
-        if self.handed.seq > 0 && !self.setup.is_external() && !self.origin.has_info {
+        let has_begun = self.handed.seq > 0 || self.lag > 0;
+        if has_begun && !self.setup.is_mirror && !self.setup.is_external() && !self.origin.has_info
+        {
             self.origin.is_replaced = true;
             return self.ask_for_info(now_ns, error);
         }
-        self.restart();
+        self.restart(None);
         Err(error)
     }
 
-    /// Copies the origin from its beginning.
-    fn restart(&mut self) {
+    /// Copies the origin from its beginning, except for `earlier`.
+    fn restart(&mut self, earlier: Option<Earlier>) {
+        self.settle_owed();
+        let after = self
+            .handed
+            .seq
+            .max(self.setup.source.opt_start_seq.saturating_sub(1));
+        let up_to = after.saturating_add(std::mem::take(&mut self.lag));
+        self.owed = Some(Owed {
+            identity: self.handed.identity.clone(),
+            span: Span { after, up_to },
+        });
+        if earlier.is_none() {
+            self.settle_owed();
+        }
         // A migrated source starts after all that it has.
         self.has_restarted |= self.handed.seq >= self.setup.source.opt_start_seq.max(1);
         self.replaced_seq = self.replaced_seq.max(self.handed.seq);
         self.handed = Position::default();
-        self.earlier = None;
+        (self.earlier, self.mark, self.is_mark_due) = (earlier, None, false);
         (self.seen_seq, self.seen_time_ns) = (0, 0);
+    }
+
+    /// No more restored messages will come: what is still owed is lost.
+    pub(super) fn settle_owed(&mut self) {
+        let lost = self.owed.take().and_then(Owed::into_note);
+        self.lost = lost.or(self.lost.take());
+    }
+
+    /// Whether a mirror has seen its origin with another history. Only proof of its own history ends that.
+    pub(super) fn has_forked(&self) -> bool {
+        self.setup.is_mirror && self.mark.is_some()
+    }
+
+    /// The origin of a mirror has had another history since `time_ns`.
+    pub(super) fn fork(&mut self, time_ns: i64) {
+        self.doubt.get_or_insert_default().is_credible = false;
+        if self.mark.is_none() {
+            let seq = self.handed.seq;
+            (self.mark, self.is_mark_due) = (Some(Mark { seq, time_ns }), true);
+        }
+    }
+
+    /// What the log is told next about the origin.
+    pub(super) fn take_note(&mut self) -> Option<OriginNote> {
+        // A new leader must not apply a source's mark to the position in the predecessor.
+        let is_behind = self.mark.is_some_and(|mark| mark.seq > self.handed.seq);
+        if self.is_mark_due && !is_behind {
+            self.is_mark_due = false;
+            return Some(OriginNote::Mark(self.mark));
+        }
+        self.lost.take()
     }
 
     fn read_info(&mut self, now_ns: i64, info: &Info) -> Result<(), ApiError> {
@@ -262,25 +312,34 @@ impl Copier {
         }
         let (identity, known) = (info.identity(), &self.handed.identity);
         let is_replaced = self.origin.is_replaced || !known.is_empty() && *known != identity;
-        if self.origin.is_replaced && !self.setup.is_mirror {
-            let earlier = info.earlier(self.handed.seq);
-            self.restart();
-            self.earlier = Some(earlier);
-        } else if is_replaced && !info.continues(self.handed.seq, self.seen_time_ns) {
-            if self.setup.is_mirror && self.handed.seq > 0 {
+        let is_mirroring = self.setup.is_mirror && self.handed.seq > 0;
+        if is_mirroring {
+            if is_replaced && info.contradicts(self.trace) {
+                self.fork(info.created_ns());
                 return Err(self.failure(RECREATED));
             }
-            self.restart();
+        } else if self.origin.is_replaced {
+            self.restart(Some(Earlier {
+                last_seq: self.handed.seq,
+                created_ns: info.created_ns(),
+                mark: self.mark,
+            }));
+        } else if is_replaced && !info.continues(self.handed.seq, self.seen_time_ns) {
+            self.restart(None);
         }
         if info.last_seq() < self.handed.seq && self.handed.seq >= self.setup.source.opt_start_seq {
+            if is_mirroring {
+                self.fork(info.created_ns());
+            }
             let seq = self.handed.seq;
             return Err(self.failure(&format!(
                 "the origin ends before sequence {seq}, which was already copied"
             )));
         }
-        if is_replaced && self.setup.is_mirror {
-            let replaced_ns = Some(info.created_ns());
-            (self.history, self.error) = (History::Unknown { replaced_ns }, None);
+        if is_replaced && is_mirroring {
+            let forked_ns = self.mark.map(|mark| mark.time_ns);
+            self.doubt = Some(info.doubt(&self.setup, self.trace, forked_ns));
+            self.error = self.has_forked().then(|| self.diverged());
         }
         if std::mem::take(&mut self.origin.is_replaced) {
             // The next answer names it.

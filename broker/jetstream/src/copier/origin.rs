@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
+use super::Setup;
 use super::gaps::Span;
+use super::history::{Doubt, Trace};
 use crate::config::Retention;
 use crate::config::source::short_hash;
 use crate::error::ApiError;
@@ -28,75 +30,6 @@ pub(super) struct Knowledge {
     pub has_info: bool,
     /// It said that the stream has another identity now.
     pub is_replaced: bool,
-}
-
-/// Whether a mirror's origin has the history that the mirror copied. That is in doubt when either was restored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum History {
-    Same,
-    Unknown {
-        /// When the origin was created, if it replaced the one that the mirror copied.
-        replaced_ns: Option<i64>,
-    },
-    /// The origin is read from the earlier of two times, and must have nothing newer up to the sequence of each.
-    Comparing([Bound; 2]),
-}
-
-/// In the history that a mirror copied, no message up to `seq` is newer than `time_ns`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Bound {
-    seq: u64,
-    time_ns: i64,
-}
-
-impl History {
-    /// What to compare for a mirror at `position`. `held` is the sequence of its last message, and `stored_ns` the time of
-    /// the last one that it ever stored.
-    pub(super) fn to_compare(self, position: u64, held: Option<u64>, stored_ns: i64) -> History {
-        let History::Unknown { replaced_ns } = self else {
-            return self;
-        };
-        // A restored mirror knows nothing of the messages that it had lost before its backup.
-        let held = held.map(|seq| Bound {
-            seq,
-            time_ns: stored_ns,
-        });
-        let passed = replaced_ns.filter(|_| position > 0).map(|ns| Bound {
-            seq: position,
-            time_ns: stored_ns.max(ns),
-        });
-        match (held, passed) {
-            (Some(held), Some(passed)) => History::Comparing([held, passed]),
-            (Some(one), None) | (None, Some(one)) => History::Comparing([one; 2]),
-            (None, None) => History::Same,
-        }
-    }
-
-    pub(super) fn start_ns(self) -> Option<i64> {
-        match self {
-            History::Comparing([one, other]) => Some(one.time_ns.min(other.time_ns)),
-            History::Same | History::Unknown { .. } => None,
-        }
-    }
-
-    pub(super) fn is_contradicted_by(self, their_seq: u64, their_time_ns: i64) -> bool {
-        let is_broken = |bound: &Bound| their_seq <= bound.seq && their_time_ns > bound.time_ns;
-        matches!(self, History::Comparing(bounds) if bounds.iter().any(is_broken))
-    }
-}
-
-/// The messages that were copied from the origin's predecessor, and that a restore may have brought back.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Earlier {
-    last_seq: u64,
-    /// Only restored messages are older than their stream.
-    created_ns: i64,
-}
-
-impl Earlier {
-    pub(super) fn has(self, seq: u64, time_ns: i64) -> bool {
-        seq <= self.last_seq && time_ns < self.created_ns
-    }
 }
 
 #[derive(Deserialize)]
@@ -144,6 +77,8 @@ struct State {
     first_seq: u64,
     first_ts: Timestamp,
     last_seq: u64,
+    #[serde(default)]
+    last_ts: Timestamp,
 }
 
 impl Info {
@@ -170,14 +105,6 @@ impl Info {
         self.config.retention != Retention::Limits
     }
 
-    pub(super) fn earlier(&self, last_seq: u64) -> Earlier {
-        let created_ns = self.created.0;
-        Earlier {
-            last_seq,
-            created_ns,
-        }
-    }
-
     pub(super) fn created_ns(&self) -> i64 {
         self.created.0
     }
@@ -199,22 +126,69 @@ impl Info {
         replaces && !has_reached(config.max_msgs) || config.mirror.as_ref().is_some_and(is_partial)
     }
 
-    /// The part of `span` that it once had, and that now lies before its first message.
-    pub(super) fn removed_of(&self, span: Span) -> Option<Span> {
+    /// The part of `span` that it once had, and that now lies before its first message. Its predecessor was copied up to
+    /// `replaced_seq`, which counts only if it continues that one.
+    pub(super) fn removed_of(&self, span: Span, replaced_seq: u64) -> Option<Span> {
         // A mirror begins wherever its own origin does.
         if self.config.mirror.is_some() && span.after == 0 {
             return None;
         }
-        let after = span.after.max(self.config.first_seq.saturating_sub(1));
+        // A restored work queue has nothing left of what was copied.
+        let may_be_restored =
+            self.removes_what_is_read() || self.state.last_ts < self.created || self.inherits(0);
+        let copied = if may_be_restored { replaced_seq } else { 0 };
+        let after = span
+            .after
+            .max(copied)
+            .max(self.config.first_seq.saturating_sub(1));
         let up_to = span.up_to.min(self.state.first_seq.saturating_sub(1));
         (after < up_to).then_some(Span { after, up_to })
     }
 
-    /// Whether a stream with a new identity continues the one that was copied up to `seq`, whose last known message is
-    /// from `time_ns`. It does if it reuses no sequence, or if it holds messages from before: it was restored or migrated.
-    pub(super) fn continues(&self, seq: u64, time_ns: i64) -> bool {
+    /// Whether it holds a message from before it was created, or from `time_ns` or earlier: it was restored or migrated.
+    fn inherits(&self, time_ns: i64) -> bool {
         let first = self.state.first_ts;
-        let is_inherited = first.0 > 0 && (first < self.created || first.0 <= time_ns);
-        self.state.last_seq >= seq && (self.state.first_seq > seq || is_inherited)
+        first.0 > 0 && (first < self.created || first.0 <= time_ns)
+    }
+
+    /// Whether a stream with a new identity continues the one that was copied up to `seq`, whose last known message is
+    /// from `time_ns`. It does if it reuses no sequence, or if it holds messages from before.
+    pub(super) fn continues(&self, seq: u64, time_ns: i64) -> bool {
+        self.state.last_seq >= seq && (self.config.first_seq > seq || self.inherits(time_ns))
+    }
+
+    /// Whether a stream with a new identity lacks sequences that the mirror has, or begins with a new message among them.
+    pub(super) fn contradicts(&self, trace: Trace) -> bool {
+        self.state.last_seq < trace.position
+            || self.state.first_seq <= trace.position && !self.inherits(trace.stored_ns)
+    }
+
+    /// What it shows of its history to a mirror that copied its predecessor. `forked_ns` is the time since which another
+    /// history is known to exist.
+    pub(super) fn doubt(&self, setup: &Setup, trace: Trace, forked_ns: Option<i64>) -> Doubt {
+        let (state, created_ns) = (&self.state, self.created.0);
+        let mut doubt = Doubt {
+            replaced_ns: Some(created_ns),
+            inherited_before_ns: match self.config.mirror {
+                // A mirror's messages can be older than itself, whatever their history.
+                Some(_) => 0,
+                None => created_ns.min(forked_ns.unwrap_or(i64::MAX)),
+            },
+            is_credible: false,
+        };
+        let reuses_nothing = self.config.first_seq > trace.position;
+        let has_never_stored = state.last_ts.0 <= 0 && state.first_ts.0 <= 0;
+        let is_shown = doubt.is_answered_by(trace, state.first_seq, state.first_ts.0)
+            || doubt.is_answered_by(trace, state.last_seq, state.last_ts.0);
+        // These cannot be expected to show the mirror's last message.
+        let is_drained = self.removes_what_is_read()
+            && (state.first_seq <= trace.position + 1 || !setup.source.filters().is_empty());
+        let was_migrated = created_ns < trace.stored_ns;
+        let cannot_compare = setup.source.consumer.is_some() || trace.stored_ns == 0;
+        let is_presumed =
+            has_never_stored || is_drained || was_migrated || cannot_compare && self.inherits(0);
+        let is_from_before_fork = forked_ns.is_none_or(|ns| state.last_ts.0 < ns);
+        doubt.is_credible = reuses_nothing || is_shown || is_presumed && is_from_before_fork;
+        doubt
     }
 }

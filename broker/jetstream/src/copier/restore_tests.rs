@@ -173,18 +173,6 @@ fn a_mirror_never_continues_on_another_history() {
 }
 
 #[test]
-fn a_mirror_that_lacks_its_last_messages_still_notices_another_history() {
-    let replaced_ns = Some(CREATED_NS);
-    for held in [None, Some(2)] {
-        let history = History::Unknown { replaced_ns }.to_compare(COPIED, held, 2);
-        assert!(history.start_ns() <= replaced_ns);
-        assert!(history.is_contradicted_by(COPIED, CREATED_NS + 1));
-        assert!(!history.is_contradicted_by(COPIED, CREATED_NS - 1));
-        assert!(!history.is_contradicted_by(COPIED + 1, CREATED_NS + 1));
-    }
-}
-
-#[test]
 fn a_mirror_follows_an_origin_that_was_restored_with_all_it_has() {
     for (identity, restored) in [("one", 7), ("one", 8), ("", 7)] {
         let mut copier = mirror_of(identity, restored, 9);

@@ -1,0 +1,44 @@
+//! What a source knows about the stream that had its origin's name before.
+
+use super::gaps::Span;
+use crate::command::{Mark, OriginNote};
+
+/// The messages that were copied from the predecessor, and that a restore may have brought back.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Earlier {
+    pub last_seq: u64,
+    /// Only restored messages are older than their stream.
+    pub created_ns: i64,
+    /// One of them. An older message after it is from another stream of that name.
+    pub mark: Option<Mark>,
+}
+
+impl Earlier {
+    pub(super) fn has(self, seq: u64, time_ns: i64) -> bool {
+        seq <= self.last_seq && self.is_restored(seq, time_ns)
+    }
+
+    /// Whether the predecessor had this message.
+    pub(super) fn is_restored(self, seq: u64, time_ns: i64) -> bool {
+        let is_foreign = |mark: Mark| seq >= mark.seq && time_ns < mark.time_ns;
+        time_ns < self.created_ns && !self.mark.is_some_and(is_foreign)
+    }
+}
+
+/// What the predecessor still had for the source, less what a restore has brought back.
+#[derive(Debug)]
+pub(super) struct Owed {
+    pub identity: String,
+    pub span: Span,
+}
+
+impl Owed {
+    pub(super) fn into_note(self) -> Option<OriginNote> {
+        let (identity, Span { after, up_to }) = (self.identity, self.span);
+        (after < up_to).then_some(OriginNote::Lost {
+            identity,
+            after,
+            up_to,
+        })
+    }
+}
