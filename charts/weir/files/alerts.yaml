@@ -125,8 +125,8 @@ groups:
         expr: max by (namespace, cluster, account, stream, origin) (weir_stream_origin_missing_messages) > 0
         labels: {severity: warning}
         annotations:
-          summary: Stream {{ $labels.stream }} lacks messages of {{ $labels.origin }}
-          description: The origin removed them before they were copied. status.mirror.gap or status.sources has the range.
+          summary: Stream {{ $labels.stream }} may lack up to {{ $value }} messages of {{ $labels.origin }}
+          description: The origin removed sequences that were not copied. With a filter, they may have had other subjects. status.mirror.gap or status.sources has the range.
           runbook_url: docs/troubleshooting.md#weirorigingap
       - alert: WeirOriginLagging
         expr: max by (namespace, cluster, account, stream, origin) (weir_stream_origin_lag) > 10000

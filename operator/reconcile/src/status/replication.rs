@@ -25,7 +25,7 @@ pub(crate) fn report(status: &mut Status, before: Option<&SyncStatus>, now: Time
         (0, 0) => ("NoErrors", "no origin reports an error".to_owned()),
         (0, _) => {
             let shown = shown(&gaps);
-            let message = format!("messages were removed before they were replicated: {shown}");
+            let message = format!("the copy may lack messages that an origin removed: {shown}");
             ("ReplicationGap", message)
         }
         (count, _) => {
@@ -60,7 +60,7 @@ fn describe_error(origin: &SourceStatus) -> Option<String> {
 fn describe_gap(origin: &SourceStatus) -> Option<String> {
     let (name, gap) = (&origin.name, origin.gap?);
     Some(format!(
-        "{name}: {} of sequences {} to {}",
+        "{name}: up to {} of sequences {} to {}",
         gap.missing, gap.first_sequence, gap.last_sequence
     ))
 }
@@ -104,6 +104,23 @@ mod tests {
         assert_eq!(
             conditions_of(vec![source]),
             ["True Synced", "False ReplicationGap"]
+        );
+    }
+
+    #[test]
+    fn a_gap_is_an_upper_bound() {
+        let source = SourceStatus {
+            name: "O".to_owned(),
+            gap: Some(SourceGap {
+                first_sequence: 2,
+                last_sequence: 7,
+                missing: 6,
+            }),
+            ..SourceStatus::default()
+        };
+        assert_eq!(
+            describe_gap(&source).unwrap(),
+            "O: up to 6 of sequences 2 to 7"
         );
     }
 
