@@ -39,6 +39,19 @@ def test_source_restored(rig: Rig, direction: str) -> None:
     scene.resume(*from_logs(direction, "SourceRewound"), repeats=direction.endswith("-in"))
 
 
+@pytest.mark.parametrize(("event", "reason"), [("recreated", "SourceReplaced"), ("restored", "SourceRewound")])
+@pytest.mark.parametrize("direction", ["kafka-out", "redis-out", "rabbitmq-out"])
+def test_source_replaced_and_trimmed_past_the_position(rig: Rig, direction: str, event: str, reason: str) -> None:
+    """The new stream has reused and removed the sequence by which the bridge knows the old one."""
+    scene = Scene(rig, direction)
+    source = scene.flow.source
+    scene.back_up(source.back_up if event == "restored" else lambda: source.recreate)()
+    while source.progress() < 2 * STEP:
+        scene.send_unread()
+    source.trim()
+    assert scene.resume(reason, "SourceTrimmed") == [f"{source.name}: from {2 * STEP + 1}", f"{source.name}: up to {2 * STEP}"]
+
+
 @pytest.mark.parametrize("direction", FROM_LOGS)
 def test_source_rewound(rig: Rig, direction: str) -> None:
     scene = Scene(rig, direction)

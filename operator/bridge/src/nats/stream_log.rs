@@ -67,7 +67,16 @@ impl StreamLog {
                 .get_sequence(stream, sequence)
                 .await?
                 .map(|it| nanoseconds(&it.time));
-            if sequence > info.state.last_seq || time.is_some_and(|time| time != last.time) {
+            let has_new_id = log.id != id;
+            let lost_new = match has_new_id {
+                true => removed_since_creation(connection, info, consumer.is_new).await?,
+                false => None,
+            };
+            // Without the marked message, only a consumer that has passed it by itself shows that this is the same log.
+            let is_unproven =
+                has_new_id && (consumer.is_new || consumer.next <= sequence || lost_new.is_some());
+            if sequence > info.state.last_seq || time.map_or(is_unproven, |time| time != last.time)
+            {
                 let lost = format!("from {}", log.next);
                 if consumer.is_new || time.is_some_and(|time| time < last.time) {
                     history.gap(GapReason::SourceReplaced, stream, lost);
@@ -78,6 +87,10 @@ impl StreamLog {
                     // position, and the sink holds the rest.
                     history.gap(GapReason::SourceRewound, stream, lost);
                     log.fork(start, last);
+                }
+                if let Some(last) = lost_new {
+                    history.gap(GapReason::SourceTrimmed, stream, range(None, last));
+                    log.skip_to(first.max(log.next));
                 }
             }
         } else if log.id != id {
@@ -189,6 +202,27 @@ impl StreamLog {
                 .pass(&self.stream, u128::from(state.last_seq) + 1);
         }
     }
+}
+
+/// The last sequence that a recreated or restored stream has removed from its start, if that may have been published to it.
+async fn removed_since_creation(
+    connection: &Connection,
+    info: &StreamInfo,
+    is_consumer_new: bool,
+) -> Result<Option<u128>> {
+    let first = info.state.first_seq;
+    let own_first = info.config["first_seq"].as_u64().unwrap_or(0).max(1);
+    // Other retention policies keep a message for a consumer that exists.
+    let may_remove = is_consumer_new || info.config["retention"] == "limits";
+    if first <= own_first || !may_remove || !keeps_all_revisions(info) {
+        return Ok(None);
+    }
+    // Only restored messages are older than their stream.
+    let is_new = match connection.get_sequence(info.name(), first).await? {
+        Some(message) => nanoseconds(&message.time) >= nanoseconds(&info.created),
+        None => is_consumer_new,
+    };
+    Ok(is_new.then(|| u128::from(first - 1)))
 }
 
 /// Reports what the sink needs and the stream has removed, and moves past it. `sink_tells` says that the sink's position
