@@ -144,6 +144,14 @@ def test_a_refill_does_not_go_before_the_first_start(rig: Rig, direction: str) -
     assert all(": up to " in text for text in scene.resume("SinkReplaced"))
 
 
+def test_a_recreated_work_queue_is_not_refilled(rig: Rig) -> None:
+    scene = Scene(rig, "redis-in", retention="workqueue")
+    scene.bridge.stop()
+    downgrade(scene)
+    scene.flow.sink.recreate()
+    scene.resume("SinkReplaced")
+
+
 def test_a_drained_work_queue_is_no_loss(rig: Rig) -> None:
     scene = Scene(rig, "redis-in", retention="workqueue")
     until("the work queue is empty", lambda: scene.flow.stream.info()["state"]["messages"] == 0)

@@ -191,6 +191,15 @@ def test_a_work_queue_cannot_refill(rig: Rig) -> None:
 
 
 @pytest.mark.parametrize("direction", INWARD)
+def test_a_recreated_work_queue_gets_no_finished_jobs(rig: Rig, direction: str) -> None:
+    scene = Scene(rig, direction, retention="workqueue")
+    scene.bridge.stop()
+    scene.flow.sink.recreate()
+    assert all(": up to " in text for text in scene.resume("SinkReplaced"))
+    assert scene.flow.stream.progress() == scene.flow.sent - STEP
+
+
+@pytest.mark.parametrize("direction", INWARD)
 def test_a_recreated_work_queue_that_has_removed_messages(rig: Rig, direction: str) -> None:
     """Those may have been the bridge's, in a restored stream."""
     scene = Scene(rig, direction, retention="workqueue")

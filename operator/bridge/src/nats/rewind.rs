@@ -145,6 +145,11 @@ impl Written<'_> {
         Ok(search)
     }
 
+    /// Other retention policies remove what was processed, so a refill would have it processed again.
+    fn can_be_refilled(&self) -> bool {
+        self.info.config["retention"] == "limits"
+    }
+
     /// Moves each position back to what the stream holds. If that is not known, the log keeps its position and is
     /// reported as a gap, since a refill could repeat messages.
     pub async fn rewind(&self, checkpoint: &mut Checkpoint, history: &History) -> Result<()> {
@@ -166,7 +171,7 @@ impl Written<'_> {
             let first = receipts.firsts.get(&log).copied().unwrap_or(1);
             if let Some((sequence, position)) = search.found.get(&log) {
                 checkpoint.go_back_to(position, *sequence);
-            } else if search.has_nothing_from(first) {
+            } else if search.has_nothing_from(first) && self.can_be_refilled() {
                 checkpoint.forget(&log);
             } else if receipts.sequences.get(&log) >= Some(&search.newest) {
                 // Otherwise a later message of the bridge shows that only retention has removed it.
@@ -182,7 +187,11 @@ impl Written<'_> {
 
     /// Makes the receipts for a checkpoint of release 0.1.0, which has none. A position goes back only if no removal
     /// can explain that its message is missing.
-    pub async fn find_receipts(&self, checkpoint: &mut Checkpoint) -> Result<()> {
+    pub async fn find_receipts(
+        &self,
+        checkpoint: &mut Checkpoint,
+        history: &History,
+    ) -> Result<()> {
         let held: Vec<Position> = checkpoint.positions.iter().collect();
         let logs: Vec<_> = held.iter().map(|position| position.log.clone()).collect();
         let search = self.search(&logs).await?;
@@ -195,7 +204,10 @@ impl Written<'_> {
                     checkpoint.go_back_to(found, *sequence);
                     checkpoint.in_doubt = None;
                 }
-                None if search.has_nothing_from(1) => checkpoint.forget(&held.log),
+                None if search.has_nothing_from(1) => match self.can_be_refilled() {
+                    true => checkpoint.forget(&held.log),
+                    false => history.gap_up_to(GapReason::SinkReplaced, &held),
+                },
                 _ => match search.removed.max(search.newest) {
                     0 => {}
                     latest => checkpoint.stored(&held, latest),

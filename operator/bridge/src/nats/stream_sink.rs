@@ -109,7 +109,9 @@ impl StreamSink {
         }
         history.confirm(&checkpoint.positions);
         if checkpoint.receipts.stream.is_empty() {
-            self.written().find_receipts(&mut checkpoint).await?;
+            self.written()
+                .find_receipts(&mut checkpoint, history)
+                .await?;
         } else if self.written().went_back(&checkpoint).await? {
             tracing::warn!("stream {} has lost messages that it confirmed", self.stream);
             self.written().rewind(&mut checkpoint, history).await?;
