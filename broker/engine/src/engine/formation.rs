@@ -249,7 +249,13 @@ impl Driver {
         let here = self.engine.env().node();
         // A rejoining replica is admitted like a new server. It may not know any members yet, whereas a removed one does.
         let joins_anew = members.voters.is_empty() || members.learners.contains(&here);
+        // A founder lists itself as a voter from the start, and may have been removed before it got a record.
+        let is_recorded = self
+            .engine
+            .meta()
+            .read(|meta| meta.servers().contains_key(&here));
         if joins_anew
+            || members.voters.contains(&here) && !is_recorded
             || !members.voters.contains(&here)
                 && self.engine.meta().is_rejoining.load(Ordering::Relaxed)
         {

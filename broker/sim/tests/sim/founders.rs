@@ -1,12 +1,16 @@
 //! A founder that is lost before the meta state has its record does not keep its vote.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use consensus::NodeId;
 use serde_json::json;
 use sim::cluster::Cluster;
 use sim::run::Plan;
 use sim::scenario::{perform, play_plan, system_client, until, until_ready};
+
+/// How long a removed server is not admitted.
+const KEPT_OUT: Duration = Duration::from_secs(300);
 
 /// Plays a scenario in which the given founder has crashed, and the other two have a leader.
 fn play(scenario: impl AsyncFnOnce(&mut Cluster, NodeId)) {
@@ -64,10 +68,13 @@ fn an_empty_store_of_its_name_takes_its_place() {
 }
 
 #[test]
-fn an_administrator_removes_it_by_its_id() {
+fn an_administrator_removes_it_by_its_id_and_it_may_join_again_later() {
     play(async |cluster, lost| {
         let request = json!({ "peer_id": lost.to_string() });
         perform(&mut system_client(cluster), "SERVER.REMOVE", &request).await;
+        until_only_the_running_vote(cluster).await;
+        cluster.start(lost);
+        tokio::time::sleep(KEPT_OUT).await;
         until_only_the_running_vote(cluster).await;
     });
 }
