@@ -394,7 +394,8 @@ mod tests {
         engine.meta().apply(1, testing::add_newer_stream("S"));
         engine.meta().role(Role::Leader { term: 1 });
         let job = testing::job("STREAM.LIST");
-        let Outcome::Response(response) = list(&engine.api, &job).await else {
+        let Outcome::Response(response) = list(&engine.cluster, &engine.api.federation, &job).await
+        else {
             panic!("no response");
         };
         let response: Value = serde_json::from_slice(&response).expect("it is JSON");
