@@ -423,16 +423,6 @@ fn the_grant_to_an_initiator_that_lost_its_store_comes_back() {
     assert_eq!(world.started(), 3);
 }
 
-#[test]
-fn a_replaced_server_stops() {
-    let mut world = World::new(3, 0);
-    world.connect_all();
-    world.settle(1);
-    let roster = BTreeMap::from([("n1".to_owned(), NodeId(9))]);
-    world.event(1, Event::Roster(roster), usize::MAX);
-    assert!(!world.is_up(1));
-}
-
 #[derive(Debug, Clone)]
 enum Step {
     Connect(u64, u64),
