@@ -9,7 +9,7 @@ FROM rust:1.95-bookworm AS build-bridge
 WORKDIR /weir
 COPY . .
 RUN release/compile weir-bridge
-RUN images/rootfs /rootfs target/dist/weir-bridge
+RUN images/rootfs /rootfs target/release/weir-bridge
 
 FROM scratch AS bridge
 COPY --from=build-bridge /rootfs/ /
@@ -22,7 +22,7 @@ FROM rust:1.95-bookworm AS build
 WORKDIR /weir
 COPY . .
 RUN release/compile weir-server weir-operator
-RUN images/rootfs /rootfs target/dist/weir-server target/dist/weir-operator
+RUN images/rootfs /rootfs target/release/weir-server target/release/weir-operator
 
 FROM scratch AS weir
 COPY --from=build /rootfs/ /
