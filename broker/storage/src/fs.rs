@@ -8,11 +8,13 @@ use std::sync::Arc;
 use crate::encryption::{self, Keys};
 use crate::format::NewerFormat;
 
+mod blocking;
 mod disk;
 mod encrypted;
 mod sim;
 mod twice;
 
+pub use blocking::{BlockingHook, blocking, set_blocking_hook};
 pub use disk::DiskFs;
 pub use encrypted::EncryptedFs;
 pub use sim::{SimCounters, SimFs, SimOp, SimOptions};
@@ -85,6 +87,10 @@ pub trait FileSystem: Send + Sync + 'static {
 pub trait File: Send + Sync {
     /// Reads up to `buf.len()` bytes; fewer means the end of the file, 0 that `offset` is past it.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
+    /// Fills `buf` without waiting for the device. False if only [`File::read_at`] can tell what is there.
+    fn read_cached_at(&self, _buf: &mut [u8], _offset: u64) -> bool {
+        false
+    }
     /// Writes all of `buf`, extending the file if needed.
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
     /// Writes all buffers one behind the other, extending the file if needed.

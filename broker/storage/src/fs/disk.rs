@@ -9,7 +9,9 @@ use std::sync::Arc;
 use rustix::fs::{FallocateFlags, SeekFrom};
 use rustix::io::Errno;
 
-use super::{DirEntry, File, FileSystem, LockGuard, OpenMode, Space, parent};
+use super::{DirEntry, File, FileSystem, LockGuard, OpenMode, Space, blocking, parent};
+
+mod read;
 
 /// How many buffers one `pwritev` takes (`IOV_MAX` on Linux).
 const MAX_BUFFERS_PER_CALL: usize = 1024;
@@ -24,6 +26,7 @@ pub struct DiskFs;
 
 struct DiskFile {
     file: fs::File,
+    reads: read::Reads,
 }
 
 impl FileSystem for DiskFs {
@@ -35,8 +38,12 @@ impl FileSystem for DiskFs {
             OpenMode::Write => options.write(true).create(true),
             OpenMode::CreateNew => options.write(true).create_new(true),
         };
-        let file = options.open(path)?;
-        Ok(Arc::new(DiskFile { file }))
+        let file = match mode {
+            OpenMode::Read => blocking(|| options.open(path))?,
+            OpenMode::Write | OpenMode::CreateNew => options.open(path)?,
+        };
+        let reads = read::Reads::default();
+        Ok(Arc::new(DiskFile { file, reads }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -119,16 +126,14 @@ impl FileSystem for DiskFs {
 
 impl File for DiskFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        let mut done = 0;
-        while done < buf.len() {
-            match self.file.read_at(&mut buf[done..], offset + done as u64) {
-                Ok(0) => break,
-                Ok(n) => done += n,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
+        match self.read_cached_at(buf, offset) {
+            true => Ok(buf.len()),
+            false => blocking(|| self.reads.waiting(&self.file, buf, offset)),
         }
-        Ok(done)
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool {
+        self.reads.cached(&self.file, buf, offset)
     }
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {

@@ -93,6 +93,8 @@ struct Disk {
     locks: BTreeSet<PathBuf>,
     failing: BTreeSet<SimOp>,
     is_sparse: bool,
+    has_page_cache: bool,
+    before_read: Option<Arc<dyn Fn() + Send + Sync>>,
     counters: SimCounters,
     /// Grows with every crash; handles of earlier lives are dead.
     life: u64,
@@ -122,6 +124,8 @@ impl SimFs {
             locks: BTreeSet::new(),
             failing: BTreeSet::new(),
             is_sparse: false,
+            has_page_cache: true,
+            before_read: None,
             counters: SimCounters::default(),
             life: 0,
         };
@@ -160,6 +164,16 @@ impl SimFs {
     /// Lets [`File::allocate`] succeed beyond the capacity, as it does on ZFS.
     pub fn reserve_nothing(&self) {
         self.disk.lock().is_sparse = true;
+    }
+
+    /// Makes every [`File::read_cached_at`] miss.
+    pub fn disable_page_cache(&self) {
+        self.disk.lock().has_page_cache = false;
+    }
+
+    /// Calls `hook` before each read. It may block, which holds up only that read.
+    pub fn before_read(&self, hook: impl Fn() + Send + Sync + 'static) {
+        self.disk.lock().before_read = Some(Arc::new(hook));
     }
 
     /// Makes the next operation of this kind fail with an input/output error.

@@ -49,6 +49,10 @@ impl SimFile {
 
 impl File for SimFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        let hook = self.disk.lock().before_read.clone();
+        if let Some(hook) = hook {
+            hook();
+        }
         self.with_disk(SimOp::Read, |disk, content| {
             disk.check(SimOp::Read)?;
             let n = content.read_at(buf, offset);
@@ -57,6 +61,11 @@ impl File for SimFile {
             disk.count_access(n);
             Ok(n)
         })
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool {
+        let has_page_cache = self.disk.lock().has_page_cache;
+        has_page_cache && self.read_at(buf, offset).is_ok_and(|len| len == buf.len())
     }
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {

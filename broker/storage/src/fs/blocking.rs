@@ -1,0 +1,23 @@
+//! Keeps waits for the disk off the workers of an async runtime, which this crate does not know.
+
+use std::sync::OnceLock;
+
+/// Runs a call on the current thread, after moving that thread's other tasks elsewhere.
+pub type BlockingHook = fn(&mut dyn FnMut());
+
+static HOOK: OnceLock<BlockingHook> = OnceLock::new();
+
+/// Sets the process's hook for [`blocking`]. Only the first call has an effect.
+pub fn set_blocking_hook(hook: BlockingHook) {
+    HOOK.get_or_init(|| hook);
+}
+
+/// Runs a call that may wait for the disk.
+pub fn blocking<T>(call: impl FnOnce() -> T) -> T {
+    let Some(hook) = HOOK.get() else {
+        return call();
+    };
+    let (mut call, mut result) = (Some(call), None);
+    hook(&mut || result = call.take().map(|call| call()));
+    result.expect("the hook runs the call once")
+}
