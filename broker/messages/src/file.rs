@@ -56,6 +56,8 @@ mod tests;
 pub use archive::{Download, Downloaded, SegmentCopy, Upload, Uploaded, Uploading};
 pub use checkpoint::{Checkpoint, Checkpointed};
 pub use open::Orphans;
+pub(crate) use reader::waiting;
+pub use reader::{ColdRead, Loaded, ReadCache, without_waiting};
 pub use repack::{Repack, Repacked};
 
 /// Whether a file of this name is replaced with its segment by a [`Repack`].
@@ -65,6 +67,13 @@ pub fn is_repacked(name: &str) -> bool {
 
 /// A store in a directory of its own.
 pub type FileStore = Store<FileRecords>;
+
+impl FileStore {
+    /// Replaces the store's own small cache with the broker's.
+    pub fn share_cache(&mut self, cache: Arc<ReadCache>) {
+        self.records.reader.cache = cache;
+    }
+}
 
 /// Sizes of a [`FileStore`]. They may differ from one opening to the next.
 #[derive(Debug, Clone, Copy)]
@@ -100,7 +109,7 @@ pub struct FileRecords {
     retry_at_bytes: usize,
     /// A sync failed. What the kernel kept is unknown, so nothing can be made durable any more.
     sync_failed: bool,
-    reader: Mutex<Reader>,
+    reader: Reader,
     damaged: Mutex<BTreeSet<u64>>,
     /// Those of the damaged messages that nobody has any more.
     given_up: Mutex<BTreeSet<u64>>,
@@ -145,6 +154,7 @@ struct Erasure {
 impl FileRecords {
     fn new(fs: Arc<dyn FileSystem>, dir: PathBuf, options: FileOptions) -> Self {
         FileRecords {
+            reader: Reader::new(fs.clone()),
             fs,
             dir,
             options,
@@ -153,7 +163,6 @@ impl FileRecords {
             is_full: false,
             retry_at_bytes: options.write_size_bytes,
             sync_failed: false,
-            reader: Mutex::default(),
             damaged: Mutex::default(),
             given_up: Mutex::default(),
             assumed_bytes: BTreeMap::new(),
@@ -213,7 +222,6 @@ impl FileRecords {
             }
         }
         self.reader
-            .get_mut()
             .remember_written(block.id, block.data.written, bytes);
         block.data.written = block.end_offset;
         block.data.is_synced = false;
@@ -278,17 +286,8 @@ impl FileRecords {
         if self.is_in_tail(block, found) {
             return Ok(self.tail.record(found.at.entry));
         }
-        let open = || {
-            let path = self.dir.join(SegmentName::of(block).segment_file());
-            self.fs.open(&path, OpenMode::Read)
-        };
-        let range = found.offset..found.offset + found.size_bytes;
-        let mut reader = self.reader.lock();
-        let record = match &block.data.frames {
-            None => reader.read(block.id, range, block.data.written, open)?,
-            Some(frames) => reader.read_frame(block.id, range, frames, self.fs.keys(), open)?,
-        };
-        Ok(record)
+        let record = found.offset..found.offset + found.size_bytes;
+        self.reader.read(&self.dir, block, record)
     }
 }
 
@@ -403,7 +402,7 @@ impl Records for FileRecords {
         if self.is_in_tail(block, found) {
             self.tail.erase(found.at.entry);
         } else {
-            self.reader.get_mut().forget(block.id);
+            self.reader.drop_content(block.id);
             block.data.erasures += 1;
             let (segment, offset) = (SegmentName::of(block), found.offset);
             self.erasures.push(Erasure {
@@ -423,7 +422,7 @@ impl Records for FileRecords {
         self.given_up.get_mut().retain(|seq| !seqs.contains(seq));
         self.repaired.retain(|seq, _| !seqs.contains(seq));
         self.assumed_bytes.retain(|seq, _| !seqs.contains(seq));
-        self.reader.get_mut().forget(block.id);
+        self.reader.forget(block.id);
         if self.writer.as_ref().is_some_and(|(id, _)| *id == block.id) {
             self.writer = None;
         }
@@ -464,7 +463,7 @@ impl Records for FileRecords {
     }
 
     fn relax(&mut self) {
-        self.reader.get_mut().relax();
+        self.reader.relax();
         *self.times.get_mut() = archive::Times::default();
         *self.sidecar_times.get_mut() = None;
         if self.tail.is_empty() {

@@ -28,8 +28,9 @@ mod tests;
 pub use archival::Archival;
 pub use error::Error;
 pub use file::{
-    Checkpoint, Checkpointed, Download, Downloaded, FileOptions, FileStore, Orphans, Repack,
-    Repacked, SegmentCopy, Upload, Uploaded, Uploading, is_repacked,
+    Checkpoint, Checkpointed, ColdRead, Download, Downloaded, FileOptions, FileStore, Loaded,
+    Orphans, ReadCache, Repack, Repacked, SegmentCopy, Upload, Uploaded, Uploading, is_repacked,
+    without_waiting,
 };
 pub use filters::Filters;
 pub use index::SeqList;

@@ -6,6 +6,7 @@ use std::ops::{Range, RangeInclusive};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use crate::file::waiting;
 use crate::index::{Block, Index, Located};
 use crate::{
     Checkpoint, Checkpointed, Compression, DamagedMessage, Download, Downloaded, Erase, Error,
@@ -284,19 +285,20 @@ impl<R: Records> Store<R> {
     }
 
     /// The first message at or after an entry of a block that can be read, with its time.
-    fn readable_from(&self, block: usize, entry: usize) -> Option<(Located, i64)> {
+    fn readable_from(&self, block: usize, entry: usize) -> Result<Option<(Located, i64)>, Error> {
         let block_of = &self.index.blocks[block];
-        let start = block_of
-            .entries
-            .get(entry)
-            .map(|_| block_of.seq_of(entry))?;
-        let within = self
-            .index
-            .live_from(start)
-            .take_while(|found| found.at.block == block);
-        within
-            .filter_map(|found| self.time(found).ok().map(|time_ns| (found, time_ns)))
-            .next()
+        if entry >= block_of.entries.len() {
+            return Ok(None);
+        }
+        let live = self.index.live_from(block_of.seq_of(entry));
+        for found in live.take_while(|found| found.at.block == block) {
+            match self.time(found) {
+                Ok(time_ns) => return Ok(Some((found, time_ns))),
+                Err(cold @ Error::Cold(_)) => return Err(cold),
+                Err(_) => {}
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -512,15 +514,14 @@ impl<R: Records> MessageStore for Store<R> {
         let Some(first_seq) = self.index.live.first() else {
             return 0;
         };
-        let mut known = self.first_time.lock();
-        if known.0 != first_seq {
-            let mut readable = self
-                .index
-                .live_from(first_seq)
-                .filter_map(|found| self.time(found).ok());
-            *known = (first_seq, readable.next().unwrap_or(0));
+        let (known_seq, known_ns) = *self.first_time.lock();
+        if known_seq == first_seq {
+            return known_ns;
         }
-        known.1
+        let mut live = self.index.live_from(first_seq);
+        let time_ns = waiting(|| live.find_map(|found| self.time(found).ok())).unwrap_or(0);
+        *self.first_time.lock() = (first_seq, time_ns);
+        time_ns
     }
 
     fn time_of(&self, seq: u64) -> Result<Option<i64>, Error> {
@@ -610,7 +611,7 @@ impl<R: Records> MessageStore for Store<R> {
         let mut high = blocks.len();
         while low < high {
             let middle = (low + high) / 2;
-            match self.readable_from(middle, 0) {
+            match self.readable_from(middle, 0)? {
                 Some((message, time)) if is_reached(message.seq, time) => high = middle,
                 _ => low = middle + 1,
             }
@@ -620,7 +621,7 @@ impl<R: Records> MessageStore for Store<R> {
             let mut found = None;
             while from < to {
                 let middle = (from + to) / 2;
-                match self.readable_from(block, middle) {
+                match self.readable_from(block, middle)? {
                     Some((message, time)) if is_reached(message.seq, time) => {
                         found = Some(message.seq);
                         to = middle;
@@ -633,8 +634,9 @@ impl<R: Records> MessageStore for Store<R> {
                 return Ok(Some(seq).filter(|seq| *seq < seqs.end));
             }
         }
-        let next = (low..blocks.len()).find_map(|block| self.readable_from(block, 0));
+        let next = (low..blocks.len()).find_map(|block| self.readable_from(block, 0).transpose());
         Ok(next
+            .transpose()?
             .map(|(message, _)| message.seq)
             .filter(|seq| *seq < seqs.end))
     }
@@ -677,7 +679,7 @@ impl<R: Records> MessageStore for Store<R> {
         let found = self.index.locate(seq)?;
         Some(DamagedMessage {
             seq,
-            time_ns: self.time(found).unwrap_or(self.totals.last_time_ns),
+            time_ns: waiting(|| self.time(found)).unwrap_or(self.totals.last_time_ns),
             subject: self.subject_of(seq).map(Bytes::copy_from_slice),
             size_bytes: self.records.accounted_size(found),
             is_lost: self.records.is_given_up(seq),

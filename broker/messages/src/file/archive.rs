@@ -145,10 +145,8 @@ impl FileRecords {
 
     pub(super) fn find_download(&self, block: &Block<Segment>) -> Option<Download> {
         let object = block.data.archived?;
-        let mut reader = self.reader.lock();
         // What it knows may be of a copy that is to be replaced.
-        reader.forget(block.id);
-        drop(reader);
+        self.reader.forget(block.id);
         let seqs = block.base_seq..=block.last_seq();
         Some(Download {
             fs: self.fs.clone(),
@@ -169,7 +167,11 @@ impl FileRecords {
         let is_here = copy.file.parent() == Some(&self.dir);
         let path = self.dir.join(copy.segment.segment_file());
         match is_here && index.blocks.iter().any(is_archived) {
-            true => Ok(self.fs.rename(&copy.file, &path)?),
+            true => {
+                self.fs.rename(&copy.file, &path)?;
+                self.reader.forget(copy.segment.block_id);
+                Ok(())
+            }
             false => Ok(self.fs.remove_file(&copy.file)?),
         }
     }
@@ -181,7 +183,7 @@ impl FileRecords {
             self.fs
                 .remove_file(&self.dir.join(name.segment_file()))
                 .ok();
-            self.reader.lock().forget(block.id);
+            self.reader.forget(block.id);
         }
     }
 
@@ -231,7 +233,7 @@ impl FileRecords {
         let path = self.dir.join(done.segment.segment_file());
         self.fs.rename(&done.file, &path)?;
         self.names_changed = true;
-        self.reader.get_mut().forget(block.id);
+        self.reader.forget(block.id);
         self.archived_files
             .retain(|(_, segment)| *segment != done.segment);
         self.left_objects
@@ -264,7 +266,7 @@ impl FileRecords {
         for block in index.blocks.iter().filter(|_| !due.is_empty()) {
             let name = SegmentName::of(block);
             if due.contains(&name) && block.data.archived.is_some() {
-                self.reader.get_mut().forget(block.id);
+                self.reader.forget(block.id);
                 self.remove_file(&name.segment_file());
                 self.remove_file(&name.sidecar_file());
             }

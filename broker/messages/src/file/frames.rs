@@ -12,12 +12,9 @@
 //! passed from the other side and costs nothing but, at most, its own frame.
 
 use std::borrow::Cow;
-use std::io;
 use std::ops::Range;
 
-use bytes::Bytes;
 use storage::encryption::Keys;
-use storage::fs::{File, read_exact_at};
 
 use crate::Compression;
 use crate::index::Block;
@@ -226,7 +223,7 @@ impl Frames {
 
 impl Frame {
     /// Where the next frame begins in the file.
-    fn end(&self) -> u64 {
+    pub(super) fn end(&self) -> u64 {
         self.at + u64::from(self.stored_bytes) + 2 * HEAD_SIZE_BYTES as u64
     }
 
@@ -234,17 +231,8 @@ impl Frame {
         u64::from(self.start) + u64::from(self.size_bytes)
     }
 
-    /// Reads the records in this frame. Fails with [`io::ErrorKind::UnexpectedEof`] if it is
-    /// damaged, as if it was not there.
-    pub(super) fn read(&self, file: &dyn File, keys: Option<&Keys>) -> io::Result<Bytes> {
-        let mut bytes = vec![0; (self.end() - self.at) as usize];
-        read_exact_at(file, &mut bytes, self.at)?;
-        let content = self.unpack(&bytes, keys);
-        Ok(Bytes::from(content.ok_or(io::ErrorKind::UnexpectedEof)?))
-    }
-
     /// The content of the frame at the start of `bytes`, if it is sound.
-    fn unpack(&self, bytes: &[u8], keys: Option<&Keys>) -> Option<Vec<u8>> {
+    pub(super) fn unpack(&self, bytes: &[u8], keys: Option<&Keys>) -> Option<Vec<u8>> {
         let stored = HEAD_SIZE_BYTES..HEAD_SIZE_BYTES + self.stored_bytes as usize;
         let heads = [bytes, bytes.get(stored.end..)?].map(Head::parse);
         let is_mine = |head: &Head| head.frame_at(self.at as usize) == *self;

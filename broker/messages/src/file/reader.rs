@@ -1,181 +1,281 @@
-//! Reading segment files, with a little memory of what was read.
+//! Reads records from segment files. No lock of the reader is held during a read.
+//!
+//! A record comes from the store's [`Buffers`], else from the page cache, else from the disk. Within
+//! [`without_waiting`] the last is left to the caller, as a [`ColdRead`].
 
-use std::collections::VecDeque;
-use std::io;
+use std::cell::Cell;
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
 use bytes::Bytes;
-use storage::encryption::Keys;
-use storage::fs::{File, read_exact_at};
+use parking_lot::Mutex;
+use storage::fs::{File, FileSystem, OpenMode};
 
-use super::frames::Frames;
+use super::frames::Frame;
+use super::segment::{Segment, SegmentName};
+use crate::Error;
+use crate::index::Block;
 
-/// One chunk per sequential reader that is not close to the writer.
-const CHUNKS_MAX: usize = 8;
-const HANDLES_MAX: usize = 2;
+use buffers::{Buffers, Chunk, Load};
+pub use cache::ReadCache;
 
-/// A sequential reader gets chunks that grow from the first size to the second.
-const CHUNK_SIZE_BYTES_MIN: u32 = 16 << 10;
-const CHUNK_SIZE_BYTES_MAX: u32 = 256 << 10;
+mod buffers;
+mod cache;
+#[cfg(test)]
+mod tests;
 
-/// Reading this close behind an earlier chunk counts as sequential, because filters skip.
-const SKIP_BYTES_MAX: u32 = 64 << 10;
+/// A reader that skips at most this much counts as sequential. Copying more costs more than another system call.
+const CACHED_SKIP_BYTES_MAX: u32 = 8 << 10;
+/// The same for reads that wait for the disk.
+const COLD_SKIP_BYTES_MAX: u32 = 64 << 10;
 
-/// The chunks and files in use.
-#[derive(Default)]
+thread_local! {
+    static MAY_WAIT: Cell<bool> = const { Cell::new(true) };
+}
+
+/// Runs `work`, in which a read that would wait for the disk fails with [`Error::Cold`] instead.
+pub fn without_waiting<T>(work: impl FnOnce() -> T) -> T {
+    with_mode(false, work)
+}
+
+/// Suspends [`without_waiting`], for reads that cannot report an error.
+pub(crate) fn waiting<T>(work: impl FnOnce() -> T) -> T {
+    with_mode(true, work)
+}
+
+fn with_mode<T>(may_wait: bool, work: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            MAY_WAIT.set(self.0);
+        }
+    }
+    let _restore = Restore(MAY_WAIT.replace(may_wait));
+    work()
+}
+
+/// The read side of one store.
+#[derive(Clone)]
 pub(super) struct Reader {
-    chunks: VecDeque<Chunk>,
-    handles: VecDeque<(u64, Arc<dyn File>)>,
-    was_used: bool,
+    fs: Arc<dyn FileSystem>,
+    buffers: Arc<Mutex<Buffers>>,
+    pub(super) cache: Arc<ReadCache>,
 }
 
-struct Chunk {
+/// The part of a segment that is read for a record.
+struct Extent {
     block_id: u64,
-    start: u32,
-    bytes: Bytes,
+    /// Offsets among the records, as the index counts them.
+    range: Range<u32>,
+    record_bytes: usize,
+    frame: Option<Frame>,
+    /// The record follows the one read before. Scans bypass the shared cache, which they would flush.
+    is_scan: bool,
 }
 
-impl Chunk {
-    fn end(&self) -> u32 {
-        self.start + self.bytes.len() as u32
-    }
+/// A disk read that needs no access to its store. Run it, then repeat the call that returned it.
+pub struct ColdRead {
+    reader: Reader,
+    path: PathBuf,
+    extent: Extent,
+    load: Arc<Load>,
+}
 
-    fn slice(&self, block_id: u64, range: &Range<u32>) -> Option<Bytes> {
-        let holds = self.block_id == block_id && self.start <= range.start;
-        let from = range.start.checked_sub(self.start)? as usize;
-        let to = range.end.checked_sub(self.start)? as usize;
-        (holds && to <= self.bytes.len()).then(|| self.bytes.slice(from..to))
-    }
+/// Keeps the result of a [`ColdRead`] available to its store, whatever else is read meanwhile.
+pub struct Loaded {
+    _load: Arc<Load>,
 }
 
 impl Reader {
-    /// The bytes in a range of a block's file, of which `written` bytes are valid.
+    pub(super) fn new(fs: Arc<dyn FileSystem>) -> Reader {
+        Reader {
+            fs,
+            buffers: Arc::default(),
+            cache: Arc::default(),
+        }
+    }
+
+    /// The bytes of a record of a block whose file is in `dir`.
     pub(super) fn read(
-        &mut self,
-        block_id: u64,
-        range: Range<u32>,
-        written: u32,
-        open: impl FnOnce() -> io::Result<Arc<dyn File>>,
-    ) -> io::Result<Bytes> {
-        self.was_used = true;
-        if let Some(found) = self
-            .chunks
-            .iter()
-            .find_map(|chunk| chunk.slice(block_id, &range))
+        &self,
+        dir: &Path,
+        block: &Block<Segment>,
+        record: Range<u32>,
+    ) -> Result<Bytes, Error> {
+        let mut buffers = self.buffers.lock();
+        let is_scan = buffers.advance(block.id, &record);
+        if let Some(found) = buffers.find(block.id, &record) {
+            return Ok(found);
+        }
+        let missing = || io::Error::from(io::ErrorKind::UnexpectedEof);
+        let frame = match &block.data.frames {
+            Some(frames) => Some(*frames.holding(&record).ok_or_else(missing)?),
+            None => None,
+        };
+        let plan = |buffers: &Buffers, skip_bytes_max| Extent {
+            block_id: block.id,
+            range: match frame {
+                Some(frame) => frame.start..frame.start + frame.size_bytes,
+                None => {
+                    let end = buffers.read_ahead(block.id, &record, skip_bytes_max);
+                    record.start..end.min(block.data.written).max(record.end)
+                }
+            },
+            record_bytes: record.len(),
+            frame,
+            is_scan,
+        };
+        let (extent, file) = (
+            plan(&buffers, CACHED_SKIP_BYTES_MAX),
+            buffers.file(block.id),
+        );
+        // A failed load is repeated with access to the store, so that only a current file is found corrupt.
+        let may_wait = MAY_WAIT.get() || buffers.has_failed(block.id, &record);
+        drop(buffers);
+
+        let path = || dir.join(SegmentName::of(block).segment_file());
+        let (file, chunk) = if may_wait {
+            self.read_waiting(file, path, &extent)?
+        } else if let Some(file) = file
+            && let Some(chunk) = self.read_cached(&*file, &extent)
         {
-            return Ok(found);
-        }
-        let end = self
-            .read_ahead(block_id, &range)
-            .clamp(range.end, written.max(range.end));
-        let file = self.file(block_id, open)?;
-        let bytes = match read_range(&*file, range.start..end) {
-            // A file that ends early still has the records before its end.
-            Err(_) if end > range.end => read_range(&*file, range.clone())?,
-            bytes => bytes?,
+            (file, chunk)
+        } else {
+            let mut buffers = self.buffers.lock();
+            let extent = plan(&buffers, COLD_SKIP_BYTES_MAX);
+            let load = buffers.begin_load(block.id, &record, &extent.range);
+            return Err(Error::Cold(Box::new(ColdRead {
+                reader: self.clone(),
+                path: path(),
+                // It may have joined the load of another reader.
+                extent: Extent {
+                    range: load.range.clone(),
+                    ..extent
+                },
+                load,
+            })));
         };
-        self.remember(block_id, range.start, bytes);
-        let chunk = self.chunks.back().expect("just remembered");
-        Ok(chunk
-            .slice(block_id, &range)
-            .expect("the chunk starts with it"))
+        let found = chunk.slice(block.id, &record).ok_or_else(missing)?;
+        self.keep(&extent, file, chunk, None);
+        Ok(found)
     }
 
-    /// The bytes in a range of the records of a block whose file has frames.
-    pub(super) fn read_frame(
-        &mut self,
-        block_id: u64,
-        range: Range<u32>,
-        frames: &Frames,
-        keys: Option<&Keys>,
-        open: impl FnOnce() -> io::Result<Arc<dyn File>>,
-    ) -> io::Result<Bytes> {
-        self.was_used = true;
-        let mut chunks = self.chunks.iter();
-        if let Some(found) = chunks.find_map(|chunk| chunk.slice(block_id, &range)) {
-            return Ok(found);
-        }
-        let frame = frames.holding(&range);
-        let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)?;
-        let content = frame.read(&*self.file(block_id, open)?, keys)?;
-        self.remember(block_id, frame.start, content);
-        let chunk = self.chunks.back().expect("just remembered");
-        Ok(chunk
-            .slice(block_id, &range)
-            .expect("the frame holds the range"))
+    fn read_cached(&self, file: &dyn File, extent: &Extent) -> Option<Chunk> {
+        let (offset, mut stored) = extent.buffer();
+        file.read_cached_at(&mut stored, offset)
+            .then(|| self.decode(extent, stored))?
     }
 
-    /// Where a chunk for this range should end. Takes away the chunk that this one continues.
-    fn read_ahead(&mut self, block_id: u64, range: &Range<u32>) -> u32 {
-        let continues = |chunk: &Chunk| {
-            let skipped = range.start.checked_sub(chunk.end());
-            chunk.block_id == block_id && skipped.is_some_and(|skipped| skipped <= SKIP_BYTES_MAX)
+    fn read_waiting(
+        &self,
+        file: Option<Arc<dyn File>>,
+        path: impl FnOnce() -> PathBuf,
+        extent: &Extent,
+    ) -> io::Result<(Arc<dyn File>, Chunk)> {
+        let file = file.map_or_else(|| self.fs.open(&path(), OpenMode::Read), Ok)?;
+        let (offset, mut stored) = extent.buffer();
+        let len = match file.read_at(&mut stored, offset) {
+            // The bad sector may be in the read-ahead.
+            Err(_) if extent.frame.is_none() && extent.record_bytes < stored.len() => {
+                file.read_at(&mut stored[..extent.record_bytes], offset)?
+            }
+            len => len?,
         };
-        let before = match self.chunks.iter().position(continues) {
-            Some(at) => self
-                .chunks
-                .remove(at)
-                .map_or(0, |chunk| chunk.bytes.len() as u32),
-            None if range.start == 0 => CHUNK_SIZE_BYTES_MAX,
-            None => return range.end,
+        // A file that ends early still has the records before its end.
+        stored.truncate(len);
+        // A corrupt frame counts as missing.
+        let chunk = self
+            .decode(extent, stored)
+            .ok_or(io::ErrorKind::UnexpectedEof)?;
+        Ok((file, chunk))
+    }
+
+    fn decode(&self, extent: &Extent, stored: Vec<u8>) -> Option<Chunk> {
+        let content = match &extent.frame {
+            Some(frame) => frame.unpack(&stored, self.fs.keys())?,
+            None => stored,
         };
-        let size = before
-            .saturating_mul(4)
-            .clamp(CHUNK_SIZE_BYTES_MIN, CHUNK_SIZE_BYTES_MAX);
-        range.start.saturating_add(size)
+        Some(Chunk {
+            block_id: extent.block_id,
+            start: extent.range.start,
+            bytes: content.into(),
+        })
     }
 
-    fn file(
-        &mut self,
-        block_id: u64,
-        open: impl FnOnce() -> io::Result<Arc<dyn File>>,
-    ) -> io::Result<Arc<dyn File>> {
-        if let Some((_, file)) = self.handles.iter().find(|(id, _)| *id == block_id) {
-            return Ok(file.clone());
+    /// Keeps a file and a chunk for later reads, unless their block was forgotten during the load.
+    fn keep(&self, extent: &Extent, file: Arc<dyn File>, chunk: Chunk, load: Option<&Arc<Load>>) {
+        let mut buffers = self.buffers.lock();
+        if load.is_some_and(|load| !buffers.is_current(load)) {
+            return;
         }
-        let file = open()?;
-        if self.handles.len() == HANDLES_MAX {
-            self.handles.pop_front();
-        }
-        self.handles.push_back((block_id, file.clone()));
-        Ok(file)
-    }
-
-    /// Keeps bytes that were just written, if anybody reads: readers are often close behind the writer.
-    pub(super) fn remember_written(&mut self, block_id: u64, start: u32, bytes: Bytes) {
-        if self.was_used || !self.chunks.is_empty() {
-            self.remember(block_id, start, bytes);
+        buffers.keep_file(chunk.block_id, file, || self.cache.file_slot());
+        let (key, size_bytes) = (chunk.key(), chunk.bytes.len());
+        if extent.frame.is_none() || extent.is_scan {
+            buffers.keep_chunk(chunk);
+        } else if buffers.keep_frame(chunk) {
+            drop(buffers);
+            self.cache.admit(&self.buffers, key, size_bytes);
         }
     }
 
-    fn remember(&mut self, block_id: u64, start: u32, bytes: Bytes) {
-        if self.chunks.len() == CHUNKS_MAX {
-            self.chunks.pop_front();
-        }
-        self.chunks.push_back(Chunk {
+    /// Keeps bytes that were just written, if the store is being read: readers are often close behind the writer.
+    pub(super) fn remember_written(&self, block_id: u64, start: u32, bytes: Bytes) {
+        self.buffers.lock().keep_written(Chunk {
             block_id,
             start,
             bytes,
         });
     }
 
-    /// Lets go of a block whose file changes or goes away.
-    pub(super) fn forget(&mut self, block_id: u64) {
-        self.chunks.retain(|chunk| chunk.block_id != block_id);
-        self.handles.retain(|(id, _)| *id != block_id);
+    /// Drops the buffered content of a block, from which a message is erased.
+    pub(super) fn drop_content(&self, block_id: u64) {
+        self.buffers.lock().drop_content(block_id);
     }
 
-    /// Lets go of everything if nothing was read since the last call.
-    pub(super) fn relax(&mut self) {
-        if !std::mem::take(&mut self.was_used) {
-            *self = Reader::default();
+    /// Drops everything about a block whose file is replaced or deleted.
+    pub(super) fn forget(&self, block_id: u64) {
+        self.buffers.lock().forget(block_id);
+    }
+
+    /// Frees the files and buffers that were not used since the last call.
+    pub(super) fn relax(&self) {
+        self.buffers.lock().relax();
+    }
+}
+
+impl Extent {
+    /// Its offset in the file, and room for its stored bytes.
+    fn buffer(&self) -> (u64, Vec<u8>) {
+        match &self.frame {
+            Some(frame) => (frame.at, vec![0; (frame.end() - frame.at) as usize]),
+            None => (self.range.start.into(), vec![0; self.range.len()]),
         }
     }
 }
 
-fn read_range(file: &dyn File, range: Range<u32>) -> io::Result<Bytes> {
-    let mut bytes = vec![0; range.len()];
-    read_exact_at(file, &mut bytes, u64::from(range.start))?;
-    Ok(Bytes::from(bytes))
+impl ColdRead {
+    /// Waits for the disk. If the read fails, the repeated call reports why.
+    pub fn run(self) -> Loaded {
+        let ColdRead {
+            reader,
+            path,
+            extent,
+            load,
+        } = self;
+        load.result.get_or_init(|| {
+            let file = reader.buffers.lock().file(extent.block_id);
+            let (file, chunk) = reader.read_waiting(file, || path, &extent).ok()?;
+            reader.keep(&extent, file, chunk.clone(), Some(&load));
+            Some(chunk)
+        });
+        Loaded { _load: load }
+    }
+}
+
+impl fmt::Debug for ColdRead {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} of {}", self.extent.range, self.path.display())
+    }
 }

@@ -158,7 +158,7 @@ impl FileRecords {
         self.fs
             .rename(&done.file, &self.dir.join(name.segment_file()))?;
         self.names_changed = true;
-        self.reader.get_mut().forget(block.id);
+        self.reader.forget(block.id);
         self.writer.take_if(|(writing, _)| *writing == block.id);
         self.replaced.push((self.generation + 1, done.segment));
         block.id = id;

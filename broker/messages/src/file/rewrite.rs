@@ -135,7 +135,7 @@ impl FileRecords {
         for old in index.blocks.range(run.clone()) {
             self.repaired
                 .retain(|seq, _| !(old.base_seq..=old.last_seq()).contains(seq));
-            self.reader.get_mut().forget(old.id);
+            self.reader.forget(old.id);
             if let Some(object) = old.data.archived {
                 let object = object.name(SegmentName::of(old));
                 self.left_objects.push((self.generation + 1, object));

@@ -1,0 +1,271 @@
+//! The content and open files that one store keeps between reads.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::mem;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock, Weak};
+
+use bytes::Bytes;
+use storage::fs::File;
+
+/// Limits of the recent chunks. A sequential reader needs one.
+const CHUNKS_MAX: usize = 32;
+const CHUNKS_BYTES_MAX: usize = 2 << 20;
+/// Writes do not make the recent chunks more than this many.
+const WRITTEN_CHUNKS_MAX: usize = 8;
+/// A sequential reader gets chunks that grow from the first size to the second.
+const CHUNK_SIZE_BYTES_MIN: u32 = 16 << 10;
+const CHUNK_SIZE_BYTES_MAX: u32 = 256 << 10;
+/// Files that a store may keep open without a [`FileSlot`].
+const OWN_FILES_MAX: usize = 2;
+
+/// A block's id, and an offset among its records.
+pub(super) type Key = (u64, u32);
+/// Counts an open file towards the broker's limit until it is dropped.
+pub(super) type FileSlot = Arc<()>;
+
+#[derive(Default)]
+pub(super) struct Buffers {
+    /// Recently read or written, the latest first.
+    chunks: VecDeque<Chunk>,
+    /// This store's part of the broker's cache.
+    frames: BTreeMap<Key, Used<Chunk>>,
+    loads: Vec<Weak<Load>>,
+    files: BTreeMap<u64, Used<OpenFile>>,
+    /// The end of the record that was read last; `None` if there was none since [`Buffers::relax`].
+    position: Option<Key>,
+}
+
+struct OpenFile {
+    file: Arc<dyn File>,
+    _slot: Option<FileSlot>,
+}
+
+struct Used<T> {
+    value: T,
+    was_used: bool,
+}
+
+/// Consecutive records, decoded.
+#[derive(Clone)]
+pub(super) struct Chunk {
+    pub(super) block_id: u64,
+    pub(super) start: u32,
+    pub(super) bytes: Bytes,
+}
+
+/// A disk read, shared by the readers that need it.
+pub(super) struct Load {
+    block_id: u64,
+    pub(super) range: Range<u32>,
+    /// `None` if it failed.
+    pub(super) result: OnceLock<Option<Chunk>>,
+}
+
+impl Chunk {
+    pub(super) fn key(&self) -> Key {
+        (self.block_id, self.start)
+    }
+
+    fn range(&self) -> Range<u32> {
+        self.start..self.start + self.bytes.len() as u32
+    }
+
+    pub(super) fn slice(&self, block_id: u64, record: &Range<u32>) -> Option<Bytes> {
+        (self.block_id == block_id && covers(&self.range(), record)).then(|| {
+            let from = (record.start - self.start) as usize;
+            self.bytes.slice(from..from + record.len())
+        })
+    }
+}
+
+fn covers(outer: &Range<u32>, inner: &Range<u32>) -> bool {
+    outer.start <= inner.start && inner.end <= outer.end
+}
+
+impl Buffers {
+    /// Notes that a record is read. True if it directly follows the one before.
+    pub(super) fn advance(&mut self, block_id: u64, record: &Range<u32>) -> bool {
+        self.position.replace((block_id, record.end)) == Some((block_id, record.start))
+    }
+
+    pub(super) fn find(&mut self, block_id: u64, record: &Range<u32>) -> Option<Bytes> {
+        let slice = |chunk: &Chunk| chunk.slice(block_id, record);
+        if let Some(found) = self.chunks.iter().find_map(slice) {
+            return Some(found);
+        }
+        if let Some((_, frame)) = self
+            .frames
+            .range_mut(..=(block_id, record.start))
+            .next_back()
+            && let Some(found) = slice(&frame.value)
+        {
+            frame.was_used = true;
+            return Some(found);
+        }
+        self.loads_of(block_id)
+            .find_map(|load| slice(load.result.get()?.as_ref()?))
+    }
+
+    /// Where a read for this record should end.
+    pub(super) fn read_ahead(
+        &self,
+        block_id: u64,
+        record: &Range<u32>,
+        skip_bytes_max: u32,
+    ) -> u32 {
+        let chunks = self.chunks.iter().filter(|it| it.block_id == block_id);
+        let loads = self.loads_of(block_id).map(|load| load.range.clone());
+        let continued = chunks.map(Chunk::range).chain(loads).filter(|before| {
+            (before.start..=before.end.saturating_add(skip_bytes_max)).contains(&record.start)
+        });
+        let size = match continued.map(|before| before.end - before.start).max() {
+            Some(before) => before.saturating_mul(4),
+            None if record.start == 0 => CHUNK_SIZE_BYTES_MAX,
+            None => return record.end,
+        };
+        record
+            .start
+            .saturating_add(size.clamp(CHUNK_SIZE_BYTES_MIN, CHUNK_SIZE_BYTES_MAX))
+    }
+
+    fn loads_of(&self, block_id: u64) -> impl Iterator<Item = Arc<Load>> {
+        let loads = self.loads.iter().filter_map(Weak::upgrade);
+        loads.filter(move |load| load.block_id == block_id)
+    }
+
+    /// The load that covers a record, or a new one of `range`.
+    pub(super) fn begin_load(
+        &mut self,
+        block_id: u64,
+        record: &Range<u32>,
+        range: &Range<u32>,
+    ) -> Arc<Load> {
+        self.loads.retain(|load| load.strong_count() > 0);
+        if let Some(load) = self
+            .loads_of(block_id)
+            .find(|load| covers(&load.range, record))
+        {
+            return load;
+        }
+        let load = Arc::new(Load {
+            block_id,
+            range: range.clone(),
+            result: OnceLock::new(),
+        });
+        self.loads.push(Arc::downgrade(&load));
+        load
+    }
+
+    /// Whether a load of this record has ended without it.
+    pub(super) fn has_failed(&self, block_id: u64, record: &Range<u32>) -> bool {
+        let lacks = |result: &Option<Chunk>| {
+            result
+                .as_ref()
+                .is_none_or(|it| !covers(&it.range(), record))
+        };
+        self.loads_of(block_id)
+            .any(|load| covers(&load.range, record) && load.result.get().is_some_and(lacks))
+    }
+
+    /// False if the load's block was forgotten after it began.
+    pub(super) fn is_current(&self, load: &Arc<Load>) -> bool {
+        self.loads.iter().any(|it| it.as_ptr() == Arc::as_ptr(load))
+    }
+
+    pub(super) fn file(&mut self, block_id: u64) -> Option<Arc<dyn File>> {
+        let open = self.files.get_mut(&block_id)?;
+        open.was_used = true;
+        Some(open.value.file.clone())
+    }
+
+    pub(super) fn keep_file(
+        &mut self,
+        block_id: u64,
+        file: Arc<dyn File>,
+        take_slot: impl FnOnce() -> Option<FileSlot>,
+    ) {
+        if self.files.contains_key(&block_id) {
+            return;
+        }
+        let _slot = match self.files.len() < OWN_FILES_MAX {
+            true => None,
+            false => take_slot().or_else(|| self.files.pop_first()?.1.value._slot),
+        };
+        let value = OpenFile { file, _slot };
+        self.files.insert(
+            block_id,
+            Used {
+                value,
+                was_used: true,
+            },
+        );
+    }
+
+    /// Keeps a chunk, in place of the one that it continues.
+    pub(super) fn keep_chunk(&mut self, chunk: Chunk) {
+        let mut bytes = chunk.bytes.len();
+        self.chunks.truncate(CHUNKS_MAX - 1);
+        self.chunks.retain(|old| {
+            let is_continued = old.block_id == chunk.block_id
+                && (old.start..=old.range().end).contains(&chunk.start);
+            if !is_continued {
+                bytes += old.bytes.len();
+            }
+            !is_continued && bytes <= CHUNKS_BYTES_MAX
+        });
+        self.chunks.push_front(chunk);
+    }
+
+    pub(super) fn keep_written(&mut self, chunk: Chunk) {
+        if self.position.is_some() || !self.chunks.is_empty() {
+            self.chunks.truncate(WRITTEN_CHUNKS_MAX - 1);
+            self.chunks.push_front(chunk);
+        }
+    }
+
+    /// False if the frame was cached already.
+    pub(super) fn keep_frame(&mut self, value: Chunk) -> bool {
+        self.frames
+            .insert(
+                value.key(),
+                Used {
+                    value,
+                    was_used: false,
+                },
+            )
+            .is_none()
+    }
+
+    /// Drops a frame, unless it `may_stay` and was used since the last attempt. True if it is gone.
+    pub(super) fn evict(&mut self, key: Key, may_stay: bool) -> bool {
+        let frame = self.frames.get_mut(&key);
+        let stays = may_stay && frame.is_some_and(|frame| mem::take(&mut frame.was_used));
+        if !stays {
+            self.frames.remove(&key);
+        }
+        !stays
+    }
+
+    pub(super) fn drop_content(&mut self, block_id: u64) {
+        self.chunks.retain(|chunk| chunk.block_id != block_id);
+        let of_block = (block_id, 0)..=(block_id, u32::MAX);
+        self.frames.extract_if(of_block, |_, _| true).for_each(drop);
+    }
+
+    pub(super) fn forget(&mut self, block_id: u64) {
+        self.drop_content(block_id);
+        self.files.remove(&block_id);
+        self.loads
+            .retain(|load| load.upgrade().is_some_and(|it| it.block_id != block_id));
+    }
+
+    pub(super) fn relax(&mut self) {
+        self.files.retain(|_, open| mem::take(&mut open.was_used));
+        self.loads.retain(|load| load.strong_count() > 0);
+        if self.position.take().is_none() {
+            self.chunks = VecDeque::new();
+            self.frames.clear();
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The limits on decoded frames and open files that all stores of a broker share.
+//!
+//! Each store holds its own frames, so a hit takes no shared lock. Eviction is by the CLOCK algorithm.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use super::buffers::{Buffers, FileSlot, Key};
+
+/// Segment files that stay open for reading, besides each store's own.
+const SHARED_FILES_MAX: usize = 512;
+/// The bookkeeping of a frame.
+const ENTRY_BYTES: usize = 192;
+/// Recently used frames that one admission passes over.
+const SECOND_CHANCES_MAX: usize = 64;
+const DEFAULT_LIMIT_BYTES: usize = 512 << 10;
+
+/// Caches the decrypted and decompressed frames of the stores that [share](crate::FileStore::share_cache) it.
+pub struct ReadCache {
+    limit_bytes: usize,
+    /// Locked before any store's buffers.
+    clock: Mutex<Clock>,
+    files: FileSlot,
+}
+
+/// A frame that its store has dropped counts until its turn comes.
+#[derive(Default)]
+struct Clock {
+    entries: VecDeque<Entry>,
+    size_bytes: usize,
+}
+
+struct Entry {
+    owner: Weak<Mutex<Buffers>>,
+    key: Key,
+    size_bytes: usize,
+}
+
+impl Default for ReadCache {
+    fn default() -> Self {
+        ReadCache::new(DEFAULT_LIMIT_BYTES)
+    }
+}
+
+impl ReadCache {
+    pub fn new(limit_bytes: usize) -> ReadCache {
+        ReadCache {
+            limit_bytes,
+            clock: Mutex::default(),
+            files: FileSlot::default(),
+        }
+    }
+
+    pub(super) fn file_slot(&self) -> Option<FileSlot> {
+        (Arc::strong_count(&self.files) <= SHARED_FILES_MAX).then(|| self.files.clone())
+    }
+
+    /// Counts a frame that `owner` has just kept, and evicts frames down to the limit.
+    pub(super) fn admit(&self, owner: &Arc<Mutex<Buffers>>, key: Key, content_bytes: usize) {
+        let (owner, size_bytes) = (Arc::downgrade(owner), content_bytes + ENTRY_BYTES);
+        let mut clock = self.clock.lock();
+        clock.size_bytes += size_bytes;
+        clock.entries.push_back(Entry {
+            owner,
+            key,
+            size_bytes,
+        });
+        let mut chances = SECOND_CHANCES_MAX.min(clock.entries.len() / 2);
+        while clock.size_bytes > self.limit_bytes
+            && let Some(entry) = clock.entries.pop_front()
+        {
+            let owner = entry.owner.upgrade();
+            if owner.is_none_or(|owner| owner.lock().evict(entry.key, chances > 0)) {
+                clock.size_bytes -= entry.size_bytes;
+            } else {
+                chances -= 1;
+                clock.entries.push_back(entry);
+            }
+        }
+    }
+}

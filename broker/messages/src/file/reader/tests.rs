@@ -1,0 +1,92 @@
+use storage::fs::{SimFs, SimOp};
+
+use super::*;
+use crate::tests::{open, open_encrypted, put, repack};
+use crate::{Compression, FileStore, MessageStore};
+
+const MESSAGES: u64 = 600;
+
+fn filled(mut store: FileStore) -> FileStore {
+    (1..=MESSAGES).for_each(|seq| put(&mut store, seq, "a"));
+    store.checkpoint(b"").unwrap();
+    store
+}
+
+fn cold(store: &FileStore, seq: u64) -> ColdRead {
+    match without_waiting(|| store.get(seq)) {
+        Err(Error::Cold(read)) => *read,
+        other => panic!("not cold: {other:?}"),
+    }
+}
+
+/// Reads all messages, none after its predecessor. Returns the number of file reads.
+fn read_scattered(fs: &SimFs, store: &FileStore) -> u64 {
+    let before = fs.counters().reads;
+    for seq in (0..MESSAGES).map(|n| n * 77 % MESSAGES + 1) {
+        assert_eq!(
+            store.get(seq).unwrap().unwrap().payload,
+            format!("payload {seq}")
+        );
+    }
+    fs.counters().reads - before
+}
+
+#[test]
+fn readers_share_a_cold_read_whose_result_outlasts_the_buffers() {
+    let fs = SimFs::new(1);
+    let mut store = filled(open(&fs));
+    let before = fs.counters().reads;
+    let reads = [cold(&store, 5), cold(&store, 5)];
+    assert_eq!(fs.counters().reads, before);
+    let _loaded = reads.map(ColdRead::run);
+    (0..2).for_each(|_| store.relax());
+    assert!(without_waiting(|| store.get(5)).unwrap().is_some());
+    assert_eq!(fs.counters().reads, before + 1);
+}
+
+#[test]
+fn a_cold_read_that_fails_or_is_outdated_corrupts_nothing() {
+    let fs = SimFs::new(1);
+    let mut store = filled(open(&fs));
+    fs.fail_next(SimOp::Open);
+    let _failed = cold(&store, 5).run();
+    assert!(without_waiting(|| store.get(5)).unwrap().is_some());
+
+    let outdated = cold(&store, 50);
+    repack(&mut store, Compression::S2);
+    (0..3).for_each(|_| store.checkpoint(b"").unwrap());
+    let _outdated = outdated.run();
+    read_scattered(&fs, &store);
+    assert!(store.damaged().is_empty());
+}
+
+#[test]
+fn a_search_by_time_does_not_skip_cold_messages() {
+    let fs = SimFs::new(1);
+    let (store, mut loaded) = (filled(open(&fs)), Vec::new());
+    fs.disable_page_cache();
+    assert_eq!(without_waiting(|| store.first_time_ns()), 1_000_000_000);
+    let found = loop {
+        match without_waiting(|| store.seq_at_time(123_000_000_000)) {
+            Err(Error::Cold(read)) => loaded.push(read.run()),
+            found => break found.unwrap(),
+        }
+    };
+    assert!(found == 123 && !loaded.is_empty());
+}
+
+#[test]
+fn stores_share_a_bounded_cache_of_frames() {
+    // Room for the frames of one store.
+    let cache = Arc::new(ReadCache::new(100 << 10));
+    let [(fs, store), (other_fs, other)] = [1, 2].map(|seed| {
+        let fs = SimFs::new(seed);
+        let mut store = filled(open_encrypted(&fs, "key", None, 1));
+        store.share_cache(cache.clone());
+        (fs, store)
+    });
+    assert!(read_scattered(&fs, &store) > 0);
+    assert_eq!(read_scattered(&fs, &store), 0);
+    read_scattered(&other_fs, &other);
+    assert!(read_scattered(&fs, &store) > 0);
+}
