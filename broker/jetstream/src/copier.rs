@@ -25,6 +25,7 @@ mod predecessor;
 mod request;
 #[cfg(test)]
 mod restore_tests;
+mod setup;
 mod stall;
 #[cfg(test)]
 mod tests;
@@ -35,8 +36,6 @@ use crate::api::source::SourceInfo;
 use crate::command::{
     Copied, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES, Mark, OriginNote,
 };
-use crate::config::source::short_hash;
-use crate::config::{StreamConfig, StreamSource};
 use crate::consumer::status;
 use crate::error::ApiError;
 use crate::stream::Position;
@@ -48,6 +47,7 @@ use message::Kind;
 use origin::Knowledge;
 use patience::Patience;
 use predecessor::{Earlier, Owed};
+pub use setup::Setup;
 use stall::Stall;
 
 /// The header of a request for a consumer that stays within one account of one JetStream system.
@@ -62,77 +62,6 @@ const RETRY_NS: (i64, i64) = (250_000_000, 10_000_000_000);
 const INACTIVE_NS: i64 = 10_000_000_000;
 /// Most bytes that wait to be handed out. Beyond it the origin is not told to go on.
 const MAX_WAITING_BYTES: usize = 64 * 1024 * 1024;
-
-/// Who copies.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Setup {
-    pub account: String,
-    /// JetStream's domain here; empty if it has none.
-    pub domain: String,
-    pub stream: String,
-    pub source: StreamSource,
-    /// The stream is a mirror of the origin.
-    pub is_mirror: bool,
-    /// Another source of the stream has an origin of the same name.
-    pub is_repeated: bool,
-}
-
-impl Setup {
-    /// One for each origin of a stream, in the order of its configuration.
-    pub fn all(account: &str, domain: &str, config: &StreamConfig) -> Vec<Setup> {
-        let mirror = config.mirror.iter().map(|source| (source, true));
-        let origins = mirror.chain(config.sources.iter().map(|source| (source, false)));
-        let setups = origins.map(|(source, is_mirror)| {
-            let of_this_name = config.sources.iter().filter(|s| s.name == source.name);
-            Setup {
-                account: account.to_owned(),
-                domain: domain.to_owned(),
-                stream: config.name.clone(),
-                source: source.clone(),
-                is_mirror,
-                is_repeated: of_this_name.count() > 1,
-            }
-        });
-        setups.collect()
-    }
-
-    /// Whether the origin is in another domain or account.
-    pub fn is_external(&self) -> bool {
-        self.source.external.is_some()
-    }
-
-    /// The subject of a call of the origin's API.
-    pub fn api_subject(&self, call: &str) -> String {
-        match &self.source.external {
-            Some(external) if !external.api.is_empty() => {
-                format!("{}.{call}", external.api.trim_end_matches('.'))
-            }
-            _ => format!("$JS.API.{call}"),
-        }
-    }
-
-    /// The subject on which the origin is asked to deliver.
-    pub fn request_subject(&self) -> String {
-        request::subject(self, &self.consumer_name())
-    }
-
-    /// The name of the consumer that the origin is asked for. It never changes, so that an origin that
-    /// keeps the consumer knows it again.
-    pub fn consumer_name(&self) -> String {
-        let mut id = format!("{} {}", self.stream, self.account);
-        if !self.domain.is_empty() {
-            id = format!("{id} {}", self.domain);
-        }
-        let mut hash = short_hash(id.as_bytes());
-        if self.is_mirror {
-            return format!("JS_MIRROR_{hash}");
-        }
-        if self.is_repeated {
-            hash = format!("{hash} {}", self.source.key());
-        }
-        format!("JS_SRC_{}", short_hash(hash.as_bytes()))
-    }
-}
 
 /// Something to send.
 #[derive(Clone, Debug, PartialEq)]
@@ -491,37 +420,6 @@ impl Copier {
         if self.lag == 0 {
             self.settle_owed();
         }
-    }
-
-    /// Judges an origin in doubt by the sequence and time of a message, and by how far it has been read.
-    fn compare(
-        &mut self,
-        now_ns: i64,
-        mut doubt: Doubt,
-        message: Option<(u64, i64)>,
-        reached: u64,
-    ) {
-        if let Some((seq, time_ns)) = message {
-            if doubt.is_contradicted_by(self.trace, seq, time_ns) {
-                self.fork(time_ns);
-                self.error = Some(self.diverged());
-                return self.retry(now_ns);
-            }
-            doubt.is_credible |= doubt.is_answered_by(self.trace, seq, time_ns);
-            self.doubt = Some(doubt);
-        }
-        if reached < self.handed.seq {
-            return;
-        }
-        if doubt.is_credible {
-            (self.doubt, self.error, self.retry_ns) = (None, None, RETRY_NS.0);
-            // The note also stores the origin's identity, while the proof is still there.
-            (self.mark, self.is_mark_due) = (None, true);
-        } else {
-            self.error = Some(self.diverged());
-        }
-        // Only a start by sequence is sure to skip nothing.
-        self.retry(now_ns);
     }
 
     fn unstall(&mut self) {

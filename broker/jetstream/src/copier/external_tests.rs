@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::patience::{ANSWER_NS, SILENCE_NS};
 use super::*;
-use crate::config::{External, SourceConsumer};
+use crate::config::{External, SourceConsumer, StreamSource};
 
 const CREATE: &str = "$JS.hub.API.CONSUMER.CREATE.O";
 const INFO: &str = "$JS.hub.API.STREAM.INFO.O";

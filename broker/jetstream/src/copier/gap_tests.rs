@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::api::source::Gap;
 use crate::command::{Action, Command};
+use crate::config::{StreamConfig, StreamSource};
 use crate::stream::StreamMachine;
 
 /// A copy of the origin `O`, with a leader that can be replaced.

@@ -3,6 +3,8 @@
 //! The origin is then read from the time of the mirror's last message up to the mirror's position. A newer message under a
 //! copied sequence disproves the history. The lack of one proves nothing, because the origin may have removed it.
 
+use super::{Copier, RETRY_NS};
+
 /// What a mirror has copied.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Trace {
@@ -37,5 +39,38 @@ impl Doubt {
         let is_last = time_ns == trace.stored_ns && seq >= trace.held.unwrap_or(0);
         let is_inherited = (trace.stored_ns..self.inherited_before_ns).contains(&time_ns);
         is_last || seq >= trace.position && is_inherited
+    }
+}
+
+impl Copier {
+    /// Judges an origin in doubt by the sequence and time of a message, and by how far it has been read.
+    pub(super) fn compare(
+        &mut self,
+        now_ns: i64,
+        mut doubt: Doubt,
+        message: Option<(u64, i64)>,
+        reached: u64,
+    ) {
+        if let Some((seq, time_ns)) = message {
+            if doubt.is_contradicted_by(self.trace, seq, time_ns) {
+                self.fork(time_ns);
+                self.error = Some(self.diverged());
+                return self.retry(now_ns);
+            }
+            doubt.is_credible |= doubt.is_answered_by(self.trace, seq, time_ns);
+            self.doubt = Some(doubt);
+        }
+        if reached < self.handed.seq {
+            return;
+        }
+        if doubt.is_credible {
+            (self.doubt, self.error, self.retry_ns) = (None, None, RETRY_NS.0);
+            // The note also stores the origin's identity, while the proof is still there.
+            (self.mark, self.is_mark_due) = (None, true);
+        } else {
+            self.error = Some(self.diverged());
+        }
+        // Only a start by sequence is sure to skip nothing.
+        self.retry(now_ns);
     }
 }

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::command::{Action, Command};
+use crate::config::{StreamConfig, StreamSource};
 use crate::stream::StreamMachine;
 use crate::timestamp::Timestamp;
 

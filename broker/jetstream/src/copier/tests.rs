@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::config::{SourceConsumer, StreamConfig, SubjectTransform};
+use crate::config::{SourceConsumer, StreamConfig, StreamSource, SubjectTransform};
 use crate::stream::StreamMachine;
 use crate::{Command, command::Action};
 use messages::{Filters, MemoryStore};

@@ -1,0 +1,76 @@
+//! Which stream copies which origin, and the names that follow from that.
+
+use super::request;
+use crate::config::source::short_hash;
+use crate::config::{StreamConfig, StreamSource};
+
+/// Who copies.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Setup {
+    pub account: String,
+    /// JetStream's domain here; empty if it has none.
+    pub domain: String,
+    pub stream: String,
+    pub source: StreamSource,
+    /// The stream is a mirror of the origin.
+    pub is_mirror: bool,
+    /// Another source of the stream has an origin of the same name.
+    pub is_repeated: bool,
+}
+
+impl Setup {
+    /// One for each origin of a stream, in the order of its configuration.
+    pub fn all(account: &str, domain: &str, config: &StreamConfig) -> Vec<Setup> {
+        let mirror = config.mirror.iter().map(|source| (source, true));
+        let origins = mirror.chain(config.sources.iter().map(|source| (source, false)));
+        let setups = origins.map(|(source, is_mirror)| {
+            let of_this_name = config.sources.iter().filter(|s| s.name == source.name);
+            Setup {
+                account: account.to_owned(),
+                domain: domain.to_owned(),
+                stream: config.name.clone(),
+                source: source.clone(),
+                is_mirror,
+                is_repeated: of_this_name.count() > 1,
+            }
+        });
+        setups.collect()
+    }
+
+    /// Whether the origin is in another domain or account.
+    pub fn is_external(&self) -> bool {
+        self.source.external.is_some()
+    }
+
+    /// The subject of a call of the origin's API.
+    pub fn api_subject(&self, call: &str) -> String {
+        match &self.source.external {
+            Some(external) if !external.api.is_empty() => {
+                format!("{}.{call}", external.api.trim_end_matches('.'))
+            }
+            _ => format!("$JS.API.{call}"),
+        }
+    }
+
+    /// The subject on which the origin is asked to deliver.
+    pub fn request_subject(&self) -> String {
+        request::subject(self, &self.consumer_name())
+    }
+
+    /// The name of the consumer that the origin is asked for. It never changes, so that an origin that
+    /// keeps the consumer knows it again.
+    pub fn consumer_name(&self) -> String {
+        let mut id = format!("{} {}", self.stream, self.account);
+        if !self.domain.is_empty() {
+            id = format!("{id} {}", self.domain);
+        }
+        let mut hash = short_hash(id.as_bytes());
+        if self.is_mirror {
+            return format!("JS_MIRROR_{hash}");
+        }
+        if self.is_repeated {
+            hash = format!("{hash} {}", self.source.key());
+        }
+        format!("JS_SRC_{}", short_hash(hash.as_bytes()))
+    }
+}
