@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use crate::config::StreamConfig;
 use crate::consumer::{ConsumerConfig, Progress, State};
+use crate::lineage::Lineage;
 
 /// Most messages in one publish command.
 pub const MAX_BATCH_MESSAGES: usize = 512;
@@ -93,6 +94,8 @@ pub enum Action {
     ConsumerProgress(Vec<ConsumerProgress>),
     /// Nothing but the time: lets messages expire on an idle stream.
     Tick,
+    /// The next sequences belong to the [epoch](crate::lineage) with this ID. Needs feature level 3.
+    BeginEpoch(u64),
     /// The leader's clock has stepped. Needs feature level 3.
     SetClock {
         /// The clock minus stream time.
@@ -143,6 +146,8 @@ pub struct Copied {
 /// What a leader has learned about an origin, besides its messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OriginNote {
+    /// The history of the messages that follow. A source goes back to where that left the one before.
+    Lineage(Option<Lineage>),
     /// Replaces the mark.
     Mark(Option<Mark>),
     /// The stream with this identity was replaced before the sequences in `after + 1..=up_to` were copied.

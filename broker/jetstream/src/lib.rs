@@ -20,6 +20,7 @@ pub mod fast;
 pub mod invariant;
 pub mod json;
 pub mod level;
+pub mod lineage;
 pub mod rate_limit;
 pub mod read;
 pub mod registry;

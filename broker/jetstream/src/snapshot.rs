@@ -18,6 +18,8 @@ use serde::{Deserialize, Serialize};
 use stream_snapshot::{Entry, RETAINED_ENTRY, SequenceSet};
 
 use crate::api::stream::{InfoRequest, StreamState};
+use crate::config::StreamConfig;
+use crate::stream::lineages::{history_keys, origin_key};
 use crate::stream::{Position, StreamMachine};
 
 pub use restoring::{RestoreError, Restoring};
@@ -42,9 +44,11 @@ struct StateFile<'a> {
     /// An extension, which nats-server ignores.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     weir_positions: Vec<SourcePosition>,
+    /// Another one. Unlike the positions, it holds for a backup that is restored only in part.
+    weir_lineage: Vec<SourcePosition>,
 }
 
-/// How far a source was copied. Its last message says so too, but the stream may have removed that.
+/// An entry among a stream's positions. A source's last message has its position too, but the stream may have removed that.
 #[derive(Debug, Serialize, Deserialize)]
 struct SourcePosition {
     source: String,
@@ -53,11 +57,10 @@ struct SourcePosition {
 }
 
 impl SourcePosition {
-    fn all(stream: &StreamMachine) -> Vec<SourcePosition> {
-        let positions = stream.config().sources.iter().filter_map(|source| {
-            let source = source.key();
-            let Position { seq, identity } = stream.position(&source);
-            (seq > 0).then_some(SourcePosition {
+    fn all(stream: &StreamMachine, keys: Vec<String>) -> Vec<SourcePosition> {
+        let positions = keys.into_iter().filter_map(|source| {
+            let Position { seq, identity } = stream.position_entry(&source)?;
+            Some(SourcePosition {
                 source,
                 seq,
                 identity,
@@ -65,6 +68,12 @@ impl SourcePosition {
         });
         positions.collect()
     }
+}
+
+/// The entries that say how far the sources were copied.
+fn position_keys(config: &StreamConfig) -> Vec<String> {
+    let sources = config.sources.iter().map(|source| source.key());
+    sources.flat_map(|key| [origin_key(&key), key]).collect()
 }
 
 /// What a backup begins with, as it was at one moment, and which messages follow.
@@ -92,7 +101,8 @@ impl Contents {
         state.consumer_count = files.len();
         let file = StateFile {
             state: &state,
-            weir_positions: SourcePosition::all(stream),
+            weir_positions: SourcePosition::all(stream, position_keys(stream.config())),
+            weir_lineage: SourcePosition::all(stream, history_keys(stream.config())),
         };
         files.push_front(text_entry(STATE_FILE.to_owned(), now_ns, &file));
         state.consumer_count = stream.consumers().public_len();

@@ -27,6 +27,7 @@ mod gaps;
 mod headers;
 mod invariants;
 mod limits;
+pub(crate) mod lineages;
 mod manage;
 mod publish;
 mod rehearse;
@@ -102,6 +103,8 @@ pub struct StreamMachine {
     begins_at_one: bool,
     /// The last sequence after the last command; 0 if none was applied to this store.
     checked_last_seq: u64,
+    /// Where the configuration has each source, by its key.
+    source_indexes: BTreeMap<String, usize>,
     transform: Option<Transform>,
     republish: Option<Transform>,
 }
@@ -134,10 +137,11 @@ impl StreamMachine {
             batches: Batches::default(),
             restoration: Restoration::Complete,
             checked_last_seq: 0,
+            source_indexes: BTreeMap::new(),
             transform: None,
             republish: None,
         };
-        machine.prepare_transforms();
+        machine.index_config();
         machine
     }
 
@@ -154,6 +158,10 @@ impl StreamMachine {
     ) -> Result<(), ApplyError> {
         let before = self.check_before(index)?;
         self.applied_index = index;
+        if let Action::BeginEpoch(id) = command.action {
+            // First, because expiry and schedules store messages.
+            self.begin_epoch(id);
+        }
         self.follow_time(command)?;
         let mut changes = Changes::default();
         if self.is_complete() {
@@ -184,6 +192,7 @@ impl StreamMachine {
                 self.consumer_progress(progress, &mut changes, effects)?
             }
             Action::Tick => {}
+            Action::BeginEpoch(_) => effects.push(Effect::Answered(Ok(Answer::EpochBegun))),
             Action::SetClock { .. } => effects.push(Effect::ClockSet),
             action => {
                 let outcome = self.manage(action, &mut changes, effects)?;
@@ -351,8 +360,10 @@ impl StreamMachine {
         Ok(())
     }
 
-    fn prepare_transforms(&mut self) {
+    fn index_config(&mut self) {
         let config = &self.config;
+        let keys = config.sources.iter().map(|source| source.key());
+        self.source_indexes = keys.zip(0..).collect();
         // Validation made both possible, and an impossible one would rewrite nothing.
         self.transform = config
             .subject_transform

@@ -15,7 +15,8 @@ use stream_snapshot::{BackupReader, BackupWriter, Entry, Item, RETAINED_ENTRY, S
 
 use crate::account::StreamInfo;
 use crate::format::{
-    CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, POSITIONS_FIELD, STATE_ENTRY, Segment, Stream,
+    CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, LINEAGE_FIELD, POSITIONS_FIELD, STATE_ENTRY, Segment,
+    Stream,
 };
 use crate::repository::Uploads;
 use crate::{Account, Repository};
@@ -75,6 +76,7 @@ impl Stored {
 struct Files {
     consumers: Vec<(String, Box<RawValue>)>,
     positions: Value,
+    lineage: Value,
 }
 
 enum Outcome {
@@ -167,6 +169,7 @@ async fn finish(
     Files {
         consumers,
         positions,
+        lineage,
     }: Files,
     uploads: &mut Uploads,
 ) -> Result<Stream> {
@@ -186,6 +189,7 @@ async fn finish(
         consumers,
         live,
         positions,
+        lineage,
     })?;
     Ok(Stream {
         account: account.name.clone(),
@@ -367,6 +371,7 @@ impl Seen {
             );
             let state: Value = serde_json::from_slice(&entry.payload).context("invalid state")?;
             self.files.positions = state[POSITIONS_FIELD].clone();
+            self.files.lineage = state[LINEAGE_FIELD].clone();
         }
         Ok(())
     }

@@ -31,6 +31,8 @@ pub(crate) const STATE_ENTRY: &str = "state.json";
 pub(crate) const CONSUMER_ENTRIES: &str = "consumers/";
 /// The field of the state entry that has [`Index::positions`].
 pub(crate) const POSITIONS_FIELD: &str = "weir_positions";
+/// The same for [`Index::lineage`].
+pub(crate) const LINEAGE_FIELD: &str = "weir_lineage";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Manifest {
@@ -129,6 +131,9 @@ pub(crate) struct Index {
     /// How far the stream had copied its sources, as Weir's snapshots say.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub positions: Value,
+    /// The epochs by which mirrors and sources recognize the stream, or those that a mirror has copied.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub lineage: Value,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use stream_snapshot::{BackupReader, BackupWriter, Entry, Item, SequenceSet};
 
 use crate::format::{
-    CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, POSITIONS_FIELD, STATE_ENTRY, Stream,
+    CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, LINEAGE_FIELD, POSITIONS_FIELD, STATE_ENTRY, Stream,
 };
 use crate::{Account, Repository};
 
@@ -79,6 +79,9 @@ pub(crate) async fn replay(
     state["consumer_count"] = index.consumers.len().into();
     if let Some(positions) = positions(stream, index, last_seq) {
         state[POSITIONS_FIELD] = positions.clone();
+    }
+    if !index.lineage.is_null() {
+        state[LINEAGE_FIELD] = index.lineage.clone();
     }
     sender
         .file(STATE_ENTRY.to_owned(), state.to_string())

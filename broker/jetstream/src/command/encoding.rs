@@ -12,6 +12,7 @@ use super::{
 use crate::codec::{Damaged, Reader, Writer};
 use crate::consumer::{ConsumerConfig, Progress, State};
 use crate::level;
+use crate::lineage::Lineage;
 
 /// Largest subject, header block or payload in a command: the broker's largest `max_payload`.
 pub const MAX_FIELD_BYTES: usize = 64 * 1024 * 1024;
@@ -42,10 +43,12 @@ const SET_CLOCK: u8 = 17;
 const SET_ASSIGNMENT_VERSION: u8 = 18;
 const COPY_GAP: u8 = 19;
 const COPY_NOTE: u8 = 20;
+const BEGIN_EPOCH: u8 = 21;
 
 const NOTE_NO_MARK: u8 = 1;
 const NOTE_MARK: u8 = 2;
 const NOTE_LOST: u8 = 3;
+const NOTE_LINEAGE: u8 = 4;
 
 const RESTORE_BEGIN: u8 = 1;
 const RESTORE_CONSUMER: u8 = 2;
@@ -161,6 +164,7 @@ impl Action {
             Action::DeleteConsumer { .. } => DELETE_CONSUMER,
             Action::ConsumerProgress(_) => CONSUMER_PROGRESS,
             Action::Tick => TICK,
+            Action::BeginEpoch(_) => BEGIN_EPOCH,
             Action::SetClock { .. } => SET_CLOCK,
             Action::Restore(_) => RESTORE,
         }
@@ -213,6 +217,7 @@ fn write_action(out: &mut Writer, action: &Action) {
             }
         }
         Action::Tick => {}
+        Action::BeginEpoch(id) => out.u64(*id),
         Action::SetClock {
             offset_ns,
             doubt_ns,
@@ -261,6 +266,7 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
         },
         CONSUMER_PROGRESS => Action::ConsumerProgress(read_progress(input)?),
         TICK => Action::Tick,
+        BEGIN_EPOCH => Action::BeginEpoch(input.u64("epoch")?),
         SET_CLOCK => Action::SetClock {
             offset_ns: input.i64("clock offset")?,
             doubt_ns: input.i64("clock doubt")?,
@@ -320,6 +326,10 @@ fn write_copied(out: &mut Writer, copied: &Copied) {
     write_copies(out, &copied.messages);
     match &copied.note {
         None => {}
+        Some(OriginNote::Lineage(lineage)) => {
+            out.u8(NOTE_LINEAGE);
+            out.option(lineage.as_ref(), |out, it| out.str(&it.to_string()));
+        }
         Some(OriginNote::Mark(None)) => out.u8(NOTE_NO_MARK),
         Some(OriginNote::Mark(Some(mark))) => {
             out.u8(NOTE_MARK);
@@ -412,6 +422,9 @@ fn read_copied(kind: u8, input: &mut Reader) -> Result<Copied, Damaged> {
 
 fn read_note(input: &mut Reader) -> Result<OriginNote, Damaged> {
     Ok(match input.u8("note kind")? {
+        NOTE_LINEAGE => OriginNote::Lineage(input.option("lineage", |input| {
+            Lineage::parse(&read_name(input)?).ok_or_else(|| input.damaged("lineage"))
+        })?),
         NOTE_NO_MARK => OriginNote::Mark(None),
         NOTE_MARK => OriginNote::Mark(Some(Mark {
             seq: input.u64("mark sequence")?,

@@ -59,6 +59,9 @@ fn every_command_is_read_back() {
             is_gap: true,
             ..Copied::default()
         }),
+        Action::BeginEpoch(u64::MAX),
+        noted(OriginNote::Lineage(None)),
+        noted(OriginNote::Lineage(Lineage::parse("one 1:0 2:7"))),
         noted(OriginNote::Mark(None)),
         noted(OriginNote::Mark(Some(Mark { seq: 1, time_ns: 2 }))),
         noted(OriginNote::Lost {

@@ -9,16 +9,16 @@ use stream_snapshot::{Entry, Item};
 use wire::{Escaped, Field};
 
 use super::consumer::{ConsumerFile, Delivered};
-use super::{CONSUMERS, STATE_FILE, SourcePosition};
+use super::{CONSUMERS, STATE_FILE, SourcePosition, position_keys};
 use crate::ApiError;
 use crate::command::{CopiedMessage, Publish, Restore};
 use crate::config::{Retention, StreamConfig};
 use crate::consumer::{ConsumerConfig, CreateLimits, StreamFacts, validate_create};
+use crate::lineage::{Lineage, TEXT_BYTES_MAX};
+use crate::stream::lineages::{OWN_KEY, history_keys};
 
 /// Highest sequence a stream can have, so that counting on never overflows.
 const SEQ_MAX: u64 = i64::MAX as u64;
-/// Of an origin's identity, as when the origin names it.
-const IDENTITY_BYTES_MAX: usize = 1024;
 
 /// Why a backup is no stream.
 #[derive(Debug, thiserror::Error)]
@@ -61,6 +61,7 @@ struct Held {
     last_seq: u64,
     consumer_count: u64,
     weir_positions: Vec<SourcePosition>,
+    weir_lineage: Vec<SourcePosition>,
 }
 
 /// A stream on its way out of a backup.
@@ -135,15 +136,28 @@ impl Restoring {
 
     /// The positions of the sources that the stream still has. They follow the messages, whose headers have earlier ones.
     pub fn positions(&self) -> Vec<Restore> {
-        let mut keys: BTreeSet<String> = self.config.sources.iter().map(|it| it.key()).collect();
         let saved = self.held.iter().flat_map(|held| &held.weir_positions);
-        let kept = saved.filter(|it| keys.remove(&it.source));
-        let parts = kept.map(|it| Restore::Position {
-            source: it.source.clone(),
-            seq: it.seq,
-            identity: it.identity.clone(),
-        });
-        parts.collect()
+        restored_entries(saved, position_keys(&self.config))
+    }
+
+    /// Which history the restored messages belong to. Later ones belong to the epoch with this ID.
+    pub fn lineage(&self, epoch_id: u64) -> Vec<Restore> {
+        let Some(held) = &self.held else {
+            return Vec::new();
+        };
+        let mut parts = restored_entries(held.weir_lineage.iter(), history_keys(&self.config));
+        for part in &mut parts {
+            if let Restore::Position {
+                source, identity, ..
+            } = part
+                && source == OWN_KEY
+                && let Some(mut lineage) = Lineage::parse(identity)
+            {
+                lineage.begin_epoch(epoch_id, held.last_seq.max(self.last_seq));
+                *identity = lineage.to_string();
+            }
+        }
+        parts
     }
 
     /// What is left to do when the archive has ended.
@@ -247,14 +261,33 @@ impl Restoring {
     }
 }
 
+fn restored_entries<'a>(
+    saved: impl Iterator<Item = &'a SourcePosition>,
+    keys: Vec<String>,
+) -> Vec<Restore> {
+    let mut keys = BTreeSet::from_iter(keys);
+    let kept = saved.filter(|it| keys.remove(&it.source));
+    let parts = kept.map(|it| Restore::Position {
+        source: it.source.clone(),
+        seq: it.seq,
+        identity: it.identity.clone(),
+    });
+    parts.collect()
+}
+
 fn state(entry: &Entry) -> Result<Held, RestoreError> {
     if entry.name != STATE_FILE {
         return Err(RestoreError::NoState);
     }
     let held: Held = serde_json::from_slice(&entry.payload).map_err(RestoreError::State)?;
     let is_possible =
-        |it: &SourcePosition| it.seq <= SEQ_MAX && it.identity.len() <= IDENTITY_BYTES_MAX;
-    if !held.weir_positions.iter().all(is_possible) {
+        |it: &SourcePosition| it.seq <= SEQ_MAX && it.identity.len() <= TEXT_BYTES_MAX;
+    if !held
+        .weir_positions
+        .iter()
+        .chain(&held.weir_lineage)
+        .all(is_possible)
+    {
         return Err(RestoreError::Impossible("invalid position of a source"));
     }
     let next_seq = held.last_seq.checked_add(1).filter(|seq| *seq <= SEQ_MAX);

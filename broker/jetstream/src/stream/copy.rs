@@ -13,6 +13,7 @@ use super::dedupe::message_id;
 use super::effect::{Changes, Effect};
 use super::gaps::GAP_PREFIX;
 use super::headers::{self, PublishHeaders};
+use super::lineages::OWN_KEY;
 use super::publish::{Origin, Refusal, Rollup};
 use super::republish::Place;
 use crate::codec::{Damaged, Reader, Writer};
@@ -53,7 +54,7 @@ impl StreamMachine {
         position
     }
 
-    fn is_mirror_of(&self, source: &str) -> bool {
+    pub(super) fn is_mirror_of(&self, source: &str) -> bool {
         let mirror = self.config.mirror.as_ref();
         mirror.is_some_and(|mirror| mirror.key() == source)
     }
@@ -75,12 +76,7 @@ impl StreamMachine {
         });
         let stalled = if self.is_mirror_of(&copied.source) {
             self.copy_mirrored(copied, changes, effects)?
-        } else if self
-            .config
-            .sources
-            .iter()
-            .any(|source| source.key() == copied.source)
-        {
+        } else if self.source_indexes.contains_key(&copied.source) {
             self.copy_sourced(copied, changes, effects)?
         } else {
             return Ok(());
@@ -254,10 +250,11 @@ impl StreamMachine {
         if self.copied.len() <= MAX_POSITIONS {
             return;
         }
-        let sources = self.config.sources.iter();
-        let keys: Vec<String> = sources.map(|source| source.key()).collect();
         self.copied.retain(|key, _| {
-            keys.contains(key) || key.starts_with(SENDER_PREFIX) || key.starts_with(GAP_PREFIX)
+            self.source_indexes.contains_key(key)
+                || key == OWN_KEY
+                || key.starts_with(SENDER_PREFIX)
+                || key.starts_with(GAP_PREFIX)
         });
     }
 

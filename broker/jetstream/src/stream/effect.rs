@@ -82,6 +82,8 @@ pub enum Answer {
     ConsumerDeleted,
     /// The message ids are in the duplicate window.
     IdsRemembered,
+    /// The stream is in the epoch.
+    EpochBegun,
     /// The sender's dead letters up to this number are stored; `refused` says why the next is not.
     DeadLettersStored {
         through: u64,

@@ -194,6 +194,7 @@ impl StreamMachine {
                 _ => input.u8("beginning")? != 0,
             },
             checked_last_seq: 0,
+            source_indexes: BTreeMap::new(),
             transform: None,
             republish: None,
         };
@@ -201,7 +202,7 @@ impl StreamMachine {
             machine.read_tagged_field(&mut input)?;
         }
         input.finish("end of stream state")?;
-        machine.prepare_transforms();
+        machine.index_config();
         Ok(machine)
     }
 }

@@ -11,7 +11,7 @@ use crate::config::StreamConfig;
 
 /// No stream name begins with it.
 pub(super) const GAP_PREFIX: &str = ">";
-const MARK_PREFIX: &str = ">>";
+pub(super) const MARK_PREFIX: &str = ">>";
 /// The entry names the last [`OriginNote::Lost`], so that a repeated one counts once.
 const LOST_PREFIX: &str = ">>>";
 /// An update that gives this metadata key a new value clears the stream's gaps.
@@ -45,6 +45,7 @@ impl StreamMachine {
 
     pub(super) fn record_note(&mut self, source: &str, note: &OriginNote) {
         match note {
+            OriginNote::Lineage(lineage) => self.set_origin_lineage(source, lineage.as_ref()),
             OriginNote::Mark(None) => {
                 self.copied.remove(&format!("{MARK_PREFIX}{source}"));
             }

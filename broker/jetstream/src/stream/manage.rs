@@ -51,6 +51,7 @@ impl StreamMachine {
             | Action::Copy(_)
             | Action::ConsumerProgress(_)
             | Action::SetClock { .. }
+            | Action::BeginEpoch(_)
             | Action::Tick => {
                 unreachable!("apply carries these out itself")
             }
@@ -174,7 +175,7 @@ impl StreamMachine {
         self.update_gaps(config);
         self.config = config.clone();
         self.config_bytes = super::config_memory::of(config);
-        self.prepare_transforms();
+        self.index_config();
         if !self.config.allow_batched {
             self.batches.clear();
         }

@@ -204,7 +204,7 @@ impl StreamMachine {
         let (origin, seq, filters, destinations) = (next(), next(), next(), next());
         let (_, identity) = (next(), next().to_owned());
         let key = format!("{origin} {filters} {destinations}");
-        let is_source = self.config.sources.iter().any(|source| source.key() == key);
+        let is_source = self.source_indexes.contains_key(&key);
         if let (true, Ok(seq)) = (is_source, seq.parse()) {
             self.copied.insert(key, Position { seq, identity });
         }

@@ -1,0 +1,103 @@
+//! The stream's own [`Lineage`], and those of the origins that it copies.
+//!
+//! They are kept among the positions, so they follow the stream through checkpoints, moves and backups.
+
+use super::StreamMachine;
+use super::copy::Position;
+use super::gaps::MARK_PREFIX;
+use crate::config::{StreamConfig, StreamSource};
+use crate::lineage::Lineage;
+
+/// The entry with the stream's own lineage. No stream has this name.
+pub(crate) const OWN_KEY: &str = ".";
+
+/// The entry with the lineage of an origin. It is forgotten together with the origin's gaps.
+pub(crate) fn origin_key(source: &str) -> String {
+    format!(">>>>{source}")
+}
+
+/// The entries that say which history a stream's sequences belong to. They hold for any prefix of the stream.
+pub(crate) fn history_keys(config: &StreamConfig) -> Vec<String> {
+    match config.mirror.as_ref().map(StreamSource::key) {
+        Some(mirror) => vec![origin_key(&mirror), format!("{MARK_PREFIX}{mirror}")],
+        None => vec![OWN_KEY.to_owned()],
+    }
+}
+
+impl Position {
+    /// Moves a source's position from the history that it `copied` to that of `origin`, if they are related.
+    pub(crate) fn follow(&mut self, source: &StreamSource, copied: &Lineage, origin: &Lineage) {
+        if let Some(shared_seq) = copied.shared_with(origin) {
+            let before_start = source.opt_start_seq.saturating_sub(1);
+            self.seq = self.seq.min(shared_seq.max(before_start));
+            self.identity.clone_from(&origin.identity);
+        }
+    }
+
+    /// Whether a source at this position can have copied that history.
+    pub(crate) fn is_in(&self, lineage: &Lineage) -> bool {
+        self.identity.is_empty() || self.identity == lineage.identity
+    }
+}
+
+impl StreamMachine {
+    /// `None` for a mirror: one that goes back gets the same messages again.
+    pub fn lineage(&self) -> Option<Lineage> {
+        self.config.mirror.is_none().then(|| self.own_lineage())
+    }
+
+    fn own_lineage(&self) -> Lineage {
+        let stored = self.stored_lineage(OWN_KEY);
+        let mut lineage = stored.unwrap_or_else(|| Lineage::new(self.identity()));
+        // A restored stream has the epochs of its predecessor.
+        lineage.identity = self.identity();
+        lineage
+    }
+
+    pub(super) fn begin_epoch(&mut self, id: u64) {
+        let mut lineage = self.own_lineage();
+        lineage.begin_epoch(id, self.store.last_seq());
+        self.store_lineage(OWN_KEY.to_owned(), &lineage);
+    }
+
+    /// The history that the position of the mirror or source with this key belongs to.
+    pub fn origin_lineage(&self, source: &str) -> Option<Lineage> {
+        let lineage = self.stored_lineage(&origin_key(source))?;
+        (self.is_mirror_of(source) || self.position(source).is_in(&lineage)).then_some(lineage)
+    }
+
+    pub(super) fn set_origin_lineage(&mut self, source: &str, origin: Option<&Lineage>) {
+        let Some(origin) = origin else {
+            self.copied.remove(&origin_key(source));
+            return;
+        };
+        if let Some(copied) = self.origin_lineage(source)
+            && let Some(at) = self.source_indexes.get(source)
+            && let Some(position) = self.copied.get_mut(source)
+        {
+            position.follow(&self.config.sources[*at], &copied, origin);
+        }
+        self.store_lineage(origin_key(source), origin);
+    }
+
+    /// An entry among the positions, for a backup.
+    pub(crate) fn position_entry(&self, key: &str) -> Option<Position> {
+        match key {
+            OWN_KEY => Some(entry(&self.own_lineage())),
+            _ => self.copied.get(key).cloned(),
+        }
+    }
+
+    fn stored_lineage(&self, key: &str) -> Option<Lineage> {
+        Lineage::parse(&self.copied.get(key)?.identity)
+    }
+
+    fn store_lineage(&mut self, key: String, lineage: &Lineage) {
+        self.copied.insert(key, entry(lineage));
+    }
+}
+
+fn entry(lineage: &Lineage) -> Position {
+    let identity = lineage.to_string();
+    Position { seq: 0, identity }
+}
