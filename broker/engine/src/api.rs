@@ -100,6 +100,8 @@ pub enum Outcome {
         lock: ConsumerLock,
     },
     Refused(ApiError),
+    /// A refusal with these headers.
+    RefusedWith(ApiError, Vec<u8>),
     /// The response, and what goes on after it.
     Begun {
         response: Vec<u8>,
@@ -266,6 +268,7 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
         }
         Outcome::Leaderless => refuse(&ApiError::CLUSTER_NOT_AVAIL),
         Outcome::Refused(error) => refuse(&error),
+        Outcome::RefusedWith(error, headers) => (headers, refuse(&error).1),
     };
     // Reading a message is no administration: it is neither counted nor told.
     let is_read = request.verb == Verb::StreamMsgGet && !is_refused;
@@ -434,7 +437,7 @@ async fn dispatch_to_stream(
         ConsumerInfo => consumers::info(&api.cluster, local, job, request),
         ConsumerDelete => consumers::delete(local, job, request).await,
         ConsumerPause => consumers::pause(local, job, request).await,
-        ConsumerReset => consumers::reset(&api.cluster, local, job, request),
+        ConsumerReset => consumers::reset(&api.cluster, local, job, request).await,
         ConsumerUnpin => consumers::unpin(local, job, request),
         _ => Outcome::Refused(ApiError::stream_general_error(
             "not supported by this version",

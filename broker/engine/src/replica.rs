@@ -8,6 +8,7 @@ pub(crate) mod archive;
 pub(crate) mod batch;
 mod clock;
 mod directory;
+mod epoch;
 mod error;
 pub(crate) mod events;
 mod machine;
@@ -81,6 +82,7 @@ pub struct Replica {
     role: watch::Sender<Role>,
     /// Counts changes of the role.
     role_count: AtomicU64,
+    epochs: epoch::Epochs,
     elected: Mutex<Option<Instant>>,
     leadership_ended: Mutex<Option<Instant>>,
     /// Locked after the state, if both are needed.
@@ -189,6 +191,7 @@ impl Replica {
             role: watch::Sender::new(Role::Follower { leader: None }),
             recorder: OnceLock::new(),
             role_count: AtomicU64::new(0),
+            epochs: epoch::Epochs::new(&env.random),
             elected: Mutex::default(),
             leadership_ended: Mutex::default(),
             clock: Mutex::default(),
@@ -495,6 +498,17 @@ impl Replica {
     }
 
     fn propose_at(
+        &self,
+        time_ns: i64,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
+        self.begin_epoch(time_ns)?;
+        self.append(time_ns, propose, action, waiter)
+    }
+
+    fn append(
         &self,
         time_ns: i64,
         propose: Propose,

@@ -18,6 +18,7 @@ mod handshake;
 mod history;
 #[cfg(test)]
 mod history_tests;
+mod lineage;
 mod message;
 mod origin;
 mod patience;
@@ -43,6 +44,7 @@ use subject::Transform;
 
 use gaps::{Span, Watch};
 use history::{Doubt, Trace};
+use lineage::Tracking;
 use message::Kind;
 use origin::Knowledge;
 use patience::Patience;
@@ -138,9 +140,10 @@ pub struct Copier {
     refused: Option<(u64, i64)>,
     patience: Patience,
     origin: Knowledge,
+    tracking: Tracking,
     /// When the origin stored the last message that came; 0 before the first.
     seen_time_ns: i64,
-    /// A source began again because its origin was recreated, and nobody has been told.
+    /// A source began again because its origin was recreated or went back, and nobody has been told.
     has_restarted: bool,
     /// What a source had copied before it began again.
     earlier: Option<Earlier>,
@@ -199,6 +202,7 @@ impl Copier {
             retry_ns: RETRY_NS.0,
             refused: None,
             origin: Knowledge::default(),
+            tracking: Tracking::default(),
             seen_time_ns: 0,
             has_restarted: false,
             earlier: None,
@@ -399,9 +403,11 @@ impl Copier {
                 let has_lost_pending = token.num_pending < self.lag.saturating_sub(1);
                 self.watch.passed(Span { after, up_to }, has_lost_pending);
                 (self.lag, reached) = (token.num_pending, token.stream_seq);
+                self.tracking.known_seq = reached.saturating_add(self.lag);
                 self.unstall();
                 (is_next, Some((token, delivered)))
             }
+            Kind::NewLeader => return self.ask_new_leader(now_ns),
             Kind::Other => return,
         };
         if !is_next {
@@ -458,7 +464,11 @@ impl Copier {
 
     /// The next stretch for the stream's log, of at most `max_bytes` unless one message alone has more.
     pub fn take_stretch(&mut self, max_bytes: usize) -> Option<Copied> {
-        if !self.has_stretch() {
+        let has_stretch = self.has_stretch();
+        if let Some(note) = self.tracking.take_note(has_stretch) {
+            return Some(self.noted(note));
+        }
+        if !has_stretch {
             return None;
         }
         let (after, ready_seq) = (self.handed.seq, self.ready_seq());
@@ -495,9 +505,12 @@ impl Copier {
 
     /// An empty stretch with what the log should know about the origin.
     pub fn take_noted(&mut self) -> Option<Copied> {
-        let note = self.take_note()?;
+        self.take_note().map(|note| self.noted(note))
+    }
+
+    fn noted(&self, note: OriginNote) -> Copied {
         let is_confirmed = self.setup.is_mirror && self.doubt.is_none();
-        Some(Copied {
+        Copied {
             source: self.key.clone(),
             identity: match is_confirmed {
                 true => self.handed.identity.clone(),
@@ -505,7 +518,7 @@ impl Copier {
             },
             note: Some(note),
             ..Copied::default()
-        })
+        }
     }
 
     fn take_messages(&mut self, up_to: u64, max_bytes: usize) -> Vec<CopiedMessage> {
@@ -536,6 +549,7 @@ impl Copier {
         }
         self.seen_seq = position.seq;
         self.handed = position;
+        self.tracking.revert();
         self.error = error.or_else(|| self.error.take());
         self.retry(now_ns);
     }

@@ -1,5 +1,7 @@
 //! JetStream domains across a leafnode link. `e2e/links/domains` has the pairings with nats-server and the slow cases.
 
+mod rewinds;
+
 use std::path::Path;
 
 use async_nats::jetstream::{self, Context, kv, stream};

@@ -16,7 +16,6 @@ use jetstream::consumer::{
 };
 use jetstream::level;
 use jetstream::timestamp::Timestamp;
-use wire::headers::Builder;
 
 use super::account::config_fits;
 use super::{Job, Outcome, account, dead_letters, readers};
@@ -29,8 +28,6 @@ use crate::leader::LocalStream;
 use crate::random::Random;
 use crate::replica::Replica;
 
-/// The header in which streams that copy each other say which stream of a name they mean.
-const IDENTITY: &str = "Nats-Stream-Identity";
 /// Letters of a name that the server chooses.
 const NAME_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 const NAME_LENGTH: usize = 8;
@@ -46,6 +43,11 @@ pub async fn create(
         Ok(body) => body,
         Err(error) => return error.into(),
     };
+    let headers = match readers::check_history(&local.replica, job).await {
+        Ok(headers) => headers,
+        Err(Outcome::RefusedWith(_, headers)) if !body.config.is_copying() => headers,
+        Err(refusal) => return refusal,
+    };
     if readers::is_local(cluster, &local.replica, job, &body.config) {
         body.config.set_local_reader();
     }
@@ -56,15 +58,11 @@ pub async fn create(
         return Outcome::Leaderless;
     };
     match create_locked(cluster, accounts, local, job, request, body, &lock).await {
-        Outcome::Response(response) => {
-            let asked = wire::headers::get(&job.headers, IDENTITY);
-            let headers = asked.map_or(Vec::new(), |_| identity_header(&local.replica));
-            Outcome::Consumer {
-                headers,
-                response,
-                lock,
-            }
-        }
+        Outcome::Response(response) => Outcome::Consumer {
+            headers,
+            response,
+            lock,
+        },
         outcome => outcome,
     }
 }
@@ -156,9 +154,6 @@ fn parse_create(
     let mut config = body.config;
     level::forget_all(&mut config.metadata);
     check_names(&config, request)?;
-    if config.direct || config.sourcing {
-        check_identity(replica, job)?;
-    }
     config.name = if !request.consumer.is_empty() {
         // The subject names the consumer; clients may leave the name out of the body.
         request.consumer.to_owned()
@@ -258,21 +253,6 @@ fn prepare(
         };
         Ok(Prepared::Change { name, action })
     })
-}
-
-/// A stream that copies this one says which stream of this name it began with.
-fn check_identity(replica: &Replica, job: &Job) -> Result<(), ApiError> {
-    let theirs = wire::headers::get(&job.headers, IDENTITY).unwrap_or_default();
-    let ours = replica.read(|machine| machine.identity());
-    match theirs.is_empty() || theirs == ours.as_bytes() {
-        true => Ok(()),
-        false => Err(ApiError::consumer_stream_identity_mismatch(ours)),
-    }
-}
-
-fn identity_header(replica: &Replica) -> Vec<u8> {
-    let identity = replica.read(|machine| machine.identity());
-    Builder::new().add(IDENTITY, identity).build()
 }
 
 /// The durable names in the subject and in the body must say the same.
@@ -468,7 +448,7 @@ fn tell_events(local: &LocalStream) {
 
 /// Starts a consumer again at another message. The answer comes when the log has it, so that no
 /// new leader of the stream goes back on it.
-pub fn reset(
+pub async fn reset(
     cluster: &Arc<Cluster>,
     local: &Arc<LocalStream>,
     job: &Job,
@@ -482,9 +462,10 @@ pub fn reset(
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if let Err(error) = check_identity(&local.replica, job) {
-        return error.into();
-    }
+    let headers = match readers::check_history(&local.replica, job).await {
+        Ok(headers) => headers,
+        Err(refusal) => return refusal,
+    };
     let Some(leadership) = local.leadership() else {
         return Outcome::Silent;
     };
@@ -504,10 +485,6 @@ pub fn reset(
         request.verb.response_name(),
         &ResetResponse { info, reset_seq },
     );
-    let headers = match wire::headers::get(&job.headers, IDENTITY) {
-        Some(_) => identity_header(&local.replica),
-        None => Vec::new(),
-    };
     let message = Outgoing {
         headers: headers.into(),
         ..Outgoing::new(job.reply.clone(), response)

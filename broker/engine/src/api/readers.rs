@@ -1,11 +1,46 @@
 //! What this JetStream system knows of the mirror or source for which a consumer is.
 
+use jetstream::ApiError;
 use jetstream::consumer::ConsumerConfig;
 use jetstream::copier::{LOCAL_HEADER, Setup};
+use jetstream::lineage::{LINEAGE_HEADER, Lineage, POSITION_HEADER};
+use wire::headers::Builder;
 
-use super::Job;
+use super::{Job, Outcome};
 use crate::cluster::Cluster;
 use crate::replica::Replica;
+
+/// The header in which streams that copy each other say which stream of a name they mean.
+const IDENTITY: &str = "Nats-Stream-Identity";
+
+/// Refuses a mirror or source that has copied another history than that of `origin`. Returns the headers of the response.
+pub(super) async fn check_history(origin: &Replica, job: &Job) -> Result<Vec<u8>, Outcome> {
+    let Some(copied_identity) = wire::headers::get(&job.headers, IDENTITY) else {
+        return Ok(Vec::new());
+    };
+    let identity = origin.read(|machine| machine.identity());
+    let mut is_continued = copied_identity.is_empty() || copied_identity == identity.as_bytes();
+    let mut headers = Builder::new().add(IDENTITY, &identity);
+    let position = wire::headers::get(&job.headers, POSITION_HEADER);
+    let position = position.and_then(|text| std::str::from_utf8(text).ok()?.parse::<u64>().ok());
+    if let Some(position) = position
+        && let Some(lineage) = origin.current_lineage().await?
+    {
+        let copied = Lineage::from_headers(&job.headers);
+        if let Some(shared_seq) = copied.and_then(|copied| copied.shared_with(&lineage)) {
+            is_continued = position <= shared_seq;
+        }
+        headers = headers.add(LINEAGE_HEADER, lineage.to_string());
+    }
+    if is_continued {
+        return Ok(headers.build());
+    }
+    let error = ApiError::consumer_stream_identity_mismatch(identity);
+    Err(match position {
+        Some(_) => Outcome::RefusedWith(error, headers.build()),
+        None => Outcome::RefusedWith(error, Vec::new()),
+    })
+}
 
 /// Whether a stream of this system asks for the consumer. Account, name and domain alone do not tell: a stream behind a
 /// leafnode link can have the same.

@@ -160,6 +160,9 @@ impl Consumers {
             replica.read(|machine| machine.consumers().keys().cloned().collect());
         for name in names {
             self.open(replica, &name);
+            if let Some((_, consumer)) = self.all.id(&name).and_then(|id| self.all.get_mut(id)) {
+                consumer.delivery.take_over(replica.now_ns());
+            }
         }
     }
 

@@ -120,7 +120,7 @@ impl Copying {
             running.in_flight = running.in_flight.saturating_sub(1);
             if stalled.is_some() {
                 running.held.take_if(|(copied, _)| copied.note.is_none());
-                let position = replica.read(|machine| machine.position(&source));
+                let position = replica.read(|machine| running.copier.logged_position(machine));
                 let now_ns = replica.now_ns();
                 running.copier.begin_anew(now_ns, position, stalled);
             }
@@ -207,7 +207,8 @@ impl Running {
         Running {
             copier: Copier::new(setup, position)
                 .watching(is_watching)
-                .marked(mark),
+                .marked(mark)
+                .with_lineage(replica.read(|machine| machine.origin_lineage(&key))),
             arrived: Arc::default(),
             answers: None,
             deliveries: None,
@@ -246,7 +247,7 @@ impl Running {
                 stream,
                 origin,
                 api,
-                "origin stream was recreated or restored; reading it from its first message"
+                "origin stream was recreated or restored; reading it from where its history differs"
             );
         }
         match error {
@@ -283,8 +284,11 @@ impl Running {
             );
             short_hash(unique.as_bytes())
         };
+        if replica.env.level.get() >= Level::V3 {
+            self.copier.enable_lineage(replica.now_ns());
+        }
         let mut sends = Vec::new();
-        let logged = replica.read(|machine| machine.position(self.copier.key()));
+        let logged = replica.read(|machine| self.copier.logged_position(machine));
         let copied = self.copier.copied_seq(&logged);
         self.copier.note_last_message(|| {
             replica.read(|machine| {

@@ -19,6 +19,9 @@ pub const SERVER_SHUTDOWN: &str = "409 Server Shutdown";
 pub const FLOW_CONTROL_REQUEST: &str = "100 FlowControl Request";
 pub const IDLE_HEARTBEAT: &str = "100 Idle Heartbeat";
 
+/// Marks the heartbeats of a consumer that waits for its mirror or source to notice a leader change.
+pub const NEW_LEADER_HEADER: &str = "Weir-New-Leader";
+
 /// A status line without headers.
 pub fn line(status: &str) -> Bytes {
     Builder::with_status_line(status).build().into()

@@ -1,12 +1,14 @@
 //! From asking the origin to following it, and the reasons for which that fails.
 
 use super::gaps::{Span, Watch};
+use super::lineage::Verdict;
 use super::origin::Info;
 use super::predecessor::{Earlier, Owed};
 use super::request::{self, Terms};
 use super::{Copier, INACTIVE_NS, Phase, RETRY_NS, Send};
 use crate::command::{Mark, OriginNote};
 use crate::error::ApiError;
+use crate::lineage::Lineage;
 use crate::stream::Position;
 
 const RECREATED: &str = "the origin stream was recreated and reuses sequences that this mirror already has; \
@@ -33,6 +35,7 @@ impl Copier {
             };
             let terms = Terms {
                 position: &self.handed,
+                claim: self.claim(),
                 start_ns: self.doubt.map(|_| self.trace.stored_ns.max(1)),
                 is_exact: self.setup.is_mirror || self.is_watching,
                 deliver: &deliver,
@@ -68,6 +71,10 @@ impl Copier {
             None => Info::read(payload).and_then(|info| self.read_info(now_ns, &info)),
         };
         if let Err(error) = outcome {
+            // The next origin of this name may show by its lineage that it continues the copy.
+            if self.origin.is_replaced && matches!(self.claim(), Some((_, Some(_)))) {
+                self.origin = super::Knowledge::default();
+            }
             self.error = Some(error);
             self.retry(now_ns);
         }
@@ -129,6 +136,14 @@ impl Copier {
         self.failure(DIVERGED)
     }
 
+    pub(super) fn forked_at(&self, seq: u64) -> ApiError {
+        let (first, last) = (seq + 1, self.handed.seq);
+        self.failure(&format!(
+            "the origin stream was restored or rewound, and lacks the messages {first} to {last} that this mirror copied; \
+             recreate the mirror, restore it up to sequence {seq}, or restore the origin up to sequence {last}"
+        ))
+    }
+
     fn failure(&self, reason: &str) -> ApiError {
         match self.setup.is_mirror {
             true => ApiError::mirror_consumer_setup_failed(reason),
@@ -143,6 +158,13 @@ impl Copier {
         headers: &[u8],
         payload: &[u8],
     ) -> Result<(), ApiError> {
+        let lineage = self.claim().and_then(|_| Lineage::from_headers(headers));
+        if let Some(lineage) = &lineage
+            && self.follow_lineage(lineage)? == Verdict::AskAgain
+        {
+            self.phase = Phase::Waiting { until_ns: now_ns };
+            return Ok(());
+        }
         let may_be_legacy = self.setup.is_external()
             && !self.origin.is_legacy
             && self.setup.source.consumer.is_none();
@@ -179,6 +201,12 @@ impl Copier {
                 now_ns,
                 ApiError::consumer_stream_identity_mismatch(identity),
             );
+        }
+        self.accept_lineage(lineage);
+        if agreement.num_pending > 0 {
+            self.tracking.known_seq = agreement
+                .delivered_seq
+                .saturating_add(agreement.num_pending);
         }
         self.is_acknowledging = agreement.is_acknowledging;
         self.watch = Watch::new(self.expected_after(agreement.is_filtered), &agreement);
@@ -269,6 +297,7 @@ impl Copier {
         // A migrated source starts after all that it has.
         self.has_restarted |= self.handed.seq >= self.setup.source.opt_start_seq.max(1);
         self.replaced_seq = self.replaced_seq.max(self.handed.seq);
+        self.tracking.leave(&self.handed);
         self.handed = Position::default();
         (self.earlier, self.mark, self.is_mark_due) = (earlier, None, false);
         (self.seen_seq, self.seen_time_ns) = (0, 0);

@@ -5,6 +5,7 @@ use wire::headers::{Builder, SERVICE_REPLY};
 
 use super::Delivered;
 use crate::consumer::ack::{AckSubject, AckToken};
+use crate::consumer::status::NEW_LEADER_HEADER;
 
 /// What a message that arrived is.
 pub(super) enum Kind {
@@ -16,6 +17,8 @@ pub(super) enum Kind {
         /// The consumer waits for a reply to this subject.
         stalled_on: Option<Bytes>,
     },
+    /// The origin has another leader than the one that was asked.
+    NewLeader,
     /// Nothing that a consumer sends.
     Other,
 }
@@ -23,6 +26,9 @@ pub(super) enum Kind {
 pub(super) fn kind(delivered: &Delivered) -> Kind {
     if let Some(ack) = AckSubject::parse(&delivered.reply) {
         return Kind::Message(ack.token);
+    }
+    if wire::headers::get(&delivered.headers, NEW_LEADER_HEADER).is_some() {
+        return Kind::NewLeader;
     }
     match wire::headers::status(&delivered.headers) {
         Some(status) if status.code == 100 && is_flow_control(&delivered.reply) => {

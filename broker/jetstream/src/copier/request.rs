@@ -13,6 +13,7 @@ use crate::consumer::config::DeliverPolicy;
 use crate::consumer::info::SequenceInfo;
 use crate::consumer::{AckPolicy, ConsumerConfig};
 use crate::error::ApiError;
+use crate::lineage::{LINEAGE_HEADER, Lineage, POSITION_HEADER};
 use crate::stream::Position;
 use crate::timestamp::Timestamp;
 
@@ -88,6 +89,8 @@ pub(super) struct Agreement {
 /// What a request for a consumer depends on besides the source's configuration.
 pub(super) struct Terms<'a> {
     pub position: &'a Position,
+    /// See [`Copier::claim`](super::Copier::claim).
+    pub claim: Option<(u64, Option<&'a Lineage>)>,
     /// Replaces the position's sequence as the start.
     pub start_ns: Option<i64>,
     /// False if the position may come from a backup, which has only that of the last message left. A later start
@@ -155,9 +158,15 @@ pub(super) fn request(setup: &Setup, terms: &Terms<'_>, token: &str) -> Send {
             config: consumer(setup, terms, &name),
         }),
     };
-    let headers = Builder::new()
+    let mut headers = Builder::new()
         .add("Nats-Required-Api-Level", SOURCING_LEVEL.to_string())
         .add(IDENTITY, &position.identity);
+    if let Some((seq, lineage)) = terms.claim {
+        headers = headers.add_number(POSITION_HEADER, seq);
+        if let Some(lineage) = lineage {
+            headers = headers.add(LINEAGE_HEADER, lineage.to_string());
+        }
+    }
     let headers = match (terms.is_legacy, setup.is_external()) {
         (true, _) => Vec::new(),
         (false, true) => headers.build(),

@@ -312,6 +312,12 @@ impl<'a> Session<'a> {
                 self.store(position).await?;
             }
         }
+        let replica = &self.local.replica;
+        if replica.env.level.get() >= Level::V3 {
+            for entry in self.restoring.lineage(replica.epoch_id()) {
+                self.store(entry).await?;
+            }
+        }
         self.store(end).await
     }
 

@@ -1,7 +1,9 @@
 //! The receiver of a push consumer: interest, heartbeats, flow control.
 
 use bytes::Bytes;
+use wire::headers::Builder;
 
+use super::{Delivery, Mode};
 use crate::consumer::action::Action;
 use crate::consumer::config::{AckPolicy, ConsumerConfig};
 use crate::consumer::status;
@@ -21,6 +23,8 @@ pub(super) struct Push {
     window: Option<Window>,
     /// Replies to flow control requests acknowledge, so that each message is followed by one.
     acknowledges: bool,
+    /// Nothing is delivered before a flow control reply or a restart.
+    is_fenced: bool,
 }
 
 /// How much is on its way to the client, and how much may be.
@@ -43,6 +47,18 @@ struct Request {
     bytes: u64,
 }
 
+impl Delivery {
+    /// The consumer comes from an earlier leader. A mirror or source has to learn the new [epoch](crate::lineage) before it
+    /// gets more messages: Weir then asks for its consumer again, and other servers answer the flow control request.
+    pub fn take_over(&mut self, now_ns: i64) {
+        if let Mode::Push(push) = &mut self.mode
+            && (self.config.sourcing || push.acknowledges)
+        {
+            push.fence(now_ns);
+        }
+    }
+}
+
 impl Push {
     pub(super) fn new(stream: &str, consumer: &str, config: &ConsumerConfig, now_ns: i64) -> Push {
         let window = config.flow_control.then(|| Window {
@@ -59,6 +75,7 @@ impl Push {
             heartbeat_due_ns: now_ns.saturating_add(config.idle_heartbeat_ns),
             window,
             acknowledges: config.ack_policy == AckPolicy::FlowControl,
+            is_fenced: false,
         }
     }
 
@@ -82,7 +99,7 @@ impl Push {
     /// Whether messages may be sent.
     pub(super) fn is_open(&self) -> bool {
         let has_room = |window: &Window| window.sent_bytes <= window.limit_bytes;
-        self.active && self.window.as_ref().is_none_or(has_room)
+        self.active && !self.is_fenced && self.window.as_ref().is_none_or(has_room)
     }
 
     /// Notes whether somebody listens; true if that is news.
@@ -92,14 +109,25 @@ impl Push {
         }
         self.active = active;
         self.heartbeat_due_ns = now_ns.saturating_add(self.idle_heartbeat_ns);
-        if active {
+        if self.is_fenced {
+            self.heartbeat_due_ns = now_ns;
+        } else if active {
             self.restart();
         }
         true
     }
 
+    /// Stalls on a flow control request, and says so at once.
+    pub(super) fn fence(&mut self, now_ns: i64) {
+        if let Some(window) = &mut self.window {
+            window.request();
+            (self.is_fenced, self.heartbeat_due_ns) = (true, now_ns);
+        }
+    }
+
     /// Whoever listens now owes no replies.
     pub(super) fn restart(&mut self) {
+        self.is_fenced = false;
         if let Some(window) = &mut self.window {
             window.sent_bytes = 0;
             window.request = None;
@@ -126,7 +154,11 @@ impl Push {
             .window
             .as_ref()
             .and_then(|window| window.request.as_ref());
-        let headers = status::idle_heartbeat(last.0, last.1, stalled_on.map(|r| &r.subject));
+        let mut headers = status::idle_heartbeat(last.0, last.1, stalled_on.map(|r| &r.subject));
+        if self.is_fenced {
+            let marked = Builder::extending(&headers).add(status::NEW_LEADER_HEADER, "1");
+            headers = marked.build().into();
+        }
         out.push(Action::Status {
             to: self.deliver_subject(),
             reply: Bytes::new(),
@@ -170,9 +202,10 @@ impl Push {
 
     /// Whether this is the reply that was waited for.
     pub(super) fn flow_control_reply(&mut self, subject: &[u8]) -> bool {
-        self.window
-            .as_mut()
-            .is_some_and(|window| window.replied(subject))
+        let window = self.window.as_mut();
+        let is_expected = window.is_some_and(|window| window.replied(subject));
+        self.is_fenced &= !is_expected;
+        is_expected
     }
 }
 
