@@ -195,6 +195,7 @@ async fn finish(
         account: account.name.clone(),
         name: name.to_owned(),
         created,
+        incarnation: None,
         messages,
         bytes: state.bytes,
         first_seq: state.first_seq,

@@ -88,6 +88,9 @@ pub struct Stream {
     pub name: String,
     /// The server's creation time, which tells a stream from an earlier one of the same name.
     pub created: String,
+    /// Shared by the backups of a stream that continue each other, even across a restore. `created` if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incarnation: Option<String>,
     pub messages: u64,
     /// As the server counts them.
     pub bytes: u64,
@@ -194,6 +197,10 @@ impl Manifest {
 }
 
 impl Stream {
+    pub fn incarnation(&self) -> &str {
+        self.incarnation.as_deref().unwrap_or(&self.created)
+    }
+
     pub fn objects(&self) -> impl Iterator<Item = &Object> {
         let segments = self.segments.iter().map(|segment| &segment.object);
         std::iter::once(&self.index).chain(segments)
