@@ -16,7 +16,7 @@ use stream_snapshot::{BackupReader, BackupWriter, Entry, Item, RETAINED_ENTRY, S
 use crate::account::StreamInfo;
 use crate::format::{
     CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, LINEAGE_FIELD, POSITIONS_FIELD, STATE_ENTRY, Segment,
-    Stream,
+    Stream, new_id,
 };
 use crate::repository::Uploads;
 use crate::{Account, Repository};
@@ -101,6 +101,7 @@ pub(crate) async fn capture(
 ) -> Result<Option<Captured>> {
     let label = format!("{}/{name}", account.name);
     let (mut failures, mut catch_ups) = (0, 0);
+    let mut incarnation = None;
     loop {
         let Some(before) = account.stream(name).await? else {
             return Ok(None);
@@ -124,12 +125,14 @@ pub(crate) async fn capture(
                     let shortfall = (missed > 0).then(|| {
                         format!("up to {missed} of its values, which were replaced faster than they could be read")
                     });
-                    let stream = finish(account, name, stored, *info, files, uploads).await?;
+                    let mut stream = finish(account, name, stored, *info, files, uploads).await?;
+                    stream.incarnation = incarnation;
                     return Ok(Some(Captured { stream, shortfall }));
                 }
                 anyhow!("the stream was deleted while it was read")
             }
             Outcome::Diverged => {
+                incarnation = Some(new_id());
                 stored = Stored::nothing(&before.created);
                 anyhow!("its history differs from the previous backup")
             }

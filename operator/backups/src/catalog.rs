@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::format::{Manifest, Missing, Selection, time_text};
 use crate::safety::protected_series;
-use crate::{Repository, Wanted, listed};
+use crate::{Repository, Wanted, incarnation, listed};
 
 /// Which backup to use.
 #[derive(Clone, Debug, Default)]
@@ -115,6 +115,9 @@ impl Repository {
             }
         };
         let manifest = self.manifest(&id).await?;
+        if selector.id.is_none() && selector.covering_ns.is_none() {
+            incarnation::check_not_replaced(self, &manifest, wanted).await?;
+        }
         let earlier = match selector.covering_ns {
             Some(time_ns) => {
                 let fits =

@@ -10,7 +10,7 @@ use crate::capture::{Captured, Stored, capture};
 use crate::format::{Manifest, Missing, Object, Selection, Stream, new_id, now_ns};
 use crate::repository::Uploads;
 use crate::safety::protected_series;
-use crate::{Account, Repository, history, listed, order};
+use crate::{Account, Repository, history, incarnation, listed, order};
 
 /// A stream is copied in full again once its segments hold this many times its messages.
 const AMPLIFICATION_MAX: u64 = 2;
@@ -140,6 +140,7 @@ async fn create_locked(
         keys,
         streams,
     };
+    incarnation::assign(repository, &mut manifest).await?;
     manifest.history = Some(history::identify(repository, &manifest).await?);
     let sizes = repository.sizes().await?;
     if let Some(object) = manifest.objects().find(|object| !exists(&sizes, object)) {

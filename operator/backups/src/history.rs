@@ -10,6 +10,7 @@ use anyhow::Result;
 use crate::Repository;
 use crate::catalog::Summary;
 use crate::format::{Manifest, Stream};
+use crate::incarnation::{first_common_seq, have_same_message};
 
 /// Streams whose messages are compared with those of one earlier backup.
 const COMPARISONS_MAX: usize = 8;
@@ -72,21 +73,17 @@ async fn continues(repository: &Repository, new: &Manifest, old: &Manifest) -> b
                 return true;
             }
             // A mirror gets its origin's messages again without a restore.
-            if let Some(first) = stream.segments.first()
-                && (former.first_seq..=former.last_seq).contains(&first.first_seq)
+            if let Some(seq) = first_common_seq(stream, former)
                 && comparable.len() < COMPARISONS_MAX
                 && let Ok(index) = repository.index(stream).await
                 && !index.config["mirror"].is_object()
             {
-                comparable.push((stream, *former, first.first_seq));
+                comparable.push((stream, *former, seq));
             }
         }
     }
     for (stream, former, seq) in comparable {
-        if let Ok(Some(own)) = repository.message(&stream.segments, seq).await
-            && let Ok(Some(other)) = repository.message(&former.segments, seq).await
-            && own == other
-        {
+        if have_same_message(repository, stream, former, seq).await {
             return true;
         }
     }

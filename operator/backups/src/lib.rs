@@ -16,6 +16,7 @@ mod catalog;
 mod create;
 pub mod format;
 mod history;
+mod incarnation;
 mod interruption;
 pub mod keys;
 mod lock;

@@ -8,10 +8,14 @@ use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::catalog::Summary;
 use crate::format::{Missing, now_ns};
+use crate::incarnation::LastBackups;
 use crate::safety::protected_series;
-use crate::{Repository, lock};
+use crate::{Repository, listed, lock};
 
 const DELETIONS_AT_ONCE: usize = 16;
+/// How long the last backup of a stream stays. No backup can tell whether the stream was lost or deleted on purpose.
+const LAST_BACKUP_DAYS: i64 = 30;
+const DAY_NS: i64 = 24 * 3600 * 1_000_000_000;
 
 /// A backup stays if either rule keeps it. Without rules, all stay. The latest always does.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,6 +41,8 @@ pub struct Pruned {
     /// The backups of the series, the oldest first, and whether each stays.
     pub series: Vec<(Summary, bool)>,
     pub backups: usize,
+    /// The backups that stay only as the last ones of streams, with those streams.
+    pub spared: Vec<String>,
     pub is_dry_run: bool,
     pub bytes: u64,
     /// Whether the deletion of data was left to the next run, because the repository is in use.
@@ -91,6 +97,21 @@ fn decide(backups: &[Summary], expiry: &Expiry, now_ns: i64) -> Vec<bool> {
     backups.iter().enumerate().map(stays).collect()
 }
 
+/// Keeps the recent backups that are the last ones of streams, and describes them. Pure.
+fn spare(series: &mut [(Summary, bool)], last: &LastBackups, now_ns: i64) -> Vec<String> {
+    let mut spared = Vec::new();
+    for (backup, stays) in series.iter_mut().filter(|(_, stays)| !stays) {
+        let streams = last.streams_of(&backup.id);
+        if !streams.is_empty()
+            && now_ns.saturating_sub(backup.finished_ns) <= LAST_BACKUP_DAYS * DAY_NS
+        {
+            *stays = true;
+            spared.push(format!("{} ({})", backup.id, listed(streams)));
+        }
+    }
+    spared
+}
+
 /// Applies retention to a series and its safety backups, separately for each source, history and selection.
 pub async fn prune(repository: &Repository, expiry: &Expiry) -> Result<Pruned> {
     let ids = repository.ids().await?;
@@ -102,7 +123,7 @@ pub async fn prune(repository: &Repository, expiry: &Expiry) -> Result<Pruned> {
     for id in expired.iter().filter(|_| !expiry.is_dry_run) {
         repository.forget(id).await?;
     }
-    let mut backups = Vec::new();
+    let (mut backups, mut last) = (Vec::new(), LastBackups::default());
     for id in ids.iter().filter(|id| !expiry.deleted.contains(id)) {
         let manifest = repository.find_manifest(id).await;
         let manifest =
@@ -110,10 +131,17 @@ pub async fn prune(repository: &Repository, expiry: &Expiry) -> Result<Pruned> {
         let own = manifest.filter(|it| {
             it.series == expiry.series || protected_series(&it.series) == Some(&*expiry.series)
         });
+        if let Some(own) = own
+            .as_ref()
+            .filter(|it| protected_series(&it.series).is_none())
+        {
+            last.add(own);
+        }
         backups.extend(own.as_ref().map(Summary::of));
     }
     let stays = decide(&backups, expiry, now_ns());
-    let series: Vec<_> = backups.into_iter().zip(stays).collect();
+    let mut series: Vec<_> = backups.into_iter().zip(stays).collect();
+    let spared = spare(&mut series, &last, now_ns());
     for (backup, _) in series.iter().filter(|(_, stays)| !stays) {
         if !expiry.is_dry_run {
             repository.forget(&backup.id).await?;
@@ -124,6 +152,7 @@ pub async fn prune(repository: &Repository, expiry: &Expiry) -> Result<Pruned> {
     let bytes = collect_garbage(repository, assumed_gone).await?;
     Ok(Pruned {
         series,
+        spared,
         backups: expired.len(),
         is_dry_run: expiry.is_dry_run,
         bytes: bytes.unwrap_or(0),
@@ -191,16 +220,27 @@ impl fmt::Display for Pruned {
         let (backups, bytes) = (self.backups, self.bytes);
         let kept = self.series.iter().filter(|(_, stays)| *stays).count();
         if self.is_dry_run {
-            return write!(
+            write!(
                 f,
                 "{backups} backups would expire, {kept} would remain, {bytes} bytes would be deleted"
-            );
+            )?;
+        } else {
+            write!(f, "{backups} backups expired, {kept} remain, ")?;
+            match self.is_postponed {
+                true => {
+                    f.write_str("and unused data stay until no other backup or restore runs")?
+                }
+                false => write!(f, "{bytes} bytes were deleted")?,
+            }
         }
-        write!(f, "{backups} backups expired, {kept} remain, ")?;
-        match self.is_postponed {
-            true => f.write_str("and unused data stay until no other backup or restore runs"),
-            false => write!(f, "{bytes} bytes were deleted"),
+        if self.spared.is_empty() {
+            return Ok(());
         }
+        let spared = listed(&self.spared);
+        write!(
+            f,
+            "; the last backups of lost or deleted streams stay for {LAST_BACKUP_DAYS} days: {spared}"
+        )
     }
 }
 

@@ -196,6 +196,32 @@ async fn a_backup_of_less_never_displaces_a_good_one() {
 }
 
 #[tokio::test]
+async fn the_last_backup_of_a_stream_that_alone_was_lost_stays() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    site.other_stream("T", json!({})).await;
+    site.publish(1..=5).await;
+    let good = site.back_up("--keep-last 1").await;
+    site.call("STREAM.DELETE.S", Value::Null).await;
+    site.back_up("--keep-last 1").await;
+    site.stream(json!({})).await;
+    site.back_up("--keep-last 1").await;
+    assert_eq!(site.backups(), 2);
+    let said = site.weir("backup prune repo --keep-last 1").await.unwrap();
+    assert_says(&said, &format!("{good} (default/S)"));
+    let refusal = site.restore("--replace").await.unwrap_err();
+    assert_says(&refusal, &format!("backup {good} has 5 messages"));
+    site.restore("--replace --stream T --dry-run")
+        .await
+        .unwrap();
+
+    let flags = format!("--replace --stream S --backup {good}");
+    site.restore(&flags).await.unwrap();
+    site.back_up("--keep-last 1").await;
+    assert_eq!(site.backups(), 1);
+}
+
+#[tokio::test]
 async fn an_incomplete_backup_keeps_the_rest_and_says_what_it_lacks() {
     let site = Site::start().await;
     site.stream(json!({})).await;

@@ -1,0 +1,133 @@
+//! Tells a stream from a later one of the same name, and from itself after it lost messages.
+//!
+//! One stream can be lost while the others go on, so that its empty successor is in backups of the same history. Those
+//! must neither expire its last backup at once nor be restored in its place.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use anyhow::{Result, bail};
+
+use crate::format::{Manifest, Stream};
+use crate::{Repository, Wanted};
+
+/// Gives each stream of a new backup the incarnation of the earlier one that it continues, or a new one.
+pub(crate) async fn assign(repository: &Repository, new: &mut Manifest) -> Result<()> {
+    let mut open: HashMap<String, Vec<&mut Stream>> = HashMap::new();
+    for stream in new.streams.iter_mut().filter(|it| it.incarnation.is_none()) {
+        open.entry(stream.name.clone()).or_default().push(stream);
+    }
+    let mut compared = HashSet::new();
+    for id in repository.ids().await?.iter().rev() {
+        if open.values().all(Vec::is_empty) {
+            break;
+        }
+        let old = repository.find_manifest(id).await.ok().flatten();
+        for former in old
+            .iter()
+            .filter(|it| it.series == new.series)
+            .flat_map(|it| &it.streams)
+        {
+            let Some(namesakes) = open.get_mut(&former.name) else {
+                continue;
+            };
+            for stream in namesakes.iter_mut() {
+                let incarnation = former.incarnation().to_owned();
+                if former.created == stream.created {
+                    let has_gone_back = stream.last_seq < former.last_seq;
+                    stream.incarnation = Some(if has_gone_back {
+                        new.id.clone()
+                    } else {
+                        incarnation
+                    });
+                } else if former.account == stream.account
+                    && let Some(seq) = first_common_seq(stream, former)
+                    && compared.insert((stream.label(), incarnation.clone()))
+                    && have_same_message(repository, stream, former, seq).await
+                {
+                    stream.incarnation = Some(incarnation);
+                }
+            }
+            namesakes.retain(|it| it.incarnation.is_none());
+        }
+    }
+    Ok(())
+}
+
+/// The sequence at which to look whether `stream` was restored from `former`.
+pub(crate) fn first_common_seq(stream: &Stream, former: &Stream) -> Option<u64> {
+    let seq = stream.segments.first()?.first_seq;
+    (former.first_seq..=former.last_seq)
+        .contains(&seq)
+        .then_some(seq)
+}
+
+pub(crate) async fn have_same_message(
+    repository: &Repository,
+    one: &Stream,
+    other: &Stream,
+    seq: u64,
+) -> bool {
+    let Ok(Some(own)) = repository.message(&one.segments, seq).await else {
+        return false;
+    };
+    let found = repository.message(&other.segments, seq).await;
+    found.is_ok_and(|found| found == Some(own))
+}
+
+/// The last backup of each incarnation, with the stream's label, if it has messages there.
+#[derive(Default)]
+pub(crate) struct LastBackups(HashMap<(String, String), (String, String)>);
+
+impl LastBackups {
+    /// The oldest first.
+    pub fn add(&mut self, manifest: &Manifest) {
+        for stream in &manifest.streams {
+            let key = (stream.name.clone(), stream.incarnation().to_owned());
+            match stream.messages {
+                0 => self.0.remove(&key),
+                _ => self.0.insert(key, (manifest.id.clone(), stream.label())),
+            };
+        }
+    }
+
+    /// The streams of which this is the last backup.
+    pub fn streams_of(&self, id: &str) -> BTreeSet<&str> {
+        let own = self.0.values().filter(|(last, _)| last == id);
+        own.map(|(_, label)| &**label).collect()
+    }
+}
+
+/// Fails if a wanted stream has replaced one that had come further, and that an earlier backup still holds.
+pub(crate) async fn check_not_replaced(
+    repository: &Repository,
+    chosen: &Manifest,
+    wanted: &Wanted,
+) -> Result<()> {
+    let streams = chosen.streams.iter().filter(|it| wanted.has_stream(it));
+    let streams: HashMap<String, &Stream> = streams.map(|it| (it.label(), it)).collect();
+    let ids = repository.ids().await?;
+    for id in ids.iter().rev().filter(|id| **id < chosen.id) {
+        let old = repository.find_manifest(id).await.ok().flatten();
+        for former in old
+            .iter()
+            .filter(|it| it.series == chosen.series)
+            .flat_map(|it| &it.streams)
+        {
+            if let Some(stream) = streams.get(&former.label())
+                && stream.incarnation() != former.incarnation()
+                && stream.last_seq < former.last_seq
+                && stream.messages < former.messages
+            {
+                bail!(
+                    "stream {} was lost or created again: backup {id} has {} messages of the former one, and backup {} \
+                     has {} of the new one; name the ID of one",
+                    former.label(),
+                    former.messages,
+                    chosen.id,
+                    stream.messages
+                );
+            }
+        }
+    }
+    Ok(())
+}
