@@ -173,6 +173,10 @@ async fn deletions_after_the_copy_and_consumer_positions_reach_the_target() {
             .await;
         let capped = json!({"consumer_limits": {"max_ack_pending": 50}});
         pair.stream("CAPPED", capped).await;
+        let brief =
+            json!({"name": "BRIEF", "consumer_limits": {"inactive_threshold": 5_000_000_000u64}});
+        api(&pair.old, "STREAM.CREATE.BRIEF", brief).await;
+        pair.old.request("BRIEF", "kept".into()).await.unwrap();
         pair.await_link().await;
         pair.migrate(&[]).await.unwrap();
         assert_eq!(
@@ -183,6 +187,7 @@ async fn deletions_after_the_copy_and_consumer_positions_reach_the_target() {
             api(&pair.old, "STREAM.MSG.DELETE.LIMITS", json!({"seq": seq})).await;
         }
         pair.migrate(&["--cut-over"]).await.unwrap();
+        assert_eq!(info(&pair.new, "BRIEF").await["state"]["messages"], 1);
         for (name, retention, messages, next) in [
             ("LIMITS", "limits", 8, "5"),
             ("INTEREST", "interest", 6, "4"),

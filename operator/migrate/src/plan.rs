@@ -13,6 +13,8 @@ use crate::survey::{Link, Survey};
 const SOURCE_VERSION_MIN: (u32, u32) = (2, 10);
 /// The first version that can pause consumers.
 pub const PAUSE_VERSION: (u32, u32) = (2, 11);
+/// The longest inactive threshold that a mirror asks for, on a slow link.
+const MIRROR_INACTIVE_NS: u64 = 120_000_000_000;
 /// The first version that feeds a mirror from an interest stream without losing messages.
 const INTEREST_MIRROR_VERSION: (u32, u32) = (2, 14);
 /// The first version that restores the backups of every source.
@@ -377,6 +379,12 @@ fn why_not_live(
         (
             stream.config["consumer_limits"]["max_ack_pending"].as_i64() > Some(0),
             "consumer_limits.max_ack_pending allows no consumer for a mirror",
+        ),
+        (
+            stream.config["consumer_limits"]["inactive_threshold"]
+                .as_u64()
+                .is_some_and(|ns| (1..MIRROR_INACTIVE_NS).contains(&ns)),
+            "consumer_limits.inactive_threshold allows no consumer for a mirror",
         ),
         (choices.offline, "--offline was given"),
         (
