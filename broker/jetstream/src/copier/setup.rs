@@ -1,5 +1,7 @@
 //! Which stream copies which origin, and the names that follow from that.
 
+use std::collections::BTreeSet;
+
 use super::request;
 use crate::config::source::short_hash;
 use crate::config::{StreamConfig, StreamSource};
@@ -21,18 +23,18 @@ pub struct Setup {
 impl Setup {
     /// One for each origin of a stream, in the order of its configuration.
     pub fn all(account: &str, domain: &str, config: &StreamConfig) -> Vec<Setup> {
+        let mut names = BTreeSet::new();
+        let sources = config.sources.iter().map(|source| &source.name);
+        let repeated: BTreeSet<_> = sources.filter(|name| !names.insert(*name)).collect();
         let mirror = config.mirror.iter().map(|source| (source, true));
         let origins = mirror.chain(config.sources.iter().map(|source| (source, false)));
-        let setups = origins.map(|(source, is_mirror)| {
-            let of_this_name = config.sources.iter().filter(|s| s.name == source.name);
-            Setup {
-                account: account.to_owned(),
-                domain: domain.to_owned(),
-                stream: config.name.clone(),
-                source: source.clone(),
-                is_mirror,
-                is_repeated: of_this_name.count() > 1,
-            }
+        let setups = origins.map(|(source, is_mirror)| Setup {
+            account: account.to_owned(),
+            domain: domain.to_owned(),
+            stream: config.name.clone(),
+            source: source.clone(),
+            is_mirror,
+            is_repeated: repeated.contains(&source.name),
         });
         setups.collect()
     }

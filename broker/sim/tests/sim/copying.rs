@@ -308,3 +308,44 @@ fn the_next_leader_completes_an_interrupted_promotion() {
         assert_ids_are_known(&mut client).await;
     });
 }
+
+#[test]
+fn a_sourced_message_costs_the_same_beside_more_sources() {
+    let [few, many] = [10, 100].map(|count| {
+        let mut steps = 0;
+        play(async |cluster| {
+            let mut client = client(cluster, "app");
+            perform(
+                &mut client,
+                "STREAM.CREATE.O",
+                &json!({"name": "O", "subjects": ["o", "idle.*"]}),
+            )
+            .await;
+            let filters = (1..count).map(|number| format!("idle.{number}"));
+            let sources: Vec<_> = filters
+                .chain(["o".to_owned()])
+                .map(|filter| json!({"name": "O", "filter_subject": filter}))
+                .collect();
+            perform(
+                &mut client,
+                "STREAM.CREATE.S",
+                &json!({"name": "S", "sources": sources}),
+            )
+            .await;
+            publish(&mut client, 1).await;
+            until(&mut client, "STREAM.INFO.S", |it| {
+                it["state"]["messages"] == 1
+            })
+            .await;
+            let before = subject::work::steps();
+            publish(&mut client, 20).await;
+            steps = subject::work::steps() - before;
+            until(&mut client, "STREAM.INFO.S", |it| {
+                it["state"]["messages"] == 21
+            })
+            .await;
+        });
+        steps
+    });
+    assert!(few > 0 && many * 2 <= few * 3, "{few} steps grew to {many}");
+}

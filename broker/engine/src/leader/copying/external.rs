@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use jetstream::copier::{Copier, Setup};
-use tokio::sync::Notify;
 
+use super::schedule::Waker;
 use super::without_domain;
 use crate::bus::{Bus, Outgoing, WatchId};
 use crate::replica::Replica;
@@ -27,14 +27,14 @@ pub(super) struct Reachability {
 }
 
 impl Reachability {
-    pub(super) fn watch(replica: &Replica, setup: &Setup, wake: Arc<Notify>) -> Reachability {
+    pub(super) fn watch(replica: &Replica, setup: &Setup, waker: Waker) -> Reachability {
         let (bus, account) = (replica.env.bus.clone(), setup.account.clone());
         let subject = without_domain(&setup.domain, setup.request_subject());
         let has_changed = Arc::new(AtomicBool::new(false));
         let flag = has_changed.clone();
         let watcher = move || {
             flag.store(true, Ordering::Release);
-            wake.notify_one();
+            waker.wake();
         };
         Reachability {
             id: bus.watch_interest(&account, &subject, Arc::new(watcher)),

@@ -1,0 +1,63 @@
+//! Which sources have work, so that a round visits no others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// See [`StreamSource::key`](jetstream::config::StreamSource::key).
+pub(super) type Key = Arc<str>;
+
+#[derive(Default)]
+pub(super) struct Schedule {
+    ready: Arc<Mutex<BTreeSet<Key>>>,
+    deadlines: BTreeMap<Key, i64>,
+    by_deadline: BTreeSet<(i64, Key)>,
+}
+
+/// Makes the leader run one source.
+#[derive(Clone)]
+pub(super) struct Waker {
+    key: Key,
+    ready: Arc<Mutex<BTreeSet<Key>>>,
+    leader: Arc<Notify>,
+}
+
+impl Waker {
+    pub fn wake(&self) {
+        self.ready.lock().insert(self.key.clone());
+        self.leader.notify_one();
+    }
+}
+
+impl Schedule {
+    pub fn waker(&self, key: Key, leader: Arc<Notify>) -> Waker {
+        let ready = self.ready.clone();
+        Waker { key, ready, leader }
+    }
+
+    /// Replaces the deadline of a source.
+    pub fn run_at(&mut self, key: Key, due_ns: i64) {
+        if let Some(former_ns) = self.deadlines.insert(key.clone(), due_ns) {
+            self.by_deadline.remove(&(former_ns, key.clone()));
+        }
+        self.by_deadline.insert((due_ns, key));
+    }
+
+    pub fn next_deadline(&self) -> Option<i64> {
+        self.by_deadline.first().map(|(due_ns, _)| *due_ns)
+    }
+
+    /// The sources that were woken or have reached their deadline. Some may have been removed since.
+    pub fn take_due(&mut self, now_ns: i64) -> BTreeSet<Key> {
+        let mut due = std::mem::take(&mut *self.ready.lock());
+        while self.next_deadline().is_some_and(|due_ns| due_ns <= now_ns)
+            && let Some((_, key)) = self.by_deadline.pop_first()
+        {
+            self.deadlines.remove(&key);
+            due.insert(key);
+        }
+        due
+    }
+}

@@ -1,0 +1,351 @@
+//! Drives the [`Copier`] of one mirror or source: sends its requests, receives its messages and proposes them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use jetstream::ApiError;
+use jetstream::command::{Action, Copied, OriginNote};
+use jetstream::config::source::short_hash;
+use jetstream::copier::{Copier, Delivered, Send, Setup};
+use parking_lot::Mutex;
+
+use super::external::Reachability;
+use super::schedule::Waker;
+use super::without_domain;
+use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId};
+use crate::level::Level;
+use crate::replica::Replica;
+
+/// Batches of one source that the log has not applied.
+const MAX_IN_FLIGHT: usize = 16;
+/// Bytes of one source that arrived and are not handled. What is too much is dropped and asked for
+/// again.
+const MAX_ARRIVED_BYTES: usize = 64 * 1024 * 1024;
+/// Pause before a batch is proposed again that the log did not take, nanoseconds.
+const BUSY_NS: i64 = 10_000_000;
+
+pub(super) struct Source {
+    pub copier: Copier,
+    arrived: Arc<Arrived>,
+    answers: Option<Subscription>,
+    deliveries: Option<Subscription>,
+    /// The reply subject of the last probe, and the subscription to it.
+    probe: Option<(String, Subscription)>,
+    /// A batch that the log did not take.
+    held: Option<Copied>,
+    in_flight: usize,
+    /// Present for an external origin.
+    reachability: Option<Reachability>,
+    /// The reason of a stall that was logged last.
+    logged: Option<ApiError>,
+}
+
+/// What has come from the origin.
+#[derive(Default)]
+struct Arrived(Mutex<Received>);
+
+#[derive(Default)]
+struct Received {
+    inputs: Vec<Input>,
+    bytes: usize,
+}
+
+enum Input {
+    Answer { headers: Bytes, payload: Bytes },
+    Probed { headers: Bytes, payload: Bytes },
+    Message(Delivered),
+}
+
+/// What a subscription is for.
+#[derive(Clone, Copy)]
+enum Expected {
+    Answer,
+    Probed,
+    Message,
+}
+
+impl Source {
+    pub fn new(replica: &Replica, setup: Setup) -> Source {
+        let key = setup.source.key();
+        let (position, is_watching) =
+            replica.read(|machine| (machine.position(&key), machine.is_watching(&key)));
+        let mark = replica.read(|machine| machine.origin_mark(&key));
+        Source {
+            copier: Copier::new(setup, position)
+                .watching(is_watching)
+                .marked(mark)
+                .with_lineage(replica.read(|machine| machine.origin_lineage(&key))),
+            arrived: Arc::default(),
+            answers: None,
+            deliveries: None,
+            probe: None,
+            held: None,
+            in_flight: 0,
+            reachability: None,
+            logged: None,
+        }
+    }
+
+    /// Does what can be done now. Returns when there is work even if nothing arrives.
+    pub fn run(&mut self, replica: &Replica, waker: &Waker) -> i64 {
+        subject::work::add(1);
+        self.receive(replica.now_ns());
+        self.follow_link(replica, waker);
+        self.send(replica, waker);
+        self.propose(replica);
+        self.log(replica);
+        match self.held {
+            Some(_) => replica.now_ns() + BUSY_NS,
+            None => self.copier.next_deadline(),
+        }
+    }
+
+    /// The log has applied a batch, up to the message that the stream refused with `stalled`.
+    pub fn applied(&mut self, replica: &Replica, stalled: Option<ApiError>) {
+        self.in_flight = self.in_flight.saturating_sub(1);
+        if stalled.is_some() {
+            self.held.take_if(|copied| copied.note.is_none());
+            let position = replica.read(|machine| self.copier.logged_position(machine));
+            self.copier.begin_anew(replica.now_ns(), position, stalled);
+        }
+    }
+
+    fn follow_link(&mut self, replica: &Replica, waker: &Waker) {
+        let setup = self.copier.setup();
+        if !setup.is_external() {
+            return;
+        }
+        let watch = || Reachability::watch(replica, setup, waker.clone());
+        if let Some(is_reachable) = self.reachability.get_or_insert_with(watch).take_change() {
+            self.copier.link_changed(replica.now_ns(), is_reachable);
+        }
+    }
+
+    /// Logs each new reason of a stall, and its end. Origins in the same account are often created after their copies.
+    fn log(&mut self, replica: &Replica) {
+        let has_restarted = self.copier.take_restarted();
+        let error = self.copier.error();
+        if !has_restarted && error == self.logged.as_ref() {
+            return;
+        }
+        let ((account, stream), setup) = (replica.key(), self.copier.setup());
+        let origin = &setup.source.name;
+        let api = setup.source.external.as_ref().map(|external| &external.api);
+        if has_restarted {
+            tracing::warn!(
+                account,
+                stream,
+                origin,
+                api,
+                "origin stream was recreated or restored; reading it from where its history differs"
+            );
+        }
+        match error {
+            _ if api.is_none() || error == self.logged.as_ref() => {}
+            Some(error) => {
+                tracing::warn!(account, stream, origin, api, %error, "mirror or source is stalled")
+            }
+            None => tracing::info!(account, stream, origin, api, "mirror or source resumed"),
+        }
+        self.logged = error.cloned();
+    }
+
+    fn receive(&mut self, now_ns: i64) {
+        let inputs = std::mem::take(&mut *self.arrived.0.lock()).inputs;
+        for input in inputs {
+            match input {
+                Input::Answer { headers, payload } => {
+                    self.copier.answer(now_ns, &headers, &payload);
+                }
+                Input::Probed { headers, payload } => self.copier.probed(&headers, &payload),
+                Input::Message(delivered) => self.copier.message(now_ns, delivered),
+            }
+        }
+    }
+
+    fn send(&mut self, replica: &Replica, waker: &Waker) {
+        let options = &replica.env.options;
+        let token = || short_hash(&replica.env.random.draw().to_le_bytes());
+        if replica.env.level.get() >= Level::V3 {
+            self.copier.enable_lineage(replica.now_ns());
+        }
+        let mut sends = Vec::new();
+        let logged = replica.read(|machine| self.copier.logged_position(machine));
+        let copied = self.copier.copied_seq(&logged);
+        self.copier.note_last_message(|| {
+            replica.read(|machine| {
+                let store = machine.store();
+                let held = store.last_matching(&messages::Filters::everything(), store.last_seq());
+                (held, store.state().last_time_ns)
+            })
+        });
+        self.copier.run(replica.now_ns(), copied, token, &mut sends);
+        let account = replica.account();
+        for send in sends {
+            let message = match send {
+                Send::FlowControl { subject, headers } => Outgoing {
+                    headers,
+                    ..Outgoing::new(subject, "")
+                },
+                Send::Probe { subject, reply } => {
+                    self.probe(replica, waker, subject, reply);
+                    continue;
+                }
+                Send::Request {
+                    subject,
+                    reply,
+                    headers,
+                    payload,
+                } => {
+                    // What still comes for an earlier request must not be taken for an answer.
+                    self.arrived = Arc::default();
+                    (self.deliveries, self.probe) = (None, None);
+                    self.answers = Some(self.listen(replica, waker, &reply, Expected::Answer));
+                    Outgoing {
+                        reply: Some(reply.into()),
+                        headers,
+                        ..Outgoing::new(without_domain(&options.domain, subject), payload)
+                    }
+                }
+            };
+            let is_request = message.reply.is_some();
+            let missed = replica.env.bus.deliver(&account, &[message]);
+            if is_request && !missed.is_empty() {
+                self.copier.undelivered(replica.now_ns());
+            }
+        }
+        match self.copier.deliver_subject() {
+            Some(subject) if self.deliveries.is_none() => {
+                let subject = subject.to_owned();
+                self.answers = None;
+                self.deliveries = Some(self.listen(replica, waker, &subject, Expected::Message));
+            }
+            None => self.deliveries = None,
+            Some(_) => {}
+        }
+    }
+
+    fn probe(&mut self, replica: &Replica, waker: &Waker, subject: String, reply: String) {
+        if self.probe.as_ref().is_none_or(|(last, _)| *last != reply) {
+            let answers = self.listen(replica, waker, &reply, Expected::Probed);
+            self.probe = Some((reply.clone(), answers));
+        }
+        let request = Outgoing {
+            reply: Some(reply.into()),
+            ..Outgoing::new(without_domain(&replica.env.options.domain, subject), "")
+        };
+        let missed = replica.env.bus.deliver(&replica.account(), &[request]);
+        if !missed.is_empty() {
+            self.copier.probe_undelivered();
+        }
+    }
+
+    fn listen(
+        &self,
+        replica: &Replica,
+        waker: &Waker,
+        subject: &str,
+        expected: Expected,
+    ) -> Subscription {
+        let bus = replica.env.bus.clone();
+        let handler = Arc::new(Receive {
+            arrived: self.arrived.clone(),
+            waker: waker.clone(),
+            expected,
+        });
+        let id = bus.subscribe(&replica.account(), subject, handler);
+        Subscription { bus, id }
+    }
+
+    /// Below feature level 3, a gap is only logged, and a mark lasts as long as this leadership.
+    fn take_stretch(&mut self, replica: &Replica, max_bytes: usize) -> Option<Copied> {
+        let stretch = self.copier.take_stretch(max_bytes);
+        let mut copied = stretch.or_else(|| self.copier.take_noted())?;
+        let gap = match copied.note {
+            Some(OriginNote::Lost { after, up_to, .. }) => Some((after, up_to)),
+            _ => copied.is_gap.then_some((copied.after, copied.up_to)),
+        };
+        if let Some((after, up_to)) = gap.filter(|(after, up_to)| after < up_to) {
+            let (account, stream) = replica.key();
+            tracing::warn!(
+                account,
+                stream,
+                origin = self.copier.setup().source.name,
+                first_seq = after + 1,
+                last_seq = up_to,
+                "origin stream removed messages before they were copied"
+            );
+        }
+        if replica.env.level.get() < Level::V3 {
+            (copied.is_gap, copied.note) = (false, None);
+        }
+        Some(copied)
+    }
+
+    fn propose(&mut self, replica: &Replica) {
+        // What the log adds to the messages must have room as well.
+        let max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
+        while self.in_flight < MAX_IN_FLIGHT && replica.share().fits(1) && !replica.is_full() {
+            let held = self.held.take();
+            let Some(mut copied) = held.or_else(|| self.take_stretch(replica, max_bytes)) else {
+                return;
+            };
+            copied.remembers_ids = !copied.is_gap && crate::replica::promotion::tracks_ids(replica);
+            if replica.propose(Action::Copy(copied.clone()), None).is_err() {
+                self.held = Some(copied);
+                return;
+            }
+            self.in_flight += 1;
+        }
+    }
+}
+
+/// Ends when dropped.
+struct Subscription {
+    bus: Arc<dyn Bus>,
+    id: SubscriptionId,
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.bus.unsubscribe(self.id);
+    }
+}
+
+struct Receive {
+    arrived: Arc<Arrived>,
+    waker: Waker,
+    expected: Expected,
+}
+
+impl Handler for Receive {
+    fn reads_consumers(&self) -> bool {
+        true
+    }
+
+    fn deliver(&self, message: &Incoming<'_>) {
+        let size = message.subject.len() + message.headers.len() + message.payload.len();
+        let mut arrived = self.arrived.0.lock();
+        if arrived.bytes + size > MAX_ARRIVED_BYTES {
+            return;
+        }
+        let headers = Bytes::copy_from_slice(message.headers);
+        let payload = Bytes::copy_from_slice(message.payload);
+        arrived.bytes += size;
+        arrived.inputs.push(match self.expected {
+            Expected::Answer => Input::Answer { headers, payload },
+            Expected::Probed => Input::Probed { headers, payload },
+            Expected::Message => Input::Message(Delivered {
+                subject: Bytes::copy_from_slice(message.subject),
+                reply: Bytes::copy_from_slice(message.reply.unwrap_or_default()),
+                headers,
+                payload,
+            }),
+        });
+        let first = arrived.inputs.len() == 1;
+        drop(arrived);
+        if first {
+            self.waker.wake();
+        }
+    }
+}
