@@ -86,9 +86,12 @@ pub struct SimFs {
     disk: Arc<Mutex<Disk>>,
 }
 
+type SyncHook = Arc<dyn Fn(&Path) + Send + Sync>;
+
 struct Disk {
     options: SimOptions,
     rng: Rng,
+    during_sync: SyncHook,
     names: Names,
     locks: BTreeSet<PathBuf>,
     failing: BTreeSet<SimOp>,
@@ -119,6 +122,7 @@ impl SimFs {
     pub fn with_options(options: SimOptions) -> Self {
         let disk = Disk {
             rng: Rng(options.seed),
+            during_sync: Arc::new(|_| {}),
             names: Names::new(options.names_need_sync),
             options,
             locks: BTreeSet::new(),
@@ -184,6 +188,12 @@ impl SimFs {
     /// As [`SimFs::fail_next`] with [`SimOp::Sync`].
     pub fn fail_next_sync(&self) {
         self.fail_next(SimOp::Sync);
+    }
+
+    /// Calls `hook` before each sync of a file or directory returns. It may block, or use the disk: the sync does not
+    /// cover what is written meanwhile.
+    pub fn during_sync(&self, hook: impl Fn(&Path) + Send + Sync + 'static) {
+        self.disk.lock().during_sync = Arc::new(hook);
     }
 
     /// Turns over one bit of a file, where it lies: the lowest bit of a byte is bit 0.
@@ -252,7 +262,10 @@ impl FileSystem for SimFs {
         disk.counters.dir_syncs += 1;
         let cost = disk.options.sync_cost;
         disk.counters.busy += cost;
-        disk.names.sync_dir(path)
+        let (synced, hook) = (disk.names.sync_dir(path), disk.during_sync.clone());
+        drop(disk);
+        hook(path);
+        synced
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

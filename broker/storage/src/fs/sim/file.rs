@@ -90,7 +90,7 @@ impl File for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.with_disk(SimOp::Sync, |disk, content| {
+        let synced = self.with_disk(SimOp::Sync, |disk, content| {
             disk.counters.syncs += 1;
             disk.counters.busy += disk.options.sync_cost;
             let result = disk.check(SimOp::Sync);
@@ -99,7 +99,10 @@ impl File for SimFile {
                 Err(_) => content.fail_sync(),
             }
             result
-        })
+        });
+        let hook = self.disk.lock().during_sync.clone();
+        hook(&self.path);
+        synced
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
