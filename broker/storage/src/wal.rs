@@ -1,9 +1,9 @@
 //! The write-ahead log: one per server, shared by numbered groups, each an indexed log of entries
 //! plus a few small values.
 //!
-//! Appending puts entries into memory and a queue. A writer ([`Wal::run_writer`] in production,
-//! [`Wal::commit_pending`] called by a simulation) takes the whole queue, writes it with one
-//! write, syncs once and only then reports every entry of the batch as durable.
+//! Appending puts entries into memory and a queue. A commit ([`Wal::run_writer`] in production,
+//! [`Wal::commit_pending`] called by a simulation) writes the queue with one write, syncs once and
+//! only then reports its entries as durable. The next batches are written during that sync.
 //!
 //! Start with [`Wal::open`], [`Wal::log`] and [`Log::append`].
 
@@ -12,11 +12,13 @@ use std::fmt;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 
 use crate::fs::FileSystem;
+use queue::NewEntry;
 use shared::Shared;
 use writer::Core;
 
@@ -36,6 +38,7 @@ mod scan;
 mod segment;
 mod shared;
 mod stats;
+mod sync;
 mod sync_mark;
 mod upkeep;
 mod window;
@@ -106,7 +109,7 @@ pub struct Wal {
 
 /// The log of one group. A handle: clones are cheap and mean the same log.
 ///
-/// `done` callbacks run on the writer's thread, within [`Log::write`] or, where no sync is waited for, within any
+/// `done` callbacks run on a writer's thread, within [`Log::write`] or, where no sync is waited for, within any
 /// call that changes a log; in the order of the calls that passed them, and exactly once when the call returned
 /// `Ok`. They must be quick, take no lock that is held during such calls, and call neither
 /// [`Wal::commit_pending`] nor [`Wal::close`]. A call that returns an error has changed nothing and drops `done`.
@@ -164,7 +167,9 @@ impl Wal {
     /// Until the entries in them are purged, see [`Wal::groups_to_checkpoint`], a restart finds the
     /// damage again.
     pub fn damage_handled(&self) {
-        self.core.shared.lock().retire_damage();
+        let mut shared = self.core.shared.lock();
+        shared.retire_damage();
+        self.core.wake_helpers(&shared);
     }
 
     /// Writes down what a group lost to damage, if anything, so that it is known without the segments concerned. To
@@ -186,10 +191,10 @@ impl Wal {
     /// the callbacks; then upkeep of the files. A driver calls it until it returns `false`: there
     /// is then nothing to do, or the disk is full and the next attempt is worth it in a while.
     pub fn commit_pending(&self) -> bool {
-        self.core.commit(&mut self.core.writer.lock())
+        self.core.commit_pending()
     }
 
-    /// Commits until [`Wal::close`]; blocks the calling thread, which must be its own.
+    /// Commits until [`Wal::close`]; blocks the calling thread, which must be its own, and runs two more.
     pub fn run_writer(&self) {
         self.core.run_writer()
     }
@@ -202,7 +207,9 @@ impl Wal {
 
     /// Under [`SyncPolicy::Interval`]: syncs when the interval has passed. `true` when it did.
     pub fn flush_interval_due(&self) -> bool {
-        self.core.flush_if_due(&mut self.core.writer.lock())
+        let core = &self.core;
+        core.turn()
+            .is_some_and(|turn| core.flush(&turn, |writer| core.is_sync_due(writer)))
     }
 
     /// When the log is larger than `size_limit_bytes`, or damaged segments are to go: the groups
@@ -231,27 +238,26 @@ impl Wal {
         let free_bytes = self.core.store.free_bytes();
         let mut shared = self.core.shared.lock();
         (shared.free_bytes, shared.reviewed_bytes) = (free_bytes, shared.segments.size());
+        self.core.publish_limits(&shared);
     }
 
     /// Whether the log has grown by its size limit since it was last [reviewed](Wal::reviewed). Whoever can wait should.
     pub fn is_ahead_of_checkpoints(&self) -> bool {
-        let shared = self.core.shared.lock();
-        shared.segments.size() > shared.reviewed_bytes + self.core.options.size_limit_bytes
+        self.core.is_ahead_of_checkpoints.load(Ordering::Relaxed)
     }
 
     /// Under [`SyncPolicy::Interval`]: syncs early if that lets segments go. Blocks meanwhile.
     pub fn sync_purges(&self) {
         let shared = self.core.shared.lock();
         let is_worth_it = shared.unsynced
-            && !shared.closed
+            && self.core.options.sync != SyncPolicy::Always
             && shared.segments.0.len() > 1
             && shared.groups_in_oldest_segment().is_empty();
         drop(shared);
-        if is_worth_it {
-            let mut writer = self.core.writer.lock();
-            if !self.core.shared.lock().closed && self.core.flush(&mut writer) {
-                self.core.commit(&mut writer);
-            }
+        let flush = |turn| self.core.flush(&turn, |_| true);
+        if is_worth_it && self.core.turn().is_some_and(flush) {
+            self.core.commit_pending();
+            self.core.hand_back();
         }
     }
 
@@ -262,13 +268,13 @@ impl Wal {
 
     /// Whether appends are refused with [`Error::Full`] at present.
     pub fn is_full(&self) -> bool {
-        self.core.shared.lock().full
+        self.core.is_full.load(Ordering::Relaxed)
     }
 
     /// Gives back to the disk what the log holds ready for itself, for others that have no room; `false` if that is
     /// nothing. The log is full until it finds room again, for which it looks a little later.
     pub fn give_up_spare(&self) -> Result<bool, Error> {
-        self.core.give_up_spare(&mut self.core.writer.lock())
+        self.core.give_up_spare()
     }
 
     /// What the log did so far.
@@ -312,6 +318,7 @@ impl Log {
         entries: Vec<Bytes>,
         done: impl FnOnce(Result<(), Error>) + Send + 'static,
     ) -> Result<(), Error> {
+        let entries = self.prepare(first_index, entries);
         self.change(|shared| shared.append(self.group, first_index, entries, Box::new(done)))
     }
 
@@ -322,6 +329,7 @@ impl Log {
         entries: Vec<Bytes>,
         done: impl FnOnce(Result<(), Error>) + Send + 'static,
     ) -> Result<(), Error> {
+        let entries = self.prepare(first_index, entries);
         self.queue(|shared| shared.append(self.group, first_index, entries, Box::new(done)))
             .map(drop)
     }
@@ -385,6 +393,13 @@ impl Log {
         self.core.shared.lock().value(self.group, key)
     }
 
+    /// Encrypts and checksums entries on the appender's thread, outside the lock.
+    fn prepare(&self, first_index: u64, entries: Vec<Bytes>) -> Vec<NewEntry> {
+        let keys = self.core.store.fs.keys();
+        let prepare = |(index, bytes)| NewEntry::new(keys, self.group, index, bytes);
+        (first_index..).zip(entries).map(prepare).collect()
+    }
+
     /// Makes a change and has it written.
     fn change(&self, act: impl FnOnce(&mut Shared) -> Result<(), Error>) -> Result<(), Error> {
         let shared = self.queue(act)?;
@@ -399,8 +414,7 @@ impl Log {
     ) -> Result<MutexGuard<'_, Shared>, Error> {
         let mut shared = self.core.shared.lock();
         if let Err(error) = act(&mut shared) {
-            let wants_room = shared.wants_room;
-            self.core.signal(shared, wants_room);
+            self.core.signal(shared, matches!(error, Error::Full));
             return Err(error);
         }
         Ok(shared)

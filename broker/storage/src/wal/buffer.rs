@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 
 use bytes::Bytes;
 
-use super::record::{self, HEADER_LEN, Header, Seed};
+use super::record::{self, Body, HEADER_LEN, Header, Seed};
 use crate::encryption::Keys;
 use crate::fs::File;
 
@@ -19,22 +19,21 @@ pub(super) struct Buffer {
     copied: Vec<u8>,
     /// Each large body, and where in `copied` it belongs.
     large: Vec<(usize, Bytes)>,
-    large_bytes: usize,
 }
 
 impl Buffer {
-    pub(super) fn len(&self) -> usize {
-        self.copied.len() + self.large_bytes
-    }
-
-    pub(super) fn push(&mut self, seed: Seed, keys: Option<&Keys>, header: &Header, body: &Bytes) {
-        if keys.is_some() || body.len() < LARGE_BODY_BYTES {
-            return record::encode(&mut self.copied, seed, keys, header, body);
-        }
-        let header = record::encode_header(seed, header, false, body);
+    pub(super) fn push(&mut self, seed: Seed, keys: Option<&Keys>, header: &Header, body: &Body) {
+        let (body, checksum) = match body {
+            Body::Plain(body) => return record::encode(&mut self.copied, seed, keys, header, body),
+            Body::Prepared { stored, checksum } => (stored, seed.apply_to(*checksum, stored.len())),
+        };
+        let header = record::encode_header(seed, header, keys.is_some(), body.len(), checksum);
         self.copied.extend_from_slice(&header);
-        self.large.push((self.copied.len(), body.clone()));
-        self.large_bytes += body.len();
+        if body.len() < LARGE_BODY_BYTES {
+            self.copied.extend_from_slice(body);
+        } else {
+            self.large.push((self.copied.len(), body.clone()));
+        }
         let padding = record::record_len(body.len()) - HEADER_LEN - body.len();
         self.copied.resize(self.copied.len() + padding, 0);
     }
@@ -48,7 +47,6 @@ impl Buffer {
         self.copied.clear();
         self.copied.shrink_to(KEEP_BYTES);
         self.large.clear();
-        self.large_bytes = 0;
         written
     }
 
@@ -76,7 +74,11 @@ mod tests {
         const LARGE: usize = LARGE_BODY_BYTES;
         let seed = Seed::new(1, 2);
         let mut buffer = Buffer::default();
-        for sizes in [&[LARGE, LARGE + 3, 5, 0, LARGE + 1][..], &[7, LARGE], &[9]] {
+        for sizes in [
+            &[LARGE, LARGE + 3, 5, 0, LARGE + 1][..],
+            &[7, LARGE],
+            &[9, LARGE - 1],
+        ] {
             let mut expected = Vec::new();
             for (index, size) in (0..).zip(sizes) {
                 let header = Header {
@@ -90,9 +92,13 @@ mod tests {
                     synced_to: 4,
                 };
                 let body = Bytes::from(vec![index as u8 + 1; *size]);
-                buffer.push(seed, None, &header, &body);
+                buffer.push(
+                    seed,
+                    None,
+                    &header,
+                    &Body::prepare(None, &header, body.clone()),
+                );
                 record::encode(&mut expected, seed, None, &header, &body);
-                assert_eq!(buffer.len(), expected.len());
             }
             let file = SimFs::new(0).open(Path::new("/log"), OpenMode::Write);
             let file = file.unwrap();

@@ -1,184 +1,312 @@
-//! When the writer runs: its own thread in production, sometimes the one that appends, and the end of the log.
+//! Decides which thread writes, syncs and maintains the log, and closes it.
+//!
+//! The commit thread writes a batch and syncs it, so a lone append wakes one thread. The write-ahead thread writes
+//! only during a sync. The upkeep thread does all other waiting for the disk. A simulation runs the same steps in turn.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use parking_lot::MutexGuard;
+use parking_lot::{Condvar, MutexGuard};
 
-use super::queue::Taken;
 use super::shared::Shared;
-use super::writer::{Core, RETRY_INTERVAL, Writer, answer};
+use super::sync::SyncTurn;
+use super::upkeep::{RETRY_INTERVAL, Upkeep};
+use super::writer::{Core, Writer, answer};
 use super::{Error, SyncPolicy};
 
 /// Above this, copying to the operating system is worth waking another thread for.
-const WRITE_AT_ONCE_BYTES: u64 = 32 * 1024;
-/// How long the end may be without its mark after somebody else than the writer wrote there: who waits for an answer
-/// does not wait for that, and often more follows.
+const WRITE_AT_ONCE_BYTES: u64 = 32 << 10;
+/// Less than this is written faster in one piece after the running sync.
+pub(super) const WRITE_AHEAD_BYTES: u64 = 256 << 10;
+/// How long the end may be without its mark after an appender wrote there; often more follows.
 const MARK_DELAY: Duration = Duration::from_millis(20);
+/// While syncs take longer, no appender does one itself.
+const QUICK_SYNC: Duration = Duration::from_micros(500);
+/// The disk counts as slow until syncs have been timed.
+pub(super) const UNKNOWN_SYNC: Duration = Duration::from_millis(1);
 
 impl Core {
-    /// Syncs if the interval is over and there is something to sync; `true` if it did.
-    pub(super) fn flush_if_due(&self, writer: &mut Writer) -> bool {
-        let may_wait = matches!(self.options.sync, SyncPolicy::Interval(_));
-        let is_due = may_wait && self.is_sync_due(writer, (self.options.now)());
-        is_due && writer.synced_to < writer.head && self.flush(writer)
+    /// Runs a step of a log that has not failed, and fails the log if the step does. Returns whether it did any work.
+    fn step<'a>(
+        &self,
+        mut writer: MutexGuard<'a, Writer>,
+        step: impl FnOnce(&mut MutexGuard<'a, Writer>) -> Result<bool, Error>,
+    ) -> bool {
+        let is_intact = self.shared.lock().failed.is_none();
+        is_intact
+            && step(&mut writer).unwrap_or_else(|error| {
+                self.fail(&mut writer, error);
+                false
+            })
     }
 
-    pub(super) fn flush(&self, writer: &mut Writer) -> bool {
-        if self.shared.lock().failed.is_some() {
-            return false;
-        }
-        let result = self.sync(writer).and_then(|()| {
-            let mut shared = self.shared.lock();
-            self.note_synced(&mut shared, true);
-            shared.unmarked = true;
-            drop(shared);
-            self.mark_end(writer)
-        });
-        match result {
-            Ok(()) => true,
-            Err(error) => {
-                self.fail(error, Vec::new());
-                false
+    /// The right to sync, unless the log is closed.
+    pub(super) fn turn(&self) -> Option<SyncTurn<'_>> {
+        Some(self.sync_turn.lock()).filter(|_| !self.shared.lock().closed)
+    }
+
+    /// One group commit; `true` if it wrote or synced anything.
+    fn commit(&self, turn: &SyncTurn<'_>) -> bool {
+        self.step(self.writer.lock(), |writer| {
+            // A batch that the end of the segment cuts in two still takes one sync.
+            let has_written = self.write_to_active(writer)? | self.write_to_next(writer)?;
+            let is_due = self.is_sync_due(writer);
+            if is_due {
+                self.sync(turn, writer)?;
             }
+            self.mark_end(writer)?;
+            Ok(has_written || is_due)
+        })
+    }
+
+    /// Syncs if `is_wanted`; `true` if it did.
+    pub(super) fn flush(&self, turn: &SyncTurn<'_>, is_wanted: impl Fn(&Writer) -> bool) -> bool {
+        self.step(self.writer.lock(), |writer| {
+            if !is_wanted(writer) {
+                return Ok(false);
+            }
+            self.sync(turn, writer)?;
+            self.mark_end(writer).map(|()| true)
+        })
+    }
+
+    /// One group commit and all upkeep, on this thread; `true` if anything was done.
+    pub(super) fn commit_pending(&self) -> bool {
+        let mut upkeep = self.upkeep.lock();
+        let Some(has_committed) = self.turn().map(|turn| self.commit(&turn)) else {
+            return false;
+        };
+        self.maintain_all(&mut upkeep) || has_committed
+    }
+
+    fn maintain_all(&self, upkeep: &mut Upkeep) -> bool {
+        let mut has_changed = false;
+        while self.maintain_or_fail(upkeep) {
+            has_changed = true;
         }
+        has_changed
+    }
+
+    fn maintain_or_fail(&self, upkeep: &mut Upkeep) -> bool {
+        // Files that are deleted after a failure could leave a gap that a restart takes for corruption.
+        let is_intact = self.shared.lock().failed.is_none();
+        is_intact
+            && self.maintain(upkeep).unwrap_or_else(|error| {
+                self.fail(&mut self.writer.lock(), error);
+                false
+            })
     }
 
     /// Writes out everything, durably, and refuses what comes after.
     pub(super) fn close(&self) -> Result<(), Error> {
-        let mut writer = self.writer.lock();
-        let already = std::mem::replace(&mut self.shared.lock().closed, true);
-        self.wake.notify_all();
-        while !already && self.commit(&mut writer) {}
-        // Once for the records, once for the mark behind them.
-        let durable = already || (self.flush(&mut writer) && self.flush(&mut writer));
-        let (failed, waiting) = {
+        let (mut upkeep, turn) = (self.upkeep.lock(), self.sync_turn.lock());
+        let was_open = !std::mem::replace(&mut self.shared.lock().closed, true);
+        self.wake_all();
+        if was_open {
+            while self.commit(&turn) | self.maintain_all(&mut upkeep) {}
+            self.flush(&turn, |writer| !writer.active.is_synced());
+            // For the mark behind the records.
+            self.flush(&turn, |_| true);
+        }
+        let (failed, queued) = {
             let mut shared = self.shared.lock();
             (shared.failed.clone(), shared.queue.abandon())
         };
-        let stuck = !waiting.is_empty();
-        answer(waiting, &Err(Error::Closed));
+        let is_stuck = !queued.is_empty();
+        let callbacks = queued.into_iter().filter_map(|record| record.done);
+        answer(callbacks, &Err(Error::Closed));
         // Nothing is written any more, whoever still holds a handle.
         self.lock.lock().take();
         match failed {
             Some(error) => Err(error),
-            None if stuck => Err(Error::Full),
-            None => {
-                debug_assert!(durable, "a flush that fails is fatal");
-                Ok(())
-            }
+            None if is_stuck => Err(Error::Full),
+            None => Ok(()),
         }
     }
 
-    /// Signals the driver if the queue just became urgent.
+    /// Asks for a commit of what is queued.
     pub(super) fn wake_writer(&self, mut shared: MutexGuard<'_, Shared>) {
-        let asked = shared.queue.hurry() || shared.wants_room;
-        self.signal(shared, asked);
+        let is_news = shared.queue.hurry();
+        self.signal(shared, is_news);
     }
 
-    /// Has the queue written: by this thread if that is quick, because waking the writer and being woken by
+    /// Has the queue written: by this thread if that is quick, because waking the commit thread and being woken by
     /// it costs many times as much. Only an appender that `rests` until then does a sync.
     pub(super) fn write_soon(&self, mut shared: MutexGuard<'_, Shared>, rests: bool) {
         let is_little = shared.queue.bytes() <= WRITE_AT_ONCE_BYTES;
         let may_write = is_little && (rests || self.options.sync != SyncPolicy::Always);
-        // The writer has been told, or looks at the queue once more before it rests.
-        if !may_write || shared.queue.is_urgent() || shared.wants_room {
+        if !may_write || shared.queue.is_urgent() {
             return self.wake_writer(shared);
         }
         shared.queue.hurry();
         drop(shared);
-        if !self.write_at_once() {
-            let shared = self.shared.lock();
-            let is_left = shared.queue.is_urgent();
-            self.signal(shared, is_left);
-        }
+        self.write_at_once();
+        self.hand_back();
     }
 
-    /// Writes the queue unless the writer is at work, or another segment or a sync that may take long is due.
-    /// `false` when the writer has something left to do.
-    fn write_at_once(&self) -> bool {
-        let Some(mut writer) = self.writer.try_lock() else {
-            return false;
+    /// Writes the queue, unless another thread is writing, or a new segment or a slow sync is needed.
+    fn write_at_once(&self) {
+        let turn = match self.options.sync {
+            SyncPolicy::Always => match self.sync_turn.try_lock() {
+                None => return,
+                turn => turn,
+            },
+            SyncPolicy::Interval(_) => None,
         };
-        let now = (self.options.now)();
-        let is_quick = match self.options.sync {
-            SyncPolicy::Always => writer.syncs_quickly(),
-            SyncPolicy::Interval(_) => !self.is_sync_due(&writer, now),
+        let Some(writer) = self.writer.try_lock() else {
+            return;
         };
-        if !is_quick {
-            return false;
-        }
-        let (batch, was_settled) = {
-            let mut shared = self.shared.lock();
-            let limit = self.options.batch_limit_bytes;
-            if shared.failed.is_some() {
-                return true;
+        self.step(writer, |writer| match &turn {
+            Some(turn) => {
+                let is_alone = !writer.is_crowded && writer.unanswered.is_empty();
+                let is_quick = is_alone && writer.usual_sync <= QUICK_SYNC;
+                if !is_quick || !self.write_to_active(writer)? {
+                    return Ok(false);
+                }
+                self.sync(turn, writer).map(|()| true)
             }
-            let Taken::Batch(batch) = shared.queue.take(limit, writer.room(), now) else {
-                return false;
-            };
-            (batch, !shared.unsynced && !shared.unmarked)
-        };
-        if let Err(error) = self.write_batch(&mut writer, batch) {
-            self.fail(error, Vec::new());
-        }
-        drop(writer);
-        let shared = self.shared.lock();
-        let is_left = shared.queue.is_urgent();
-        // The writer rests until it is called, and must know that a sync or a mark will be due.
-        let is_first_unsettled = was_settled && (shared.unsynced || shared.unmarked);
-        self.signal(shared, is_first_unsettled);
-        !is_left
+            None => Ok(!self.is_interval_over(writer) && self.write_to_active(writer)?),
+        });
     }
 
-    pub(super) fn signal(&self, mut shared: MutexGuard<'_, Shared>, asked: bool) {
-        if !asked {
+    /// After another thread has written: wakes the commit thread if it has work now, or has to set a timer.
+    pub(super) fn hand_back(&self) {
+        let mut shared = self.shared.lock();
+        let needs_timer = self.commit_delay(&shared).is_some()
+            && !std::mem::replace(&mut shared.has_commit_timer, true);
+        let is_news = needs_timer || shared.needs_sync || shared.queue.is_urgent();
+        self.signal(shared, is_news);
+    }
+
+    /// Wakes the threads that have work; the commit thread only if there `is_news` for it.
+    pub(super) fn signal(&self, shared: MutexGuard<'_, Shared>, is_news: bool) {
+        self.wake_helpers(&shared);
+        if !is_news {
             return;
         }
-        shared.called = true;
         let wakeup = shared.wakeup.clone();
         drop(shared);
-        self.wake.notify_one();
+        self.wake_commit.notify_one();
         if let Some(wakeup) = wakeup {
             wakeup();
         }
     }
 
-    /// Commits until the log is closed or broken.
-    pub(super) fn run_writer(&self) {
-        let mut stuck = false;
-        while self.wait_for_work(stuck) {
-            let mut writer = self.writer.lock();
-            let committed = self.commit(&mut writer);
-            let flushed = self.flush_if_due(&mut writer);
-            stuck = !committed && !flushed;
+    pub(super) fn wake_helpers(&self, shared: &Shared) {
+        if shared.wants_write_ahead() {
+            self.wake_write_ahead.notify_one();
+        }
+        if shared.wants_upkeep() {
+            self.wake_upkeep.notify_one();
         }
     }
 
-    /// Blocks until there is something to do; `false` when there will be no more.
-    fn wait_for_work(&self, stuck: bool) -> bool {
-        let mut shared = self.shared.lock();
-        // Who called while the writer was at work may have brought what it did not find.
-        let called = std::mem::take(&mut shared.called);
-        let is_wanted = shared.wants_room || shared.queue.is_urgent();
-        if stuck && !called && is_wanted && !shared.closed {
-            self.wake.wait_for(&mut shared, RETRY_INTERVAL);
+    pub(super) fn wake_all(&self) {
+        for thread in [&self.wake_commit, &self.wake_write_ahead, &self.wake_upkeep] {
+            thread.notify_all();
         }
-        loop {
-            if shared.closed || shared.failed.is_some() {
-                return false;
-            }
-            if shared.queue.is_urgent() || shared.wants_room {
-                return true;
-            }
-            let due_after = match self.options.sync {
-                SyncPolicy::Interval(interval) if shared.unsynced => Some(interval),
-                _ => shared.unmarked.then_some(MARK_DELAY),
+    }
+
+    /// Updates the flags that proposals read without a lock.
+    pub(super) fn publish_limits(&self, shared: &Shared) {
+        let limit_bytes = shared.reviewed_bytes + self.options.size_limit_bytes;
+        self.is_ahead_of_checkpoints
+            .store(shared.segments.size() > limit_bytes, Ordering::Relaxed);
+        self.is_full.store(shared.full, Ordering::Relaxed);
+    }
+
+    /// Runs all three threads until the log is closed or has failed.
+    pub(super) fn run_writer(&self) {
+        self.writer.lock().may_spawn = true;
+        std::thread::scope(|scope| {
+            let spawn = |name: &str, run: fn(&Core)| {
+                let thread = std::thread::Builder::new().name(name.to_owned());
+                if let Err(error) = thread.spawn_scoped(scope, move || run(self)) {
+                    let error = Error::io("start a thread for", &self.store.dir, error);
+                    self.fail(&mut self.writer.lock(), error);
+                }
             };
-            match due_after {
-                Some(pause) if self.wake.wait_for(&mut shared, pause).timed_out() => return true,
-                Some(_) => {}
-                None => self.wake.wait(&mut shared),
+            spawn("wal-write-ahead", Core::run_write_ahead);
+            spawn("wal-upkeep", Core::run_upkeep);
+            self.run_commits();
+        });
+    }
+
+    fn run_commits(&self) {
+        let has_work = |shared: &Shared| shared.needs_sync || shared.wants_write();
+        let delay = |shared: &mut Shared| {
+            let delay = self.commit_delay(shared);
+            shared.has_commit_timer = delay.is_some();
+            delay
+        };
+        while self.wait(&self.wake_commit, has_work, delay)
+            && let Some(turn) = self.turn()
+        {
+            self.commit(&turn);
+            MutexGuard::unlock_fair(turn);
+        }
+    }
+
+    fn run_write_ahead(&self) {
+        while self.wait(&self.wake_write_ahead, Shared::wants_write_ahead, |_| None) {
+            self.write_ahead();
+        }
+    }
+
+    pub(super) fn write_ahead(&self) {
+        self.step(self.writer.lock(), |writer| {
+            Ok(self.write_to_active(writer)? || self.write_to_next(writer)?)
+        });
+        self.hand_back();
+    }
+
+    fn run_upkeep(&self) {
+        let retry = |shared: &mut Shared| shared.full.then_some(RETRY_INTERVAL);
+        while self.wait(&self.wake_upkeep, Shared::wants_upkeep, retry) {
+            let mut upkeep = self.upkeep.lock();
+            if !self.shared.lock().closed {
+                self.maintain_or_fail(&mut upkeep);
             }
         }
+    }
+
+    /// After how long an idle log needs a sync or its end mark.
+    fn commit_delay(&self, shared: &Shared) -> Option<Duration> {
+        match self.options.sync {
+            SyncPolicy::Interval(interval) if shared.unsynced => Some(interval),
+            _ => shared.unmarked.then_some(MARK_DELAY),
+        }
+    }
+
+    /// Blocks until the thread has work or its timeout has passed; `false` when the log has ended.
+    fn wait(
+        &self,
+        wake: &Condvar,
+        has_work: impl Fn(&Shared) -> bool,
+        timeout: impl Fn(&mut Shared) -> Option<Duration>,
+    ) -> bool {
+        let mut shared = self.shared.lock();
+        self.wake_helpers(&shared);
+        while shared.check_open().is_ok() && !has_work(&shared) {
+            match timeout(&mut shared) {
+                Some(pause) if wake.wait_for(&mut shared, pause).timed_out() => break,
+                Some(_) => {}
+                None => wake.wait(&mut shared),
+            }
+        }
+        shared.check_open().is_ok()
+    }
+}
+
+impl Shared {
+    /// Whether a commit was asked for, and the next record has somewhere to go.
+    fn wants_write(&self) -> bool {
+        self.queue.is_urgent() && self.queue.front_bytes() <= self.room.max(self.spare.room())
+    }
+
+    fn wants_write_ahead(&self) -> bool {
+        let is_worth_it =
+            self.options.sync != SyncPolicy::Always || self.queue.bytes() >= WRITE_AHEAD_BYTES;
+        self.is_syncing && is_worth_it && self.wants_write()
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::group::{Place, Releases};
 use super::queue::Pending;
-use super::record::{Kind, MOVED, stored_len};
+use super::record::{Body, Kind, MOVED, stored_len};
 use super::shared::Shared;
 use super::writer::Core;
 use super::{Error, GroupId, read};
@@ -71,7 +71,7 @@ impl Shared {
         self.push(Pending {
             key: MOVED,
             stored_len: stored_len(self.is_encrypted, body.len()),
-            body,
+            body: Body::Plain(body),
             from: Some(from),
             ..record
         });

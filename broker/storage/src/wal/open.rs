@@ -1,5 +1,6 @@
 //! Opening a log: recovery, then a fresh segment to write to.
 
+use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -10,14 +11,17 @@ use parking_lot::{Condvar, Mutex};
 
 use super::buffer::Buffer;
 use super::cache::Cache;
+use super::driver::UNKNOWN_SYNC;
 use super::queue::Queue;
 use super::record::{Ending, HEADER_LEN};
 use super::recovery::{Recovered, recover};
-use super::segment::{FIRST_RECORD, Segment, Store, io as at};
+use super::scan::{Item, Known, scan};
+use super::segment::{Segment, Store, io as at};
 use super::shared::Shared;
 use super::sync_mark::SyncMark;
+use super::upkeep::Spare;
 use super::window::{PIECE_BYTES, Window};
-use super::writer::{Core, UNKNOWN_SYNC, Writer};
+use super::writer::{Active, Core, Writer};
 use super::{Error, Options, Stats};
 use crate::fs::{File, FileSystem, LockGuard};
 
@@ -46,15 +50,30 @@ pub(super) fn open(
     };
     let mut recovered = recover(&mut store)?;
     settle_last_segment(&store, &mut recovered)?;
-    if recovered.plain_to > 0 {
-        // It may have been a segment.
+    // The spare may have been an unencrypted segment.
+    if recovered.plain_to > 0 || !is_spare_unused(&store, recovered.last + 1).unwrap_or(false) {
         store.remove_spare()?;
     }
     let writer = start_writer(&store, &mut recovered, (options.now)())?;
     continue_last_segment(&store, &recovered)?;
     let core = assemble(store, Arc::new(options), lock, recovered, writer);
-    core.look_after_files(&mut core.writer.lock())?;
+    while core.maintain(&mut core.upkeep.lock())? {}
     Ok(core)
+}
+
+/// An interrupted roll leaves records in the spare, which would pass for those of the next segment.
+fn is_spare_unused(store: &Store, next: u32) -> io::Result<bool> {
+    let file = store.open_spare()?;
+    let found = scan(
+        &*file,
+        file.len()? as u32,
+        store.seed(next),
+        Known::default(),
+    )?;
+    Ok(found
+        .items
+        .iter()
+        .all(|item| matches!(item, Item::Bad { .. })))
 }
 
 fn take_lock(fs: &dyn FileSystem, dir: &Path) -> Result<LockGuard, Error> {
@@ -123,26 +142,19 @@ fn continue_last_segment(store: &Store, recovered: &Recovered) -> Result<(), Err
 fn start_writer(store: &Store, recovered: &mut Recovered, now: Duration) -> Result<Writer, Error> {
     let (file, size) = first_file(store)?;
     let number = recovered.last + 1;
-    store.start_segment(&*file, number, size, recovered.last_end)?;
-    let segment = Segment {
-        file: file.clone(),
-        size: u64::from(size),
-        entries: 0,
-        values: 0,
-        moving: false,
-    };
+    store.write_header(&*file, number, size, recovered.last_end)?;
+    file.sync_data().map_err(store.io("sync", number))?;
+    store.name_spare(number)?;
+    let segment = Segment::new(file.clone(), size.into());
     recovered.segments.0.insert(number, segment);
     Ok(Writer {
-        file,
-        number,
-        size,
-        head: FIRST_RECORD,
-        synced_to: FIRST_RECORD,
+        active: Active::new(file, number, size),
+        previous: None,
+        unanswered: VecDeque::new(),
         last_sync: now,
         usual_sync: UNKNOWN_SYNC,
         is_crowded: false,
-        spare: None,
-        next_try: Duration::ZERO,
+        may_spawn: false,
         buffer: Buffer::default(),
         sync_mark: SyncMark::open(store, now),
     })
@@ -180,21 +192,31 @@ fn assemble(
         cache: Cache::default(),
         stats: Stats::default(),
         wakeup: None,
-        called: false,
+        has_commit_timer: false,
+        needs_sync: false,
+        is_syncing: false,
+        unsynced_endings: Vec::new(),
+        unsynced_notes: None,
         unsynced: false,
         unmarked: false,
         releases_at_sync: Vec::new(),
-        room: writer.room(),
+        room: writer.active.room(),
+        spare: Spare::Missing,
         full: false,
         free_bytes: store.free_bytes(),
-        wants_room: false,
         closed: false,
         failed: None,
     };
     Core {
         shared: Mutex::new(shared),
         writer: Mutex::new(writer),
-        wake: Condvar::new(),
+        upkeep: Mutex::default(),
+        sync_turn: Mutex::default(),
+        wake_commit: Condvar::new(),
+        wake_write_ahead: Condvar::new(),
+        wake_upkeep: Condvar::new(),
+        is_full: false.into(),
+        is_ahead_of_checkpoints: false.into(),
         options,
         store,
         lock: Mutex::new(Some(lock)),

@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::group::{Place, Releases};
-use super::record::{Kind, record_len};
+use super::record::{Body, Header, Kind, record_len};
 use super::{Error, GroupId};
+use crate::encryption::Keys;
 
 /// Called once, when it is known whether the record is durable.
 pub(super) type Done = Box<dyn FnOnce(Result<(), Error>) + Send>;
@@ -21,7 +22,7 @@ pub(super) struct Pending {
     pub key: u8,
     pub group: GroupId,
     pub index: u64,
-    pub body: Bytes,
+    pub body: Body,
     /// Length of the body as it will be written.
     pub stored_len: usize,
     /// Tells this record from another one of the same index.
@@ -40,12 +41,10 @@ pub(super) struct Batch {
     pub since: Duration,
 }
 
-/// What [`Queue::take`] found.
-pub(super) enum Taken {
-    Nothing,
-    Batch(Batch),
-    /// The first record does not fit into the room that is left in the segment.
-    NoRoom,
+/// An entry as readers get it, and as it is written.
+pub(super) struct NewEntry {
+    pub plain: Bytes,
+    pub body: Body,
 }
 
 #[derive(Default)]
@@ -59,6 +58,14 @@ pub(super) struct Queue {
     tickets: u32,
 }
 
+impl NewEntry {
+    pub(super) fn new(keys: Option<&Keys>, group: GroupId, index: u64, plain: Bytes) -> NewEntry {
+        let header = Pending::new(Kind::Entry, group, index).header(0);
+        let body = Body::prepare(keys, &header, plain.clone());
+        NewEntry { plain, body }
+    }
+}
+
 impl Pending {
     pub(super) fn new(kind: Kind, group: GroupId, index: u64) -> Pending {
         Pending {
@@ -66,12 +73,26 @@ impl Pending {
             key: 0,
             group,
             index,
-            body: Bytes::new(),
+            body: Body::Plain(Bytes::new()),
             stored_len: 0,
             ticket: 0,
             releases: Releases::default(),
             from: None,
             done: None,
+        }
+    }
+
+    /// Its header, without what encoding finds out about the body.
+    pub(super) fn header(&self, synced_to: u32) -> Header {
+        Header {
+            kind: self.kind,
+            key: self.key,
+            is_encrypted: false,
+            group: self.group,
+            index: self.index,
+            body_len: 0,
+            body_crc: 0,
+            synced_to,
         }
     }
 
@@ -97,6 +118,10 @@ impl Queue {
     /// The size of the next record.
     pub(super) fn front_bytes(&self) -> u64 {
         self.records.front().map_or(0, Pending::encoded_len)
+    }
+
+    pub(super) fn last_mut(&mut self) -> Option<&mut Pending> {
+        self.records.back_mut()
     }
 
     pub(super) fn is_urgent(&self) -> bool {
@@ -128,7 +153,7 @@ impl Queue {
     }
 
     /// Takes records from the front, up to `limit` bytes (but at least one) and `room` bytes.
-    pub(super) fn take(&mut self, limit: u64, room: u64, now: Duration) -> Taken {
+    pub(super) fn take(&mut self, limit: u64, room: u64, now: Duration) -> Option<Batch> {
         let mut bytes = 0;
         let mut count = 0;
         for record in &self.records {
@@ -141,17 +166,13 @@ impl Queue {
         }
         if count == 0 {
             self.urgent = !self.records.is_empty();
-            return if self.urgent {
-                Taken::NoRoom
-            } else {
-                Taken::Nothing
-            };
+            return None;
         }
         let rest = self.records.split_off(count);
         let records = std::mem::replace(&mut self.records, rest).into();
         self.urgent = !self.records.is_empty();
         let since = std::mem::replace(&mut self.since, now);
-        Taken::Batch(Batch {
+        Some(Batch {
             records,
             bytes,
             since,

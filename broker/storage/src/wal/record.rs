@@ -28,6 +28,19 @@ pub(super) const MOVED: u8 = 1;
 /// Records start at multiples of this.
 pub(super) const ALIGN: usize = 8;
 
+/// A shorter body is checksummed faster than a prepared checksum is seeded.
+const PREPARED_BYTES_MIN: usize = 2 << 10;
+
+/// The body of a record that is not written yet.
+pub(super) enum Body {
+    Plain(Bytes),
+    /// As it is written, encrypted if the log is. The checksum has no seed, since the segment is not known yet.
+    Prepared {
+        stored: Bytes,
+        checksum: u32,
+    },
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// The entry `index`; the body is its bytes.
@@ -72,6 +85,23 @@ pub(super) struct Header {
     pub synced_to: u32,
 }
 
+impl Body {
+    /// Does the part of the encoding that grows with the body.
+    pub(super) fn prepare(keys: Option<&Keys>, header: &Header, plain: Bytes) -> Body {
+        let stored = match keys {
+            Some(keys) if !plain.is_empty() => {
+                let mut sealed = Vec::new();
+                keys.seal(&header.context(), &plain, &mut sealed);
+                Bytes::from(sealed)
+            }
+            None if plain.len() >= PREPARED_BYTES_MIN => plain,
+            _ => return Body::Plain(plain),
+        };
+        let checksum = crc32fast::hash(&stored);
+        Body::Prepared { stored, checksum }
+    }
+}
+
 impl Kind {
     fn from_byte(byte: u8) -> Option<Kind> {
         let kinds = [
@@ -99,6 +129,15 @@ impl Seed {
         hasher.update(&store_id.to_le_bytes());
         hasher.update(&segment.to_le_bytes());
         Seed(hasher.finalize())
+    }
+
+    /// [`Seed::checksum`] of `len` bytes whose checksum without a seed is known.
+    pub(super) fn apply_to(self, checksum: u32, len: usize) -> u32 {
+        let mut hasher = crc32fast::Hasher::new_with_initial(self.0);
+        hasher.combine(&crc32fast::Hasher::new_with_initial_len(
+            checksum, len as u64,
+        ));
+        hasher.finalize()
     }
 
     pub(super) fn checksum(self, bytes: &[u8]) -> u32 {
@@ -157,24 +196,23 @@ pub(super) fn encode(
         None => out.extend_from_slice(body),
     }
     let body = &out[start + HEADER_LEN..];
-    let (bytes, body_len) = (
-        encode_header(seed, header, keys.is_some(), body),
-        body.len(),
-    );
+    let body_len = body.len();
+    let bytes = encode_header(seed, header, keys.is_some(), body_len, seed.checksum(body));
     out[start..start + HEADER_LEN].copy_from_slice(&bytes);
     out.resize(start + record_len(body_len), 0);
 }
 
-/// The header of a record whose body is written as these bytes.
+/// The header of a record whose body is written with this length and checksum.
 pub(super) fn encode_header(
     seed: Seed,
     header: &Header,
     is_encrypted: bool,
-    body: &[u8],
+    body_len: usize,
+    body_crc: u32,
 ) -> [u8; HEADER_LEN] {
     let mut bytes = [0; HEADER_LEN];
-    bytes[4..8].copy_from_slice(&(body.len() as u32).to_le_bytes());
-    bytes[8..12].copy_from_slice(&seed.checksum(body).to_le_bytes());
+    bytes[4..8].copy_from_slice(&(body_len as u32).to_le_bytes());
+    bytes[8..12].copy_from_slice(&body_crc.to_le_bytes());
     bytes[12] = header.kind as u8;
     bytes[13] = header.key;
     bytes[14] = u8::from(is_encrypted);

@@ -208,14 +208,7 @@ impl Recovered {
             known,
         )
         .map_err(io("read", &path))?;
-        let (file, size) = (found.file.clone(), found.size);
-        let segment = Segment {
-            file,
-            size,
-            entries: 0,
-            values: 0,
-            moving: false,
-        };
+        let segment = Segment::new(found.file.clone(), found.size);
         self.segments.0.insert(found.number, segment);
         let mut bytes = Window::new(&*found.file, found.size as usize);
         for item in items {

@@ -186,21 +186,25 @@ impl Store {
         }
     }
 
+    /// The spare that an earlier run left.
+    pub(super) fn open_spare(&self) -> io::Result<Arc<dyn File>> {
+        self.fs.open(&self.dir.join(SPARE_NAME), OpenMode::Read)
+    }
+
     pub(super) fn remove_spare(&self) -> Result<(), Error> {
         let path = self.dir.join(SPARE_NAME);
         let removed = self.fs.remove_file(&path).or_else(ignore_missing);
         removed.map_err(io("remove", &path))
     }
 
-    /// Turns the spare into a segment; durable, and in the directory, when it returns.
-    pub(super) fn start_segment(
+    /// Writes the header of a segment to the spare.
+    pub(super) fn write_header(
         &self,
         spare: &dyn File,
         number: u32,
         size: u32,
         previous_end: u32,
     ) -> Result<(), Error> {
-        let (from, to) = (self.dir.join(SPARE_NAME), self.path(number));
         let header = SegmentHeader {
             store_id: self.store_id,
             number: u64::from(number),
@@ -210,8 +214,12 @@ impl Store {
         };
         spare
             .write_all_at(&header.encode(), 0)
-            .map_err(io("write", &from))?;
-        spare.sync_data().map_err(io("sync", &from))?;
+            .map_err(self.io("write", number))
+    }
+
+    /// Makes the spare a segment, durably. Its header must be durable already.
+    pub(super) fn name_spare(&self, number: u32) -> Result<(), Error> {
+        let (from, to) = (self.dir.join(SPARE_NAME), self.path(number));
         self.fs.rename(&from, &to).map_err(io("rename", &from))?;
         self.sync_dir()
     }
@@ -274,6 +282,18 @@ impl Store {
 
     fn sync_dir(&self) -> Result<(), Error> {
         self.fs.sync_dir(&self.dir).map_err(io("sync", &self.dir))
+    }
+}
+
+impl Segment {
+    pub(super) fn new(file: Arc<dyn File>, size: u64) -> Segment {
+        Segment {
+            file,
+            size,
+            entries: 0,
+            values: 0,
+            moving: false,
+        }
     }
 }
 

@@ -8,10 +8,12 @@ use bytes::Bytes;
 
 use super::cache::Cache;
 use super::group::{Group, Place, Releases, Value};
-use super::queue::{Done, Pending, Queue};
-use super::record::{Kind, record_len, stored_len};
+use super::queue::{Done, NewEntry, Pending, Queue};
+use super::record::{Body, Kind, record_len, stored_len};
 use super::segment::{Release, Segments};
+use super::upkeep::Spare;
 use super::{Damage, Error, GroupId, Loss, Options, Stats};
+use crate::fs::File;
 
 /// Kept free for values, truncations and purges when the disk is full: they make room.
 const RESERVE_BYTES: u64 = 1 << 20;
@@ -38,8 +40,15 @@ pub(super) struct Shared {
     pub cache: Cache,
     pub stats: Stats,
     pub wakeup: Option<Arc<dyn Fn() + Send + Sync>>,
-    /// Whether the writer was signalled since it last looked for work.
-    pub called: bool,
+    /// Whether the commit thread wakes by itself for the next periodic sync or end mark.
+    pub has_commit_timer: bool,
+    /// Whether a callback waits for a sync that has not begun.
+    pub needs_sync: bool,
+    pub is_syncing: bool,
+    /// Segments whose mark that the log continues is not synced.
+    pub unsynced_endings: Vec<u32>,
+    /// The sync mark file, when it is due for a sync.
+    pub unsynced_notes: Option<Arc<dyn File>>,
     /// Whether something was written but not synced.
     pub unsynced: bool,
     /// Whether the end was durable before anything behind it said so.
@@ -48,14 +57,13 @@ pub(super) struct Shared {
     pub releases_at_sync: Vec<Release>,
     /// Bytes left in the segment being written.
     pub room: u64,
-    /// Whether there is no spare segment behind it.
+    pub spare: Spare,
+    /// Whether the disk has no space for a spare.
     pub full: bool,
     /// Free space of the volume when a segment was last begun or the log was last reviewed.
     pub free_bytes: u64,
     /// Size of the log when its owner last finished the checkpoints that were due.
     pub reviewed_bytes: u64,
-    /// Whether an append was refused since the writer last looked for room.
-    pub wants_room: bool,
     pub closed: bool,
     pub failed: Option<Error>,
 }
@@ -70,15 +78,20 @@ impl Shared {
         }
     }
 
+    /// Fails once the log is broken.
+    pub(super) fn check_intact(&self) -> Result<(), Error> {
+        self.failed.clone().map_or(Ok(()), Err)
+    }
+
     pub(super) fn append(
         &mut self,
         id: GroupId,
         first_index: u64,
-        entries: Vec<Bytes>,
+        entries: Vec<NewEntry>,
         done: Done,
     ) -> Result<(), Error> {
         self.check_open()?;
-        let need = self.check_sizes(entries.iter().map(Bytes::len))?;
+        let need = self.check_sizes(entries.iter().map(|entry| entry.plain.len()))?;
         self.check_room(need)?;
         let group = self.groups.entry(id).or_default();
         if group.is_fresh() {
@@ -124,22 +137,26 @@ impl Shared {
         let reserve = RESERVE_BYTES.min(self.options.segment_size_bytes / 8);
         if self.full && queued_bytes + need + reserve > self.room {
             self.stats.appends_refused_full += 1;
-            self.wants_room = true;
             return Err(Error::Full);
         }
         // Purges wait behind what is queued, so all of it must fit the volume, and its copy in the streams too.
-        let fitting = self
-            .options
-            .segment_size_bytes
-            .max(self.free_bytes / QUEUE_SHARE_OF_FREE);
-        if queued_bytes > 0 && queued_bytes + need > self.options.queue_limit_bytes.min(fitting) {
+        let share_of_free = self.free_bytes / QUEUE_SHARE_OF_FREE;
+        let is_tight = share_of_free < self.options.segment_size_bytes;
+        let fitting = match is_tight {
+            // The next spare may not be had, so only allocated space counts.
+            true => self.room.max(self.spare.room()).saturating_sub(reserve),
+            false => share_of_free,
+        };
+        let takes_any =
+            queued_bytes == 0 && (!is_tight || need <= fitting || self.spare.room() > 0);
+        if !takes_any && queued_bytes + need > self.options.queue_limit_bytes.min(fitting) {
             self.stats.appends_refused_busy += 1;
             return Err(Error::Busy { queued_bytes });
         }
         Ok(())
     }
 
-    fn queue_entries(&mut self, id: GroupId, first_index: u64, entries: Vec<Bytes>, done: Done) {
+    fn queue_entries(&mut self, id: GroupId, first_index: u64, entries: Vec<NewEntry>, done: Done) {
         let count = entries.len() as u64;
         if count == 0 {
             // Nothing to write, but the answer must come in its turn: truncating at the end
@@ -152,12 +169,12 @@ impl Shared {
         }
         let mut bytes = 0;
         let mut done = Some(done);
-        for (index, body) in (first_index..).zip(entries) {
+        for (index, NewEntry { plain, body }) in (first_index..).zip(entries) {
             let ticket = self.queue.ticket();
-            bytes += body.len() as u64;
+            bytes += plain.len() as u64;
             let group = self.groups.entry(id).or_default();
-            let stored_len = stored_len(self.is_encrypted, body.len());
-            group.push(Place::queued(ticket, stored_len), body.clone());
+            let stored_len = stored_len(self.is_encrypted, plain.len());
+            group.push(Place::queued(ticket, stored_len), plain);
             let last = index + 1 == first_index + count;
             let done = if last { done.take() } else { None };
             self.push(Pending {
@@ -295,7 +312,7 @@ impl Shared {
         let record = Pending::new(Kind::Value, id, 0);
         self.push(Pending {
             key,
-            body: bytes,
+            body: Body::Plain(bytes),
             stored_len,
             ticket,
             releases,
@@ -382,12 +399,26 @@ impl Shared {
                 POSSIBLE
             };
             self.set_value(id, LOSS, Bytes::from_static(text), None)?;
+            self.keep_segments_until_synced();
         }
         let value = self
             .groups
             .get(&id)
             .and_then(|group| group.values.get(&LOSS));
         Ok(value.is_none_or(|value| !value.place.is_queued()))
+    }
+
+    /// No segment is reclaimed before the record queued last is durable.
+    fn keep_segments_until_synced(&mut self) {
+        let oldest = self.segments.0.keys().next().copied();
+        if let (Some(segment), Some(record)) = (oldest, self.queue.last_mut()) {
+            self.segments.add_entry(segment);
+            record.releases.0.push(Release {
+                segment,
+                entries: 1,
+                values: 0,
+            });
+        }
     }
 
     fn loss_by_damage(&self, id: GroupId) -> Loss {

@@ -68,3 +68,13 @@ pub struct Stats {
     pub file_reads: u64,
     pub full: bool,
 }
+
+impl Stats {
+    pub(super) fn count_batch(&mut self, records: u64, bytes: u64) {
+        self.commits += 1;
+        self.records += records;
+        self.bytes_written += bytes;
+        self.batch_bytes.record(bytes);
+        self.batch_records.record(records);
+    }
+}

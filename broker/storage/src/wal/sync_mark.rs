@@ -47,17 +47,22 @@ impl SyncMark {
         }
     }
 
-    /// Takes a note. That it fails costs no data: the one before stays.
-    pub(super) fn write(&mut self, store: &Store, note: Note, now: Duration) {
-        let Some(file) = &self.file else { return };
+    /// Takes a note. That it fails costs no data: the one before stays. Returns the file if it is due for a sync.
+    pub(super) fn write(
+        &mut self,
+        store: &Store,
+        note: Note,
+        now: Duration,
+    ) -> Option<Arc<dyn File>> {
+        let file = self.file.as_ref()?;
         let bytes = note.encode(store.store_id);
         let slot = SLOTS[self.writes % SLOTS.len()];
         self.writes += 1;
         file.write_all_at(&bytes, slot).ok();
-        if now >= self.last_sync + SYNC_INTERVAL {
+        (now >= self.last_sync + SYNC_INTERVAL).then(|| {
             self.last_sync = now;
-            file.sync_data().ok();
-        }
+            file.clone()
+        })
     }
 }
 

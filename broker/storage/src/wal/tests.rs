@@ -11,6 +11,7 @@ use crate::fs::{EncryptedFs, SimFs, SimOp, read_file};
 mod disk;
 mod faults;
 mod model;
+mod pipeline;
 
 const SEGMENT: u64 = 16 << 10;
 

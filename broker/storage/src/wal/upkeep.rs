@@ -1,179 +1,200 @@
-//! Keeps the segment files in order: starts the next one, reuses the oldest, holds a spare ready.
+//! Maintains the segment files beside the commits: reclaims the oldest, and keeps a spare ready.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::group::MAX_SEGMENT;
-use super::record::Ending;
-use super::segment::{FIRST_RECORD, OVERHEAD_BYTES, Segment};
-use super::writer::{Core, RETRY_INTERVAL, Writer};
+use super::segment::{OVERHEAD_BYTES, Segment};
+use super::shared::Shared;
+use super::writer::Core;
 use super::{Damage, Error};
+use crate::fs::File;
 
-/// How long the room of a spare that was given up is left to others.
+/// Time between two attempts to allocate a spare on a full disk.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the space of a spare that was given up is left to others.
 const SPARE_GIVEN_UP: Duration = Duration::from_secs(2);
 
-/// What can be done about the oldest segment.
-enum Oldest {
-    Needed,
-    HasValues(u32),
-    Free(u32, Segment),
+#[derive(Default)]
+pub(super) struct Upkeep {
+    /// No spare is allocated before this time.
+    next_try: Duration,
 }
 
-impl Core {
-    /// Makes the spare the segment to write to; `false` if there is none.
-    pub(super) fn next_segment(&self, writer: &mut Writer) -> Result<bool, Error> {
-        if writer.synced_to < writer.head {
-            self.sync(writer)?;
-            self.note_synced(&mut self.shared.lock(), true);
+/// The file that becomes the next segment. Upkeep provides it, a write takes it, and a sync renames it.
+pub(super) enum Spare {
+    Missing,
+    /// With its length.
+    Ready(Arc<dyn File>, u32),
+    /// It is the active segment, but still has the spare's name.
+    Taken,
+}
+
+impl Spare {
+    /// Bytes of records that it can take.
+    pub(super) fn room(&self) -> u64 {
+        match self {
+            Spare::Ready(_, size) => u64::from(size - OVERHEAD_BYTES),
+            Spare::Missing | Spare::Taken => 0,
         }
-        self.find_spare(writer)?;
-        let needed = self.shared.lock().queue.front_bytes() as u32 + OVERHEAD_BYTES;
-        let size = self.store.segment_size.max(needed.next_multiple_of(4096));
-        if size > self.store.segment_size && writer.spare.is_some() {
-            writer.spare = self.store.make_spare(size)?;
-            if writer.spare.is_none() {
-                writer.next_try = (self.options.now)() + RETRY_INTERVAL;
-            }
-        }
-        let Some(spare) = writer.spare.take() else {
-            return Ok(false);
+    }
+}
+
+impl Shared {
+    /// Takes the spare if the next record fits only there.
+    pub(super) fn take_spare(&mut self) -> Option<(Arc<dyn File>, u32)> {
+        let bytes = self.queue.front_bytes();
+        let Spare::Ready(file, size) = &self.spare else {
+            return None;
         };
-        let number = writer.number + 1;
-        if number > MAX_SEGMENT {
-            let reason = "segment numbers are exhausted".into();
-            return Err(Error::Unusable {
-                path: self.store.path(writer.number),
-                reason,
-            });
+        if bytes <= self.room || bytes > self.spare.room() {
+            return None;
         }
-        self.store
-            .start_segment(&*spare, number, size, writer.head)?;
-        // Before anything is in the next segment this one says that there is one.
-        let end = writer.head;
-        self.store
-            .end_segment(&*writer.file, writer.number, end, Ending::Continued)?;
-        writer.file = spare.clone();
-        writer.number = number;
-        writer.size = size;
-        writer.head = FIRST_RECORD;
-        writer.synced_to = FIRST_RECORD;
-        let free_bytes = self.store.free_bytes();
-        let mut shared = self.shared.lock();
-        shared.free_bytes = free_bytes;
-        let size = u64::from(writer.size);
-        let segment = Segment {
-            file: spare,
-            size,
-            entries: 0,
-            values: 0,
-            moving: false,
-        };
-        shared.segments.0.insert(number, segment);
-        shared.room = writer.room();
-        Ok(true)
+        let spare = (file.clone(), *size);
+        self.spare = Spare::Taken;
+        Some(spare)
     }
 
-    /// Reuses segments that nobody needs and keeps a spare; `true` if anything changed.
-    pub(super) fn look_after_files(&self, writer: &mut Writer) -> Result<bool, Error> {
-        let mut changed = false;
-        loop {
-            let oldest = self.oldest(writer.number);
-            match oldest {
-                Oldest::Needed => break,
-                Oldest::HasValues(number) => self.move_values(number),
-                Oldest::Free(number, segment) => self.give_up(writer, number, segment)?,
-            }
-            changed = true;
-        }
-        let had_spare = writer.spare.is_some();
-        self.find_spare(writer)?;
-        Ok(changed || had_spare != writer.spare.is_some())
+    pub(super) fn wants_upkeep(&self) -> bool {
+        self.needs_spare() && !self.full
+            || self.reclaimable().is_some()
+            || !self.unsynced_endings.is_empty()
+            || self.unsynced_notes.is_some()
     }
 
-    fn oldest(&self, active: u32) -> Oldest {
-        let shared = &mut *self.shared.lock();
-        let Some(mut oldest) = shared.segments.0.first_entry() else {
-            return Oldest::Needed;
-        };
-        let number = *oldest.key();
-        let segment = oldest.get_mut();
+    fn needs_spare(&self) -> bool {
+        match self.spare {
+            Spare::Missing => true,
+            Spare::Ready(..) => self.queue.front_bytes() > self.room.max(self.spare.room()),
+            Spare::Taken => false,
+        }
+    }
+
+    /// The oldest segment, if it can go or its values can be moved.
+    fn reclaimable(&self) -> Option<u32> {
+        let (&number, segment) = self.segments.0.first_key_value()?;
+        // The last segment that a restart would find always stays.
+        let kept = 1 + usize::from(matches!(self.spare, Spare::Taken));
         // A missing segment is noticed by the one before it.
-        let damaged = |damage: &Damage| {
+        let is_evidence = |damage: &Damage| {
             let here = damage.segment == u64::from(number);
             let behind = damage.segment == u64::from(number) + 1 && damage.len == 0;
             (here || behind) && damage.groups != Some(Vec::new())
         };
-        if number == active || segment.entries > 0 || shared.damage.iter().any(damaged) {
-            return Oldest::Needed;
-        }
-        if segment.values > 0 {
-            let moving = std::mem::replace(&mut segment.moving, true);
-            return if moving {
-                Oldest::Needed
-            } else {
-                Oldest::HasValues(number)
-            };
-        }
-        Oldest::Free(number, oldest.remove())
+        let is_needed = self.segments.0.len() <= kept
+            || segment.entries > 0
+            || segment.values > 0 && segment.moving
+            || self.damage.iter().any(is_evidence);
+        (!is_needed).then_some(number)
+    }
+}
+
+impl Core {
+    /// One round of upkeep; `true` if anything changed. It reclaims one segment at most, so that the next spare does
+    /// not wait for a long series of deletions.
+    pub(super) fn maintain(&self, upkeep: &mut Upkeep) -> Result<bool, Error> {
+        let has_changed = self.reclaim_oldest(upkeep)? | self.provide_spare(upkeep)?;
+        self.sync_marks()?;
+        Ok(has_changed)
     }
 
-    fn move_values(&self, number: u32) {
+    fn reclaim_oldest(&self, upkeep: &mut Upkeep) -> Result<bool, Error> {
         let mut shared = self.shared.lock();
-        shared.move_values(number);
-        self.wake_writer(shared);
-    }
-
-    fn give_up(&self, writer: &mut Writer, number: u32, segment: Segment) -> Result<(), Error> {
-        let is_retired = number <= self.shared.lock().retire_to;
-        if is_retired
-            || writer.spare.is_some()
-            || segment.size != u64::from(self.store.segment_size)
-        {
-            // There may be room for a spare now.
-            writer.next_try = Duration::ZERO;
-            return self.store.remove(number);
-        }
-        self.store.recycle(number)?;
-        writer.spare = Some(segment.file);
-        Ok(())
-    }
-
-    /// Makes a spare if there is none and it is time to try.
-    fn find_spare(&self, writer: &mut Writer) -> Result<(), Error> {
-        let now = (self.options.now)();
-        if writer.spare.is_none() && now >= writer.next_try {
-            writer.spare = self.store.make_spare(self.store.segment_size)?;
-            writer.next_try = match writer.spare {
-                Some(_) => Duration::ZERO,
-                None => now + RETRY_INTERVAL,
-            };
-        }
-        self.note_spare(writer);
-        Ok(())
-    }
-
-    /// Gives the spare back to the disk, on which others have no room; `false` if there is none.
-    pub(super) fn give_up_spare(&self, writer: &mut Writer) -> Result<bool, Error> {
-        if writer.spare.is_none() {
+        let (Some(number), Some(mut oldest)) =
+            (shared.reclaimable(), shared.segments.0.first_entry())
+        else {
             return Ok(false);
+        };
+        if oldest.get().values > 0 {
+            oldest.get_mut().moving = true;
+            shared.move_values(number);
+            self.wake_writer(shared);
+            return Ok(true);
         }
-        self.store.remove_spare()?;
-        writer.spare = None;
-        writer.next_try = (self.options.now)() + SPARE_GIVEN_UP;
-        self.note_spare(writer);
-        let mut shared = self.shared.lock();
-        // Appends may be refused without being tried, so nobody else would have the writer look for another.
-        shared.wants_room = true;
-        self.signal(shared, true);
+        let Segment { file, size, .. } = oldest.remove();
+        let is_reused = number > shared.retire_to
+            && matches!(shared.spare, Spare::Missing)
+            && size == u64::from(self.store.segment_size);
+        self.publish_limits(&shared);
+        drop(shared);
+        // There may be space for a spare now.
+        upkeep.next_try = Duration::ZERO;
+        if is_reused {
+            self.store.recycle(number)?;
+            self.set_spare(Spare::Ready(file, self.store.segment_size));
+        } else {
+            self.store.remove(number)?;
+        }
         Ok(true)
     }
 
-    fn note_spare(&self, writer: &Writer) {
-        let full = writer.spare.is_none();
+    /// Allocates a spare that takes the next record, if there is none and it is time to try.
+    fn provide_spare(&self, upkeep: &mut Upkeep) -> Result<bool, Error> {
+        let now = (self.options.now)();
+        let needed = {
+            let mut shared = self.shared.lock();
+            if !shared.needs_spare() || now < upkeep.next_try {
+                return Ok(false);
+            }
+            shared.spare = Spare::Missing;
+            Some(shared.queue.front_bytes()).filter(|bytes| *bytes > shared.room)
+        };
+        let needed = needed.unwrap_or(0) as u32 + OVERHEAD_BYTES;
+        let size = self.store.segment_size.max(needed.next_multiple_of(4096));
+        let Some(file) = self.store.make_spare(size)? else {
+            upkeep.next_try = now + RETRY_INTERVAL;
+            self.set_spare(Spare::Missing);
+            return Ok(false);
+        };
+        self.set_spare(Spare::Ready(file, size));
+        Ok(true)
+    }
+
+    /// Syncs what only helps to tell corruption from a torn write, and which no commit waits for.
+    fn sync_marks(&self) -> Result<(), Error> {
+        let endings = std::mem::take(&mut self.shared.lock().unsynced_endings);
+        for number in endings {
+            let file = self.shared.lock().segments.file(number);
+            let synced = file.map_or(Ok(()), |file| file.sync_data());
+            synced.map_err(self.store.io("sync", number))?;
+        }
+        let notes = self.shared.lock().unsynced_notes.take();
+        if let Some(file) = notes {
+            // The note before stays valid.
+            file.sync_data().ok();
+        }
+        Ok(())
+    }
+
+    /// Deletes the spare, because others have no space; `false` if there is none, or queued records need it.
+    pub(super) fn give_up_spare(&self) -> Result<bool, Error> {
+        let mut upkeep = self.upkeep.lock();
+        {
+            let mut shared = self.shared.lock();
+            let is_needed = shared.queue.bytes() > shared.room;
+            if shared.closed || is_needed || !matches!(shared.spare, Spare::Ready(..)) {
+                return Ok(false);
+            }
+            (shared.spare, shared.full) = (Spare::Missing, true);
+            self.publish_limits(&shared);
+        }
+        tracing::warn!(full = true, "WAL disk-full state changed");
+        upkeep.next_try = (self.options.now)() + SPARE_GIVEN_UP;
+        // The thread has to set its timer.
+        self.wake_upkeep.notify_one();
+        self.store.remove_spare().map(|()| true)
+    }
+
+    /// Records the outcome of an attempt to provide a spare.
+    fn set_spare(&self, spare: Spare) {
+        let full = matches!(spare, Spare::Missing);
         let mut shared = self.shared.lock();
         if shared.full != full {
             tracing::warn!(full, "WAL disk-full state changed");
+            self.wake_upkeep.notify_one();
         }
-        shared.full = full;
-        shared.wants_room &= full;
+        (shared.spare, shared.full) = (spare, full);
+        self.publish_limits(&shared);
+        let is_awaited = !full && shared.queue.is_urgent();
+        self.signal(shared, is_awaited);
     }
 }

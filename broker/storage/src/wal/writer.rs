@@ -1,35 +1,39 @@
-//! The one writer: takes a batch, writes it, syncs, answers.
+//! The first stage of a commit: moves queued records into the active segment, without waiting for the disk.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
 use super::buffer::Buffer;
-use super::queue::{Batch, Pending, Taken};
-use super::record::{self, Ending, HEADER_LEN, Header};
-use super::segment::Store;
+use super::group::MAX_SEGMENT;
+use super::queue::{Batch, Done, Pending};
+use super::record::{self, Ending, HEADER_LEN};
+use super::segment::{FIRST_RECORD, Segment, Store};
 use super::shared::Shared;
 use super::sync_mark::{Note, SyncMark};
+use super::upkeep::Upkeep;
 use super::{Error, Options, SyncPolicy};
 use crate::fs::{File, LockGuard};
 
-/// How long the writer waits before it asks a full disk for room again.
-pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-
-/// While syncs take longer, only the writer does them: whoever appends has other work, too.
-const QUICK_SYNC: Duration = Duration::from_micros(500);
-/// As long as it is not known how long syncs take, the disk is taken for a slow one.
-pub(super) const UNKNOWN_SYNC: Duration = Duration::from_millis(1);
-/// How many syncs make up the usual time of one. After one that took very long the writer does as many more.
-const SYNCS_REMEMBERED: u32 = 8;
-
-/// The log behind all its handles.
+/// The log behind all its handles. Locks are taken in the order of the fields.
 pub(super) struct Core {
-    pub shared: Mutex<Shared>,
+    /// Held while segment files are allocated or deleted.
+    pub upkeep: Mutex<Upkeep>,
+    /// Held during an fsync. Of two at once on one file, only one would see an error.
+    pub sync_turn: Mutex<()>,
+    /// Never held during an fsync.
     pub writer: Mutex<Writer>,
-    /// Signals [`Core::run_writer`].
-    pub wake: Condvar,
+    /// Never held during any I/O.
+    pub shared: Mutex<Shared>,
+    pub wake_commit: Condvar,
+    pub wake_write_ahead: Condvar,
+    pub wake_upkeep: Condvar,
+    /// Copies of what every proposal asks of `shared`.
+    pub is_full: AtomicBool,
+    pub is_ahead_of_checkpoints: AtomicBool,
     pub options: Arc<Options>,
     pub store: Store,
     /// Until the log is closed.
@@ -37,6 +41,26 @@ pub(super) struct Core {
 }
 
 pub(super) struct Writer {
+    pub active: Active,
+    /// The segment before the active one, until a sync has given that its name.
+    pub previous: Option<Active>,
+    /// Batches whose callbacks have not fired, oldest first.
+    pub unanswered: VecDeque<Written>,
+    /// When the last sync began.
+    pub last_sync: Duration,
+    /// How long a sync has taken lately.
+    pub usual_sync: Duration,
+    /// Whether the last batch had several records: then more are on their way, and the next sync can be for all.
+    pub is_crowded: bool,
+    /// False in a simulation, which must stay deterministic.
+    pub may_spawn: bool,
+    pub buffer: Buffer,
+    pub sync_mark: SyncMark,
+}
+
+/// A segment that is being written.
+#[derive(Clone)]
+pub(super) struct Active {
     pub file: Arc<dyn File>,
     pub number: u32,
     /// Length of the file.
@@ -45,246 +69,185 @@ pub(super) struct Writer {
     pub head: u32,
     /// Everything before this offset is durable.
     pub synced_to: u32,
-    pub last_sync: Duration,
-    /// How long a sync has taken lately.
-    pub usual_sync: Duration,
-    /// Whether the last batch had several records: then more are on their way, and the next sync can be for all.
-    pub is_crowded: bool,
-    pub spare: Option<Arc<dyn File>>,
-    pub next_try: Duration,
-    pub buffer: Buffer,
-    pub sync_mark: SyncMark,
+}
+
+/// A batch that is in a segment file.
+pub(super) struct Written {
+    /// If not, it only waits for the batches before it.
+    pub needs_sync: bool,
+    callbacks: Vec<Done>,
+    queued_at: Duration,
 }
 
 impl Core {
-    /// One group commit, then upkeep; `true` if it got anything done.
-    pub(super) fn commit(&self, writer: &mut Writer) -> bool {
-        if self.shared.lock().failed.is_some() {
-            // Files that are given up now could leave a gap that a restart takes for damage.
-            return false;
-        }
-        let committed = match self.take_batch(writer) {
-            Ok(Some(batch)) => self.write_batch(writer, batch),
-            Ok(None) => Ok(false),
-            Err(error) => Err(error),
-        };
-        let result = committed.and_then(|committed| {
-            self.mark_end(writer)?;
-            Ok(self.look_after_files(writer)? || committed)
-        });
-        result.unwrap_or_else(|error| {
-            self.fail(error, Vec::new());
-            false
-        })
-    }
-
-    /// The next batch, after making a new segment if the present one has no room for it.
-    fn take_batch(&self, writer: &mut Writer) -> Result<Option<Batch>, Error> {
-        loop {
-            {
-                let mut shared = self.shared.lock();
-                if shared.failed.is_some() {
-                    return Ok(None);
-                }
-                let room = writer.room();
-                let now = (self.options.now)();
-                match shared.queue.take(self.options.batch_limit_bytes, room, now) {
-                    Taken::Batch(batch) => return Ok(Some(batch)),
-                    Taken::Nothing => return Ok(None),
-                    Taken::NoRoom => {}
-                }
-            }
-            if !self.next_segment(writer)? {
-                return Ok(None);
-            }
-        }
-    }
-
-    /// Writes and syncs a batch and answers everybody in it.
-    pub(super) fn write_batch(&self, writer: &mut Writer, batch: Batch) -> Result<bool, Error> {
-        #[cfg(test)]
-        let batch = self.acknowledge_if_broken(batch);
-        writer.is_crowded = batch.records.len() > 1;
-        let offsets = self.encode(writer, &batch.records);
-        let is_forced = batch.records.iter().any(Pending::forces_sync);
-        if let Err(error) = self.write_and_sync(writer, is_forced) {
-            self.fail(error, batch.records);
+    /// Writes one batch if the next record fits the active segment.
+    pub(super) fn write_to_active(&self, writer: &mut Writer) -> Result<bool, Error> {
+        let (limit, room) = (self.options.batch_limit_bytes, writer.active.room());
+        let now = (self.options.now)();
+        let Some(batch) = self.shared.lock().queue.take(limit, room, now) else {
             return Ok(false);
+        };
+        self.write_batch(writer, batch).map(|()| true)
+    }
+
+    /// Writes one batch to the spare if the next record needs that. The spare keeps its name until the next sync.
+    pub(super) fn write_to_next(&self, writer: &mut Writer) -> Result<bool, Error> {
+        let number = writer.active.number + 1;
+        let next = {
+            let mut shared = self.shared.lock();
+            let Some((file, size)) = shared.take_spare() else {
+                return Ok(false);
+            };
+            let segment = Segment::new(file.clone(), size.into());
+            shared.segments.0.insert(number, segment);
+            let next = Active::new(file, number, size);
+            shared.room = next.room();
+            self.publish_limits(&shared);
+            next
+        };
+        if number > MAX_SEGMENT {
+            return Err(Error::Unusable {
+                path: self.store.path(writer.active.number),
+                reason: "segment numbers are exhausted".into(),
+            });
         }
-        let durable = writer.synced_to == writer.head;
+        self.store
+            .write_header(&*next.file, number, next.size, writer.active.head)?;
+        writer.previous = Some(std::mem::replace(&mut writer.active, next));
+        let free_bytes = self.store.free_bytes();
+        self.shared.lock().free_bytes = free_bytes;
+        self.write_to_active(writer)
+    }
+
+    fn write_batch(&self, writer: &mut Writer, batch: Batch) -> Result<(), Error> {
         let Batch {
             mut records,
             bytes,
             since,
         } = batch;
+        writer.is_crowded = records.len() > 1;
+        // A restart does not read the spare, so under any policy its records wait for the sync that renames it.
+        let needs_sync = self.options.sync == SyncPolicy::Always
+            || writer.active.head == FIRST_RECORD && writer.previous.is_some()
+            || records.iter().any(Pending::forces_sync);
+        let callbacks = records.iter_mut().filter_map(|record| record.done.take());
+        writer.unanswered.push_back(Written {
+            needs_sync,
+            callbacks: callbacks.collect(),
+            queued_at: since,
+        });
+        #[cfg(test)]
+        if self.options.acknowledge_before_sync {
+            let batches = writer.unanswered.iter_mut();
+            answer(batches.flat_map(|it| it.callbacks.drain(..)), &Ok(()));
+        }
+        let Writer { active, buffer, .. } = writer;
+        let (seed, keys) = (self.store.seed(active.number), self.store.fs.keys());
+        for record in &records {
+            buffer.push(seed, keys, &record.header(active.synced_to), &record.body);
+        }
+        let written = buffer.write_to(&*active.file, active.head.into());
+        written.map_err(self.store.io("write", active.number))?;
         {
             let shared = &mut *self.shared.lock();
-            shared.queue.written(bytes);
-            shared.room = writer.room();
-            for (record, offset) in records.iter_mut().zip(&offsets) {
-                shared.record_written(record, writer.number, *offset);
+            for record in &mut records {
+                shared.record_written(record, active.number, active.head);
                 shared.releases_at_sync.append(&mut record.releases.0);
+                active.head += record.encoded_len() as u32;
             }
-            self.note_synced(shared, durable);
-            shared.unmarked = durable;
+            shared.queue.written(bytes);
+            shared.room = active.room();
+            (shared.unsynced, shared.unmarked) = (true, false);
+            shared.needs_sync |= needs_sync;
             // What was only in memory until now may leave it.
             shared
                 .cache
                 .shrink_to(self.options.cache_limit_bytes, &mut shared.groups);
-            self.count_batch(shared, records.len(), bytes, since);
+            shared.stats.count_batch(records.len() as u64, bytes);
         }
-        answer(records, &Ok(()));
-        Ok(true)
-    }
-
-    #[cfg(test)]
-    fn acknowledge_if_broken(&self, mut batch: Batch) -> Batch {
-        if self.options.acknowledge_before_sync {
-            let done = batch
-                .records
-                .iter_mut()
-                .filter_map(|record| record.done.take());
-            done.for_each(|done| done(Ok(())));
-        }
-        batch
-    }
-
-    /// Encodes records into the buffer; the offsets they will have in the segment.
-    fn encode(&self, writer: &mut Writer, records: &[Pending]) -> Vec<u32> {
-        let seed = self.store.seed(writer.number);
-        let mut offsets = Vec::with_capacity(records.len());
-        for record in records {
-            offsets.push(writer.head + writer.buffer.len() as u32);
-            let header = Header {
-                kind: record.kind,
-                key: record.key,
-                is_encrypted: false,
-                group: record.group,
-                index: record.index,
-                body_len: 0,
-                body_crc: 0,
-                synced_to: writer.synced_to,
-            };
-            let keys = self.store.fs.keys();
-            writer.buffer.push(seed, keys, &header, &record.body);
-        }
-        offsets
-    }
-
-    fn write_and_sync(&self, writer: &mut Writer, is_forced: bool) -> Result<(), Error> {
-        let bytes = writer.buffer.len() as u32;
-        let written = writer.buffer.write_to(&*writer.file, writer.head.into());
-        written.map_err(self.store.io("write", writer.number))?;
-        writer.head += bytes;
-        match is_forced || self.is_sync_due(writer, (self.options.now)()) {
-            true => self.sync(writer),
-            false => Ok(()),
-        }
-    }
-
-    /// Whether what is written now has to be synced with it.
-    pub(super) fn is_sync_due(&self, writer: &Writer, now: Duration) -> bool {
-        match self.options.sync {
-            SyncPolicy::Always => true,
-            SyncPolicy::Interval(interval) => now >= writer.last_sync + interval,
-        }
-    }
-
-    /// Makes everything written durable.
-    pub(super) fn sync(&self, writer: &mut Writer) -> Result<(), Error> {
-        let start = (self.options.now)();
-        writer
-            .file
-            .sync_data()
-            .map_err(self.store.io("sync", writer.number))?;
-        writer.synced_to = writer.head;
-        writer.last_sync = (self.options.now)();
-        let took = writer.last_sync.saturating_sub(start);
-        writer.usual_sync = (writer.usual_sync * (SYNCS_REMEMBERED - 1) + took) / SYNCS_REMEMBERED;
-        let mut shared = self.shared.lock();
-        shared.stats.syncs += 1;
-        shared.stats.sync_duration_us.record_us(took);
+        self.answer_finished(writer);
         Ok(())
     }
 
-    /// After a write: what it made superfluous is so only when the write is durable.
-    pub(super) fn note_synced(&self, shared: &mut Shared, durable: bool) {
-        shared.unsynced = !durable;
-        if durable {
-            let releases = std::mem::take(&mut shared.releases_at_sync);
-            shared.segments.release(releases);
+    /// Fires the callbacks up to the first batch that still needs a sync.
+    pub(super) fn answer_finished(&self, writer: &mut Writer) {
+        while let Some(batch) = writer.unanswered.pop_front_if(|batch| !batch.needs_sync) {
+            let took = (self.options.now)().saturating_sub(batch.queued_at);
+            self.shared.lock().stats.commit_latency_us.record_us(took);
+            answer(batch.callbacks, &Ok(()));
         }
     }
 
-    fn count_batch(&self, shared: &mut Shared, records: usize, bytes: u64, since: Duration) {
-        let stats = &mut shared.stats;
-        stats.commits += 1;
-        stats.records += records as u64;
-        stats.bytes_written += bytes;
-        stats
-            .commit_latency_us
-            .record_us((self.options.now)().saturating_sub(since));
-        stats.batch_bytes.record(bytes);
-        stats.batch_records.record(records as u64);
-    }
-
-    /// When nothing follows at once: leaves word that all before the end was durable, so that
-    /// later damage to the last batch is not taken for a torn write. Not synced; it reaches the
-    /// disk in its own time.
+    /// When nothing follows at once, records that all before the end is durable, so that later corruption of the last
+    /// batch is not taken for a torn write. The mark itself is not synced.
     pub(super) fn mark_end(&self, writer: &mut Writer) -> Result<(), Error> {
         {
             let mut shared = self.shared.lock();
-            if !shared.unmarked || !shared.queue.is_empty() || shared.failed.is_some() {
+            if !shared.unmarked || !shared.queue.is_empty() {
                 return Ok(());
             }
             shared.unmarked = false;
         }
+        let Active { number, head, .. } = writer.active;
         let note = Note {
-            segment: writer.number,
-            offset: writer.head,
+            segment: number,
+            offset: head,
         };
         let now = (self.options.now)();
-        writer.sync_mark.write(&self.store, note, now);
-        let seed = self.store.seed(writer.number);
-        let bytes = record::mark(seed, writer.head, Ending::Open);
-        let written = writer.file.write_all_at(&bytes, u64::from(writer.head));
-        written.map_err(self.store.io("write", writer.number))
+        if let Some(file) = writer.sync_mark.write(&self.store, note, now) {
+            self.shared.lock().unsynced_notes = Some(file);
+        }
+        self.write_ending(&writer.active, Ending::Open)
     }
 
-    /// Ends the log: nobody is told that anything is durable any more.
-    pub(super) fn fail(&self, error: Error, records: Vec<Pending>) {
-        let (first, waiting) = {
+    pub(super) fn write_ending(&self, segment: &Active, ending: Ending) -> Result<(), Error> {
+        let mark = record::mark(self.store.seed(segment.number), segment.head, ending);
+        let written = segment.file.write_all_at(&mark, segment.head.into());
+        written.map_err(self.store.io("write", segment.number))
+    }
+
+    /// Ends the log: nothing is reported as durable any more.
+    pub(super) fn fail(&self, writer: &mut Writer, error: Error) {
+        let (is_first, queued) = {
             let mut shared = self.shared.lock();
-            let first = shared.failed.is_none();
+            let is_first = shared.failed.is_none();
             shared.failed.get_or_insert_with(|| error.clone());
-            (first, shared.queue.abandon())
+            (is_first, shared.queue.abandon())
         };
-        if first {
+        if is_first {
             (self.options.on_fatal)(&error);
         }
-        answer(records, &Err(error.clone()));
-        answer(waiting, &Err(error));
-        self.wake.notify_all();
+        let written = writer.unanswered.drain(..).flat_map(|it| it.callbacks);
+        let queued = queued.into_iter().filter_map(|record| record.done);
+        answer(written.chain(queued), &Err(error));
+        self.wake_all();
     }
 }
 
-impl Writer {
-    /// Bytes left in the segment for records; there is always room for a mark behind them.
+impl Active {
+    pub(super) fn new(file: Arc<dyn File>, number: u32, size: u32) -> Active {
+        Active {
+            file,
+            number,
+            size,
+            head: FIRST_RECORD,
+            synced_to: FIRST_RECORD,
+        }
+    }
+
+    /// Bytes left for records; there is always room for a mark behind them.
     pub(super) fn room(&self) -> u64 {
         let used = u64::from(self.head) + HEADER_LEN as u64;
         u64::from(self.size).saturating_sub(used)
     }
 
-    /// Whether somebody else than the writer may sync: it will not take long, and is for him alone.
-    pub(super) fn syncs_quickly(&self) -> bool {
-        self.usual_sync <= QUICK_SYNC && !self.is_crowded
+    pub(super) fn is_synced(&self) -> bool {
+        self.synced_to == self.head
     }
 }
 
-pub(super) fn answer(records: Vec<Pending>, result: &Result<(), Error>) {
-    for record in records {
-        if let Some(done) = record.done {
-            done(result.clone());
-        }
+pub(super) fn answer(callbacks: impl IntoIterator<Item = Done>, result: &Result<(), Error>) {
+    for done in callbacks {
+        done(result.clone());
     }
 }

@@ -45,6 +45,8 @@ enum Op {
     },
     Commit,
     CommitAll,
+    /// A commit during whose syncs further batches are written.
+    CommitAndWriteAhead,
     /// Move the clock, sync if that is due.
     Pass,
     Fail(SimOp),
@@ -240,6 +242,12 @@ impl Run {
                 self.wal.commit_pending();
             }
             Op::CommitAll => commit_all(&self.wal),
+            Op::CommitAndWriteAhead => {
+                let core = self.wal.core.clone();
+                self.fs.during_sync(move |_| core.write_ahead());
+                self.wal.commit_pending();
+                self.fs.during_sync(|_| {});
+            }
             Op::Pass => {
                 self.clock.advance(Duration::from_millis(400));
                 let acked = self.acked.load(Ordering::Relaxed);
@@ -447,6 +455,7 @@ fn op() -> impl Strategy<Value = Op> {
         3 => group().prop_map(|group| Op::Move { group }),
         6 => Just(Op::Commit),
         4 => Just(Op::CommitAll),
+        5 => Just(Op::CommitAndWriteAhead),
         2 => Just(Op::Pass),
         1 => failing.prop_map(Op::Fail),
         1 => prop::option::of(2u64..5).prop_map(|segments| Op::Capacity { segments }),

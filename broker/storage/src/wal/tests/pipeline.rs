@@ -1,0 +1,179 @@
+//! The log's threads on a simulated disk whose syncs a test holds up.
+
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread::{self, JoinHandle};
+
+use super::*;
+use crate::wal::driver::WRITE_AHEAD_BYTES;
+
+const WAIT: Duration = Duration::from_secs(60);
+const LARGE: usize = WRITE_AHEAD_BYTES as usize;
+
+/// A running log whose segments take three large entries.
+struct Rig {
+    fs: SimFs,
+    wal: Wal,
+    log: Log,
+    /// A sync ends when its sender is dropped.
+    syncs: Receiver<Sender<()>>,
+    writer: JoinHandle<()>,
+}
+
+impl Rig {
+    /// Holds up the syncs of the thread with this name.
+    fn start(sync: SyncPolicy, slow_thread: &'static str) -> Rig {
+        let fs = SimFs::new(1);
+        let options = Options {
+            segment_size_bytes: 4 * WRITE_AHEAD_BYTES,
+            sync,
+            ..small_options()
+        };
+        let wal = Wal::open(Arc::new(fs.clone()), &dir(), options).unwrap();
+        let (begun, syncs) = mpsc::channel();
+        fs.during_sync(move |_| {
+            if thread::current().name() == Some(slow_thread) {
+                let (end, ended) = mpsc::channel();
+                begun.send(end).ok();
+                ended.recv().ok();
+            }
+        });
+        let (driver, thread) = (wal.clone(), thread::Builder::new().name("wal".into()));
+        let writer = thread.spawn(move || driver.run_writer()).unwrap();
+        let log = wal.log(GroupId(1));
+        Rig {
+            fs,
+            wal,
+            log,
+            syncs,
+            writer,
+        }
+    }
+
+    fn append(&self, len: usize) -> Receiver<Result<(), Error>> {
+        let ((answer, answered), index) = (mpsc::channel(), self.log.next_index());
+        let done = move |result| drop(answer.send(result));
+        self.log
+            .append(index, vec![entry(1, index, len)], done)
+            .unwrap();
+        answered
+    }
+
+    fn next_sync(&self) -> Sender<()> {
+        self.syncs.recv_timeout(WAIT).unwrap()
+    }
+
+    fn until(&self, holds: impl Fn(Stats) -> bool) {
+        let deadline = std::time::Instant::now() + WAIT;
+        while !holds(self.wal.stats()) {
+            assert!(
+                std::time::Instant::now() < deadline,
+                "{:?}",
+                self.wal.stats()
+            );
+            thread::yield_now();
+        }
+    }
+
+    fn stop(self) -> Result<(), Error> {
+        drop(self.syncs);
+        let closed = self.wal.close();
+        self.writer.join().unwrap();
+        closed
+    }
+}
+
+fn is_durable(answer: &Receiver<Result<(), Error>>) -> bool {
+    answer.recv_timeout(WAIT).unwrap().is_ok()
+}
+
+#[test]
+fn a_batch_is_written_during_a_sync_and_answered_by_the_next() {
+    for fails in [false, true] {
+        let rig = Rig::start(SyncPolicy::Always, "wal");
+        let first = rig.append(10);
+        let sync = rig.next_sync();
+        let second = rig.append(LARGE);
+        rig.until(|stats| stats.queued_bytes == 0);
+        if fails {
+            rig.fs.fail_next_sync();
+        }
+        drop(sync);
+        let sync = rig.next_sync();
+        assert!(is_durable(&first) && second.try_recv().is_err());
+        let third = rig.append(LARGE);
+        rig.until(|stats| stats.queued_bytes == 0);
+        drop(sync);
+        assert_eq!(rig.stop().is_err(), fails);
+        assert_eq!([is_durable(&second), is_durable(&third)], [!fails; 2]);
+    }
+}
+
+#[test]
+fn a_roll_takes_two_syncs() {
+    let rig = Rig::start(SyncPolicy::Interval(WAIT), "wal");
+    assert!((0..3).all(|_| is_durable(&rig.append(LARGE))));
+    let rolled = rig.append(LARGE);
+    for _ in 0..2 {
+        let _sync = rig.next_sync();
+        assert!(rolled.try_recv().is_err());
+    }
+    assert!(is_durable(&rolled));
+    rig.stop().unwrap();
+}
+
+#[test]
+fn commits_go_on_while_segments_are_allocated_and_deleted() {
+    let rig = Rig::start(SyncPolicy::Always, "wal-upkeep");
+    assert!((0..4).all(|_| is_durable(&rig.append(LARGE))));
+    // The next spare, the first segment's end mark, and its deletion.
+    for _ in 0..3 {
+        let _sync = rig.next_sync();
+        rig.log.purge_to(3).unwrap();
+        assert!(is_durable(&rig.append(10)));
+    }
+    assert_eq!(rig.wal.stats().segments, 1);
+    rig.stop().unwrap();
+}
+
+#[test]
+fn a_purge_gets_through_when_the_disk_fills_up_during_a_roll() {
+    let rig = Rig::start(SyncPolicy::Always, "wal");
+    rig.fs.set_capacity_bytes(Some(9 * WRITE_AHEAD_BYTES));
+    rig.wal.reviewed();
+    rig.append(10);
+    let sync = rig.next_sync();
+    let large = || vec![Bytes::from(vec![1; LARGE])];
+    while rig
+        .log
+        .append(rig.log.next_index(), large(), ignore)
+        .is_ok()
+    {
+        rig.until(|stats| stats.queued_bytes == 0);
+    }
+    rig.fs.during_sync(|_| {});
+    drop(sync);
+    rig.until(|stats| stats.full);
+    rig.log.purge_to(rig.log.next_index() - 1).unwrap();
+    rig.until(|stats| !stats.full);
+    assert!(is_durable(&rig.append(LARGE)));
+    rig.stop().unwrap();
+}
+
+#[test]
+fn the_records_of_an_interrupted_roll_never_come_back() {
+    let fs = SimFs::new(1);
+    let wal = open(&fs);
+    append(&wal.log(GroupId(1)), 0, 2, 5000);
+    commit_all(&wal);
+    append(&wal.log(GroupId(1)), 2, 2, 5000);
+    fs.fail_next(SimOp::Rename);
+    commit_all(&wal);
+    for _ in 0..2 {
+        fs.crash();
+        let wal = open(&fs);
+        assert_eq!(
+            (wal.log(GroupId(1)).next_index(), wal.damaged()),
+            (2, vec![])
+        );
+    }
+}
