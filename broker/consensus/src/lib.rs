@@ -30,6 +30,7 @@
 //! that they are a cluster.
 
 mod blocking;
+mod checkpoint;
 mod codec;
 mod consensus;
 mod error;
@@ -53,6 +54,7 @@ pub use kind::check_seal;
 pub use lease::Lease;
 pub use machine::{
     Machine, MachineError, Role, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader, SnapshotWriter,
+    WriteCheckpoint,
 };
 pub use options::{Blocking, Limits, NodeId, Options, Timing};
 pub use raft::reencode_frame;

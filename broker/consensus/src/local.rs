@@ -10,13 +10,14 @@ use parking_lot::Mutex;
 use storage::wal::{self, Log};
 use tokio::sync::{Notify, mpsc, oneshot};
 
+use crate::checkpoint::{Captured, Checkpointer};
 use crate::codec::{Malformed, expect_end, put_varint, take_u8, take_varint};
 use crate::in_flight::{InFlight, Permit};
 use crate::kind::{Kind, LOCAL_SEAL, REPLICATED_SEAL};
 use crate::stop::Stop;
 use crate::{
-    ChangeError, GroupId, Machine, OpenError, Options, Progress, ProposeError, Role, StorageError,
-    blocking,
+    ChangeError, GroupId, Machine, MachineError, OpenError, Options, Progress, ProposeError, Role,
+    StorageError,
 };
 
 /// Most commands given to the machine in one call.
@@ -26,13 +27,12 @@ const APPLY_BATCH_MAX: usize = 256;
 /// larger ones leave megabytes with the allocator.
 const REPLAY_READ_BYTES_MAX: u64 = 64 * 1024;
 
-/// Checkpoints that may wait for their turn.
-const CHECKPOINTS_WAITING_MAX: usize = 4;
-
 /// A single server is its own leader for ever.
 const TERM: u64 = 1;
 
-type CheckpointRequests = mpsc::Receiver<oneshot::Sender<Result<(), StorageError>>>;
+/// Asks the task that applies for a captured checkpoint and its index.
+type CaptureRequest = oneshot::Sender<(u64, Result<Captured, MachineError>)>;
+type CheckpointRequests = mpsc::Receiver<CaptureRequest>;
 
 /// Log and machine of one group.
 pub(crate) struct Local {
@@ -43,7 +43,8 @@ pub(crate) struct Local {
     in_flight: Arc<InFlight>,
     durable: Arc<Durable>,
     applied: AtomicU64,
-    checkpoints: mpsc::Sender<oneshot::Sender<Result<(), StorageError>>>,
+    checkpointer: Checkpointer,
+    captures: mpsc::Sender<CaptureRequest>,
     stop: Stop,
     stopped: Stop,
 }
@@ -74,7 +75,7 @@ impl Local {
         let log = options.wal.log(group);
         Kind::Local.claim(group, &log)?;
         let next = apply_all(group, &log, &*machine).await? + 1;
-        let (checkpoints, requests) = mpsc::channel(CHECKPOINTS_WAITING_MAX);
+        let (captures, requests) = mpsc::channel(1);
         let limits = &options.limits;
         let local = Arc::new(Self {
             group,
@@ -91,7 +92,8 @@ impl Local {
                 wake: Notify::new(),
             }),
             applied: AtomicU64::new(next - 1),
-            checkpoints,
+            checkpointer: Checkpointer::new(&machine, options.blocking, stop.clone()),
+            captures,
             stop,
             stopped: Stop::new(group),
         });
@@ -145,14 +147,16 @@ impl Local {
         self.stop.contain(step_down).ok();
     }
 
-    /// Applies commands and writes checkpoints until the group stops.
+    /// Applies commands and captures checkpoints until the group stops.
     async fn serve(&self, machine: &Arc<dyn Machine>, mut requests: CheckpointRequests) {
         let mut batch = Vec::new();
         loop {
             tokio::select! {
                 biased;
                 Some(answer) = requests.recv() => {
-                    let _ = answer.send(self.write_checkpoint(machine).await);
+                    let applied = self.applied_index();
+                    let captured = self.checkpointer.capture(encode_seal(applied)).await;
+                    let _ = answer.send((applied, captured));
                 }
                 () = self.durable.wake.notified() => {}
                 () = self.stop.stopped() => break,
@@ -205,32 +209,26 @@ impl Local {
         permits.len() == APPLY_BATCH_MAX
     }
 
-    async fn write_checkpoint(&self, machine: &Arc<dyn Machine>) -> Result<(), StorageError> {
-        let applied = self.applied_index();
-        if applied == 0 {
-            return Ok(());
-        }
-        let (machine, seal) = (machine.clone(), encode_seal(applied));
-        blocking::run_guarded(self.options.blocking, &self.stop, move || {
-            machine.checkpoint(seal)
-        })
-        .await
-        .map_err(|error| StorageError::Machine {
+    pub(crate) async fn checkpoint(&self) -> Result<(), ChangeError> {
+        let failed = |error: MachineError| StorageError::Machine {
             group: self.group,
             reason: error.to_string(),
-        })?;
-        self.log
-            .purge_to(applied)
-            .map_err(|error| log_error(self.group, &error))
-    }
-
-    pub(crate) async fn checkpoint(&self) -> Result<(), ChangeError> {
-        let (answer, wait) = oneshot::channel();
-        self.checkpoints
-            .send(answer)
+        };
+        let _turn = self.checkpointer.prepare().await.map_err(failed)?;
+        if self.applied_index() == 0 {
+            return Ok(());
+        }
+        let (request, answer) = oneshot::channel();
+        self.captures
+            .send(request)
             .await
             .map_err(|_| ChangeError::Closed)?;
-        Ok(wait.await.map_err(|_| ChangeError::Closed)??)
+        let (index, captured) = answer.await.map_err(|_| ChangeError::Closed)?;
+        let written = self.checkpointer.write(captured.map_err(failed)?);
+        // A purge after the group was removed would create its log again.
+        let _files = written.await.map_err(failed)?;
+        let purged = self.log.purge_to(index);
+        Ok(purged.map_err(|error| log_error(self.group, &error))?)
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -278,6 +276,7 @@ impl Local {
             self.stop.raise();
         }
         self.stopped.stopped().await;
+        drop(self.checkpointer.lock_files().await);
     }
 }
 

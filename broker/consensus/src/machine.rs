@@ -1,5 +1,7 @@
 //! What a replica does with the commands of its log.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::NodeId;
@@ -7,9 +9,12 @@ use crate::NodeId;
 /// Upper bound of one snapshot chunk, in bytes. A reader that yields more ends the transfer.
 pub const SNAPSHOT_CHUNK_MAX_BYTES: usize = 1024 * 1024;
 
+/// Makes a captured checkpoint durable.
+pub type WriteCheckpoint = Box<dyn FnOnce() -> Result<(), MachineError> + Send>;
+
 /// The state that a log of commands builds.
 ///
-/// All calls come from one task per group, one at a time and in log order (with
+/// Unless noted, calls come from one task per group, one at a time and in log order (with
 /// [`Blocking::Threads`](crate::Blocking::Threads) the long ones may come from another thread, but
 /// never two at once). Every replica gets the same commands at the same indexes, so `apply` must
 /// be deterministic: time and randomness travel inside the command.
@@ -48,6 +53,16 @@ pub trait Machine: Send + Sync + 'static {
     /// The seal is opaque: it names the last applied position. When this returns `Ok`, the log up
     /// to that position may be deleted.
     fn checkpoint(&self, seal: Bytes) -> Result<(), MachineError>;
+
+    /// Work that should precede [`Machine::capture_checkpoint`], such as compaction. Commands are applied meanwhile.
+    fn prepare_checkpoint(&self) {}
+
+    /// [`Machine::checkpoint`] in two parts, so that commands are applied while the second waits for the disk. No other
+    /// checkpoint and no snapshot install runs until that has returned or was dropped.
+    fn capture_checkpoint(self: Arc<Self>, seal: Bytes) -> Result<WriteCheckpoint, MachineError> {
+        self.checkpoint(seal)?;
+        Ok(Box::new(|| Ok(())))
+    }
 
     /// The seal of the last durable checkpoint (or installed snapshot); `None` for a fresh machine.
     /// The state at the time of the call must be exactly what that seal covers: asked when the group

@@ -6,6 +6,7 @@
 pub(crate) mod advisory;
 pub(crate) mod archive;
 pub(crate) mod batch;
+mod checkpoint;
 mod clock;
 mod directory;
 mod epoch;

@@ -59,6 +59,7 @@ pub use open::Orphans;
 pub(crate) use reader::waiting;
 pub use reader::{ColdRead, Loaded, ReadCache, without_waiting};
 pub use repack::{Repack, Repacked};
+pub use rewrite::{Rewrite, Rewritten};
 
 /// Whether a file of this name is replaced with its segment by a [`Repack`].
 pub fn is_repacked(name: &str) -> bool {
@@ -120,7 +121,10 @@ pub struct FileRecords {
     /// Good records for damaged ones, until their segment is rewritten.
     repaired: BTreeMap<u64, Bytes>,
     erasures: Vec<Erasure>,
+    /// Of the running checkpoint, or else the last one.
     generation: u64,
+    /// Present while a checkpoint runs.
+    captured: Option<checkpoint::Captured>,
     seal: Option<Bytes>,
     /// Segments without messages, to be deleted once no manifest names them.
     emptied: Vec<SegmentName>,
@@ -144,7 +148,7 @@ pub struct FileRecords {
 }
 
 /// A record to be overwritten with zeros.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Erasure {
     segment: SegmentName,
     offset: u32,
@@ -169,6 +173,7 @@ impl FileRecords {
             repaired: BTreeMap::new(),
             erasures: Vec::new(),
             generation: 0,
+            captured: None,
             seal: None,
             emptied: Vec::new(),
             replaced: Vec::new(),
@@ -231,15 +236,8 @@ impl FileRecords {
     }
 
     /// Frees what no manifest names of a dropped segment. The rest goes after the next checkpoint, which needs space itself.
-    fn truncate_to_checkpoint(&self, block: &Block<Segment>) {
-        let Some(len) = block
-            .data
-            .checkpointed_bytes
-            .filter(|_| block.data.is_created)
-        else {
-            return;
-        };
-        let path = self.dir.join(SegmentName::of(block).segment_file());
+    fn truncate_dropped(&self, name: SegmentName, len: u64) {
+        let path = self.dir.join(name.segment_file());
         let file = self.fs.open(&path, OpenMode::Write);
         if let Err(error) = file.and_then(|file| file.set_len(len)) {
             tracing::warn!(%error, path = %path.display(), "cannot truncate a dropped segment");
@@ -414,8 +412,11 @@ impl Records for FileRecords {
     }
 
     fn drop_block(&mut self, block: Block<Segment>) {
-        if self.is_full {
-            self.truncate_to_checkpoint(&block);
+        if self.is_full
+            && block.data.is_created
+            && let Some(len) = block.data.checkpointed_bytes
+        {
+            self.truncate_dropped(SegmentName::of(&block), len);
         }
         let seqs = block.base_seq..=block.last_seq();
         self.damaged.get_mut().retain(|seq| !seqs.contains(seq));
@@ -439,6 +440,14 @@ impl Records for FileRecords {
             self.emptied.push(SegmentName::of(&block));
             self.doomed_bytes[0] += u64::from(block.data.written);
         }
+    }
+
+    fn plan_rewrites(&mut self, index: &mut Index<Segment>) -> Vec<Rewrite> {
+        self.find_rewrites(index)
+    }
+
+    fn rewritten(&mut self, index: &mut Index<Segment>, done: Rewritten) {
+        self.replace_sources(index, done);
     }
 
     fn begin_checkpoint(

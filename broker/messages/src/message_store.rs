@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{
     Archival, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, Filters,
-    Journal, Purge, ReadLimits, Repack, Repacked, State, StoredMessage,
+    Journal, Purge, ReadLimits, Repack, Repacked, Rewrite, Rewritten, State, StoredMessage,
 };
 
 /// The messages of one stream.
@@ -142,13 +142,22 @@ pub trait MessageStore: Archival + Send + Sync {
     /// one, whole in either case, and [`seal`](Self::seal) tells which. A failed call can be
     /// repeated.
     fn checkpoint(&mut self, seal: &[u8]) -> Result<(), Error> {
+        for done in self.plan_rewrites().into_iter().map_while(Rewrite::run) {
+            self.rewritten(done);
+        }
         let checkpoint = self.begin_checkpoint(seal)?;
         self.end_checkpoint(checkpoint.run())
     }
 
-    /// The first part of a [`checkpoint`](Self::checkpoint). It returns the second, which waits for the device
-    /// without the store, and whose result is for [`end_checkpoint`](Self::end_checkpoint). Until then the store
-    /// may be read, but not changed.
+    /// The compaction that should precede a checkpoint. It runs without the store, which may change meanwhile, and
+    /// must end before the checkpoint begins.
+    fn plan_rewrites(&mut self) -> Vec<Rewrite>;
+
+    /// Puts a rewritten segment in the place of its sources, unless they were replaced in the meantime.
+    fn rewritten(&mut self, done: Rewritten);
+
+    /// Captures a [`checkpoint`](Self::checkpoint). It runs without the store, which may change meanwhile, and its
+    /// result is for [`end_checkpoint`](Self::end_checkpoint). Only one may run at a time.
     fn begin_checkpoint(&mut self, seal: &[u8]) -> Result<Checkpoint, Error>;
 
     /// The last part of a [`checkpoint`](Self::checkpoint).

@@ -11,7 +11,7 @@ use crate::index::{Block, Index, Located};
 use crate::{
     Checkpoint, Checkpointed, Compression, DamagedMessage, Download, Downloaded, Erase, Error,
     Filters, Journal, MESSAGE_SIZE_BYTES_MAX, MessageStore, Purge, ReadLimits, Repack, Repacked,
-    SegmentCopy, State, StoredMessage, Upload, Uploaded,
+    Rewrite, Rewritten, SegmentCopy, State, StoredMessage, Upload, Uploaded,
 };
 
 /// Clearing a store with more messages than this overflows its journal rather than listing them.
@@ -93,6 +93,12 @@ pub trait Records: Send + Sync {
 
     /// Lets go of a block and all in it.
     fn drop_block(&mut self, block: Block<Self::Data>);
+
+    fn plan_rewrites(&mut self, _index: &mut Index<Self::Data>) -> Vec<Rewrite> {
+        Vec::new()
+    }
+
+    fn rewritten(&mut self, _index: &mut Index<Self::Data>, _done: Rewritten) {}
 
     fn begin_checkpoint(
         &mut self,
@@ -639,6 +645,14 @@ impl<R: Records> MessageStore for Store<R> {
             .transpose()?
             .map(|(message, _)| message.seq)
             .filter(|seq| *seq < seqs.end))
+    }
+
+    fn plan_rewrites(&mut self) -> Vec<Rewrite> {
+        self.records.plan_rewrites(&mut self.index)
+    }
+
+    fn rewritten(&mut self, done: Rewritten) {
+        self.records.rewritten(&mut self.index, done);
     }
 
     fn begin_checkpoint(&mut self, seal: &[u8]) -> Result<Checkpoint, Error> {

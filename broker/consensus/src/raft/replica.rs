@@ -21,6 +21,7 @@ use super::network::Unanswered;
 use super::receive::Receiver;
 use super::state::{Applied, State};
 use super::types::{Command, LogId, Ticket, Types, Vote};
+use crate::checkpoint::Checkpointer;
 use crate::in_flight::InFlight;
 use crate::reachable::Reachable;
 use crate::stop::Stop;
@@ -43,6 +44,7 @@ pub(crate) struct Replica {
     /// Openraft's task keeps it. It may hold this replica, too, and nothing would be left to free them.
     machine: Weak<dyn Machine>,
     applied: Arc<Applied>,
+    checkpointer: Checkpointer,
     continuity: Arc<Continuity>,
     in_flight: Arc<InFlight>,
     /// Requests of peers that wait for an answer.
@@ -399,6 +401,7 @@ impl Replica {
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(group = %self.group, %error, "Raft group did not shut down cleanly");
         }
+        drop(self.checkpointer.lock_files().await);
         self.receiver.forget();
     }
 

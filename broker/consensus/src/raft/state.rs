@@ -17,6 +17,7 @@ use super::invariants::{Invariants, Step};
 use super::record::Seal;
 use super::types::{Entry, LogId, SnapshotMeta, StoredMembership, Types};
 use crate::blocking;
+use crate::checkpoint::{Captured, Checkpointer};
 use crate::stop::Stop;
 use crate::{
     Blocking, GroupId, Machine, MachineError, NodeId, Role, SnapshotReader, SnapshotWriter,
@@ -72,6 +73,7 @@ pub(crate) struct State {
     wanted: Role,
     continuity: Arc<Continuity>,
     checkpoint: Option<SnapshotMeta>,
+    checkpointer: Checkpointer,
     stop: Stop,
     invariants: Invariants,
     commands: Vec<(u64, Bytes)>,
@@ -108,6 +110,7 @@ impl State {
         *applied.seal.lock() = seal;
         Ok(Self {
             group,
+            checkpointer: Checkpointer::new(&machine, blocking, invariants.stop().clone()),
             machine,
             applied: Arc::new(applied),
             blocking,
@@ -184,23 +187,49 @@ impl State {
             .map(|log_id| log_id.leader_id.term)
     }
 
-    /// Writes a checkpoint of what is applied. Returns its position.
-    pub(crate) async fn checkpoint(&mut self) -> Result<Option<LogId>, MachineError> {
+    pub(super) fn checkpointer(&self) -> Checkpointer {
+        self.checkpointer.clone()
+    }
+
+    /// Captures a checkpoint of what is applied, if anything is.
+    pub(super) async fn capture(
+        &mut self,
+    ) -> Result<Option<(SnapshotMeta, Captured)>, MachineError> {
         let seal = self.applied.seal.lock().clone();
         if seal.applied.is_none() {
             return Ok(None);
         }
-        let (machine, bytes) = (self.machine.clone(), seal.encode());
-        blocking::run_guarded(self.blocking, &self.stop, move || machine.checkpoint(bytes)).await?;
-        let step = Step::Checkpointed(seal.applied);
-        self.invariants.check(step).map_err(MachineError::new)?;
-        self.checkpoint = Some(meta(&seal));
-        Ok(seal.applied)
+        let captured = self.checkpointer.capture(seal.encode()).await?;
+        Ok(Some((meta(&seal), captured)))
+    }
+
+    /// Records that a checkpoint is durable, unless a later snapshot has been installed since.
+    pub(super) fn checkpointed(&mut self, meta: SnapshotMeta) -> Result<(), MachineError> {
+        let index = |meta: &SnapshotMeta| meta.last_log_id.map(|log_id| log_id.index);
+        if index(&meta) >= self.checkpoint.as_ref().and_then(index) {
+            let step = Step::Checkpointed(meta.last_log_id);
+            self.invariants.check(step).map_err(MachineError::new)?;
+            self.checkpoint = Some(meta);
+        }
+        Ok(())
+    }
+
+    /// Writes a checkpoint while nothing is applied.
+    async fn checkpoint(&mut self) -> Result<(), MachineError> {
+        let Some((meta, captured)) = self.capture().await? else {
+            return Ok(());
+        };
+        self.checkpointer.write(captured).await?;
+        self.checkpointed(meta)
     }
 
     /// Puts a received snapshot in force, as soon as there is room for it. Until then the group
     /// stands still, as it does when its log has no room.
     async fn finish(&self, mut writer: Box<dyn SnapshotWriter>, seal: Bytes) -> io::Result<()> {
+        let _files = self.checkpointer.lock_files().await;
+        if self.stop.is_raised() {
+            return Err(io::Error::other("the group has stopped"));
+        }
         let mut said = false;
         loop {
             let seal = seal.clone();

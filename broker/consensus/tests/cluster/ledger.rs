@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use consensus::{Machine, MachineError, Role, SnapshotReader, SnapshotWriter};
+use consensus::{Machine, MachineError, Role, SnapshotReader, SnapshotWriter, WriteCheckpoint};
 use parking_lot::Mutex;
 
 pub type Commands = Vec<(u64, Bytes)>;
@@ -32,6 +32,8 @@ pub struct State {
     /// Snapshots wait for room before they are installed.
     pub is_full: bool,
     pub checkpoint_error: bool,
+    /// Called while the next checkpoint is written.
+    pub during_checkpoint: Option<Box<dyn FnOnce() + Send>>,
     pub panics: bool,
 }
 
@@ -95,13 +97,23 @@ impl Machine for Ledger {
     }
 
     fn checkpoint(&self, seal: Bytes) -> Result<(), MachineError> {
-        let state = self.state.lock();
+        let (disk, state) = (self.disk.clone(), self.state.clone());
+        Arc::new(Ledger { disk, state }).capture_checkpoint(seal)?()
+    }
+
+    fn capture_checkpoint(self: Arc<Self>, seal: Bytes) -> Result<WriteCheckpoint, MachineError> {
+        let mut state = self.state.lock();
         assert!(!state.panics, "as asked");
         if state.checkpoint_error {
             return Err(MachineError::new("no room for the checkpoint"));
         }
-        *self.disk.saved.lock() = Some((seal, state.commands.clone()));
-        Ok(())
+        let (disk, commands) = (self.disk.clone(), state.commands.clone());
+        let hook = state.during_checkpoint.take();
+        Ok(Box::new(move || {
+            hook.into_iter().for_each(|hook| hook());
+            *disk.saved.lock() = Some((seal, commands));
+            Ok(())
+        }))
     }
 
     fn seal(&self) -> Option<Bytes> {

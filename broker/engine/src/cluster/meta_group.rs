@@ -354,6 +354,15 @@ impl Machine for MetaGroup {
         self.store(&seal, &held)
     }
 
+    fn capture_checkpoint(
+        self: Arc<Self>,
+        seal: Bytes,
+    ) -> Result<consensus::WriteCheckpoint, MachineError> {
+        self.check()?;
+        let held = self.held.read().clone();
+        Ok(Box::new(move || self.store(&seal, &held)))
+    }
+
     fn seal(&self) -> Option<Bytes> {
         self.seal.lock().clone()
     }

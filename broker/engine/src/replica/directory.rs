@@ -179,19 +179,25 @@ impl Directory {
 
     /// Makes the directories durable, which has to come before the first checkpoint in them counts.
     pub(super) fn make_durable(&self, fs: &dyn FileSystem) -> io::Result<()> {
-        let mut generations = self.generations.lock();
-        if generations.are_at_risk {
-            fs.sync_dir(&self.dir)?;
-            fs.sync_dir(self.streams_dir())?;
-            generations.are_at_risk = false;
+        if !std::mem::take(&mut self.generations.lock().are_at_risk) {
+            return Ok(());
         }
-        Ok(())
+        let synced = fs
+            .sync_dir(&self.dir)
+            .and_then(|()| fs.sync_dir(self.streams_dir()));
+        synced.inspect_err(|_| self.generations.lock().are_at_risk = true)
     }
 
-    /// Makes a generation the one in force and deletes the one before.
-    pub(super) fn switch_to(&self, fs: &dyn FileSystem, generation: u64) -> io::Result<()> {
+    /// Makes a generation the one in force, calls `adopt` to begin using it, and deletes the one before.
+    pub(super) fn switch_to(
+        &self,
+        fs: &dyn FileSystem,
+        generation: u64,
+        adopt: impl FnOnce(),
+    ) -> io::Result<()> {
         self.make_durable(fs)?;
         write_file_twice(fs, &self.current_file(), generation.to_string().as_bytes())?;
+        adopt();
         let mut generations = self.generations.lock();
         generations.in_force = generation;
         generations.coming.remove(&generation);
@@ -332,7 +338,7 @@ mod tests {
         store.checkpoint(b"").unwrap();
         // Asked for again, as after an error that passed, it stays what it is.
         for _ in 0..2 {
-            directory.switch_to(&*env.fs, first).unwrap();
+            directory.switch_to(&*env.fs, first, || {}).unwrap();
             assert!(!exists(0) && exists(first) && exists(second));
         }
         directory.release(second);

@@ -1,9 +1,10 @@
 //! Committed commands become state, and their effects reach whoever waits.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use consensus::{Machine, MachineError, Role, SnapshotReader, SnapshotWriter};
+use consensus::{Machine, MachineError, Role, SnapshotReader, SnapshotWriter, WriteCheckpoint};
 use jetstream::api::publish::PubAckWriter;
 use jetstream::codec::Damaged;
 use jetstream::command::Action;
@@ -11,18 +12,14 @@ use jetstream::config::Retention;
 use jetstream::consumer::config::DeliverPolicy;
 use jetstream::stream::{Answer, ApplyError};
 use jetstream::{ApiError, Command, Effect, StreamMachine};
-use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::batch::{PublishBatch, Unanswered};
-use super::directory::Sealed;
-use super::error::store_error;
 use super::events::ChangeEvent;
 use super::{Replica, State, is_large, snapshot};
 use crate::bus::Outgoing;
 use crate::executions::RequestId;
-use crate::level::Level;
 use crate::replica::proposals::{Decision, Undecided, Waiter};
 
 impl Machine for Replica {
@@ -97,40 +94,17 @@ impl Machine for Replica {
     }
 
     fn checkpoint(&self, seal: Bytes) -> Result<(), MachineError> {
-        // Nobody else changes the state until the end, but while the device is waited for it can be read.
-        let state = self.state.upgradable_read();
-        if state.is_merging {
-            return Err(MachineError::passing("a snapshot is being installed"));
-        }
-        if let Some(reason) = &state.failed {
-            // What was not applied must not count as done.
-            return Err(MachineError::new(reason.as_str()));
-        }
-        let placed = self.directory.make_durable(&*self.env.fs);
-        placed.map_err(store_error)?;
-        let is_paged = self.env.level.get() >= Level::V2 || self.directory.pages.count() > 0;
-        let mut pages = self.directory.pages.open(&*self.env.fs);
-        // Without space for pages the ids stay in the state, so that it is the store that reports a full volume.
-        let paged = is_paged.then(|| state.machine.encode_paged_state(&mut pages));
-        let machine = paged
-            .and_then(Result::ok)
-            .unwrap_or_else(|| state.machine.encode_state());
-        self.checkpoint_bytes
-            .store(machine.len() as u64, Ordering::Relaxed);
-        let blob = Sealed {
-            consensus: seal,
-            machine,
-        }
-        .encode();
-        let mut state = RwLockUpgradableReadGuard::upgrade(state);
-        let begun = state.machine.store_mut().begin_checkpoint(&blob);
-        let checkpoint = begun.map_err(store_error)?;
-        let state = RwLockWriteGuard::downgrade_to_upgradable(state);
-        let done = checkpoint.run();
-        let mut state = RwLockUpgradableReadGuard::upgrade(state);
-        let ended = state.machine.store_mut().end_checkpoint(done);
-        drop(state);
-        ended.map(|()| pages.checkpointed()).map_err(store_error)
+        self.compact();
+        self.write_checkpoint(self.capture(seal)?)
+    }
+
+    fn prepare_checkpoint(&self) {
+        self.compact();
+    }
+
+    fn capture_checkpoint(self: Arc<Self>, seal: Bytes) -> Result<WriteCheckpoint, MachineError> {
+        let captured = self.capture(seal)?;
+        Ok(Box::new(move || self.write_checkpoint(captured)))
     }
 
     fn seal(&self) -> Option<Bytes> {

@@ -1,11 +1,12 @@
 //! The immutable pages that a replica's checkpoints refer to, as `<key>.page` in its directory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use jetstream::stream::PageStore;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 
 const PAGE_BYTES_MAX: u64 = 4 << 20;
@@ -21,16 +22,18 @@ pub(super) struct Pages {
 #[derive(Default)]
 struct Keys {
     on_disk: BTreeSet<u64>,
+    /// Pages that have a key, but no file yet.
+    unwritten: BTreeMap<u64, Arc<Vec<u8>>>,
     /// Of the last checkpoint, to which opening falls back if the next is corrupt.
     last: BTreeSet<u64>,
 }
 
-/// The pages during one checkpoint, or while one is opened.
+/// The pages while a checkpoint is captured or opened.
 pub(super) struct OpenPages<'a> {
     pages: &'a Pages,
     fs: &'a dyn FileSystem,
-    keys: MutexGuard<'a, Keys>,
-    retained: BTreeSet<u64>,
+    /// The pages that the state refers to.
+    pub(super) retained: BTreeSet<u64>,
 }
 
 impl Pages {
@@ -54,14 +57,43 @@ impl Pages {
         OpenPages {
             pages: self,
             fs,
-            keys: self.keys.lock(),
             retained: BTreeSet::new(),
         }
     }
 
     /// How many files there are.
     pub(super) fn count(&self) -> usize {
-        crate::blocking::lock(&self.keys).on_disk.len()
+        self.keys.lock().on_disk.len()
+    }
+
+    /// Makes the pages of a checkpoint durable.
+    pub(super) fn write(&self, fs: &dyn FileSystem, retained: &BTreeSet<u64>) -> io::Result<()> {
+        let unwritten = {
+            let mut keys = self.keys.lock();
+            keys.unwritten.retain(|key, _| retained.contains(key));
+            keys.unwritten.clone()
+        };
+        for (key, page) in unwritten {
+            write_file_twice(fs, &self.path(key), &page)?;
+            let mut keys = self.keys.lock();
+            keys.unwritten.remove(&key);
+            keys.on_disk.insert(key);
+        }
+        Ok(())
+    }
+
+    /// Deletes the pages that neither the checkpoint just written nor the one before refers to.
+    pub(super) fn checkpointed(&self, fs: &dyn FileSystem, retained: BTreeSet<u64>) {
+        let unused: Vec<u64> = {
+            let Keys { on_disk, last, .. } = &mut *self.keys.lock();
+            let before = std::mem::replace(last, retained);
+            let is_unused = |key: &u64| !before.contains(key) && !last.contains(key);
+            on_disk.extract_if(.., is_unused).collect()
+        };
+        for key in unused {
+            // The next start finds what cannot be deleted now.
+            fs.remove_file(&self.path(key)).ok();
+        }
     }
 
     fn path(&self, key: u64) -> PathBuf {
@@ -69,28 +101,13 @@ impl Pages {
     }
 }
 
-impl OpenPages<'_> {
-    /// Deletes the pages that neither the checkpoint just written nor the one before refers to.
-    pub(super) fn checkpointed(mut self) {
-        let Keys { on_disk, last } = &mut *self.keys;
-        on_disk.retain(|key| {
-            let is_needed = last.contains(key) || self.retained.contains(key);
-            // The next start finds what cannot be deleted now.
-            if !is_needed {
-                self.fs.remove_file(&self.pages.path(*key)).ok();
-            }
-            is_needed
-        });
-        *last = self.retained;
-    }
-}
-
 impl PageStore for OpenPages<'_> {
-    fn put(&mut self, page: &[u8]) -> io::Result<u64> {
-        let key = self.keys.on_disk.last().map_or(0, |last| last + 1);
-        write_file_twice(self.fs, &self.pages.path(key), page)?;
-        self.keys.on_disk.insert(key);
-        Ok(key)
+    fn put(&mut self, page: Arc<Vec<u8>>) -> u64 {
+        let mut keys = self.pages.keys.lock();
+        let last = keys.on_disk.last().max(keys.unwritten.keys().next_back());
+        let key = last.map_or(0, |last| last + 1);
+        keys.unwritten.insert(key, page);
+        key
     }
 
     fn retain(&mut self, key: u64) {
@@ -98,7 +115,7 @@ impl PageStore for OpenPages<'_> {
     }
 
     fn get(&mut self, key: u64) -> Option<Vec<u8>> {
-        self.keys.last.insert(key);
+        self.pages.keys.lock().last.insert(key);
         let path = self.pages.path(key);
         read_either_copy(self.fs, &path, PAGE_BYTES_MAX)
             .inspect_err(

@@ -4,8 +4,7 @@
 //! so checkpoints store each of the others once.
 
 use std::collections::VecDeque;
-use std::io;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use ahash::RandomState;
 use bytes::{Buf, BufMut};
@@ -34,8 +33,8 @@ const HEADER_BYTES: usize = 20;
 
 /// Keeps the immutable parts of a stream's state beside its checkpoints.
 pub trait PageStore {
-    /// Stores a page durably and returns its key.
-    fn put(&mut self, page: &[u8]) -> io::Result<u64>;
+    /// Takes a page, to store it before any state that refers to it. Returns its key.
+    fn put(&mut self, page: Arc<Vec<u8>>) -> u64;
     /// Notes that a page is still in use.
     fn retain(&mut self, key: u64);
     /// `None` if the page cannot be read.
@@ -61,7 +60,8 @@ pub(super) struct Dedupe {
 
 #[derive(Debug, Default)]
 struct Page {
-    entries: Vec<u8>,
+    /// Shared only once the page is closed.
+    entries: Arc<Vec<u8>>,
     key: OnceLock<u64>,
 }
 
@@ -160,8 +160,10 @@ impl Dedupe {
                 && expired < EXPIRED_BYTES_MIN.max(page.entries.len() / 2)
         };
         if !self.pages.back().is_some_and(is_open) {
-            if let Some(full) = self.pages.back_mut() {
-                full.entries.shrink_to_fit();
+            if let Some(full) = self.pages.back_mut()
+                && let Some(entries) = Arc::get_mut(&mut full.entries)
+            {
+                entries.shrink_to_fit();
             }
             self.pages.push_back(Page::default());
         }
@@ -176,7 +178,7 @@ impl Dedupe {
         if let Some(earlier) = self.find(hash, entry.id) {
             self.remove_slot(earlier);
         }
-        let entries = &mut self.pages[last].entries;
+        let entries = Arc::make_mut(&mut self.pages[last].entries);
         let slot = Slot {
             hash,
             page: self.first_page.wrapping_add(last as u32),
@@ -252,7 +254,7 @@ impl Dedupe {
     }
 
     /// Stores the closed pages that are not stored yet and returns the keys of all; none while the ids are few.
-    pub(super) fn store_pages(&self, store: &mut dyn PageStore) -> io::Result<Vec<u64>> {
+    pub(super) fn store_pages(&self, store: &mut dyn PageStore) -> Vec<u64> {
         // Also those that this state will not refer to, since a later one may.
         self.pages
             .iter()
@@ -264,12 +266,9 @@ impl Dedupe {
             0
         };
         let keys = self.pages.range(..closed).map(|page| {
-            let key = page
-                .key
-                .get()
-                .map_or_else(|| store.put(&page.entries), |key| Ok(*key))?;
-            store.retain(*page.key.get_or_init(|| key));
-            Ok(key)
+            let key = *page.key.get_or_init(|| store.put(page.entries.clone()));
+            store.retain(key);
+            key
         });
         keys.collect()
     }
@@ -318,7 +317,7 @@ impl Dedupe {
 
     fn load_page(&mut self, key: u64, mut entries: &[u8]) -> Option<()> {
         self.pages.push_back(Page {
-            entries: Vec::with_capacity(entries.len()),
+            entries: Vec::with_capacity(entries.len()).into(),
             key: key.into(),
         });
         loop {
@@ -335,9 +334,9 @@ mod tests {
     use super::*;
 
     impl PageStore for Vec<Vec<u8>> {
-        fn put(&mut self, page: &[u8]) -> io::Result<u64> {
+        fn put(&mut self, page: Arc<Vec<u8>>) -> u64 {
             self.push(page.to_vec());
-            Ok(self.len() as u64 - 1)
+            self.len() as u64 - 1
         }
         fn retain(&mut self, _: u64) {}
         fn get(&mut self, key: u64) -> Option<Vec<u8>> {
@@ -354,7 +353,7 @@ mod tests {
             (end - 6_999..=end).for_each(|seq| dedupe.remember(&id(seq), seq, seq as i64));
             dedupe.expire(end as i64, WINDOW as i64);
             let mut out = Writer::default();
-            dedupe.encode(&dedupe.store_pages(&mut store).unwrap(), &mut out);
+            dedupe.encode(&dedupe.store_pages(&mut store), &mut out);
             let state = out.finish();
             assert!(state.len() <= PAGE_BYTES);
             assert!(

@@ -55,8 +55,8 @@ impl StreamMachine {
     }
 
     /// The same for a checkpoint, which leaves most message ids to `pages`.
-    pub fn encode_paged_state(&self, pages: &mut dyn PageStore) -> std::io::Result<Bytes> {
-        Ok(self.encode_with(&self.dedupe.store_pages(pages)?))
+    pub fn encode_paged_state(&self, pages: &mut dyn PageStore) -> Bytes {
+        self.encode_with(&self.dedupe.store_pages(pages))
     }
 
     fn encode_with(&self, page_keys: &[u64]) -> Bytes {

@@ -225,7 +225,12 @@ impl FileRecords {
         let found = index.blocks.iter_mut().find(|block| {
             SegmentName::of(block) == done.segment && block.data.archived == Some(done.object)
         });
-        let Some(block) = found.filter(|_| done.file.parent() == Some(&self.dir)) else {
+        // The running checkpoint would delete the file.
+        let is_doomed = self
+            .due(&self.archived_files)
+            .any(|name| *name == done.segment);
+        let Some(block) = found.filter(|_| done.file.parent() == Some(&self.dir) && !is_doomed)
+        else {
             self.fs.remove_file(&done.file).ok();
             return Ok(None);
         };
@@ -255,30 +260,19 @@ impl FileRecords {
         named.chain(left).collect()
     }
 
-    /// Gives up files of archived segments, and what remained of segments that are not archived any
-    /// more, once both manifests agree.
-    pub(super) fn tidy_up_archived(&mut self, index: &Index<Segment>) {
+    /// Forgets the files that a checkpoint has deleted, and releases the objects that no manifest names any more.
+    pub(super) fn release_archived(&mut self) {
         let generation = self.generation;
-        let due = self
+        for (_, name) in self
             .archived_files
-            .extract_if(.., |(since, _)| *since < generation);
-        let due: BTreeSet<SegmentName> = due.map(|(_, name)| name).collect();
-        for block in index.blocks.iter().filter(|_| !due.is_empty()) {
-            let name = SegmentName::of(block);
-            if due.contains(&name) && block.data.archived.is_some() {
-                self.reader.forget(block.id);
-                self.remove_file(&name.segment_file());
-                self.remove_file(&name.sidecar_file());
-            }
+            .extract_if(.., |(since, _)| *since < generation)
+        {
+            self.reader.forget(name.block_id);
         }
         let left = self
             .left_objects
             .extract_if(.., |(since, _)| *since < generation);
-        let left: Vec<String> = left.map(|(_, object)| object).collect();
-        for object in left {
-            self.remove_file(&remains_file(&object));
-            self.unused_objects.push(object);
-        }
+        self.unused_objects.extend(left.map(|(_, object)| object));
     }
 
     /// The time of a message, which is known here also if the message is archived.

@@ -1,51 +1,51 @@
 //! Making a store durable.
 //!
-//! First the segments, then the manifest that names them; only then may go what the manifest does
-//! not name any more. A crash in between leaves the previous manifest with all it names. Waiting for the
-//! device is apart from the store, so that nobody who reads waits with it.
+//! First the segments, then the manifest that names them; only then may go what the manifest does not name any more.
+//! A crash in between leaves the previous manifest with all it names.
+//!
+//! The store is needed only to capture the manifest and to take note of the result. In between it may change in any
+//! way: segments only grow, and whatever is dropped meanwhile is left to the next checkpoint.
 
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use storage::fs::{File, FileSystem, OpenMode};
 
 use crate::Error;
 use crate::index::{Block, Index};
 use crate::store::{Records, Totals};
 
+use super::archive::remains_file;
 use super::manifest::{Framed, Manifest, ManifestSegment};
-use super::segment::{IndexPlace, Segment, SegmentName, means_missing};
+use super::segment::{IndexPlace, Segment, SegmentName};
 use super::{Erasure, FileRecords, live_runs, sidecar};
 
-/// A checkpoint that is written, but not durable yet.
+use files::{Cleanup, Files, Unsynced};
+
+mod files;
+
+/// A checkpoint that is captured, but not durable yet.
 pub struct Checkpoint {
     seal: Bytes,
     /// `None` for a store in memory.
     files: Option<Files>,
 }
 
-/// What came of a [`Checkpoint`].
+/// The result of a [`Checkpoint`].
 pub struct Checkpointed {
     pub(crate) seal: Bytes,
     pub(crate) outcome: Result<(), Error>,
-    /// Segments that have a sidecar now.
-    new_sidecars: Vec<SegmentName>,
+    cleanup: Cleanup,
 }
 
-/// What has to be synced, in this order.
-struct Files {
-    fs: Arc<dyn FileSystem>,
-    dir: PathBuf,
-    unsynced: Vec<Unsynced>,
-    names_changed: bool,
-    manifest: Manifest,
-}
-
-struct Unsynced {
-    path: PathBuf,
-    /// The file, if it is open.
-    file: Option<Arc<dyn File>>,
+/// The store as it was when the running checkpoint began.
+pub(super) struct Captured {
+    /// The segments that it syncs, with [`Segment::written`].
+    written: BTreeMap<SegmentName, u32>,
+    /// [`Segment::checkpointed_bytes`], which holds again if no manifest is written.
+    checkpointed_bytes: BTreeMap<SegmentName, u64>,
+    /// How many of the emptied segments it deletes.
+    emptied: usize,
+    doomed_bytes: [u64; 2],
 }
 
 impl Checkpoint {
@@ -54,56 +54,33 @@ impl Checkpoint {
     }
 
     /// Makes it durable, which takes as long as the device does.
-    pub fn run(self) -> Checkpointed {
-        let done = self.files.map_or(Ok(Vec::new()), |files| {
-            files.make_durable().map(|()| files.write_sidecars())
-        });
-        let (outcome, new_sidecars) = match done {
-            Ok(new_sidecars) => (Ok(()), new_sidecars),
-            Err(error) => (Err(error), Vec::new()),
-        };
+    pub fn run(mut self) -> Checkpointed {
+        match self.files.take().map(Files::run).transpose() {
+            Ok(cleanup) => Checkpointed {
+                seal: self.seal,
+                outcome: Ok(()),
+                cleanup: cleanup.unwrap_or_default(),
+            },
+            Err(error) => self.fail(error),
+        }
+    }
+
+    /// Gives it up, because something that its seal refers to could not be stored.
+    pub fn fail(self, error: Error) -> Checkpointed {
         Checkpointed {
             seal: self.seal,
-            outcome,
-            new_sidecars,
+            outcome: Err(error),
+            cleanup: Cleanup::default(),
         }
     }
 }
 
-impl Files {
-    fn make_durable(&self) -> Result<(), Error> {
-        for unsynced in &self.unsynced {
-            let file = match &unsynced.file {
-                Some(file) => file.clone(),
-                None => self.fs.open(&unsynced.path, OpenMode::Write)?,
-            };
-            if let Err(error) = file.sync_data() {
-                let path = unsynced.path.display();
-                tracing::error!(%error, %path, "segment fsync failed; its contents may not be durable");
-                return Err(Error::SyncFailed);
-            }
-        }
-        if self.names_changed {
-            self.fs.sync_dir(&self.dir)?;
-        }
-        self.manifest.write(&*self.fs, &self.dir)
-    }
-
-    /// Writes what the manifest says of finished segments beside them, so that later ones need not say it again.
-    fn write_sidecars(&self) -> Vec<SegmentName> {
-        let mut written = Vec::new();
-        for segment in self.manifest.segments.iter().filter(|s| s.is_finished) {
-            let Some(index) = &segment.index else {
-                continue;
-            };
-            if let Err(error) = sidecar::write(&*self.fs, &self.dir, segment.name, index) {
-                tracing::warn!(%error, "cannot write segment index");
-                break;
-            }
-            written.push(segment.name);
-        }
-        written
-    }
+/// The position of a segment among the blocks, unless it was dropped or replaced.
+fn position(index: &Index<Segment>, name: SegmentName) -> Option<usize> {
+    index
+        .blocks
+        .binary_search_by_key(&name, SegmentName::of)
+        .ok()
 }
 
 impl FileRecords {
@@ -113,25 +90,59 @@ impl FileRecords {
         totals: Totals,
         seal: Bytes,
     ) -> Result<Checkpoint, Error> {
+        if self.captured.take().is_some() {
+            // It was dropped without being run.
+            self.undo_capture();
+        }
         if self.sync_failed {
             return Err(Error::SyncFailed);
         }
-        self.finish_for_rewrite(index)?;
-        self.rewrite_segments(index);
         if let Some(block) = index.blocks.back_mut() {
             self.flush(block)?;
         }
+        self.generation += 1;
+        // A segment that was dropped or rewritten takes its records along.
+        self.erasures
+            .retain(|erasure| position(index, erasure.segment).is_some());
         let files = Files {
             fs: self.fs.clone(),
             dir: self.dir.clone(),
             unsynced: self.unsynced(index),
-            names_changed: self.names_changed,
+            names_changed: std::mem::take(&mut self.names_changed),
             manifest: self.manifest(index, totals, seal.clone()),
+            obsolete: self.obsolete_files(),
+            erasures: self.erasures_in_place(index),
         };
+        self.captured = Some(self.capture(index));
         Ok(Checkpoint {
             seal,
             files: Some(files),
         })
+    }
+
+    fn capture(&self, index: &mut Index<Segment>) -> Captured {
+        let (mut written, mut checkpointed_bytes) = (BTreeMap::new(), BTreeMap::new());
+        for block in index
+            .blocks
+            .iter_mut()
+            .filter(|block| block.data.is_created)
+        {
+            let (name, data) = (SegmentName::of(block), &mut block.data);
+            written.extend((!data.is_synced).then_some((name, data.written)));
+            checkpointed_bytes.extend(data.checkpointed_bytes.take().map(|len| (name, len)));
+        }
+        Captured {
+            written,
+            checkpointed_bytes,
+            emptied: self.emptied.len(),
+            doomed_bytes: self.doomed_bytes,
+        }
+    }
+
+    /// The next attempt writes the same generation, so that the last good manifest stays.
+    fn undo_capture(&mut self) {
+        self.generation -= 1;
+        self.names_changed = true;
     }
 
     pub(super) fn note_checkpoint(
@@ -139,46 +150,69 @@ impl FileRecords {
         index: &mut Index<Segment>,
         done: Checkpointed,
     ) -> Result<(), Error> {
-        match &done.outcome {
-            Ok(()) => self.is_full = false,
-            Err(Error::Full) => self.is_full = true,
-            Err(Error::SyncFailed) => self.sync_failed = true,
-            Err(_) => {}
-        }
-        // After any other error the manifest may have become durable all the same.
-        if !matches!(done.outcome, Err(Error::Full)) {
-            for block in &mut index.blocks {
-                block.data.checkpointed_bytes = None;
+        let captured = self
+            .captured
+            .take()
+            .expect("the checkpoint was begun on this store");
+        if let Err(error) = done.outcome {
+            self.undo_capture();
+            match error {
+                Error::Full => self.note_full(index, captured),
+                Error::SyncFailed => self.sync_failed = true,
+                // The manifest may have become durable all the same.
+                _ => {}
             }
+            return Err(error);
         }
-        done.outcome?;
-        self.names_changed = !done.new_sidecars.is_empty();
-        for block in index.blocks.iter_mut().filter(|b| b.data.is_created) {
-            block.data.is_synced = true;
-            if done.new_sidecars.contains(&SegmentName::of(block)) {
-                block.data.index = IndexPlace::NewSidecar;
-                block.data.times = None;
-            } else if block.data.index == IndexPlace::NewSidecar {
+        let is_tail_stuck = self.retry_at_bytes > self.options.write_size_bytes;
+        self.is_full &= is_tail_stuck;
+        for block in &mut index.blocks {
+            if captured.written.get(&SegmentName::of(block)) == Some(&block.data.written) {
+                block.data.is_synced = true;
+            }
+            if block.data.index == IndexPlace::NewSidecar {
                 block.data.index = IndexPlace::Sidecar;
             }
         }
-        self.generation += 1;
+        self.note_cleanup(index, done.cleanup);
+        self.emptied.drain(..captured.emptied);
+        self.replaced.retain(|(since, _)| *since >= self.generation);
+        let [deleted, next] = captured.doomed_bytes;
+        self.doomed_bytes = [
+            self.doomed_bytes[0] - deleted + next,
+            self.doomed_bytes[1] - next,
+        ];
+        self.release_archived();
         self.seal = Some(done.seal);
-        self.tidy_up(index);
+        self.relax();
         Ok(())
     }
 
-    /// Only finished segments are rewritten, so one that is mostly dead or has a repaired message has to be.
-    fn finish_for_rewrite(&mut self, index: &mut Index<Segment>) -> Result<(), Error> {
-        let is_wasteful = super::rewrite::is_open_segment_wasteful(index);
-        let Some(block) = index.blocks.back_mut() else {
-            return Ok(());
-        };
-        if is_wasteful || self.repaired.range(block.base_seq..).next().is_some() {
-            self.flush(block)?;
-            block.data.is_finished = true;
+    fn note_full(&mut self, index: &mut Index<Segment>, captured: Captured) {
+        self.is_full = true;
+        for (name, len) in captured.checkpointed_bytes {
+            match position(index, name) {
+                Some(at) => index.blocks[at].data.checkpointed_bytes = Some(len),
+                None => self.truncate_dropped(name, len),
+            }
         }
-        Ok(())
+    }
+
+    fn note_cleanup(&mut self, index: &mut Index<Segment>, cleanup: Cleanup) {
+        for name in cleanup.new_sidecars {
+            let data = position(index, name).map(|at| &mut index.blocks[at].data);
+            if let Some(data) = data.filter(|data| data.archived.is_none()) {
+                (data.index, data.times) = (IndexPlace::NewSidecar, None);
+                self.names_changed = true;
+            }
+        }
+        for erasure in &cleanup.erased {
+            if let Some(at) = position(index, erasure.segment) {
+                index.blocks[at].data.is_synced = false;
+            }
+        }
+        let erased = BTreeSet::from_iter(cleanup.erased);
+        self.erasures.retain(|erasure| !erased.contains(erasure));
     }
 
     fn unsynced(&self, index: &Index<Segment>) -> Vec<Unsynced> {
@@ -219,7 +253,7 @@ impl FileRecords {
                 .then(|| sidecar::encode(block, subjects)),
         });
         Manifest {
-            generation: self.generation + 1,
+            generation: self.generation,
             seal,
             segments: segments.collect(),
             last_seq: index.last_seq,
@@ -244,69 +278,31 @@ impl FileRecords {
         })
     }
 
-    /// What is left to do once the manifest is durable. None of it has to succeed.
-    fn tidy_up(&mut self, index: &mut Index<Segment>) {
-        self.remove_files();
-        self.tidy_up_archived(index);
-        self.erase(index);
-        self.relax();
+    fn obsolete_files(&self) -> Vec<String> {
+        let replaced = self
+            .due(&self.replaced)
+            .chain(self.due(&self.archived_files));
+        let segments = self.emptied.iter().chain(replaced);
+        let files = segments.flat_map(|name| [name.segment_file(), name.sidecar_file()]);
+        let remains = self
+            .due(&self.left_objects)
+            .map(|object| remains_file(object));
+        files.chain(remains).collect()
     }
 
-    fn remove_files(&mut self) {
-        self.doomed_bytes = [self.doomed_bytes[1], 0];
-        let generation = self.generation;
-        let is_due = |(since, _): &mut (u64, SegmentName)| *since < generation;
-        let replaced = self.replaced.extract_if(.., is_due).map(|(_, name)| name);
-        let gone: Vec<SegmentName> = self.emptied.drain(..).chain(replaced).collect();
-        for name in gone {
-            for file in [name.segment_file(), name.sidecar_file()] {
-                self.remove_file(&file);
-            }
-        }
+    /// Those items, each with the first generation that does without it, that neither of the last two manifests needs.
+    pub(super) fn due<'a, T>(&self, items: &'a [(u64, T)]) -> impl Iterator<Item = &'a T> {
+        let due = items.iter().filter(|(since, _)| *since < self.generation);
+        due.map(|(_, item)| item)
     }
 
-    pub(super) fn remove_file(&self, file: &str) {
-        match self.fs.remove_file(&self.dir.join(file)) {
-            Err(error) if !means_missing(&error) => {
-                // The next opening removes what no manifest names.
-                tracing::warn!(%error, file, "cannot remove a segment file");
-            }
-            _ => {}
-        }
-    }
-
-    fn erase(&mut self, index: &mut Index<Segment>) {
-        let erasures = std::mem::take(&mut self.erasures);
-        for erasure in erasures {
-            let name = erasure.segment;
-            let mut blocks = index.blocks.iter_mut();
-            // A segment that was dropped or rewritten in the meantime took its records along.
-            let Some(block) = blocks.find(|block| SegmentName::of(block) == name) else {
-                continue;
-            };
-            if block.data.frames.is_some() || block.data.archived.is_some() {
-                // The next checkpoint writes it anew, or one after it has been brought back.
-                self.erasures.push(erasure);
-                continue;
-            }
-            match self.overwrite(erasure) {
-                Ok(()) => block.data.is_synced = false,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot erase deleted message; will retry");
-                    self.erasures.push(erasure);
-                }
-            }
-        }
-    }
-
-    fn overwrite(&self, erasure: Erasure) -> Result<(), Error> {
-        let path = self.dir.join(erasure.segment.segment_file());
-        let file = self.fs.open(&path, OpenMode::Write)?;
-        file.write_all_at(
-            &vec![0; erasure.size_bytes as usize],
-            u64::from(erasure.offset),
-        )?;
-        Ok(())
+    /// The others wait for their segment to be rewritten, or to come back from the archive.
+    fn erasures_in_place(&self, index: &Index<Segment>) -> Vec<Erasure> {
+        let is_in_place = |erasure: &Erasure| {
+            let data = position(index, erasure.segment).map(|at| &index.blocks[at].data);
+            data.is_some_and(|data| data.frames.is_none() && data.archived.is_none())
+        };
+        self.erasures.iter().copied().filter(is_in_place).collect()
     }
 }
 

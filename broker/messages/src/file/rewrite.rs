@@ -1,20 +1,24 @@
-//! Giving back the room of removed messages, and mending damaged segments.
+//! Compaction: frees the space of removed messages, and stores repaired ones.
 //!
-//! Segments that are mostly dead are copied together into new ones, a bounded amount at a time. A
-//! repaired message reaches the disk the same way.
+//! Segments that are mostly dead are copied together into new ones, a bounded amount at a time. The copying needs no
+//! access to the store. A message that is removed meanwhile is dead in the new segment.
 
-use std::io;
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::fs::OpenMode;
+use storage::fs::{FileSystem, OpenMode};
 
-use crate::index::{Block, Index, Located, Position};
+use crate::index::{Block, Index};
 use crate::{Compression, Error};
 
+use super::frames::{self, Frames};
+use super::reader::Reader;
 use super::segment::{Segment, SegmentName, means_missing};
 use super::times::Times;
-use super::{FileRecords, frames, record};
+use super::{Erasure, FileRecords, record};
 
 /// Bytes copied per checkpoint, so that a checkpoint stays short. One segment may exceed it.
 const REWRITE_BYTES_MAX: u64 = 16 << 20;
@@ -34,7 +38,7 @@ fn dead_bytes(block: &Block<Segment>) -> u64 {
 }
 
 /// Whether the open segment should be finished early so that it can be rewritten: it wastes more than the store holds.
-pub(super) fn is_open_segment_wasteful(index: &Index<Segment>) -> bool {
+fn is_open_segment_wasteful(index: &Index<Segment>) -> bool {
     let live_bytes = || {
         index
             .blocks
@@ -58,26 +62,143 @@ pub(super) fn sparse_bytes(index: &Index<Segment>) -> u64 {
         .sum()
 }
 
-impl FileRecords {
-    /// Rewrites what is worth it. Failing is no harm: the old segments stay.
-    pub(super) fn rewrite_segments(&mut self, index: &mut Index<Segment>) {
-        let mut budget_bytes = REWRITE_BYTES_MAX;
-        let mut at = 0;
-        while at < index.blocks.len() && budget_bytes > 0 {
-            if let Some(run) = self.run_worth_rewriting(index, at) {
-                let live_bytes = index
-                    .blocks
-                    .range(run.clone())
-                    .map(|b| u64::from(b.live_bytes));
-                budget_bytes = budget_bytes.saturating_sub(live_bytes.sum());
-                if let Err(error) = self.rewrite(index, run) {
-                    let dir = self.dir.display();
-                    tracing::warn!(%error, %dir, "segment compaction failed");
-                    return;
-                }
+/// Neighbouring segments whose live records are to be copied into a new one.
+pub struct Rewrite {
+    fs: Arc<dyn FileSystem>,
+    dir: PathBuf,
+    name: SegmentName,
+    sources: Vec<Source>,
+    /// Where the frames end, if the store is encrypted.
+    cuts: Vec<u32>,
+}
+
+/// A [`Rewrite`] whose file is written, for [`MessageStore::rewritten`](crate::MessageStore::rewritten).
+pub struct Rewritten {
+    name: SegmentName,
+    sources: Vec<Source>,
+    frames: Option<Frames>,
+}
+
+struct Source {
+    /// Without its entries.
+    block: Block<Segment>,
+    records: Vec<LiveRecord>,
+}
+
+struct LiveRecord {
+    seq: u64,
+    /// Its place in the source.
+    range: Range<u32>,
+    repaired: Option<Bytes>,
+    /// Known once it has been copied, unless it is corrupt.
+    time_ns: Option<i64>,
+}
+
+impl LiveRecord {
+    fn size_bytes(&self) -> u32 {
+        self.repaired.as_ref().map_or(self.range.len(), Bytes::len) as u32
+    }
+}
+
+impl Rewrite {
+    /// Writes the new segment. A failure does no harm: the old ones stay.
+    pub fn run(mut self) -> Option<Rewritten> {
+        let path = self.dir.join(self.name.segment_file());
+        match self.write(&path) {
+            Ok(frames) => Some(Rewritten {
+                name: self.name,
+                sources: self.sources,
+                frames,
+            }),
+            Err(error) => {
+                tracing::warn!(%error, dir = %self.dir.display(), "segment compaction failed");
+                self.fs.remove_file(&path).ok();
+                None
             }
-            at += 1;
         }
+    }
+
+    fn write(&mut self, path: &std::path::Path) -> Result<Option<Frames>, Error> {
+        let (mut stored, mut frames) = (self.read()?, None);
+        if let keys @ Some(_) = self.fs.keys() {
+            let packed = frames::pack(&stored, 0, &self.cuts, 0, Compression::None, keys);
+            (stored, frames) = (packed.0, Some(packed.1));
+        }
+        let file = self.fs.open(path, OpenMode::Write)?;
+        file.set_len(0)?;
+        file.write_all_at(&stored, 0)?;
+        Ok(frames)
+    }
+
+    /// Corrupt records are copied as they are, or as zeros where there is nothing, and stay corrupt.
+    fn read(&mut self) -> Result<Vec<u8>, Error> {
+        let (reader, mut all) = (Reader::new(self.fs.clone()), Vec::new());
+        for Source { block, records } in &mut self.sources {
+            for live in records {
+                let read = || reader.read(&self.dir, block, live.range.clone());
+                let bytes = match live.repaired.clone().map_or_else(read, Ok) {
+                    Err(Error::Io(error)) if means_missing(&error) => {
+                        vec![0; live.range.len()].into()
+                    }
+                    bytes => bytes?,
+                };
+                live.time_ns = record::time_ns(&bytes).filter(|_| record::is_intact(&bytes));
+                all.extend_from_slice(&bytes);
+            }
+        }
+        Ok(all)
+    }
+}
+
+impl Rewritten {
+    /// The blocks that it replaces; `None` if none is left, or one was repacked or archived meanwhile.
+    fn sources_in(&self, index: &Index<Segment>) -> Option<Range<usize>> {
+        let last_base_seq = self.sources.last()?.block.base_seq;
+        let start = index
+            .blocks
+            .partition_point(|block| block.base_seq < self.name.base_seq);
+        let end = index
+            .blocks
+            .partition_point(|block| block.base_seq <= last_base_seq);
+        let identity = |block: &Block<Segment>| (block.id, block.data.archived);
+        let mut sources = self.sources.iter().map(|source| identity(&source.block));
+        let mut present = index.blocks.range(start..end).map(identity);
+        (start < end && present.all(|block| sources.any(|source| source == block)))
+            .then_some(start..end)
+    }
+}
+
+impl FileRecords {
+    pub(super) fn find_rewrites(&mut self, index: &mut Index<Segment>) -> Vec<Rewrite> {
+        let mut rewrites = Vec::new();
+        if self.sync_failed || self.finish_for_rewrite(index).is_err() {
+            return rewrites;
+        }
+        let (mut at, mut bytes) = (0, 0);
+        while at < index.blocks.len() && bytes < REWRITE_BYTES_MAX {
+            let Some(run) = self.run_worth_rewriting(index, at) else {
+                at += 1;
+                continue;
+            };
+            at = run.end;
+            let blocks = index.blocks.range(run.clone());
+            bytes += blocks.map(|block| u64::from(block.live_bytes)).sum::<u64>();
+            rewrites.push(self.plan_rewrite(index, run));
+        }
+        rewrites
+    }
+
+    /// Only finished segments are rewritten, so one that is mostly dead or has a repaired message has to be.
+    fn finish_for_rewrite(&mut self, index: &mut Index<Segment>) -> Result<(), Error> {
+        let is_wasteful = is_open_segment_wasteful(index);
+        let Some(block) = index.blocks.back_mut() else {
+            return Ok(());
+        };
+        if is_wasteful || self.repaired.range(block.base_seq..).next().is_some() {
+            self.flush(block)?;
+            block.data.is_finished = true;
+        }
+        Ok(())
     }
 
     /// The neighbouring blocks from `at` on that should become one.
@@ -114,106 +235,107 @@ impl FileRecords {
         is_sparse(block) || has_erased || self.repaired.range(seqs).next().is_some()
     }
 
-    fn rewrite(&mut self, index: &mut Index<Segment>, run: Range<usize>) -> Result<(), Error> {
-        let (mut block, bytes) = self.copy_live(index, run.clone())?;
-        let name = SegmentName::of(&block);
-        let path = self.dir.join(name.segment_file());
-        let mut stored = bytes;
-        if let keys @ Some(_) = self.fs.keys() {
-            let cuts = frames::cuts(&block, 0);
-            let (packed, frames) = frames::pack(&stored, 0, &cuts, 0, Compression::None, keys);
-            (stored, block.data.frames) = (packed, Some(frames));
-        }
-        if let Err(error) = self.create_file(&path, &stored) {
-            // The name is taken by nothing that counts, so what remains of it may stay as well.
-            let _ = self.fs.remove_file(&path);
-            return Err(error.into());
-        }
-        self.names_changed = true;
-        block.data.written = block.end_offset;
-        block.shrink();
-        for old in index.blocks.range(run.clone()) {
-            self.repaired
-                .retain(|seq, _| !(old.base_seq..=old.last_seq()).contains(seq));
-            self.reader.forget(old.id);
-            if let Some(object) = old.data.archived {
-                let object = object.name(SegmentName::of(old));
-                self.left_objects.push((self.generation + 1, object));
-            }
-            self.doomed_bytes[1] += u64::from(old.data.written);
-            self.replaced
-                .push((self.generation + 1, SegmentName::of(old)));
-        }
-        index.replace_blocks(run, block);
-        Ok(())
-    }
-
-    fn create_file(&self, path: &std::path::Path, bytes: &[u8]) -> io::Result<()> {
-        let file = self.fs.open(path, OpenMode::Write)?;
-        file.set_len(0)?;
-        file.write_all_at(bytes, 0)
-    }
-
-    /// A block with what is live in a run of blocks, and its bytes.
-    fn copy_live(
-        &self,
-        index: &mut Index<Segment>,
-        run: Range<usize>,
-    ) -> Result<(Block<Segment>, Vec<u8>), Error> {
-        let data = Segment {
-            is_created: true,
-            is_finished: true,
-            ..Segment::default()
-        };
+    fn plan_rewrite(&self, index: &mut Index<Segment>, run: Range<usize>) -> Rewrite {
         let base_seq = index.blocks[run.start].base_seq;
-        let mut block = Block::new(index.take_block_id(), base_seq, data);
-        let (mut bytes, mut times) = (Vec::new(), Times::default());
-        for old in run {
-            let source = &index.blocks[old];
-            for (at, entry) in source
+        let mut layout = Block::new(index.take_block_id(), base_seq, Segment::default());
+        let mut sources = Vec::new();
+        for old in index.blocks.range(run) {
+            let mut records = Vec::with_capacity(old.live as usize);
+            for (at, entry) in old
                 .entries
                 .iter()
                 .enumerate()
-                .filter(|(_, e)| e.is_live())
+                .filter(|(_, entry)| entry.is_live())
             {
-                let (seq, at) = (
-                    source.seq_of(at),
-                    Position {
-                        block: old,
-                        entry: at,
-                    },
-                );
-                let (record, time_ns) = self.record_to_copy(source, index.located(seq, at))?;
-                times.push(time_ns.unwrap_or(times.last_ns()));
-                block.adopt(seq, entry, record.len() as u32);
-                bytes.extend_from_slice(&record);
+                let seq = old.seq_of(at);
+                let live = LiveRecord {
+                    seq,
+                    range: entry.offset..entry.offset + old.size_of(at),
+                    repaired: self.repaired.get(&seq).cloned(),
+                    time_ns: None,
+                };
+                layout.adopt(seq, entry, live.size_bytes());
+                records.push(live);
             }
+            let data = Segment {
+                written: old.data.written,
+                frames: old.data.frames.clone(),
+                archived: old.data.archived,
+                ..Segment::default()
+            };
+            let block = Block::new(old.id, old.base_seq, data);
+            sources.push(Source { block, records });
         }
-        block.data.times = Some(times);
-        Ok((block, bytes))
+        Rewrite {
+            fs: self.fs.clone(),
+            dir: self.dir.clone(),
+            name: SegmentName::of(&layout),
+            sources,
+            cuts: frames::cuts(&layout, 0),
+        }
     }
 
-    /// The bytes of a live record, and when it was stored. Damaged ones are copied as they are, or as zeros
-    /// where there is nothing, and stay damaged.
-    fn record_to_copy(
-        &self,
-        block: &Block<Segment>,
-        found: Located,
-    ) -> Result<(Bytes, Option<i64>), Error> {
-        if let Some(repaired) = self.repaired.get(&found.seq) {
-            return Ok((repaired.clone(), record::time_ns(repaired)));
-        }
-        let bytes = match self.raw_record(block, found) {
-            Err(Error::Io(error)) if means_missing(&error) => {
-                Bytes::from(vec![0; found.size_bytes as usize])
-            }
-            bytes => bytes?,
+    pub(super) fn replace_sources(&mut self, index: &mut Index<Segment>, done: Rewritten) {
+        let Some(run) = done.sources_in(index) else {
+            return self.emptied.push(done.name);
         };
-        if record::is_intact(&bytes) {
-            let time_ns = record::time_ns(&bytes);
-            return Ok((bytes, time_ns));
+        let block = self.rewritten_block(index, done);
+        for old in index.blocks.range(run.clone()) {
+            let name = SegmentName::of(old);
+            self.reader.forget(old.id);
+            if let Some(object) = old.data.archived {
+                self.left_objects
+                    .push((self.generation + 1, object.name(name)));
+            }
+            self.doomed_bytes[1] += u64::from(old.data.written);
+            self.replaced.push((self.generation + 1, name));
         }
-        self.damaged.lock().insert(found.seq);
-        Ok((bytes, self.known_time(block, found.at.entry)))
+        self.names_changed = true;
+        index.replace_blocks(run, block);
+    }
+
+    /// The index of a rewritten segment, with the removals and erasures since it was planned.
+    fn rewritten_block(&mut self, index: &Index<Segment>, done: Rewritten) -> Block<Segment> {
+        let data = Segment {
+            is_created: true,
+            is_finished: true,
+            frames: done.frames,
+            ..Segment::default()
+        };
+        let mut block = Block::new(done.name.block_id, done.name.base_seq, data);
+        let erased = self
+            .erasures
+            .iter()
+            .map(|it| (it.segment.block_id, it.offset));
+        let (erased, mut times) = (BTreeSet::from_iter(erased), Times::default());
+        for source in &done.sources {
+            for live in &source.records {
+                let (seq, size_bytes, mut time_ns) = (live.seq, live.size_bytes(), live.time_ns);
+                if let Some(found) = index.locate(seq) {
+                    if live.repaired.is_some() {
+                        self.repaired.remove(&seq);
+                    } else if time_ns.is_none() && !self.repaired.contains_key(&seq) {
+                        self.damaged.get_mut().insert(seq);
+                        time_ns = self.known_time(&index.blocks[found.at.block], found.at.entry);
+                    }
+                    block.adopt(seq, index.entry(found.at), size_bytes);
+                } else {
+                    if erased.contains(&(source.block.id, live.range.start)) {
+                        let (segment, offset) = (done.name, block.end_offset);
+                        self.erasures.push(Erasure {
+                            segment,
+                            offset,
+                            size_bytes,
+                        });
+                        block.data.erasures += 1;
+                    }
+                    block.push_dead(seq, size_bytes);
+                }
+                times.push(time_ns.unwrap_or(times.last_ns()));
+            }
+        }
+        (block.data.written, block.data.times) = (block.end_offset, Some(times));
+        block.shrink();
+        block
     }
 }

@@ -213,3 +213,27 @@ fn a_purge_frees_a_device_that_has_no_space_for_a_checkpoint() {
         assert_eq!(store.state().last_seq, if crashes { 1 } else { 200 });
     }
 }
+
+#[test]
+fn a_message_that_is_erased_during_a_rewrite_is_erased_from_the_copy() {
+    const SECRET: &[u8] = b"secret";
+    let fs = SimFs::new(7);
+    let mut store = open(&fs);
+    store.append(1, 1, b"a", b"", SECRET).expect("stored");
+    store.append(2, 2, b"a", b"", b"").expect("stored");
+    store.append(3, 3, b"a", b"", &[0; 4000]).expect("stored");
+    put(&mut store, 4, "a");
+    store.remove(3, Erase::No).expect("removed");
+    let done = store.plan_rewrites().pop().and_then(crate::Rewrite::run);
+    store.remove(1, Erase::Yes).expect("removed");
+    store.rewritten(done.expect("the first segment is sparse"));
+    for _ in 0..2 {
+        let checkpoint = store.begin_checkpoint(b"").expect("captured");
+        store.end_checkpoint(checkpoint.run()).expect("durable");
+    }
+    for path in paths(&fs, ".seg") {
+        let content = storage::fs::read_file(&fs, &path, u64::MAX).expect("read");
+        assert!(!content.windows(SECRET.len()).any(|bytes| bytes == SECRET));
+    }
+    assert_eq!(messages(&store).len(), 2);
+}

@@ -93,7 +93,7 @@ impl<D> Block<D> {
         self.live_bytes += size_bytes * count;
     }
 
-    pub(super) fn push_dead(&mut self, seq: u64, size_bytes: u32) {
+    pub(crate) fn push_dead(&mut self, seq: u64, size_bytes: u32) {
         let seq_delta = u32::try_from(seq - self.base_seq).expect("checked by can_take");
         let subject = UNKNOWN_SUBJECT | DEAD;
         self.entries.push(Entry {

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use storage::fs::{SimFs, SimOp};
 
 use crate::{
-    Archival, Compression, Erase, Error, Filters, MemoryStore, MessageStore, Purge, ReadLimits,
-    Repacked, State, StoredMessage, Uploaded,
+    Archival, Checkpoint, Checkpointed, Compression, Erase, Error, Filters, MemoryStore,
+    MessageStore, Purge, ReadLimits, Repacked, Rewrite, Rewritten, State, StoredMessage, Uploaded,
 };
 
 use super::{filters, open, open_encrypted};
@@ -52,6 +52,8 @@ enum Step {
     },
     Reset,
     Checkpoint,
+    /// The next phase of a checkpoint that runs beside the other steps.
+    Advance,
     Reopen,
     Crash,
     FillUp,
@@ -98,6 +100,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (1u64..8).prop_map(|gap| Step::Skip { gap }),
         1 => Just(Step::Reset),
         8 => Just(Step::Checkpoint),
+        25 => Just(Step::Advance),
         2 => Just(Step::Reopen),
         3 => Just(Step::Crash),
         1 => Just(Step::FillUp),
@@ -333,6 +336,48 @@ fn compare_all(model: &Model, store: &dyn MessageStore, objects: &Objects) {
     assert!(store.damaged().is_empty());
 }
 
+/// How far a checkpoint has come.
+enum Phase {
+    Idle,
+    Planned(Vec<Rewrite>),
+    Copied(Vec<Rewritten>),
+    Captured(Box<Checkpoint>),
+    Written(Checkpointed),
+}
+
+/// What a crash may return to: the last checkpoint that succeeded, or one tried since then.
+type Durable = Vec<(Option<Bytes>, Model)>;
+
+impl Phase {
+    fn advance(
+        self,
+        store: &mut dyn MessageStore,
+        model: &Model,
+        durable: &mut Durable,
+        seal: Bytes,
+    ) -> Phase {
+        match self {
+            Phase::Idle => Phase::Planned(store.plan_rewrites()),
+            Phase::Planned(work) => {
+                Phase::Copied(work.into_iter().map_while(Rewrite::run).collect())
+            }
+            Phase::Copied(all) => {
+                all.into_iter().for_each(|done| store.rewritten(done));
+                let begun = store.begin_checkpoint(&seal);
+                durable.push((Some(seal), model.clone()));
+                begun.map(Box::new).map_or(Phase::Idle, Phase::Captured)
+            }
+            Phase::Captured(checkpoint) => Phase::Written(checkpoint.run()),
+            Phase::Written(done) => {
+                if store.end_checkpoint(done).is_ok() {
+                    durable.drain(..durable.len() - 1);
+                }
+                Phase::Idle
+            }
+        }
+    }
+}
+
 fn kept_filters() -> Vec<Filters> {
     PATTERNS.iter().map(|patterns| filters(patterns)).collect()
 }
@@ -366,7 +411,7 @@ proptest! {
         };
         let mut starts = 0;
         let (mut model, mut store, kept) = (Model::default(), open(starts), kept_filters());
-        // What a crash may return to: the last checkpoint that succeeded, or one tried since then.
+        let mut phase = Phase::Idle;
         let mut durable = vec![(None, Model::default())];
         let mut repacked: Vec<Repacked> = Vec::new();
         let mut objects = Objects::new();
@@ -374,7 +419,14 @@ proptest! {
         for (at, (step, probe)) in steps.iter().enumerate() {
             change(step, &mut model, &mut store);
             match step {
+                Step::Advance => {
+                    phase = phase.advance(&mut store, &model, &mut durable, at.to_string().into());
+                }
                 Step::Checkpoint => {
+                    // One that has not run yet is abandoned.
+                    if let Phase::Written(done) = std::mem::replace(&mut phase, Phase::Idle) {
+                        store.end_checkpoint(done).ok();
+                    }
                     let seal = Bytes::from(at.to_string());
                     if store.checkpoint(&seal).is_ok() {
                         durable.clear();
@@ -383,6 +435,7 @@ proptest! {
                 }
                 Step::Crash | Step::Reopen => {
                     drop(store);
+                    phase = Phase::Idle;
                     repacked.clear();
                     uploaded.clear();
                     match step {

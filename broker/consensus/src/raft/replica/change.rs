@@ -306,21 +306,25 @@ impl Replica {
     }
 
     pub(crate) async fn checkpoint(&self) -> Result<(), ChangeError> {
-        let written = self
+        let failed = |error: crate::MachineError| StorageError::Machine {
+            group: self.group,
+            reason: error.to_string(),
+        };
+        let _turn = self.checkpointer.prepare().await.map_err(failed)?;
+        let captured = self
             .raft
-            .with_state_machine(|state| state.checkpoint().boxed());
-        let written = written
-            .await
-            .map_err(closed)?
-            .map_err(|error| StorageError::Machine {
-                group: self.group,
-                reason: error.to_string(),
-            })?;
-        let Some(position) = written else {
+            .with_state_machine(|state| state.capture().boxed());
+        let Some((meta, captured)) = captured.await.map_err(closed)?.map_err(failed)? else {
             return Ok(());
         };
-        self.note_checkpoint(position.index).await?;
-        let upto = self.needed_by_none(position.index);
+        self.checkpointer.write(captured).await.map_err(failed)?;
+        let index = meta.last_log_id.map_or(0, |position| position.index);
+        let noted = self
+            .raft
+            .with_state_machine(|state| async { state.checkpointed(meta) }.boxed());
+        noted.await.map_err(closed)?.map_err(failed)?;
+        self.note_checkpoint(index).await?;
+        let upto = self.needed_by_none(index);
         if let Some(upto) = upto {
             self.raft.trigger().purge_log(upto).await.map_err(closed)?;
         }

@@ -32,6 +32,7 @@ impl Replica {
         })?;
         let settled = rejoin::settle(options, group, start.clone(), &mut state).await?;
         let (applied, continuity) = (state.applied(), state.continuity());
+        let checkpointer = state.checkpointer();
         let log = options.wal.log(group);
         Kind::Replicated.claim(group, &log)?;
         let mut store = open_log(options, &log, invariants, &applied)?;
@@ -85,6 +86,7 @@ impl Replica {
             raft,
             machine: Arc::downgrade(&machine),
             applied,
+            checkpointer,
             continuity,
             in_flight: InFlight::new(limits.in_flight_count_max, limits.in_flight_bytes_max),
             requests: InFlight::new(config::REQUESTS_MAX, config::REQUEST_BYTES_MAX),

@@ -322,17 +322,16 @@ impl Complete {
                 .encode(),
             )
             .map_err(store_error)?;
-        // The old store's files go away with the switch: the lock keeps readers out meanwhile.
-        let mut state = replica.state.write();
-        replica
+        let adopt = || {
+            if let Some(mut machine) = self.machine.take() {
+                machine.swap_store(store);
+                *replica.state.write() = State::new(machine);
+            }
+        };
+        let switched = replica
             .directory
-            .switch_to(&*replica.env.fs, *generation)
-            .map_err(store_error)?;
-        if let Some(mut machine) = self.machine.take() {
-            machine.swap_store(store);
-            *state = State::new(machine);
-        }
-        Ok(())
+            .switch_to(&*replica.env.fs, *generation, adopt);
+        switched.map_err(store_error)
     }
 
     /// Moves the staged messages into the replica's store. A crash before the checkpoint returns that to its last one.

@@ -1,0 +1,145 @@
+//! The phases of a replica's checkpoint. None holds the state's lock while it waits for the disk.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use consensus::MachineError;
+use messages::{Checkpoint, Rewrite};
+use parking_lot::RwLockUpgradableReadGuard;
+
+use super::Replica;
+use super::directory::Sealed;
+use super::error::store_error;
+use crate::level::Level;
+
+/// The state at one position of the log.
+pub(super) struct Captured {
+    store: Checkpoint,
+    pages: BTreeSet<u64>,
+}
+
+impl Replica {
+    /// Rewrites the segments that are mostly dead or have repaired messages.
+    pub(super) fn compact(&self) {
+        if self.failure().is_some() {
+            return;
+        }
+        let rewrites = self.state.write().machine.store_mut().plan_rewrites();
+        for done in rewrites.into_iter().map_while(Rewrite::run) {
+            self.state.write().machine.store_mut().rewritten(done);
+        }
+    }
+
+    pub(super) fn capture(&self, seal: Bytes) -> Result<Captured, MachineError> {
+        // Readers go on while the state is encoded.
+        let state = self.state.upgradable_read();
+        if state.is_merging {
+            return Err(MachineError::passing("a snapshot is being installed"));
+        }
+        if let Some(reason) = &state.failed {
+            // What was not applied must not count as done.
+            return Err(MachineError::new(reason.as_str()));
+        }
+        let is_paged = self.env.level.get() >= Level::V2 || self.directory.pages.count() > 0;
+        let mut pages = self.directory.pages.open(&*self.env.fs);
+        let machine = match is_paged {
+            true => state.machine.encode_paged_state(&mut pages),
+            false => state.machine.encode_state(),
+        };
+        self.checkpoint_bytes
+            .store(machine.len() as u64, Ordering::Relaxed);
+        let blob = Sealed {
+            consensus: seal,
+            machine,
+        }
+        .encode();
+        let mut state = RwLockUpgradableReadGuard::upgrade(state);
+        let store = state.machine.store_mut().begin_checkpoint(&blob);
+        Ok(Captured {
+            store: store.map_err(store_error)?,
+            pages: pages.retained,
+        })
+    }
+
+    pub(super) fn write_checkpoint(&self, captured: Captured) -> Result<(), MachineError> {
+        let (fs, directory) = (&*self.env.fs, &self.directory);
+        let placed = directory.make_durable(fs);
+        let done = match placed.and_then(|()| directory.pages.write(fs, &captured.pages)) {
+            Ok(()) => captured.store.run(),
+            // It is the store that reports a full volume.
+            Err(error) => captured.store.fail(error.into()),
+        };
+        let ended = self.state.write().machine.store_mut().end_checkpoint(done);
+        ended.map_err(store_error)?;
+        directory.pages.checkpointed(fs, captured.pages);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use consensus::Machine;
+    use jetstream::command::Action;
+    use jetstream::{Command, Publish, StreamConfig};
+    use storage::fs::SimFs;
+
+    use super::*;
+    use crate::testing;
+
+    fn last_seq(replica: &Replica) -> u64 {
+        replica.read(|machine| machine.store().last_seq())
+    }
+
+    /// Twenty of these ids fill a page.
+    fn publish(replica: &Replica) {
+        let index = last_seq(replica) + 1;
+        let command = Command {
+            time_ns: replica.env.now_ns(),
+            proposal: None,
+            action: Action::PublishBatch(vec![Publish {
+                subject: "a".into(),
+                headers: format!("NATS/1.0\r\nNats-Msg-Id: {index:050000}\r\n\r\n").into(),
+                payload: Bytes::new(),
+            }]),
+        };
+        replica.apply(index, command.encode());
+    }
+
+    #[tokio::test]
+    async fn publishes_are_applied_during_every_fsync_of_a_checkpoint() {
+        let disk = SimFs::new(1);
+        let (engine, _start) = testing::lone_server_with(&disk);
+        engine.env().level.set(Level::NEWEST);
+        let open = || {
+            let assignment = testing::assignment(StreamConfig {
+                duplicate_window_ns: 3_600_000_000_000,
+                ..StreamConfig::default()
+            });
+            Replica::open(engine.env().clone(), assignment).expect("it opens")
+        };
+        let replica = open();
+        (0..30).for_each(|_| publish(&replica));
+        let weak = Arc::downgrade(&replica);
+        disk.during_sync(move |path| {
+            if let Some(replica) = weak.upgrade() {
+                assert!(!replica.state.is_locked(), "{}", path.display());
+                publish(&replica);
+            }
+        });
+        let mut captured = 0;
+        for _ in 0..2 {
+            captured = last_seq(&replica);
+            Machine::checkpoint(&*replica, Bytes::new()).expect("durable");
+            assert!(last_seq(&replica) > captured);
+        }
+        assert!(replica.directory.pages.count() > 0);
+        drop(replica);
+        disk.crash();
+        let replica = open();
+        assert_eq!(last_seq(&replica), captured);
+        assert!(replica.read(|machine| (1..=captured).all(|seq| machine.store().get(seq).is_ok())));
+    }
+}

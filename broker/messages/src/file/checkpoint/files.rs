@@ -1,0 +1,110 @@
+//! The part of a checkpoint that waits for the disk. It needs no access to the store.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use storage::fs::{File, FileSystem, OpenMode};
+
+use crate::Error;
+use crate::file::manifest::Manifest;
+use crate::file::segment::{SegmentName, means_missing};
+use crate::file::{Erasure, sidecar};
+
+/// The work on files, in the order of the fields.
+pub(super) struct Files {
+    pub fs: Arc<dyn FileSystem>,
+    pub dir: PathBuf,
+    pub unsynced: Vec<Unsynced>,
+    pub names_changed: bool,
+    pub manifest: Manifest,
+    /// Files that are not needed once the manifest is durable.
+    pub obsolete: Vec<String>,
+    pub erasures: Vec<Erasure>,
+}
+
+pub(super) struct Unsynced {
+    pub path: PathBuf,
+    /// The file, if it is open.
+    pub file: Option<Arc<dyn File>>,
+}
+
+/// What was done after the manifest. None of it has to succeed.
+#[derive(Default)]
+pub(super) struct Cleanup {
+    pub new_sidecars: Vec<SegmentName>,
+    pub erased: Vec<Erasure>,
+}
+
+impl Files {
+    pub(super) fn run(self) -> Result<Cleanup, Error> {
+        self.make_durable()?;
+        self.obsolete.iter().for_each(|file| self.remove(file));
+        Ok(Cleanup {
+            new_sidecars: self.write_sidecars(),
+            erased: self.erase(),
+        })
+    }
+
+    fn make_durable(&self) -> Result<(), Error> {
+        for unsynced in &self.unsynced {
+            let file = match &unsynced.file {
+                Some(file) => file.clone(),
+                None => self.fs.open(&unsynced.path, OpenMode::Write)?,
+            };
+            if let Err(error) = file.sync_data() {
+                let path = unsynced.path.display();
+                tracing::error!(%error, %path, "segment fsync failed; its contents may not be durable");
+                return Err(Error::SyncFailed);
+            }
+        }
+        if self.names_changed {
+            self.fs.sync_dir(&self.dir)?;
+        }
+        self.manifest.write(&*self.fs, &self.dir)
+    }
+
+    /// Writes the index of each finished segment beside it, so that later manifests need not repeat it.
+    fn write_sidecars(&self) -> Vec<SegmentName> {
+        let mut written = Vec::new();
+        for segment in self.manifest.segments.iter().filter(|s| s.is_finished) {
+            let Some(index) = &segment.index else {
+                continue;
+            };
+            if let Err(error) = sidecar::write(&*self.fs, &self.dir, segment.name, index) {
+                tracing::warn!(%error, "cannot write segment index");
+                break;
+            }
+            written.push(segment.name);
+        }
+        written
+    }
+
+    fn remove(&self, file: &str) {
+        match self.fs.remove_file(&self.dir.join(file)) {
+            Err(error) if !means_missing(&error) => {
+                // The next opening removes what no manifest names.
+                tracing::warn!(%error, file, "cannot remove a segment file");
+            }
+            _ => {}
+        }
+    }
+
+    fn erase(&self) -> Vec<Erasure> {
+        let is_erased = |erasure: &Erasure| {
+            let erased = self.overwrite(*erasure);
+            erased
+                .inspect_err(
+                    |error| tracing::warn!(%error, "cannot erase deleted message; will retry"),
+                )
+                .is_ok()
+        };
+        self.erasures.iter().copied().filter(is_erased).collect()
+    }
+
+    fn overwrite(&self, erasure: Erasure) -> std::io::Result<()> {
+        let path = self.dir.join(erasure.segment.segment_file());
+        let zeros = vec![0; erasure.size_bytes as usize];
+        let file = self.fs.open(&path, OpenMode::Write)?;
+        file.write_all_at(&zeros, erasure.offset.into())
+    }
+}
