@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::{BufMut, Bytes};
-use storage::fs::{FileSystem, read_either_copy, write_file_twice};
+use storage::fs::{FileSystem, OpenMode, read_either_copy, write_file_twice};
 
 use crate::{Compression, Error};
 
@@ -19,6 +19,9 @@ const MAGIC: &[u8; 8] = b"weirmsg3";
 const MAGIC_WITHOUT_INDEX: &[u8; 8] = b"weirmsg2";
 /// The format before segments had frames.
 const MAGIC_WITHOUT_FRAMES: &[u8; 8] = b"weirmsg1";
+
+/// An empty file that exists while the name of the newest manifest may not be durable.
+const IN_DOUBT: &str = "checkpoint.pending";
 
 /// Longest manifest that is written, since none that is longer is read back.
 const MANIFEST_SIZE_BYTES_MAX: u64 = 1 << 30;
@@ -90,7 +93,19 @@ impl Manifest {
     /// Also if it would be too long to be read back.
     pub(super) fn write(&self, fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
         let bytes = within(MANIFEST_SIZE_BYTES_MAX, self.encode())?;
-        Ok(write_file_twice(fs, &path(dir, self.generation), &bytes)?)
+        fs.open(&dir.join(IN_DOUBT), OpenMode::Write)?;
+        write_file_twice(fs, &path(dir, self.generation), &bytes)?;
+        fs.remove_file(&dir.join(IN_DOUBT)).ok();
+        Ok(())
+    }
+
+    /// Makes the manifest of a process that died within a checkpoint durable. Whoever acts on its seal must not see it
+    /// vanish in a later power failure.
+    pub(super) fn settle(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
+        match fs.exists(&dir.join(IN_DOUBT))? {
+            true => fs.sync_dir(dir),
+            false => Ok(()),
+        }
     }
 
     pub(super) fn find(fs: &dyn FileSystem, dir: &Path) -> Result<Found, Error> {

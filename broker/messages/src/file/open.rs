@@ -61,11 +61,7 @@ impl FileStore {
         let dir = dir.into();
         fs.create_dir_all(&dir)?;
         let found = Manifest::find(&*fs, &dir)?;
-        if found.manifest.is_some() {
-            // A process that died within a checkpoint may have left it in place without making its name
-            // durable. Whoever acts on the seal must not see it vanish in a later crash.
-            fs.sync_dir(&dir)?;
-        }
+        Manifest::settle(&*fs, &dir)?;
         let mut records = FileRecords::new(fs, dir, options);
         let orphans = if found.one_is_damaged {
             let dir = records.dir.display();

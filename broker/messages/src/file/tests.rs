@@ -237,3 +237,18 @@ fn a_message_that_is_erased_during_a_rewrite_is_erased_from_the_copy() {
     }
     assert_eq!(messages(&store).len(), 2);
 }
+
+#[test]
+fn opening_syncs_only_after_an_interrupted_checkpoint() {
+    for is_interrupted in [false, true] {
+        let fs = SimFs::new(7);
+        if is_interrupted {
+            fs.fail_next(SimOp::SyncDir);
+        }
+        assert_eq!(open(&fs).checkpoint(b"one").is_err(), is_interrupted);
+        fs.kill();
+        let before = fs.counters().dir_syncs;
+        assert!(open(&fs).seal().is_some());
+        assert_eq!(fs.counters().dir_syncs - before, u64::from(is_interrupted));
+    }
+}
