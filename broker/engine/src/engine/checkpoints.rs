@@ -22,7 +22,12 @@ use quiet::Quiet;
 const TICK: Duration = Duration::from_millis(250);
 /// The same while the log is above its limit and checkpoints help.
 const PRESSED_TICK: Duration = Duration::from_millis(20);
-const CONCURRENCY: usize = 4;
+/// Groups that write a checkpoint at the same time.
+const CONCURRENCY: usize = 8;
+/// A shorter log is replayed faster than its checkpoint is written.
+const SHORT_LOG_BYTES: u64 = 256 << 10;
+/// How long a server that stops begins checkpoints.
+const STOP_DEADLINE: Duration = Duration::from_secs(5);
 /// A standalone group writes a checkpoint when its log is larger than this, which bounds what a restart applies again.
 /// A replicated group keeps its log while there is space, for replicas that were away.
 const LOCAL_LOG_BYTES_MAX: u64 = 8 << 20;
@@ -45,6 +50,29 @@ const FREED_PER_GROUP_BYTES: u64 = 256 << 10;
 
 pub(super) async fn run(cluster: Arc<Cluster>) {
     futures::join!(bound_log(&cluster), sweep(&cluster));
+}
+
+/// Shortens the replay at the next start, longest logs first. The WAL has everything, so none of this is required.
+pub(super) async fn before_stop(cluster: &Cluster) {
+    let with_log = |local: Arc<LocalStream>| {
+        let log = cluster.env.wal.log(local.replica.group()?.id());
+        Some((log.size_bytes(), local))
+    };
+    let mut logs: Vec<_> = cluster
+        .registry
+        .all()
+        .into_iter()
+        .filter_map(with_log)
+        .collect();
+    logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
+    // The first few take no longer than one.
+    let long = logs.partition_point(|(bytes, _)| *bytes > SHORT_LOG_BYTES);
+    logs.truncate(long.max(CONCURRENCY));
+    let all =
+        futures::stream::iter(logs).for_each_concurrent(CONCURRENCY, |(_, local)| async move {
+            local.replica.checkpoint().await;
+        });
+    tokio::time::timeout(STOP_DEADLINE, all).await.ok();
 }
 
 async fn bound_log(cluster: &Arc<Cluster>) {

@@ -29,7 +29,7 @@ impl Engine {
         self.hand_over().await;
     }
 
-    /// Hands over all leaderships and makes everything durable.
+    /// Hands over all leaderships and stops all groups.
     pub async fn shutdown(&self) {
         // First, while everything still runs: publishers go on with the next leaders meanwhile.
         self.leave().await;
@@ -48,8 +48,8 @@ impl Engine {
             local.end_leadership(jetstream::consumer::End::ServerShutdown);
             // A pending archive operation must not touch the files of the next start.
             local.replica.end();
-            local.replica.checkpoint().await;
         }
+        super::checkpoints::before_stop(&self.cluster).await;
         self.cluster.env.consensus.shutdown().await;
     }
 

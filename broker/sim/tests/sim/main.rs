@@ -6,6 +6,7 @@ mod clocks;
 mod copying;
 mod damage;
 mod dead_letters;
+mod disk_work;
 mod exclusion;
 mod founders;
 mod handover;
