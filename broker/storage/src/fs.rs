@@ -246,7 +246,7 @@ pub(crate) fn write_plain_atomic(fs: &dyn FileSystem, path: &Path, bytes: &[u8])
 fn replace_file(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let tmp = temporary_path(path);
     let file = write_plain(fs, &tmp, parts)?;
-    file.sync_data()?;
+    blocking(|| file.sync_data())?;
     drop(file);
     fs.rename(&tmp, path)?;
     fs.sync_dir(parent(path))

@@ -38,20 +38,17 @@ impl FileSystem for DiskFs {
             OpenMode::Write => options.write(true).create(true),
             OpenMode::CreateNew => options.write(true).create_new(true),
         };
-        let file = match mode {
-            OpenMode::Read => blocking(|| options.open(path))?,
-            OpenMode::Write | OpenMode::CreateNew => options.open(path)?,
-        };
+        let file = blocking(|| options.open(path))?;
         let reads = read::Reads::default();
         Ok(Arc::new(DiskFile { file, reads }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        blocking(|| fs::rename(from, to))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        blocking(|| fs::remove_file(path))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -66,14 +63,14 @@ impl FileSystem for DiskFs {
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        match fs::DirBuilder::new().mode(ONLY_FOR_OWNER).create(path) {
+        match blocking(|| fs::DirBuilder::new().mode(ONLY_FOR_OWNER).create(path)) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
             done => done,
         }
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path)
+        blocking(|| fs::remove_dir_all(path))
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -93,7 +90,7 @@ impl FileSystem for DiskFs {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(path)?.sync_all()
+        blocking(|| fs::File::open(path)?.sync_all())
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -152,7 +149,7 @@ impl File for DiskFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
+        blocking(|| self.file.set_len(len))
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
