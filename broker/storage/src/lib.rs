@@ -9,7 +9,8 @@
 //! [`encryption`] keeps others from reading any of it.
 //!
 //! This crate must not know what a stream, a vote or a message is: it stores bytes for numbered
-//! groups. It starts no thread, and only the real disk reads a clock that the caller did not provide.
+//! groups. Only [`wal::Wal::run_writer`] starts threads, and only the real disk reads a clock that the
+//! caller did not provide.
 //!
 //! Start with [`fs::FileSystem`], then [`wal::Wal`] and [`wal::Log`].
 
