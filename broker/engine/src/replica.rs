@@ -560,7 +560,7 @@ impl Replica {
         // The lock also orders concurrent proposals.
         let mut index = blocking::lock(index);
         *index += 1;
-        self.apply_commands([(*index, Ok(command))].into_iter());
+        self.apply_commands([(*index, Ok(command), None)].into_iter());
     }
 
     /// What the stream uses, with all its replicas, and what its consumers do.

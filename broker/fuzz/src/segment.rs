@@ -16,6 +16,7 @@ const COMPRESS: u8 = 0xfe;
 const OPTIONS: FileOptions = FileOptions {
     segment_size_bytes: 400,
     write_size_bytes: 90,
+    borrow_bytes_min: usize::MAX,
 };
 const SUBJECTS: [&str; 3] = ["a", "b.1", "b.2"];
 

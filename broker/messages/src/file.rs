@@ -13,6 +13,8 @@
 //! manifest.0, manifest.1          the last two checkpoints, in turns
 //! <first seq>-<block id>.seg      records, one behind the other
 //! <first seq>-<block id>.idx      the index of a segment, to not read it when opening
+//! <first seq>-<block id>.wal      a link to the WAL segment with its large payloads; see [`borrow`]
+//! <first seq>-<block id>.map      where those are
 //! <first seq>-<block id>-<tag>.arc  what remains here of an archived segment
 //! ```
 
@@ -34,6 +36,7 @@ use tail::Tail;
 use times::Times;
 
 mod archive;
+mod borrow;
 mod checkpoint;
 mod codec;
 mod frames;
@@ -63,7 +66,9 @@ pub use rewrite::{Rewrite, Rewritten};
 
 /// Whether a file of this name is replaced with its segment by a [`Repack`].
 pub fn is_repacked(name: &str) -> bool {
-    name.ends_with(".seg") || name.ends_with(".idx")
+    [".seg", ".idx", ".wal", ".map"]
+        .iter()
+        .any(|end| name.ends_with(end))
 }
 
 /// A store in a directory of its own.
@@ -83,6 +88,8 @@ pub struct FileOptions {
     pub segment_size_bytes: u32,
     /// How much collects in memory before it is written to a segment.
     pub write_size_bytes: usize,
+    /// A payload of this size is left in the WAL's file instead of being copied, if possible.
+    pub borrow_bytes_min: usize,
 }
 
 impl Default for FileOptions {
@@ -91,6 +98,7 @@ impl Default for FileOptions {
             segment_size_bytes: 8 << 20,
             // Thousands of streams may each have as much in memory. Where files have frames, this is one.
             write_size_bytes: 60 << 10,
+            borrow_bytes_min: 32 << 10,
         }
     }
 }
@@ -102,6 +110,7 @@ pub struct FileRecords {
     options: FileOptions,
     /// The end of the last block, not written yet.
     tail: Tail,
+    lender: Option<borrow::Lender>,
     /// The file of the last block, while there is something to write.
     writer: Option<(u64, Arc<dyn File>)>,
     /// The last attempt to write failed; the tail has what it had.
@@ -163,6 +172,7 @@ impl FileRecords {
             dir,
             options,
             tail: Tail::default(),
+            lender: None,
             writer: None,
             is_full: false,
             retry_at_bytes: options.write_size_bytes,
@@ -206,13 +216,11 @@ impl FileRecords {
             block.end_offset
         );
         let framed_end = block.data.frames.as_ref().map(|frames| frames.end);
-        let end = framed_end.unwrap_or(block.data.written.into());
+        let end = framed_end.unwrap_or((block.data.written - block.data.borrowed_bytes()).into());
         block.data.checkpointed_bytes.get_or_insert(end);
         let bytes = self.tail.concatenated();
         match self.fs.clone().keys() {
-            None => self
-                .writer(block)?
-                .write_all_at(&bytes, u64::from(block.data.written))?,
+            None => self.writer(block)?.write_all_at(&bytes, end)?,
             keys => {
                 let start = block.data.written;
                 let cuts = frames::cuts(block, start);
@@ -307,8 +315,19 @@ impl Records for FileRecords {
         }
     }
 
+    fn set_command(&mut self, command: Option<(u64, Bytes)>) {
+        if let Some(lender) = &mut self.lender {
+            lender.set_command(command);
+        }
+    }
+
+    fn before_append(&mut self, last: &mut Block<Segment>, payload: &[u8]) {
+        self.finish_for_loan(last, payload);
+    }
+
     fn is_complete(&self, block: &Block<Segment>) -> bool {
-        let is_large = block.end_offset >= self.options.segment_size_bytes;
+        let own_bytes = block.end_offset - block.data.borrowed_bytes();
+        let is_large = own_bytes >= self.options.segment_size_bytes;
         let may_write = !self.is_full || self.tail.len_bytes() >= self.retry_at_bytes;
         block.data.is_finished || (is_large && may_write)
     }
@@ -321,7 +340,9 @@ impl Records for FileRecords {
 
     fn write(&mut self, block: &mut Block<Segment>, message: NewMessage<'_>) {
         let time_ns = message.time_ns;
-        self.tail.push(message);
+        if self.write_borrowing(block, message).is_none() {
+            self.tail.push(message);
+        }
         self.written(block, time_ns);
     }
 

@@ -28,6 +28,10 @@ pub trait MessageStore: Archival + Send + Sync {
         payload: &[u8],
     ) -> Result<(), Error>;
 
+    /// Names the command that is being applied, with its index in the log, and `None` afterwards. A large payload that
+    /// is a slice of it need not be written again; see [`FileStore::borrow_from`](crate::FileStore::borrow_from).
+    fn set_command(&mut self, command: Option<(u64, Bytes)>);
+
     /// Takes over what another store knows of a damaged message, which is then damaged here as well. Stores in
     /// memory refuse it.
     fn append_damaged(&mut self, message: &DamagedMessage) -> Result<(), Error>;

@@ -58,6 +58,11 @@ pub trait Records: Send + Sync {
 
     fn new_data(&mut self) -> Self::Data;
 
+    fn set_command(&mut self, _command: Option<(u64, Bytes)>) {}
+
+    /// May finish the last block, if the next payload is better off in a new one.
+    fn before_append(&mut self, _last: &mut Block<Self::Data>, _payload: &[u8]) {}
+
     /// Whether the next message should go to a new block.
     fn is_complete(&self, block: &Block<Self::Data>) -> bool;
 
@@ -329,6 +334,9 @@ impl<R: Records> MessageStore for Store<R> {
         if subject.len() > usize::from(u16::MAX) || size_bytes > MESSAGE_SIZE_BYTES_MAX {
             return Err(Error::TooLarge { size_bytes });
         }
+        if let Some(last) = self.index.blocks.back_mut() {
+            self.records.before_append(last, payload);
+        }
         self.make_room(seq, size_bytes as u32)?;
         self.index.append(seq, subject, size_bytes as u32);
         if let Some(journal) = self.journal.get_mut() {
@@ -352,6 +360,10 @@ impl<R: Records> MessageStore for Store<R> {
             },
         );
         Ok(())
+    }
+
+    fn set_command(&mut self, command: Option<(u64, Bytes)>) {
+        self.records.set_command(command);
     }
 
     fn append_damaged(&mut self, message: &DamagedMessage) -> Result<(), Error> {

@@ -16,6 +16,7 @@ mod model;
 pub(crate) const TINY: FileOptions = FileOptions {
     segment_size_bytes: 400,
     write_size_bytes: 90,
+    borrow_bytes_min: 600,
 };
 
 pub(crate) fn open(fs: &SimFs) -> FileStore {

@@ -48,6 +48,7 @@ const COMMAND_BYTES_MAX: usize = 60 << 10;
 const FILES: FileOptions = FileOptions {
     segment_size_bytes: 16 << 10,
     write_size_bytes: 4 << 10,
+    borrow_bytes_min: 1 << 10,
 };
 /// Soon, so that segments are archived in a short run.
 const ARCHIVING: Rules = Rules {

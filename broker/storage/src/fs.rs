@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -27,6 +28,8 @@ pub enum OpenMode {
     Read,
     /// Reading and writing; the file is created, empty, if it is absent, and never truncated.
     Write,
+    /// Reading and writing; the file must exist.
+    Update,
     /// Reading and writing; the file must not exist yet.
     CreateNew,
 }
@@ -46,6 +49,15 @@ pub struct Space {
     pub free: u64,
 }
 
+/// A file apart from its names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Inode {
+    /// Unique among the files that exist on a volume.
+    pub number: u64,
+    /// How many names it has.
+    pub links: u64,
+}
+
 /// Held while an advisory lock is held; dropping it releases the lock.
 pub type LockGuard = Box<dyn Send + Sync>;
 
@@ -56,6 +68,8 @@ pub trait FileSystem: Send + Sync + 'static {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
     /// Replaces the file `to` with `from`, or moves a directory with all it holds, in one step; durable after `sync_dir` on the directory of `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    /// Gives the file `from` another name, which must be free; durable after `sync_dir` on the directory of `to`.
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes one file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// Creates a directory and those above it, durable when it returns; succeeds if it is there.
@@ -106,6 +120,9 @@ pub trait File: Send + Sync {
     /// Where the last stretch ends that was ever written. The rest was reserved or skipped and is all
     /// zeros, which is learnt here without reading them. The length of the file where nobody can tell.
     fn data_end(&self) -> io::Result<u64>;
+    /// Replaces a range with zeros that take no space. The length stays. Not every file system can.
+    fn punch_hole(&self, range: Range<u64>) -> io::Result<()>;
+    fn inode(&self) -> io::Result<Inode>;
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
     /// Whether the file holds no byte.

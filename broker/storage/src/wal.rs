@@ -24,9 +24,11 @@ use writer::Core;
 
 mod buffer;
 mod cache;
+mod claims;
 mod driver;
 mod error;
 mod group;
+mod lending;
 mod moving;
 mod open;
 mod options;
@@ -44,7 +46,9 @@ mod upkeep;
 mod window;
 mod writer;
 
+pub use claims::Claim;
 pub use error::Error;
+pub use lending::Loan;
 pub use open::LOCK_NAME;
 pub use options::{Now, OnFatal, Options, SyncPolicy, monotonic_clock};
 pub use stats::{BUCKETS, Histogram, Stats};

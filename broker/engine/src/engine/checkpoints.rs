@@ -41,6 +41,8 @@ const LOCAL_SEGMENTS_BYTES_MAX: u64 = 128 << 20;
 const FEW_GROUPS: usize = 16;
 /// Time between two attempts to write what a full volume did not take.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two trims of the WAL segments that streams have borrowed from.
+const TRIM_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two sweeps for disk space.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// A sweep empties the log if it grew by less than this since the last one,
@@ -49,7 +51,7 @@ const SLOW_LOG_BYTES: u64 = 4 << 20;
 const FREED_PER_GROUP_BYTES: u64 = 256 << 10;
 
 pub(super) async fn run(cluster: Arc<Cluster>) {
-    futures::join!(bound_log(&cluster), sweep(&cluster));
+    futures::join!(bound_log(&cluster), sweep(&cluster), trim(&cluster.env));
 }
 
 /// Shortens the replay at the next start, longest logs first. The WAL has everything, so none of this is required.
@@ -189,6 +191,19 @@ async fn collect_garbage(replica: &Replica) {
             return;
         }
         before = [before[1], bytes];
+    }
+}
+
+async fn trim(env: &Env) {
+    loop {
+        tokio::time::sleep(TRIM_INTERVAL).await;
+        let wal = env.wal.clone();
+        let trim = move || wal.trim_lent_segments().map_err(MachineError::new);
+        if env.wal.has_untrimmed_segments()
+            && let Err(error) = env.consensus.blocking(trim).await
+        {
+            tracing::warn!(%error, "cannot free the unused parts of a shared WAL segment; will retry");
+        }
     }
 }
 

@@ -241,7 +241,11 @@ impl Directory {
         env.fs.create_dir_all(self.streams_dir())?;
         env.fs.create_dir(&self.dir)?;
         env.fs.create_dir(&dir)?;
-        let (store, orphans) = FileStore::open_untouched(env.fs.clone(), &dir, env.options.files)?;
+        let (mut store, orphans) =
+            FileStore::open_untouched(env.fs.clone(), &dir, env.options.files)?;
+        if env.archive.is_none() {
+            store.borrow_from(env.wal.log(assignment.group_id()));
+        }
         if store.seal().is_none() {
             self.generations.lock().are_at_risk = true;
         }

@@ -20,6 +20,7 @@ use super::events::ChangeEvent;
 use super::{Replica, State, is_large, snapshot};
 use crate::bus::Outgoing;
 use crate::executions::RequestId;
+use crate::level::Level;
 use crate::replica::proposals::{Decision, Undecided, Waiter};
 
 impl Machine for Replica {
@@ -28,8 +29,13 @@ impl Machine for Replica {
     }
 
     fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) {
-        let commands = commands.drain(..);
-        self.apply_commands(commands.map(|(index, bytes)| (index, Command::decode(bytes))));
+        self.apply_commands(commands.drain(..).map(|(index, bytes)| {
+            // The level decides only how this replica stores a message.
+            let may_borrow = bytes.len() >= self.env.options.files.borrow_bytes_min
+                && self.env.level.get() >= Level::V3;
+            let logged = may_borrow.then(|| bytes.clone());
+            (index, Command::decode(bytes), logged)
+        }));
     }
 
     fn role(&self, role: Role) {
@@ -176,9 +182,10 @@ struct Outcome {
 }
 
 impl Replica {
+    /// Each command comes with its index, and with its bytes in the log if the store may borrow from them.
     pub(super) fn apply_commands(
         &self,
-        commands: impl Iterator<Item = (u64, Result<Command, Damaged>)>,
+        commands: impl Iterator<Item = (u64, Result<Command, Damaged>, Option<Bytes>)>,
     ) {
         let mut outcome = Outcome::default();
         let is_leader = self.is_leader();
@@ -190,7 +197,7 @@ impl Replica {
                 |it: &StreamMachine| (it.assignment_version(), it.consumers().config_bytes());
             let configs_before = configs(&state.machine);
             let mut effects = Vec::new();
-            for (index, command) in commands {
+            for (index, command, logged) in commands {
                 // A snapshot may have brought the machine beyond the position of the log.
                 if index <= state.machine.applied_index() || state.failed.is_some() {
                     continue;
@@ -215,7 +222,13 @@ impl Replica {
                 }
                 let is_long = may_visit_many(&command.action, &state.machine);
                 if let Err(error) = crate::blocking::run(is_long, || {
-                    state.machine.apply(index, &command, &mut effects)
+                    let machine = &mut state.machine;
+                    machine
+                        .store_mut()
+                        .set_command(logged.map(|bytes| (index, bytes)));
+                    let applied = machine.apply(index, &command, &mut effects);
+                    machine.store_mut().set_command(None);
+                    applied
                 }) {
                     if let (ApplyError::Store(messages::Error::Archived { .. }), Some(archive)) =
                         (&error, &self.env.archive)

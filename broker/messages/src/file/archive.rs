@@ -109,6 +109,7 @@ impl FileRecords {
         let name = SegmentName::of(block);
         let awaits_erasure = || self.erasures.iter().any(|erasure| erasure.segment == name);
         data.archived.is_none()
+            && data.borrowed.is_none()
             && data.is_finished
             && data.is_synced
             && !awaits_erasure()

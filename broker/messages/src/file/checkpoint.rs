@@ -108,6 +108,7 @@ impl FileRecords {
             fs: self.fs.clone(),
             dir: self.dir.clone(),
             unsynced: self.unsynced(index),
+            maps: unsynced_maps(index),
             names_changed: std::mem::take(&mut self.names_changed),
             manifest: self.manifest(index, totals, seal.clone()),
             obsolete: self.obsolete_files(),
@@ -230,7 +231,12 @@ impl FileRecords {
             path: self.dir.join(SegmentName::of(block).sidecar_file()),
             file: None,
         });
-        segments.chain(sidecars).collect()
+        let links = blocks().filter(|block| block.data.borrowed.is_some() && !block.data.is_synced);
+        let links = links.map(|block| Unsynced {
+            path: self.dir.join(SegmentName::of(block).link_file()),
+            file: None,
+        });
+        segments.chain(links).chain(sidecars).collect()
     }
 
     fn manifest(&self, index: &mut Index<Segment>, totals: Totals, seal: Bytes) -> Manifest {
@@ -242,6 +248,7 @@ impl FileRecords {
             name: SegmentName::of(block),
             size_bytes: block.data.written,
             is_finished: block.data.is_finished,
+            has_borrowed: block.data.borrowed.is_some(),
             framed: block.data.frames.as_ref().map(|frames| Framed {
                 end: frames.end,
                 form: frames.form,
@@ -283,7 +290,7 @@ impl FileRecords {
             .due(&self.replaced)
             .chain(self.due(&self.archived_files));
         let segments = self.emptied.iter().chain(replaced);
-        let files = segments.flat_map(|name| [name.segment_file(), name.sidecar_file()]);
+        let files = segments.flat_map(|name| name.files());
         let remains = self
             .due(&self.left_objects)
             .map(|object| remains_file(object));
@@ -300,10 +307,17 @@ impl FileRecords {
     fn erasures_in_place(&self, index: &Index<Segment>) -> Vec<Erasure> {
         let is_in_place = |erasure: &Erasure| {
             let data = position(index, erasure.segment).map(|at| &index.blocks[at].data);
-            data.is_some_and(|data| data.frames.is_none() && data.archived.is_none())
+            data.is_some_and(|data| data.is_plain() && data.archived.is_none())
         };
         self.erasures.iter().copied().filter(is_in_place).collect()
     }
+}
+
+fn unsynced_maps(index: &Index<Segment>) -> Vec<(SegmentName, Vec<u8>)> {
+    let unsynced = index.blocks.iter().filter(|block| !block.data.is_synced);
+    unsynced
+        .filter_map(|block| Some((SegmentName::of(block), block.data.encode_map()?)))
+        .collect()
 }
 
 /// The live runs of a block, kept for the next checkpoint if it will not grow.

@@ -14,7 +14,9 @@ use super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint, refuse
 use super::frames::Form;
 use super::segment::SegmentName;
 
-const MAGIC: &[u8; 8] = b"weirmsg3";
+const MAGIC: &[u8; 8] = b"weirmsg4";
+/// Written unless a segment has borrowed payloads.
+const MAGIC_WITHOUT_BORROWING: &[u8; 8] = b"weirmsg3";
 /// The format before the index of growing segments was in here.
 const MAGIC_WITHOUT_INDEX: &[u8; 8] = b"weirmsg2";
 /// The format before segments had frames.
@@ -51,6 +53,8 @@ pub(super) struct ManifestSegment {
     /// Valid bytes at the start of the file.
     pub(super) size_bytes: u32,
     pub(super) is_finished: bool,
+    /// See [`super::borrow`].
+    pub(super) has_borrowed: bool,
     /// `None` if the records lie in the file one behind the other.
     pub(super) framed: Option<Framed>,
     /// The object that has its bytes, if they are not in a file beside the manifest.
@@ -142,7 +146,10 @@ impl Manifest {
 
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        out.put_slice(MAGIC);
+        out.put_slice(match self.segments.iter().any(|it| it.has_borrowed) {
+            true => MAGIC,
+            false => MAGIC_WITHOUT_BORROWING,
+        });
         out.put_u64_le(self.generation);
         put_bytes(&mut out, &self.seal);
         out.put_u64_le(self.last_seq);
@@ -159,7 +166,8 @@ impl Manifest {
             } else {
                 0
             };
-            out.push(finished | archived);
+            let borrowed = if segment.has_borrowed { BORROWED } else { 0 };
+            out.push(finished | archived | borrowed);
             put_framed(&mut out, segment.framed);
             if let Some(object) = segment.archived {
                 out.put_u64_le(object.tag);
@@ -193,8 +201,8 @@ impl Manifest {
             rest: checked(bytes)?,
         };
         let magic = from.take(MAGIC.len())?;
-        let formats = [MAGIC, MAGIC_WITHOUT_INDEX, MAGIC_WITHOUT_FRAMES];
-        if !formats.contains(&magic.first_chunk()?) {
+        let has_index = magic == MAGIC || magic == MAGIC_WITHOUT_BORROWING;
+        if !has_index && magic != MAGIC_WITHOUT_INDEX && magic != MAGIC_WITHOUT_FRAMES {
             return None;
         }
         let mut manifest = Manifest {
@@ -213,6 +221,7 @@ impl Manifest {
                 name,
                 size_bytes,
                 is_finished: flags & FINISHED != 0,
+                has_borrowed: flags & BORROWED != 0,
                 framed: match magic == MAGIC_WITHOUT_FRAMES {
                     true => None,
                     false => framed(&mut from)?,
@@ -223,7 +232,7 @@ impl Manifest {
                 },
                 live_bytes: from.varint()?,
                 live_runs: from.bytes()?.to_vec(),
-                index: match magic == MAGIC {
+                index: match has_index {
                     true => Some(from.bytes()?.to_vec()).filter(|index| !index.is_empty()),
                     false => None,
                 },
@@ -239,7 +248,7 @@ impl Manifest {
                 size_bytes: from.varint_u32()?,
             });
         }
-        let given_up = if magic == MAGIC { from.varint()? } else { 0 };
+        let given_up = if has_index { from.varint()? } else { 0 };
         for _ in 0..given_up {
             manifest.given_up.push(from.varint()?);
         }
@@ -266,6 +275,7 @@ fn path(dir: &Path, generation: u64) -> PathBuf {
 /// What a segment is.
 const FINISHED: u8 = 1;
 const ARCHIVED: u8 = 2;
+const BORROWED: u8 = 4;
 
 fn object(from: &mut Decoder<'_>) -> Option<Object> {
     Some(Object {

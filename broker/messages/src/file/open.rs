@@ -6,13 +6,14 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use storage::fs::{FileSystem, OpenMode, read_exact_at};
+use storage::fs::{FileSystem, read_exact_at};
 
 use crate::Error;
 use crate::index::{Block, Index, UNKNOWN_SUBJECT};
 use crate::store::{Store, Totals};
 
 use super::archive::{Object, Remains, remains_file};
+use super::borrow::{Borrowed, SegmentFile};
 use super::frames::Frames;
 use super::manifest::{Manifest, ManifestSegment};
 use super::record::FIXED_SIZE_BYTES;
@@ -96,6 +97,7 @@ fn files(manifest: &Manifest) -> impl Iterator<Item = String> + '_ {
     let segments = manifest.segments.iter();
     segments.flat_map(|segment| match segment.object() {
         Some(object) => vec![remains_file(&object)],
+        None if segment.has_borrowed => segment.name.files().into(),
         None => vec![segment.name.segment_file(), segment.name.sidecar_file()],
     })
 }
@@ -121,7 +123,7 @@ impl FileRecords {
             .flat_map(files)
             .collect();
         for entry in self.fs.read_dir(&self.dir)? {
-            let is_ours = [".seg", ".idx", ".arc", ".tmp"]
+            let is_ours = [".seg", ".idx", ".wal", ".map", ".arc", ".tmp"]
                 .iter()
                 .any(|end| entry.name.ends_with(end));
             if is_ours && !known.contains(&entry.name) {
@@ -166,12 +168,18 @@ impl FileRecords {
                     })?;
             let erasures = manifest.erasures.iter();
             let erasures = erasures.filter(|erasure| erasure.segment == segment.name);
+            let load_map = || {
+                let path = self.dir.join(segment.name.map_file());
+                Borrowed::load(&*self.fs, &path, segment.size_bytes)
+            };
             let data = Segment {
                 written: segment.size_bytes,
                 erasures: erasures.count() as u32,
                 is_created: true,
                 is_synced: true,
-                is_finished: segment.is_finished,
+                // Its map may name payloads beyond this checkpoint, so no others may take their place.
+                is_finished: segment.is_finished || segment.has_borrowed,
+                borrowed: segment.has_borrowed.then(load_map).transpose()?,
                 archived: segment.archived,
                 index: match segment.archived {
                     Some(_) => IndexPlace::Sidecar,
@@ -255,8 +263,7 @@ impl Loader<'_> {
             self.load_archived(fs, dir, segment, object, last_seq)?;
             return Ok(self.unknown);
         }
-        let path = dir.join(segment.name.segment_file());
-        let (file, file_len) = match fs.open(&path, OpenMode::Read) {
+        let (file, file_len) = match SegmentFile::of(dir, self.block()).open(fs) {
             Ok(file) => {
                 let len = file.len()?;
                 (Some(file), len)

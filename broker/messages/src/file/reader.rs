@@ -5,16 +5,17 @@
 
 use std::cell::Cell;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::fs::{File, FileSystem, OpenMode};
+use storage::fs::{File, FileSystem};
 
+use super::borrow::SegmentFile;
 use super::frames::Frame;
-use super::segment::{Segment, SegmentName};
+use super::segment::Segment;
 use crate::Error;
 use crate::index::Block;
 
@@ -78,7 +79,7 @@ struct Extent {
 /// A disk read that needs no access to its store. Run it, then repeat the call that returned it.
 pub struct ColdRead {
     reader: Reader,
-    path: PathBuf,
+    segment: SegmentFile,
     extent: Extent,
     load: Arc<Load>,
 }
@@ -135,9 +136,9 @@ impl Reader {
         let may_wait = MAY_WAIT.get() || buffers.has_failed(block.id, &record);
         drop(buffers);
 
-        let path = || dir.join(SegmentName::of(block).segment_file());
+        let segment = || SegmentFile::of(dir, block);
         let (file, chunk) = if may_wait {
-            self.read_waiting(file, path, &extent)?
+            self.read_waiting(file, segment, &extent)?
         } else if let Some(file) = file
             && let Some(chunk) = self.read_cached(&*file, &extent)
         {
@@ -148,7 +149,7 @@ impl Reader {
             let load = buffers.begin_load(block.id, &record, &extent.range);
             return Err(Error::Cold(Box::new(ColdRead {
                 reader: self.clone(),
-                path: path(),
+                segment: segment(),
                 // It may have joined the load of another reader.
                 extent: Extent {
                     range: load.range.clone(),
@@ -171,10 +172,10 @@ impl Reader {
     fn read_waiting(
         &self,
         file: Option<Arc<dyn File>>,
-        path: impl FnOnce() -> PathBuf,
+        segment: impl FnOnce() -> SegmentFile,
         extent: &Extent,
     ) -> io::Result<(Arc<dyn File>, Chunk)> {
-        let file = file.map_or_else(|| self.fs.open(&path(), OpenMode::Read), Ok)?;
+        let file = file.map_or_else(|| segment().open(&*self.fs), Ok)?;
         let (offset, mut stored) = extent.buffer();
         let len = match file.read_at(&mut stored, offset) {
             // The bad sector may be in the read-ahead.
@@ -260,13 +261,13 @@ impl ColdRead {
     pub fn run(self) -> Loaded {
         let ColdRead {
             reader,
-            path,
+            segment,
             extent,
             load,
         } = self;
         load.result.get_or_init(|| {
             let file = reader.buffers.lock().file(extent.block_id);
-            let (file, chunk) = reader.read_waiting(file, || path, &extent).ok()?;
+            let (file, chunk) = reader.read_waiting(file, || segment, &extent).ok()?;
             reader.keep(&extent, file, chunk.clone(), Some(&load));
             Some(chunk)
         });
@@ -276,6 +277,11 @@ impl ColdRead {
 
 impl fmt::Debug for ColdRead {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} of {}", self.extent.range, self.path.display())
+        write!(
+            f,
+            "{:?} of {}",
+            self.extent.range,
+            self.segment.path().display()
+        )
     }
 }

@@ -41,6 +41,24 @@ pub(super) fn encode(message: NewMessage<'_>) -> Bytes {
 
 /// Appends the record of a message to an empty buffer, which may have room.
 pub(super) fn encode_to(message: NewMessage<'_>, buffer: &mut BytesMut) {
+    put_head(message, buffer);
+    buffer.put_slice(message.payload);
+    let crc = crc32fast::hash(&buffer[4..]);
+    buffer[..4].copy_from_slice(&crc.to_le_bytes());
+}
+
+/// The record of a message up to its payload.
+pub(super) fn encode_head(message: NewMessage<'_>) -> Bytes {
+    let (mut buffer, mut crc) = (BytesMut::new(), crc32fast::Hasher::new());
+    put_head(message, &mut buffer);
+    crc.update(&buffer[4..]);
+    crc.update(message.payload);
+    buffer[..4].copy_from_slice(&crc.finalize().to_le_bytes());
+    buffer.freeze()
+}
+
+/// All but the checksum and the payload.
+fn put_head(message: NewMessage<'_>, buffer: &mut BytesMut) {
     let NewMessage {
         seq,
         time_ns,
@@ -50,7 +68,7 @@ pub(super) fn encode_to(message: NewMessage<'_>, buffer: &mut BytesMut) {
     } = message;
     assert!(buffer.is_empty());
     let size = size_bytes(subject.len(), headers.len(), payload.len());
-    buffer.reserve(size as usize);
+    buffer.reserve(size as usize - payload.len());
     buffer.put_u32_le(0);
     buffer.put_u32_le(size as u32);
     buffer.put_u64_le(seq);
@@ -63,9 +81,6 @@ pub(super) fn encode_to(message: NewMessage<'_>, buffer: &mut BytesMut) {
     }
     buffer.put_slice(subject);
     buffer.put_slice(headers);
-    buffer.put_slice(payload);
-    let crc = crc32fast::hash(&buffer[4..]);
-    buffer[..4].copy_from_slice(&crc.to_le_bytes());
 }
 
 /// What a record says of itself.

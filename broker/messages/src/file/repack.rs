@@ -15,6 +15,7 @@ use crate::index::{Block, Index};
 use crate::{Compression, Error};
 
 use super::FileRecords;
+use super::borrow::SegmentFile;
 use super::frames::{self, Form, Frames};
 use super::segment::{IndexPlace, Segment, SegmentName, means_missing};
 
@@ -23,6 +24,7 @@ pub struct Repack {
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
     segment: SegmentName,
+    source: SegmentFile,
     size_bytes: u32,
     frames: Option<Frames>,
     erasures: u32,
@@ -69,11 +71,10 @@ impl Repack {
 
     /// The records as they are, damaged ones included, with zeros for what is not there.
     fn read(&self) -> io::Result<Vec<u8>> {
-        let path = self.dir.join(self.segment.segment_file());
         let valid_bytes = self.frames.as_ref().map(|frames| frames.end);
         let valid_bytes = valid_bytes.unwrap_or(u64::from(self.size_bytes));
         let mut bytes = Vec::new();
-        match self.fs.open(&path, OpenMode::Read) {
+        match self.source.open(&*self.fs) {
             Ok(file) => {
                 bytes.resize(file.len()?.min(valid_bytes) as usize, 0);
                 read_exact_at(&*file, &mut bytes, 0)?;
@@ -111,6 +112,7 @@ impl FileRecords {
             fs: self.fs.clone(),
             dir: self.dir.clone(),
             segment: SegmentName::of(block),
+            source: SegmentFile::of(&self.dir, block),
             size_bytes: block.data.written,
             frames: block.data.frames.clone(),
             erasures: block.data.erasures,
@@ -128,7 +130,8 @@ impl FileRecords {
         let is_settled = data.is_finished && is_here && !self.needs_rewrite(block);
         let name = SegmentName::of(block);
         let awaits_erasure = || self.erasures.iter().any(|erasure| erasure.segment == name);
-        present != wanted && is_settled && !awaits_erasure()
+        let must_return = data.borrowed.is_some() && self.lender.is_none();
+        (present != wanted || must_return) && is_settled && !awaits_erasure()
     }
 
     pub(super) fn take_over(
@@ -162,7 +165,7 @@ impl FileRecords {
         self.writer.take_if(|(writing, _)| *writing == block.id);
         self.replaced.push((self.generation + 1, done.segment));
         block.id = id;
-        block.data.frames = done.frames;
+        (block.data.frames, block.data.borrowed) = (done.frames, None);
         block.data.is_synced = true;
         (block.data.index, block.data.times) = (IndexPlace::Manifest, times);
         block.data.erasures = 0;

@@ -194,7 +194,8 @@ impl FileRecords {
         let Some(block) = index.blocks.back_mut() else {
             return Ok(());
         };
-        if is_wasteful || self.repaired.range(block.base_seq..).next().is_some() {
+        let has_erased = block.data.borrowed.is_some() && block.data.erasures > 0;
+        if is_wasteful || has_erased || self.repaired.range(block.base_seq..).next().is_some() {
             self.flush(block)?;
             block.data.is_finished = true;
         }
@@ -209,7 +210,7 @@ impl FileRecords {
         let mut end = at;
         for block in index.blocks.range(at..) {
             let needs = self.needs_rewrite(block);
-            let is_small = block.end_offset < self.options.segment_size_bytes / SMALL_DIVISOR;
+            let is_small = self.is_small(block);
             let is_near = block.last_seq() - base_seq <= u64::from(u32::MAX);
             let is_first_or_fits = end == at || u64::from(block.live_bytes) <= room_bytes;
             let is_here = block.data.archived.is_none() || needs;
@@ -224,9 +225,12 @@ impl FileRecords {
         (is_needed || end > at + 1).then_some(at..end)
     }
 
+    pub(super) fn is_small(&self, block: &Block<Segment>) -> bool {
+        block.end_offset < self.options.segment_size_bytes / SMALL_DIVISOR
+    }
+
     pub(super) fn needs_rewrite(&self, block: &Block<Segment>) -> bool {
-        // Nothing can be overwritten within a frame.
-        let has_erased = block.data.frames.is_some() && block.data.erasures > 0;
+        let has_erased = !block.data.is_plain() && block.data.erasures > 0;
         let seqs = block.base_seq..=block.last_seq();
         if block.data.archived.is_some() {
             // Its object is lost, and replicas had a copy of every message.
@@ -260,6 +264,7 @@ impl FileRecords {
             let data = Segment {
                 written: old.data.written,
                 frames: old.data.frames.clone(),
+                borrowed: old.data.borrowed.clone(),
                 archived: old.data.archived,
                 ..Segment::default()
             };

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use crate::index::Block;
 
 use super::archive::Object;
+use super::borrow::Borrowed;
 use super::frames::Frames;
 use super::times::Times;
 
@@ -17,6 +18,8 @@ pub struct Segment {
     pub(super) written: u32,
     /// `None` if the records lie in the file one behind the other.
     pub(super) frames: Option<Frames>,
+    /// Present if the file lacks payloads that are in a WAL segment. Never together with frames.
+    pub(super) borrowed: Option<Borrowed>,
     pub(super) is_created: bool,
     pub(super) is_synced: bool,
     /// The length of the file at the last checkpoint, if it has been written to since.
@@ -34,6 +37,13 @@ pub struct Segment {
     pub(super) archived: Option<Object>,
     /// Entry and time of the first message of an archived block, as last asked for.
     pub(super) first_time: Mutex<Option<(usize, i64)>>,
+}
+
+impl Segment {
+    /// Whether each record is at its offset in the file, so that it can be overwritten.
+    pub(super) fn is_plain(&self) -> bool {
+        self.frames.is_none() && self.borrowed.is_none()
+    }
 }
 
 /// Where a store that is opened finds which messages a segment has.
@@ -65,6 +75,24 @@ impl SegmentName {
 
     pub(super) fn segment_file(self) -> String {
         format!("{:020}-{:08x}.seg", self.base_seq, self.block_id)
+    }
+
+    pub(super) fn link_file(self) -> String {
+        format!("{:020}-{:08x}.wal", self.base_seq, self.block_id)
+    }
+
+    pub(super) fn map_file(self) -> String {
+        format!("{:020}-{:08x}.map", self.base_seq, self.block_id)
+    }
+
+    /// Every file that it may have while it is not archived.
+    pub(super) fn files(self) -> [String; 4] {
+        [
+            self.segment_file(),
+            self.sidecar_file(),
+            self.link_file(),
+            self.map_file(),
+        ]
     }
 
     pub(super) fn sidecar_file(self) -> String {

@@ -1,8 +1,9 @@
 //! How much the brokers ask of their disks.
 
+use engine::bus::Outgoing;
 use serde_json::json;
 use sim::cluster::Cluster;
-use sim::scenario::{client, perform, play, until_ready};
+use sim::scenario::{client, perform, play, store, until_ready};
 use storage::fs::SimCounters;
 
 /// A sum over all brokers.
@@ -31,5 +32,29 @@ fn a_stop_does_not_sync_the_files_of_every_stream() {
         cluster.crash(node).await;
         cluster.start(node);
         until_ready(cluster).await;
+    });
+}
+
+#[test]
+fn each_replica_writes_a_large_payload_once() {
+    const MESSAGES: u64 = 60;
+    const BYTES: u64 = 30_000;
+    play(async |cluster| {
+        let mut client = client(cluster, "app");
+        let config = json!({"name": "S", "num_replicas": 3});
+        perform(&mut client, "STREAM.CREATE.S", &config).await;
+        for engine in cluster
+            .brokers
+            .values()
+            .filter_map(|broker| broker.engine())
+        {
+            assert!(engine.env().level.allows(engine::level::Level::V3).await);
+        }
+        let before = total(cluster, |disk| disk.bytes_written);
+        for _ in 0..MESSAGES {
+            store(&mut client, Outgoing::new("S", vec![b'x'; BYTES as usize])).await;
+        }
+        let written = total(cluster, |disk| disk.bytes_written) - before;
+        assert!(written < 3 * MESSAGES * BYTES * 6 / 5, "{written}");
     });
 }

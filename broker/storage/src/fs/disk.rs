@@ -2,14 +2,15 @@
 
 use std::fs;
 use std::io::{self, IoSlice};
-use std::os::unix::fs::{DirBuilderExt, FileExt};
+use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
 use rustix::fs::{FallocateFlags, SeekFrom};
 use rustix::io::Errno;
 
-use super::{DirEntry, File, FileSystem, LockGuard, OpenMode, Space, blocking, parent};
+use super::{DirEntry, File, FileSystem, Inode, LockGuard, OpenMode, Space, blocking, parent};
 
 mod read;
 
@@ -36,6 +37,7 @@ impl FileSystem for DiskFs {
         match mode {
             OpenMode::Read => &mut options,
             OpenMode::Write => options.write(true).create(true),
+            OpenMode::Update => options.write(true),
             OpenMode::CreateNew => options.write(true).create_new(true),
         };
         let file = blocking(|| options.open(path))?;
@@ -45,6 +47,10 @@ impl FileSystem for DiskFs {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         blocking(|| fs::rename(from, to))
+    }
+
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        blocking(|| fs::hard_link(from, to))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
@@ -178,6 +184,30 @@ impl File for DiskFile {
             }
         }
         self.len()
+    }
+
+    #[cfg(target_os = "linux")]
+    fn punch_hole(&self, range: Range<u64>) -> io::Result<()> {
+        let (flags, len) = (
+            FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+            range.end - range.start,
+        );
+        Ok(blocking(|| {
+            rustix::fs::fallocate(&self.file, flags, range.start, len)
+        })?)
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn punch_hole(&self, _: Range<u64>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn inode(&self) -> io::Result<Inode> {
+        let metadata = self.file.metadata()?;
+        Ok(Inode {
+            number: metadata.ino(),
+            links: metadata.nlink(),
+        })
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -78,6 +78,7 @@ pub enum SimOp {
     SyncDir,
     Allocate,
     Rename,
+    Link,
 }
 
 /// The simulated disk. A handle: clones are cheap and mean the same disk.
@@ -218,7 +219,7 @@ impl FileSystem for SimFs {
                 return Err(io::ErrorKind::AlreadyExists.into());
             }
             (Some(Node::File(content)), _) => content.clone(),
-            (None, OpenMode::Read) => return Err(io::ErrorKind::NotFound.into()),
+            (None, OpenMode::Read | OpenMode::Update) => return Err(io::ErrorKind::NotFound.into()),
             (None, _) => disk.names.create(path)?,
         };
         Ok(Arc::new(SimFile {
@@ -234,6 +235,12 @@ impl FileSystem for SimFs {
         let mut disk = self.disk.lock();
         disk.check(SimOp::Rename)?;
         disk.names.rename(from, to)
+    }
+
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut disk = self.disk.lock();
+        disk.check(SimOp::Link)?;
+        disk.names.link(from, to)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
@@ -320,9 +327,11 @@ impl Disk {
     }
 
     fn used(&self) -> u64 {
-        self.names
-            .contents()
-            .map(|content| content.lock().len())
+        let mut seen = BTreeSet::new();
+        let files = self.names.contents().map(|content| content.lock());
+        files
+            .filter(|content| seen.insert(content.inode))
+            .map(|content| content.used())
             .sum()
     }
 

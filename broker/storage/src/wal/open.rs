@@ -106,6 +106,7 @@ fn settle_last_segment(store: &Store, recovered: &mut Recovered) -> Result<(), E
     store.end_segment(&*file, number, recovered.last_end, Ending::Closed)?;
     if let Some(segment) = recovered.segments.0.get_mut(&number)
         && segment.entries + segment.values > 0
+        && !segment.is_lent()
     {
         file.set_len(closed).map_err(at("cut", &path))?;
         file.sync_data().map_err(at("sync", &path))?;
@@ -211,6 +212,7 @@ fn assemble(
         shared: Mutex::new(shared),
         writer: Mutex::new(writer),
         upkeep: Mutex::default(),
+        claims: Default::default(),
         sync_turn: Mutex::default(),
         wake_commit: Condvar::new(),
         wake_write_ahead: Condvar::new(),

@@ -132,6 +132,11 @@ impl Shared {
         Ok(need)
     }
 
+    /// Whether the volume has space for only a few more segments.
+    pub(super) fn is_tight(&self) -> bool {
+        self.full || self.free_bytes / QUEUE_SHARE_OF_FREE < self.options.segment_size_bytes
+    }
+
     pub(super) fn check_room(&mut self, need: u64) -> Result<(), Error> {
         let queued_bytes = self.queue.bytes();
         let reserve = RESERVE_BYTES.min(self.options.segment_size_bytes / 8);
@@ -140,12 +145,11 @@ impl Shared {
             return Err(Error::Full);
         }
         // Purges wait behind what is queued, so all of it must fit the volume, and its copy in the streams too.
-        let share_of_free = self.free_bytes / QUEUE_SHARE_OF_FREE;
-        let is_tight = share_of_free < self.options.segment_size_bytes;
+        let is_tight = self.is_tight();
         let fitting = match is_tight {
             // The next spare may not be had, so only allocated space counts.
             true => self.room.max(self.spare.room()).saturating_sub(reserve),
-            false => share_of_free,
+            false => self.free_bytes / QUEUE_SHARE_OF_FREE,
         };
         let takes_any =
             queued_bytes == 0 && (!is_tight || need <= fitting || self.spare.room() > 0);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::segment::{OVERHEAD_BYTES, Segment};
+use super::segment::OVERHEAD_BYTES;
 use super::shared::Shared;
 use super::writer::Core;
 use super::{Damage, Error};
@@ -110,17 +110,17 @@ impl Core {
             self.wake_writer(shared);
             return Ok(true);
         }
-        let Segment { file, size, .. } = oldest.remove();
+        let segment = oldest.remove();
         let is_reused = number > shared.retire_to
             && matches!(shared.spare, Spare::Missing)
-            && size == u64::from(self.store.segment_size);
+            && segment.size == u64::from(self.store.segment_size);
         self.publish_limits(&shared);
         drop(shared);
         // There may be space for a spare now.
         upkeep.next_try = Duration::ZERO;
-        if is_reused {
+        if is_reused && !segment.is_lent() {
             self.store.recycle(number)?;
-            self.set_spare(Spare::Ready(file, self.store.segment_size));
+            self.set_spare(Spare::Ready(segment.file, self.store.segment_size));
         } else {
             self.store.remove(number)?;
         }

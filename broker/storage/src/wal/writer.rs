@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 use super::buffer::Buffer;
+use super::claims::Claims;
 use super::group::MAX_SEGMENT;
 use super::queue::{Batch, Done, Pending};
 use super::record::{self, Ending, HEADER_LEN};
@@ -34,6 +35,7 @@ pub(super) struct Core {
     /// Copies of what every proposal asks of `shared`.
     pub is_full: AtomicBool,
     pub is_ahead_of_checkpoints: AtomicBool,
+    pub claims: Claims,
     pub options: Arc<Options>,
     pub store: Store,
     /// Until the log is closed.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use storage::fs::{File, FileSystem, OpenMode};
+use storage::fs::{File, FileSystem, OpenMode, write_file_twice};
 
 use crate::Error;
 use crate::file::manifest::Manifest;
@@ -15,6 +15,7 @@ pub(super) struct Files {
     pub fs: Arc<dyn FileSystem>,
     pub dir: PathBuf,
     pub unsynced: Vec<Unsynced>,
+    pub maps: Vec<(SegmentName, Vec<u8>)>,
     pub names_changed: bool,
     pub manifest: Manifest,
     /// Files that are not needed once the manifest is durable.
@@ -57,7 +58,11 @@ impl Files {
                 return Err(Error::SyncFailed);
             }
         }
-        if self.names_changed {
+        for (name, map) in &self.maps {
+            write_file_twice(&*self.fs, &self.dir.join(name.map_file()), map)?;
+        }
+        // Writing a map has synced the directory.
+        if self.names_changed && self.maps.is_empty() {
             self.fs.sync_dir(&self.dir)?;
         }
         self.manifest.write(&*self.fs, &self.dir)

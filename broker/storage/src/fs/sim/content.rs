@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 
 use super::Rng;
 
@@ -13,6 +14,8 @@ type Block = [u8; BLOCK as usize];
 /// Sparse: a block that is absent is all zeros.
 #[derive(Default)]
 pub(super) struct Content {
+    pub(super) inode: u64,
+    has_holes: bool,
     len: u64,
     blocks: BTreeMap<u64, Block>,
     durable_len: u64,
@@ -52,6 +55,25 @@ impl Content {
             block[piece.within..][..piece.len].copy_from_slice(&buf[piece.start..][..piece.len]);
         }
         self.len = self.len.max(offset + buf.len() as u64);
+    }
+
+    /// The space that it takes.
+    pub(super) fn used(&self) -> u64 {
+        match self.has_holes {
+            true => self.blocks.len() as u64 * BLOCK,
+            false => self.len,
+        }
+    }
+
+    pub(super) fn punch_hole(&mut self, range: Range<u64>) {
+        let len = range.end.min(self.len).saturating_sub(range.start);
+        for piece in pieces(range.start, len as usize) {
+            self.has_holes = true;
+            self.block_for_write(piece.block)[piece.within..][..piece.len].fill(0);
+            if piece.len == BLOCK as usize {
+                self.blocks.remove(&piece.block);
+            }
+        }
     }
 
     pub(super) fn set_len(&mut self, len: u64) {

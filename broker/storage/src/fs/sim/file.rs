@@ -1,6 +1,7 @@
 //! An open file of the simulated disk.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::content::Content;
 use super::{Disk, SimOp};
-use crate::fs::File;
+use crate::fs::{File, Inode};
 
 pub(super) struct SimFile {
     pub(super) disk: Arc<Mutex<Disk>>,
@@ -130,6 +131,27 @@ impl File for SimFile {
 
     fn data_end(&self) -> io::Result<u64> {
         self.with_disk(SimOp::Read, |_, content| Ok(content.data_end()))
+    }
+
+    fn punch_hole(&self, range: Range<u64>) -> io::Result<()> {
+        self.with_disk(SimOp::Write, |disk, content| {
+            disk.check(SimOp::Write)?;
+            content.punch_hole(range);
+            Ok(())
+        })
+    }
+
+    fn inode(&self) -> io::Result<Inode> {
+        self.with_disk(SimOp::Read, |disk, content| {
+            let names = disk
+                .names
+                .contents()
+                .filter(|named| Arc::ptr_eq(named, &self.content));
+            Ok(Inode {
+                number: content.inode,
+                links: names.count() as u64,
+            })
+        })
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -27,6 +27,7 @@ pub(super) struct Names {
     durable: BTreeMap<PathBuf, Node>,
     changes: Vec<Change>,
     need_sync: bool,
+    last_inode: u64,
 }
 
 impl Names {
@@ -41,6 +42,7 @@ impl Names {
             durable: roots(),
             changes: Vec::new(),
             need_sync,
+            last_inode: 0,
         }
     }
 
@@ -67,11 +69,22 @@ impl Names {
     pub(super) fn create(&mut self, path: &Path) -> io::Result<Arc<Mutex<Content>>> {
         let dir = self.existing_parent(path)?;
         let content = Arc::new(Mutex::new(Content::default()));
+        self.last_inode += 1;
+        content.lock().inode = self.last_inode;
         self.change(
             dir,
             vec![(path.to_owned(), Some(Node::File(content.clone())))],
         );
         Ok(content)
+    }
+
+    pub(super) fn link(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        let (content, dir) = (self.content(from)?, self.existing_parent(to)?);
+        if self.now.contains_key(to) {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        self.change(dir, vec![(to.to_owned(), Some(Node::File(content)))]);
+        Ok(())
     }
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {

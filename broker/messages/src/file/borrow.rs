@@ -1,0 +1,225 @@
+//! Leaves large payloads where the WAL wrote them, instead of writing them again.
+//!
+//! A segment borrows from one WAL segment at most, through a hard link beside it. Its own file has the records without
+//! those payloads, and its map says where they are. Everything that reads a segment opens it through
+//! [`SegmentFile`], and sees plain records. Whatever cannot be borrowed is copied.
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+use storage::fs::{File, FileSystem, OpenMode};
+use storage::wal::{Claim, Loan, Log};
+
+use super::segment::{Segment, SegmentName};
+use super::{FileRecords, FileStore, record};
+use crate::Error;
+use crate::index::Block;
+use crate::store::{NewMessage, Records};
+
+use joined::Joined;
+use map::Map;
+
+mod joined;
+mod map;
+#[cfg(test)]
+mod tests;
+
+/// What a segment has borrowed.
+#[derive(Debug, Clone)]
+pub(super) struct Borrowed {
+    /// `None` if it is corrupt, and with it the segment.
+    map: Option<Arc<RwLock<Map>>>,
+    /// Without it the WAL segment is kept whole.
+    claim: Option<Arc<Claim>>,
+}
+
+/// The log whose commands a store applies.
+pub(super) struct Lender {
+    log: Log,
+    /// The command that is being applied, with its index.
+    command: Option<(u64, Bytes)>,
+    /// Asked for at the command's first large payload.
+    loan: Option<Loan>,
+}
+
+/// Opens a segment for reading, also without its store.
+pub(super) struct SegmentFile {
+    dir: PathBuf,
+    name: SegmentName,
+    borrowed: Option<Borrowed>,
+}
+
+impl SegmentFile {
+    pub(super) fn of(dir: &Path, block: &Block<Segment>) -> SegmentFile {
+        SegmentFile {
+            dir: dir.to_owned(),
+            name: SegmentName::of(block),
+            borrowed: block.data.borrowed.clone(),
+        }
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        self.dir.join(self.name.segment_file())
+    }
+
+    pub(super) fn open(&self, fs: &dyn FileSystem) -> io::Result<Arc<dyn File>> {
+        let own = fs.open(&self.path(), OpenMode::Read)?;
+        let Some(borrowed) = &self.borrowed else {
+            return Ok(own);
+        };
+        let map = borrowed.map.clone().ok_or(io::ErrorKind::NotFound)?;
+        let wal = fs.open(&self.dir.join(self.name.link_file()), OpenMode::Read)?;
+        Ok(Arc::new(Joined { own, wal, map }))
+    }
+}
+
+impl Borrowed {
+    pub(super) fn load(
+        fs: &dyn FileSystem,
+        path: &Path,
+        size_bytes: u32,
+    ) -> Result<Borrowed, Error> {
+        let map = Map::read(fs, path, size_bytes)?;
+        if map.is_none() {
+            tracing::error!(file = %path.display(), "payload map is missing or corrupt");
+        }
+        Ok(Borrowed {
+            map: map.map(|map| Arc::new(RwLock::new(map))),
+            claim: None,
+        })
+    }
+
+    fn can_take(&self, loan: &Loan) -> bool {
+        self.claim.as_ref().is_some_and(|claim| loan.is_in(claim))
+    }
+}
+
+impl Segment {
+    fn map(&self) -> Option<&RwLock<Map>> {
+        self.borrowed.as_ref()?.map.as_deref()
+    }
+
+    /// Bytes of its records that are not in its own file.
+    pub(super) fn borrowed_bytes(&self) -> u32 {
+        self.map().map_or(0, |map| map.read().bytes())
+    }
+
+    pub(super) fn encode_map(&self) -> Option<Vec<u8>> {
+        self.map().map(|map| map.read().encode())
+    }
+}
+
+impl Lender {
+    /// Where a payload is in the WAL, if it is a slice of the command.
+    fn locate(&mut self, payload: &[u8]) -> Option<(&Loan, Range<u32>)> {
+        let (index, command) = self.command.as_ref()?;
+        let within = payload
+            .as_ptr()
+            .addr()
+            .checked_sub(command.as_ptr().addr())?;
+        command.get(within..)?.get(..payload.len())?;
+        if self.loan.is_none() {
+            self.loan = self.log.lend(*index, command);
+        }
+        let Some(loan) = &self.loan else {
+            self.command = None;
+            return None;
+        };
+        let start = loan.offset() + within as u32;
+        Some((loan, start..start + payload.len() as u32))
+    }
+
+    pub(super) fn set_command(&mut self, command: Option<(u64, Bytes)>) {
+        (self.command, self.loan) = (command, None);
+    }
+}
+
+impl FileStore {
+    /// Lets the store borrow from this log. Without that it [repacks](crate::MessageStore::repack) the segments that
+    /// have borrowed, since only those that have not can be archived.
+    pub fn borrow_from(&mut self, log: Log) {
+        for block in &mut self.index.blocks {
+            let name = SegmentName::of(block);
+            if let Some(Borrowed {
+                map: Some(map),
+                claim,
+            }) = &mut block.data.borrowed
+            {
+                let link = self.records.dir.join(name.link_file());
+                *claim = log.claim(&link, map.read().wal_ranges()).ok();
+            }
+        }
+        self.records.lender = Some(Lender {
+            log,
+            command: None,
+            loan: None,
+        });
+    }
+}
+
+impl FileRecords {
+    fn locate_in_wal(&mut self, payload: &[u8]) -> Option<(&Loan, Range<u32>)> {
+        if payload.len() < self.options.borrow_bytes_min || self.is_full {
+            return None;
+        }
+        self.lender.as_mut()?.locate(payload)
+    }
+
+    /// Finishes a segment that has borrowed from another WAL segment than this payload is in. A small one takes copies
+    /// instead, since compaction would copy all of it.
+    pub(super) fn finish_for_loan(&mut self, block: &mut Block<Segment>, payload: &[u8]) {
+        if let Some(borrowed) = &block.data.borrowed
+            && !self.is_small(block)
+            && self
+                .locate_in_wal(payload)
+                .is_some_and(|(loan, _)| !borrowed.can_take(loan))
+        {
+            self.finish(block).ok();
+        }
+    }
+
+    /// Writes the block's newest record without its payload. `None` if it has to go to the tail.
+    pub(super) fn write_borrowing(
+        &mut self,
+        block: &mut Block<Segment>,
+        message: NewMessage<'_>,
+    ) -> Option<()> {
+        let (loan, _) = self.locate_in_wal(message.payload)?;
+        if block
+            .data
+            .borrowed
+            .as_ref()
+            .is_some_and(|it| !it.can_take(loan))
+        {
+            return None;
+        }
+        // If anything fails, the tail is written over this.
+        let own = [self.tail.concatenated(), record::encode_head(message)].concat();
+        let end = u64::from(block.data.written - block.data.borrowed_bytes());
+        block.data.checkpointed_bytes.get_or_insert(end);
+        self.writer(block).ok()?.write_all_at(&own, end).ok()?;
+        let (loan, in_wal) = self.lender.as_mut()?.locate(message.payload)?;
+        if block.data.borrowed.is_none() {
+            let link = self.dir.join(SegmentName::of(block).link_file());
+            let claim = Some(loan.link(&link).ok()?);
+            block.data.borrowed = Some(Borrowed {
+                map: Some(Arc::default()),
+                claim,
+            });
+            self.names_changed = true;
+            self.reader.forget(block.id);
+        }
+        let Borrowed { map, claim } = block.data.borrowed.as_ref()?;
+        claim.as_ref()?.add(in_wal.clone());
+        map.as_ref()?
+            .write()
+            .push(block.end_offset - message.payload.len() as u32, in_wal);
+        (block.data.written, block.data.is_synced) = (block.end_offset, false);
+        self.tail.clear(block.entries.len());
+        Some(())
+    }
+}

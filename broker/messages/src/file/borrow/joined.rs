@@ -1,0 +1,94 @@
+//! Shows a segment with borrowed payloads as the plain file that it would otherwise be.
+
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use storage::fs::{File, Inode};
+
+use super::map::Map;
+
+/// Read-only and endless: what a truncated file lacks reads as zeros, which fail their record's checksum.
+pub(super) struct Joined {
+    pub own: Arc<dyn File>,
+    pub wal: Arc<dyn File>,
+    pub map: Arc<RwLock<Map>>,
+}
+
+impl Joined {
+    /// Splits a read into those of the two files.
+    fn pieces<'a>(
+        &self,
+        mut buf: &'a mut [u8],
+        mut offset: u64,
+    ) -> impl Iterator<Item = (&Arc<dyn File>, &'a mut [u8], u64)> {
+        std::iter::from_fn(move || {
+            let piece = self.map.read().piece_at(offset);
+            let len = piece.len.min(buf.len() as u64);
+            let part = buf.split_off_mut(..len as usize).filter(|_| len > 0)?;
+            offset += len;
+            let file = if piece.is_borrowed {
+                &self.wal
+            } else {
+                &self.own
+            };
+            Some((file, part, piece.offset))
+        })
+    }
+}
+
+fn unsupported<T>() -> io::Result<T> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+impl File for Joined {
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        for (file, part, offset) in self.pieces(buf, offset) {
+            let len = file.read_at(part, offset)?;
+            part[len..].fill(0);
+        }
+        Ok(buf.len())
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool {
+        self.pieces(buf, offset)
+            .all(|(file, part, offset)| file.read_cached_at(part, offset))
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(u64::MAX)
+    }
+
+    fn data_end(&self) -> io::Result<u64> {
+        self.len()
+    }
+
+    fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+        unsupported()
+    }
+
+    fn write_all_vectored_at(&self, _: &[IoSlice<'_>], _: u64) -> io::Result<()> {
+        unsupported()
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        unsupported()
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        unsupported()
+    }
+
+    fn allocate(&self, _: u64) -> io::Result<()> {
+        unsupported()
+    }
+
+    fn punch_hole(&self, _: Range<u64>) -> io::Result<()> {
+        unsupported()
+    }
+
+    fn inode(&self) -> io::Result<Inode> {
+        unsupported()
+    }
+}

@@ -1,0 +1,127 @@
+//! Where the borrowed payloads of a segment are.
+//!
+//! ```text
+//! "weirmap1" | for each payload, as varints: offset among the records, length, offset in the WAL segment | crc u32
+//! ```
+
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+
+use storage::fs::{FileSystem, read_either_copy};
+
+use crate::Error;
+use crate::file::codec::{Decoder, checked, put_checksum, put_varint, refuse_newer};
+
+const MAGIC: &[u8; 8] = b"weirmap1";
+const MAP_BYTES_MAX: u64 = 16 << 20;
+
+/// The borrowed payloads in the order of their records.
+#[derive(Debug, Default)]
+pub(in crate::file) struct Map(Vec<Payload>);
+
+#[derive(Debug, Clone, Copy)]
+struct Payload {
+    start: u32,
+    len: u32,
+    wal_offset: u32,
+    /// Borrowed bytes up to its end.
+    total: u32,
+}
+
+/// Where some bytes of a segment are stored.
+pub(super) struct Piece {
+    pub is_borrowed: bool,
+    pub offset: u64,
+    pub len: u64,
+}
+
+impl Map {
+    pub(super) fn push(&mut self, start: u32, in_wal: Range<u32>) {
+        let len = in_wal.end - in_wal.start;
+        self.0.push(Payload {
+            start,
+            len,
+            wal_offset: in_wal.start,
+            total: self.bytes() + len,
+        });
+    }
+
+    pub(super) fn bytes(&self) -> u32 {
+        self.0.last().map_or(0, |last| last.total)
+    }
+
+    pub(super) fn wal_ranges(&self) -> Vec<Range<u32>> {
+        self.0
+            .iter()
+            .map(|it| it.wal_offset..it.wal_offset + it.len)
+            .collect()
+    }
+
+    /// The longest piece that begins at this offset among the records.
+    pub(super) fn piece_at(&self, offset: u64) -> Piece {
+        let passed = self
+            .0
+            .partition_point(|it| u64::from(it.start + it.len) <= offset);
+        let (before, rest) = self.0.split_at(passed);
+        match rest.first() {
+            Some(payload) if u64::from(payload.start) <= offset => {
+                let within = offset - u64::from(payload.start);
+                Piece {
+                    is_borrowed: true,
+                    offset: u64::from(payload.wal_offset) + within,
+                    len: u64::from(payload.len) - within,
+                }
+            }
+            next => Piece {
+                is_borrowed: false,
+                offset: offset - before.last().map_or(0, |last| u64::from(last.total)),
+                len: next.map_or(u64::MAX, |next| u64::from(next.start) - offset),
+            },
+        }
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut out = MAGIC.to_vec();
+        for number in self
+            .0
+            .iter()
+            .flat_map(|it| [it.start, it.len, it.wal_offset])
+        {
+            put_varint(&mut out, number.into());
+        }
+        put_checksum(&mut out);
+        out
+    }
+
+    /// The map of a segment's first `size_bytes`; a checkpoint that failed may have written a longer one. `None` if it
+    /// is missing or corrupt.
+    pub(super) fn read(
+        fs: &dyn FileSystem,
+        path: &Path,
+        size_bytes: u32,
+    ) -> Result<Option<Map>, Error> {
+        use io::ErrorKind::{InvalidData, NotFound};
+        let bytes = match read_either_copy(fs, path, MAP_BYTES_MAX) {
+            Err(error) if matches!(error.kind(), NotFound | InvalidData) => return Ok(None),
+            bytes => bytes?,
+        };
+        refuse_newer("payload map", MAGIC, &bytes)?;
+        Ok(Map::decode(&bytes, size_bytes))
+    }
+
+    fn decode(bytes: &[u8], size_bytes: u32) -> Option<Map> {
+        let mut from = Decoder {
+            rest: checked(bytes)?.strip_prefix(MAGIC)?,
+        };
+        let (mut map, mut end) = (Map::default(), 0);
+        while !from.rest.is_empty() {
+            let (start, len, at) = (from.varint_u32()?, from.varint_u32()?, from.varint_u32()?);
+            end = start.checked_add(len).filter(|_| start >= end)?;
+            if end <= size_bytes {
+                map.push(start, at..at.checked_add(len)?);
+            }
+        }
+        Some(map)
+    }
+}

@@ -1,0 +1,311 @@
+//! Two stores and the WAL that they borrow from, on a disk that loses power.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use proptest::prelude::*;
+use storage::fs::{SimFs, SimOp, read_file};
+use storage::wal::{self, GroupId, SyncPolicy, Wal};
+
+use super::*;
+use crate::{Archival, Compression, Erase, FileOptions, MessageStore};
+
+const OPTIONS: FileOptions = FileOptions {
+    segment_size_bytes: 8 << 10,
+    write_size_bytes: 500,
+    borrow_bytes_min: 1000,
+};
+const LARGE: usize = 3000;
+const PUT: u8 = 0;
+const ERASE: u8 = 1;
+
+/// A command is a kind, and a payload or the sequence to erase. A message's sequence is the index of its command.
+struct Server {
+    fs: SimFs,
+    wal: Wal,
+    stores: Vec<FileStore>,
+}
+
+fn payload(group: usize, seq: u64, len: usize) -> Vec<u8> {
+    format!("<{group}:{seq}>")
+        .bytes()
+        .cycle()
+        .take(len)
+        .collect()
+}
+
+fn number(bytes: &[u8]) -> u64 {
+    u64::from_le_bytes(bytes.try_into().unwrap())
+}
+
+impl Server {
+    fn start(fs: &SimFs, sync: SyncPolicy) -> Server {
+        let mut options = wal::Options::new(Arc::new(|| Duration::ZERO));
+        (options.segment_size_bytes, options.sync) = (32 << 10, sync);
+        let wal = Wal::open(Arc::new(fs.clone()), Path::new("/wal"), options).unwrap();
+        assert_eq!(wal.damaged(), []);
+        let mut server = Server {
+            fs: fs.clone(),
+            wal,
+            stores: Vec::new(),
+        };
+        for group in 0..2 {
+            let mut store =
+                FileStore::open(Arc::new(fs.clone()), format!("/{group}"), OPTIONS).unwrap();
+            let (log, sealed) = (
+                server.log(group),
+                store.seal().map_or(0, |seal| number(&seal)),
+            );
+            store.borrow_from(log.clone());
+            server.stores.push(store);
+            // While the other store is not open.
+            server.wal.trim_lent_segments().unwrap();
+            log.purge_to(sealed).unwrap();
+            for index in sealed + 1..log.next_index() {
+                server.apply(
+                    group,
+                    index,
+                    log.read(index..index + 1, 0).unwrap().remove(0),
+                );
+            }
+        }
+        server
+    }
+
+    fn log(&self, group: usize) -> Log {
+        self.wal.log(GroupId(group as u64))
+    }
+
+    fn apply(&mut self, group: usize, index: u64, command: Bytes) {
+        let store = &mut self.stores[group];
+        store.set_command(Some((index, command.clone())));
+        match command[0] {
+            PUT => store.append(index, 0, b"a", b"", &command[1..]).unwrap(),
+            _ => drop(store.remove(number(&command[1..]), Erase::Yes)),
+        }
+        store.set_command(None);
+    }
+
+    fn commit(&mut self, group: usize, kind: u8, body: &[u8]) {
+        let (log, command) = (self.log(group), Bytes::from([&[kind], body].concat()));
+        let index = log.next_index();
+        log.append(index, vec![command.clone()], drop).unwrap();
+        while self.wal.commit_pending() {}
+        self.apply(group, index, command);
+    }
+
+    fn put(&mut self, group: usize, len: usize) {
+        self.commit(
+            group,
+            PUT,
+            &payload(group, self.log(group).next_index(), len),
+        );
+    }
+
+    fn checkpoint(&mut self, group: usize) {
+        let last = self.log(group).next_index() - 1;
+        self.stores[group].checkpoint(&last.to_le_bytes()).unwrap();
+        self.log(group).purge_to(last).unwrap();
+        while self.wal.commit_pending() {}
+        self.wal.trim_lent_segments().unwrap();
+    }
+
+    /// Both stores with 50 large messages, interleaved in the WAL.
+    fn filled() -> Server {
+        let mut server = Server::start(&SimFs::new(1), SyncPolicy::Always);
+        (0..100).for_each(|turn| server.put(turn % 2, LARGE));
+        (0..2).for_each(|group| server.checkpoint(group));
+        server
+    }
+
+    fn has(&self, group: usize, seq: u64) -> bool {
+        matches!(self.stores[group].get(seq), Ok(Some(it)) if it.payload == payload(group, seq, LARGE))
+    }
+
+    fn files(&self, dir: &str, end: &str) -> Vec<PathBuf> {
+        let entries = self
+            .fs
+            .read_dir(Path::new(dir))
+            .unwrap_or_default()
+            .into_iter();
+        entries
+            .filter(|entry| entry.name.ends_with(end))
+            .map(|entry| Path::new(dir).join(entry.name))
+            .collect()
+    }
+
+    fn is_on_disk(&self, group: usize, seq: u64) -> bool {
+        let marker = payload(group, seq, 16);
+        let mut files = ["/0", "/1", "/wal"]
+            .into_iter()
+            .flat_map(|dir| self.files(dir, ""));
+        files.any(|path| {
+            read_file(&self.fs, &path, u64::MAX)
+                .unwrap()
+                .windows(marker.len())
+                .any(|it| it == marker)
+        })
+    }
+}
+
+#[test]
+fn large_payloads_are_written_once() {
+    let server = Server::filled();
+    let written = server.fs.counters().bytes_written as usize;
+    assert!(written < 120 * LARGE, "{written}");
+    assert!((1..=50).all(|seq| server.has(0, seq) && server.has(1, seq)));
+    let last = server
+        .fs
+        .open(&server.files("/wal", ".log")[0], OpenMode::Read);
+    assert_ne!(
+        last.unwrap().len().unwrap(),
+        32 << 10,
+        "earlier releases would reuse it"
+    );
+}
+
+#[test]
+fn no_link_keeps_what_was_erased_or_deleted() {
+    let mut server = Server::filled();
+    server.commit(1, ERASE, &2u64.to_le_bytes());
+    (0..2).for_each(|_| server.checkpoint(1));
+    assert!(!server.is_on_disk(1, 2) && server.has(1, 3));
+
+    server.stores.pop();
+    server.wal.trim_lent_segments().unwrap();
+    assert!(server.is_on_disk(1, 20), "it is only closed");
+    let free = || server.fs.space(Path::new("/")).unwrap().free as usize;
+    server.fs.remove_dir_all(Path::new("/1")).unwrap();
+    let before = free();
+    server.wal.trim_lent_segments().unwrap();
+    assert!(!server.is_on_disk(1, 20) && free() > before + 30 * LARGE);
+    assert!((1..=50).all(|seq| server.has(0, seq)));
+}
+
+#[test]
+fn a_command_that_is_not_the_logged_one_is_copied() {
+    let mut server = Server::start(&SimFs::new(1), SyncPolicy::Always);
+    server
+        .log(0)
+        .append(1, vec![vec![PUT; LARGE + 1].into()], drop)
+        .unwrap();
+    while server.wal.commit_pending() {}
+    server.apply(0, 1, [vec![PUT], payload(0, 1, LARGE)].concat().into());
+    assert!(server.has(0, 1));
+}
+
+#[test]
+fn a_store_that_may_not_borrow_copies_the_payloads_before_it_archives() {
+    let mut server = Server::filled();
+    server.stores[0] = FileStore::open(Arc::new(server.fs.clone()), "/0", OPTIONS).unwrap();
+    let may_upload = |store: &FileStore| store.next_upload(Compression::None, 1, 0).is_some();
+    assert!(!may_upload(&server.stores[0]));
+    crate::tests::repack(&mut server.stores[0], Compression::None);
+    (0..2).for_each(|_| server.checkpoint(0));
+    assert!(may_upload(&server.stores[0]) && server.files("/0", ".wal").is_empty());
+    assert!((1..=50).all(|seq| server.has(0, seq)));
+}
+
+#[test]
+fn a_lost_file_costs_only_its_own_segment() {
+    for end in [".map", ".wal", ".seg", ".idx"] {
+        let mut server = Server::filled();
+        server.checkpoint(0);
+        server.fs.remove_file(&server.files("/0", end)[0]).unwrap();
+        server.fs.kill();
+        let server = Server::start(&server.fs, SyncPolicy::Always);
+        assert_eq!(server.has(0, 1), end == ".idx");
+        assert_eq!(server.stores[0].damaged().contains(&1), end != ".idx");
+        assert!((10..=50).all(|seq| server.has(0, seq)) && (1..=50).all(|seq| server.has(1, seq)));
+    }
+}
+
+/// The commands that a group was given, and how many of them must survive.
+#[derive(Default)]
+struct History {
+    commands: Vec<(u8, Vec<u8>)>,
+    durable: usize,
+}
+
+impl History {
+    fn check(&mut self, server: &Server, group: usize) {
+        let kept = server.log(group).next_index() - 1;
+        assert!(kept as usize >= self.durable);
+        self.commands.truncate(kept as usize);
+        let mut expected = BTreeMap::new();
+        for (seq, (kind, body)) in (1..).zip(&self.commands) {
+            match *kind {
+                PUT => expected.insert(seq, &body[..]),
+                _ => expected.remove(&number(body)),
+            };
+        }
+        for seq in 1..=kept {
+            let found = server.stores[group].get(seq).unwrap().map(|it| it.payload);
+            assert!(
+                found.as_deref() == expected.get(&seq).copied(),
+                "{group}:{seq}"
+            );
+        }
+    }
+
+    fn step(&mut self, server: &mut Server, group: usize, action: u8, size: usize) {
+        let next = self.commands.len() as u64 + 1;
+        let (kind, body) = match action {
+            0..12 => (PUT, payload(group, next, size)),
+            12..14 => (ERASE, (size as u64 % next).to_le_bytes().into()),
+            14 => return server.fs.fail_next(SimOp::Link),
+            _ => {
+                server.checkpoint(group);
+                return self.durable = self.commands.len();
+            }
+        };
+        self.commands.push((kind, body.clone()));
+        server.commit(group, kind, &body);
+    }
+}
+
+struct Stopped;
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(48) })]
+
+    /// Each life ends after a random number of fsyncs, also within its start, a checkpoint or a trim.
+    #[test]
+    fn nothing_durable_is_lost_wherever_the_power_fails(
+        seed in any::<u64>(),
+        lives in prop::collection::vec(
+            (0..150u64, prop::collection::vec((0..2usize, 0..18u8, 0..5000usize), 0..60)),
+            1..6,
+        ),
+    ) {
+        let sync = [SyncPolicy::Always, SyncPolicy::Interval(Duration::from_secs(1))][seed as usize % 2];
+        let (fs, mut histories) = (SimFs::new(seed), [History::default(), History::default()]);
+        for (syncs, steps) in lives.into_iter().chain([(u64::MAX, Vec::new())]) {
+            let left = AtomicU64::new(syncs);
+            fs.during_sync(move |_| {
+                if left.fetch_sub(1, Ordering::Relaxed) == 0 {
+                    resume_unwind(Box::new(Stopped));
+                }
+            });
+            let life = catch_unwind(AssertUnwindSafe(|| {
+                let mut server = Server::start(&fs, sync);
+                (0..2).for_each(|group| histories[group].check(&server, group));
+                for (group, action, size) in steps {
+                    let history = &mut histories[group];
+                    history.step(&mut server, group, action, size);
+                    if sync == SyncPolicy::Always {
+                        history.durable = history.commands.len();
+                    }
+                }
+                (0..2).for_each(|group| histories[group].check(&server, group));
+            }));
+            prop_assert!(life.err().is_none_or(|panic| panic.is::<Stopped>()));
+            match syncs % 4 {
+                0 => fs.kill(),
+                _ => fs.crash(),
+            }
+        }
+    }
+}

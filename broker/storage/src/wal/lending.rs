@@ -1,0 +1,161 @@
+//! Lends the bytes of entries to those who would otherwise write them to disk again.
+//!
+//! A borrower makes a hard link to the segment, so the file system keeps the bytes for as long as anyone has a name for
+//! them, whatever crashes. The log never reuses a lent file, but only deletes its own name. See [`super::claims`] for
+//! the rest of the file.
+
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::claims::Claim;
+use super::record::{self, ALIGN, HEADER_LEN};
+use super::segment::{Release, Segment};
+use super::upkeep::Spare;
+use super::writer::Core;
+use super::{Log, Wal};
+use crate::fs::{File, read_exact_at};
+
+/// The log gives its segments lengths that are multiples of this.
+const BLOCK_BYTES: u64 = 4096;
+
+/// Bytes in a segment, which the log keeps until this is dropped.
+pub struct Loan {
+    core: Arc<Core>,
+    segment: u32,
+    file: Arc<dyn File>,
+    inode: u64,
+    offset: u32,
+}
+
+impl Log {
+    /// Finds `suffix` on disk, if the entry ends with these bytes. `None` also if the entry is encrypted or not written
+    /// yet, or the volume is nearly full: then reclaiming a segment has to free its space at once.
+    pub fn lend(&self, index: u64, suffix: &[u8]) -> Option<Loan> {
+        let mut shared = self.core.shared.lock();
+        let place = shared.groups.get(&self.group)?.place(index)?;
+        let (segment, prefix_len) = (
+            place.segment()?,
+            place.body_len().checked_sub(suffix.len())?,
+        );
+        let file = shared.segments.file(segment)?;
+        let is_unnamed =
+            matches!(shared.spare, Spare::Taken) && shared.segments.file(segment + 1).is_none();
+        if shared.is_encrypted || shared.is_tight() || is_unnamed || shared.check_open().is_err() {
+            return None;
+        }
+        shared.segments.add_entry(segment);
+        drop(shared);
+        let mut start = vec![0; HEADER_LEN + prefix_len];
+        let mut loan = Loan {
+            core: self.core.clone(),
+            segment,
+            file,
+            inode: 0,
+            offset: place.offset() + start.len() as u32,
+        };
+        loan.inode = loan.file.inode().ok()?.number;
+        read_exact_at(&*loan.file, &mut start, place.offset().into()).ok()?;
+        let seed = self.core.store.seed(segment);
+        let mut checksum = crc32fast::Hasher::new_with_initial(seed.checksum(&start[HEADER_LEN..]));
+        checksum.update(suffix);
+        (record::decode(seed, &start)?.body_crc == checksum.finalize()).then_some(loan)
+    }
+
+    /// Registers a link of an earlier run, with all the ranges that are needed of it.
+    pub fn claim(&self, link: &Path, ranges: Vec<Range<u32>>) -> io::Result<Arc<Claim>> {
+        self.core
+            .claims
+            .register(&*self.core.store.fs, link, ranges)
+    }
+}
+
+impl Loan {
+    /// Where the bytes begin in the file.
+    pub fn offset(&self) -> u32 {
+        self.offset
+    }
+
+    /// Whether this link leads to the bytes.
+    pub fn is_in(&self, claim: &Claim) -> bool {
+        self.inode == claim.inode
+    }
+
+    /// Gives the file a name of the borrower's, who has to sync both before relying on them, and to
+    /// [add](Claim::add) each range while it has a loan of it.
+    pub fn link(&self, to: &Path) -> io::Result<Arc<Claim>> {
+        let fs = &*self.core.store.fs;
+        self.mark_as_lent()?;
+        fs.hard_link(&self.core.store.path(self.segment), to)?;
+        let register = || {
+            let claim = self.core.claims.register(fs, to, Vec::new())?;
+            // Some FUSE file systems show each link as a file of its own.
+            match self.is_in(&claim) && self.file.inode()?.links > 1 {
+                true => Ok(claim),
+                false => Err(io::ErrorKind::Unsupported.into()),
+            }
+        };
+        register().inspect_err(|_| drop(fs.remove_file(to)))
+    }
+
+    /// No release reuses a segment of an unusual length, also none that knows nothing of links.
+    fn mark_as_lent(&self) -> io::Result<()> {
+        let len = self.file.len()?;
+        let marked = len + ALIGN as u64;
+        // Changes nothing, but fails where the rest of the file could never be freed.
+        self.file.punch_hole(len..marked)?;
+        match len.is_multiple_of(BLOCK_BYTES) {
+            true => self.file.set_len(marked),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        let mut shared = self.core.shared.lock();
+        shared.segments.release([Release {
+            segment: self.segment,
+            entries: 1,
+            values: 0,
+        }]);
+        self.core.wake_helpers(&shared);
+    }
+}
+
+impl Segment {
+    /// Whether a borrower may need the file, now or after a power failure has brought its link back.
+    pub(super) fn is_lent(&self) -> bool {
+        let is_unmarked = self
+            .file
+            .len()
+            .is_ok_and(|len| len.is_multiple_of(BLOCK_BYTES));
+        !is_unmarked || !self.file.inode().is_ok_and(|inode| inode.links <= 1)
+    }
+}
+
+impl Wal {
+    /// Whether [`Wal::trim_lent_segments`] may have work.
+    pub fn has_untrimmed_segments(&self) -> bool {
+        self.core.claims.has_untrimmed()
+    }
+
+    /// Frees and erases what no borrower needs of the segments that the log has deleted. Blocks meanwhile.
+    pub fn trim_lent_segments(&self) -> io::Result<()> {
+        self.core.claims.trim(&*self.core.store.fs, || {
+            // Under this lock, a segment that the log does not list is deleted durably.
+            let _upkeep = self.core.upkeep.lock();
+            let shared = self.core.shared.lock();
+            shared.check_open().map_err(io::Error::other)?;
+            let files: Vec<_> = shared
+                .segments
+                .0
+                .values()
+                .map(|it| it.file.clone())
+                .collect();
+            drop(shared);
+            files.iter().map(|file| Ok(file.inode()?.number)).collect()
+        })
+    }
+}
