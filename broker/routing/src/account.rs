@@ -3,6 +3,7 @@
 mod index;
 
 use std::{
+    borrow::Cow,
     collections::HashMap,
     sync::{
         Arc, OnceLock,
@@ -13,7 +14,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use budget::{Holding, Share};
 use parking_lot::{Mutex, RwLock};
-use subject::{Generation, MatchCache, Matches, Sublist};
+use subject::{Changes, MatchCache, Matches, Sublist};
 
 use self::index::Index;
 use crate::{
@@ -70,7 +71,8 @@ pub type InterestWatcher = Arc<dyn Fn() + Send + Sync>;
 pub struct Account {
     name: String,
     index: RwLock<Index>,
-    generation: Generation,
+    /// Validates cached matches without the lock on the index.
+    pub(crate) changes: Arc<Changes>,
     name_hash: u32,
     pub(crate) mesh: Arc<Mesh>,
     pub(crate) reply_routes: ReplyRoutes,
@@ -97,6 +99,7 @@ pub struct Account {
     reserved_connections: AtomicUsize,
     /// The memory charged for its connections and subscriptions.
     pub(crate) memory: Holding,
+    match_memory: Arc<Share>,
     /// Its memory share for operations that are still arriving.
     pub inbound: Arc<Share>,
     pub outbound: Arc<Pool>,
@@ -135,7 +138,7 @@ impl Account {
         let index = Index::new(&mesh);
         Arc::new(Account {
             name: name.to_owned(),
-            generation: index.list.generation_handle(),
+            changes: index.changes.clone(),
             index: RwLock::new(index),
             name_hash: name_hash(name),
             mesh,
@@ -155,6 +158,7 @@ impl Account {
             connections: AtomicUsize::new(0),
             reserved_connections: AtomicUsize::new(0),
             memory: memory.sessions.holding(name),
+            match_memory: memory.matches.share(name),
             inbound: memory.inbound.share(name),
             outbound: memory.outbound.of(name),
             rate_limits: Arc::default(),
@@ -257,12 +261,6 @@ impl Account {
         self.memory.release(CONNECTION_BYTES);
     }
 
-    /// Changes whenever the result of a match may have changed.
-    #[inline]
-    pub fn generation(&self) -> u64 {
-        self.generation.current()
-    }
-
     #[inline]
     pub fn link_traffic(&self, kind: LinkKind) -> &LinkTraffic {
         let [routes, leafnodes, gateways] = &self.link_traffic;
@@ -283,7 +281,7 @@ impl Account {
 
     /// Invalidates every match cache of this account.
     pub fn forget_matches(&self) {
-        self.index.write().list.invalidate();
+        self.index.write().changes.record(b">");
     }
 
     /// The number of subscriptions, including those that other servers have announced.
@@ -297,22 +295,39 @@ impl Account {
         (index.inserts, index.removes)
     }
 
-    pub fn match_into(&self, subject: &[u8], out: &mut Matches<Sub>) {
+    /// The subscriptions that match a subject, for callers without a match cache.
+    pub fn matches(&self, subject: &[u8]) -> Matches<Sub> {
         self.uncached_matches.fetch_add(1, Ordering::Relaxed);
-        self.index.read().list.match_into(subject, out);
+        self.index.read().list.matches(subject)
+    }
+
+    /// The same through a cache of this account. If `applies_mappings` and a mapping matches, returns the mapped subject
+    /// instead. That is never cached, and a new mapping invalidates the caches.
+    #[inline]
+    pub(crate) fn cached_matches<'c>(
+        &self,
+        cache: &'c mut MatchCache<Sub>,
+        subject: &[u8],
+        applies_mappings: bool,
+    ) -> Result<Cow<'c, Matches<Sub>>, Vec<u8>> {
+        cache.lookup(&self.changes, subject, || {
+            match applies_mappings.then(|| self.mapped(subject)).flatten() {
+                Some(mapped) => Err(mapped),
+                None => Ok(self.index.read().list.matches(subject)),
+            }
+        })
     }
 
     /// Creates a match cache with up to `slots_max` entries for a publisher in this account.
-    pub fn match_cache(&self, slots_max: usize) -> MatchCache<Sub> {
-        let cache = MatchCache::new(slots_max);
+    pub fn match_cache(&self, slots_max: u16) -> MatchCache<Sub> {
+        let cache = MatchCache::new(slots_max, Holding::new(&self.match_memory));
         self.caches.lock().add(cache.tally().clone());
         cache
     }
 
     pub fn lookups(&self) -> Lookups {
-        let generation = self.generation();
         let (inserts, removes) = self.changes();
-        let of_caches = self.caches.lock().lookups(generation);
+        let of_caches = self.caches.lock().lookups();
         Lookups {
             inserts,
             removes,
@@ -327,11 +342,9 @@ impl Account {
         if !reply_routes::is_recent(self.last_subscribed.load(Ordering::Relaxed), now) {
             return false;
         }
-        let mut matches = Matches::default();
-        self.with_list(|list| list.match_into(reply, &mut matches));
-        let members = matches.queues().iter();
-        let members = members.flat_map(|queue| queue.members.iter().chain(&queue.remote));
-        let mut all = matches.plain().iter().chain(members);
+        let matches = self.index.read().list.matches(reply);
+        let members = matches.queues().flat_map(|queue| queue.all());
+        let mut all = matches.plain().chain(members);
         all.any(|sub| reply_routes::is_recent(sub.since.load(Ordering::Relaxed), now))
     }
 
@@ -350,16 +363,15 @@ impl Account {
 
     /// Whether there is a subscription to exactly this literal subject: in the queue group, or in none.
     pub fn has_subscriber(&self, subject: &[u8], queue: Option<&[u8]>) -> bool {
-        let mut matches = Matches::default();
-        self.index.read().list.match_into(subject, &mut matches);
+        let matches = self.index.read().list.matches(subject);
         let is_meant = |sub: &Sub| sub.subject() == subject;
         let Some(queue) = queue else {
-            return matches.plain().iter().any(is_meant);
+            return matches.plain().any(is_meant);
         };
-        let mut groups = matches.queues().iter();
+        let mut groups = matches.queues();
         groups
-            .find(|group| group.name == queue)
-            .is_some_and(|group| group.members.iter().chain(&group.remote).any(is_meant))
+            .find(|group| group.name() == queue)
+            .is_some_and(|group| group.all().any(is_meant))
     }
 
     pub fn watch(&self, id: WatchId, subject: &[u8], watcher: InterestWatcher) {

@@ -1,7 +1,7 @@
 //! Backpressure from a connection's unsent bytes: consumers wait, publishers are slowed down, and finally the
 //! connection is closed as a slow consumer.
 
-use subject::Matches;
+use subject::Location;
 use wire::CloseReason;
 
 use crate::{
@@ -32,8 +32,7 @@ impl Account {
     /// Whether a sender that can wait should, before it sends more to `subject`.
     pub fn backlog(&self, subject: &[u8]) -> Backlog {
         self.at_recipient(subject, |account, subject| {
-            let (mut matches, mut is_remote) = (Matches::default(), false);
-            account.match_into(subject, &mut matches);
+            let (matches, mut is_remote) = (account.matches(subject), false);
             let mut is_congested = |sub: &Sub| {
                 connection_of(sub).is_some_and(|target| {
                     is_remote |= target.kind != OriginKind::Client;
@@ -43,10 +42,11 @@ impl Account {
                 })
             };
             // One slow member must not stop a queue group, but a route carries the messages of others too.
-            let is_congested = matches.plain().iter().any(&mut is_congested)
-                || matches.queues().iter().any(|queue| {
-                    queue.remote.iter().any(&mut is_congested)
-                        || !queue.members.is_empty() && queue.members.iter().all(&mut is_congested)
+            let is_congested = matches.plain().any(&mut is_congested)
+                || matches.queues().any(|queue| {
+                    queue.remote().any(&mut is_congested)
+                        || queue.count(Location::Local) > 0
+                            && queue.members(Location::Local).all(&mut is_congested)
                 });
             Backlog {
                 is_congested,

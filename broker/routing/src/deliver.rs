@@ -11,7 +11,7 @@ mod hops;
 mod queue;
 mod reply;
 
-use std::{cell::RefCell, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
 use subject::Matches;
 use wire::{Field, encode, route::Queues};
@@ -128,10 +128,6 @@ impl MaybeTrace for Option<&Arc<Trace>> {
     }
 }
 
-thread_local! {
-    static MATCHES: RefCell<Matches<Sub>> = RefCell::default();
-}
-
 /// Delivers to all plain subscriptions and to one member of each queue group of `matches`, as far as the [`policy`]
 /// lets a message from its source reach them. Returns whether any subscriber received it.
 #[inline]
@@ -154,21 +150,23 @@ fn fan_out<F: MaybeTrace>(message: &Message<'_>, matches: &Matches<Sub>, traced:
     let mut delivered = false;
     let mut hops = Hops::new();
     if message.relayed.is_none_or(|relayed| relayed.passes == 0) {
-        for sub in matches.plain() {
-            if let Target::Client(target) = &sub.target {
-                delivered |= to_client(message, sub, target, traced);
-            } else if let Some((remote, _)) = sub.remote() {
-                if policy::rule(message.source(), remote.link.kind).forwards {
-                    hops.extend(Hop::to(message, sub));
+        for list in matches.plain_lists() {
+            for sub in list {
+                if let Target::Client(target) = &sub.target {
+                    delivered |= to_client(message, sub, target, traced);
+                } else if let Some((remote, _)) = sub.remote() {
+                    if policy::rule(message.source(), remote.link.kind).forwards {
+                        hops.extend(Hop::to(message, sub));
+                    }
+                } else {
+                    delivered |= to_local(message, sub, traced);
                 }
-            } else {
-                delivered |= to_local(message, sub, traced);
             }
         }
     }
     for queue in matches.queues() {
-        if message.is_for_queue(&queue.name) {
-            delivered |= queue::to_one(message, queue, &mut hops, traced);
+        if message.is_for_queue(queue.name()) {
+            delivered |= queue::to_one(message, &queue, &mut hops, traced);
         }
     }
     if !hops.is_empty() {
@@ -179,13 +177,7 @@ fn fan_out<F: MaybeTrace>(message: &Message<'_>, matches: &Matches<Sub>, traced:
 
 /// [`deliver`] for publishers without a cache of matches.
 pub(crate) fn deliver_uncached<F: MaybeTrace>(message: &Message<'_>, traced: F) -> bool {
-    // Taken, not borrowed: a handler may publish from inside its delivery.
-    let mut matches = MATCHES.take();
-    message.account.match_into(&message.subject, &mut matches);
-    let delivered = deliver(message, &matches, traced);
-    matches.clear();
-    MATCHES.set(matches);
-    delivered
+    deliver(message, &message.account.matches(&message.subject), traced)
 }
 
 /// Gives the message to one subscription of this server.

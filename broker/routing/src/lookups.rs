@@ -58,15 +58,15 @@ impl Caches {
         self.known.push(cache);
     }
 
-    /// The counters of all caches, and their contents in this generation of the index.
-    pub(crate) fn lookups(&mut self, generation: u64) -> Lookups {
+    /// The counters of all caches, and their contents.
+    pub(crate) fn lookups(&mut self) -> Lookups {
         self.retire();
         let sum = |count: fn(&CacheTally) -> u64| {
             self.known.iter().map(|cache| count(cache)).sum::<u64>()
         };
         let hits = self.past_hits + sum(CacheTally::hits);
         let misses = self.past_misses + sum(CacheTally::misses);
-        let cached = self.known.iter().map(|cache| cache.cached(generation));
+        let cached = self.known.iter().map(|cache| cache.cached());
         Lookups {
             matches: hits + misses,
             hits,

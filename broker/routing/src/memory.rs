@@ -11,11 +11,15 @@ pub(crate) const CONNECTION_BYTES: u64 = 2048;
 /// A subscription and its entry in the index, and each level of the index that it may add.
 const SUBSCRIPTION_BYTES: usize = 256;
 const WILDCARD_TOKEN_BYTES: usize = 128;
+/// The ratio of the budgets for sessions and for match caches.
+const SESSION_BYTES_PER_MATCH_BYTE: u64 = 8;
 
 #[derive(Clone)]
 pub struct Memory {
     /// Connections and subscriptions.
     pub sessions: Arc<Budget>,
+    /// The match caches of publishers. They have a budget of their own, so that they displace no connection.
+    pub matches: Arc<Budget>,
     /// Operations that are still arriving, or wait to be processed.
     pub inbound: Arc<Budget>,
     /// Bytes that have not been sent yet.
@@ -26,6 +30,7 @@ impl Memory {
     pub fn new(session_bytes: u64, inbound_bytes: u64, outbound_bytes: u64) -> Memory {
         Memory {
             sessions: Budget::new(session_bytes),
+            matches: Budget::new(session_bytes / SESSION_BYTES_PER_MATCH_BYTE),
             inbound: Budget::new(inbound_bytes),
             outbound: Pools::new(outbound_bytes),
         }

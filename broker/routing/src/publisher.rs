@@ -1,6 +1,11 @@
 //! Messages that code of this process publishes.
 
-use std::{cell::RefCell, mem, sync::Arc};
+use std::{
+    cell::RefCell,
+    collections::VecDeque,
+    mem,
+    sync::{Arc, atomic::Ordering},
+};
 
 use subject::Matches;
 use wire::{Escaped, Field};
@@ -16,9 +21,11 @@ use crate::{
 
 /// The reused body buffer is shrunk to this size.
 const BODY_KEEP_BYTES: usize = 64 * 1024;
+/// The messages whose subjects are looked up under one acquisition of the account's lock.
+const LOOKAHEAD: usize = 64;
 
 thread_local! {
-    static BUFFERS: RefCell<Buffers> = RefCell::default();
+    static BODY: RefCell<Vec<u8>> = RefCell::default();
 }
 
 /// Publishes a sequence of messages. Consecutive messages on one subject share a lookup, unless the interest changes
@@ -26,16 +33,15 @@ thread_local! {
 pub struct Publisher<'a> {
     principal: Principal<'a>,
     account: &'a Arc<Account>,
-    buffers: Buffers,
-    /// The latest subject, and the generation of the account's subscriptions in which it was looked up.
-    matched: Option<(u64, &'a [u8])>,
-}
-
-#[derive(Default)]
-struct Buffers {
-    matches: Matches<Sub>,
     /// Header block and payload of one message.
     body: Vec<u8>,
+    latest: Option<Lookup<'a>>,
+}
+
+struct Lookup<'a> {
+    subject: &'a [u8],
+    generation: u64,
+    matches: Matches<Sub>,
 }
 
 impl<'a> Publisher<'a> {
@@ -53,9 +59,54 @@ impl<'a> Publisher<'a> {
             principal,
             account,
             // Taken, not borrowed: a handler may publish from inside its delivery.
-            buffers: BUFFERS.take(),
-            matched: None,
+            body: BODY.take(),
+            latest: None,
         }
+    }
+
+    /// Publishes the messages as one batch. Returns the positions of those without interest.
+    pub fn publish_all<M>(
+        &mut self,
+        messages: &'a [M],
+        convert: impl Fn(&'a M) -> Publish<'a>,
+    ) -> Vec<usize> {
+        let (mut missed, mut ahead) = (Vec::new(), VecDeque::new());
+        batch::run(|| {
+            for (position, message) in messages.iter().enumerate() {
+                if position % LOOKAHEAD == 0 && messages.len() > 1 {
+                    let next = messages[position..].iter().take(LOOKAHEAD);
+                    self.look_up(next.map(|it| convert(it).subject), &mut ahead);
+                }
+                let publish = convert(message);
+                if let Some(next) = ahead.pop_front_if(|it| it.subject == publish.subject) {
+                    self.latest = Some(next);
+                }
+                if !self.publish(&publish) {
+                    missed.push(position);
+                }
+            }
+        });
+        missed
+    }
+
+    /// Fills an empty queue with one lookup for each run of equal subjects.
+    fn look_up(&self, subjects: impl Iterator<Item = &'a [u8]>, found: &mut VecDeque<Lookup<'a>>) {
+        let generation = self.account.changes.generation();
+        self.account.with_list(|list| {
+            for subject in subjects {
+                if found.back().is_none_or(|last| last.subject != subject) {
+                    let matches = list.matches(subject);
+                    found.push_back(Lookup {
+                        subject,
+                        generation,
+                        matches,
+                    });
+                }
+            }
+        });
+        self.account
+            .uncached_matches
+            .fetch_add(found.len() as u64, Ordering::Relaxed);
     }
 
     /// Returns whether there was interest, here or on another server. A subject with whitespace never has any.
@@ -72,13 +123,17 @@ impl<'a> Publisher<'a> {
         if authorize(self.principal, envelope).is_err() {
             return false;
         }
-        let Buffers { matches, body } = &mut self.buffers;
-        let wanted = Some((self.account.generation(), publish.subject));
-        if self.matched != wanted {
-            matches.clear();
-            self.account.match_into(publish.subject, matches);
-            self.matched = wanted;
-        }
+        let (changes, body) = (&self.account.changes, &mut self.body);
+        let generation = changes.generation();
+        self.latest.take_if(|it| {
+            it.subject != publish.subject
+                || it.generation != generation && changes.affect(it.subject, it.generation)
+        });
+        let Lookup { matches, .. } = self.latest.get_or_insert_with(|| Lookup {
+            subject: publish.subject,
+            generation,
+            matches: self.account.matches(publish.subject),
+        });
         let body = match publish.headers {
             b"" => publish.payload,
             headers => {
@@ -105,10 +160,8 @@ impl<'a> Publisher<'a> {
 
 impl Drop for Publisher<'_> {
     fn drop(&mut self) {
-        let mut buffers = mem::take(&mut self.buffers);
-        buffers.matches.clear();
-        buffers.body.clear();
-        buffers.body.shrink_to(BODY_KEEP_BYTES);
-        BUFFERS.set(buffers);
+        self.body.clear();
+        self.body.shrink_to(BODY_KEEP_BYTES);
+        BODY.set(mem::take(&mut self.body));
     }
 }

@@ -102,7 +102,7 @@ impl Router {
     }
 
     /// Creates a match cache for a publisher, with up to `slots_max` entries, or none if caching is disabled.
-    pub fn match_cache(&self, account: &Account, slots_max: usize) -> MatchCache<Sub> {
+    pub fn match_cache(&self, account: &Account, slots_max: u16) -> MatchCache<Sub> {
         account.match_cache(match self.no_match_cache {
             true => 0,
             false => slots_max,

@@ -1,6 +1,7 @@
 //! One entry of an account's interest index, and where its messages go.
 
 use std::{
+    hash::{Hash, Hasher},
     ops::Deref,
     sync::{
         Arc,
@@ -37,6 +38,12 @@ impl Deref for Sub {
 impl PartialEq for Sub {
     fn eq(&self, other: &Sub) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Hash for Sub {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.address().hash(state);
     }
 }
 

@@ -105,16 +105,7 @@ impl Bus for HubBus {
 
     fn deliver(&self, account: &str, messages: &[Outgoing]) -> Vec<usize> {
         let account = self.account(account);
-        let mut missed = Vec::new();
-        let mut publisher = Publisher::new(&account);
-        self.hub.router.batch(|| {
-            for (position, message) in messages.iter().enumerate() {
-                if !publisher.publish(&publish(message)) {
-                    missed.push(position);
-                }
-            }
-        });
-        missed
+        Publisher::new(&account).publish_all(messages, publish)
     }
 
     fn has_interest(&self, account: &str, subject: &str) -> bool {

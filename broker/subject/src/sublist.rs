@@ -5,39 +5,22 @@
 //! through it stays short.
 
 mod interest;
+mod list;
 mod literals;
 mod matches;
 #[cfg(test)]
 mod tests;
 mod wildcards;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::hash::Hash;
 
 use ahash::RandomState;
 
 use crate::is_literal;
-use interest::Place;
+pub use interest::Location;
 use literals::Literals;
 pub use matches::{Matches, QueueMatch};
 use wildcards::Wildcards;
-
-/// Counts the changes of a [`Sublist`]. It can be read without holding the list's lock, so that a
-/// cached answer is checked without touching the list.
-#[derive(Clone, Debug, Default)]
-pub struct Generation(Arc<AtomicU64>);
-
-impl Generation {
-    /// The number of changes so far.
-    #[inline]
-    pub fn current(&self) -> u64 {
-        self.0.load(Ordering::Acquire)
-    }
-
-    fn bump(&self) {
-        self.0.fetch_add(1, Ordering::Release);
-    }
-}
 
 /// The interest index of one account.
 ///
@@ -49,7 +32,6 @@ pub struct Sublist<T> {
     /// Keyed per list, so that nobody can choose subjects that collide.
     hasher: RandomState,
     count: usize,
-    generation: Generation,
 }
 
 impl<T> Default for Sublist<T> {
@@ -59,12 +41,11 @@ impl<T> Default for Sublist<T> {
             wildcards: Wildcards::default(),
             hasher: RandomState::new(),
             count: 0,
-            generation: Generation::default(),
         }
     }
 }
 
-impl<T: Clone + PartialEq> Sublist<T> {
+impl<T: Clone + PartialEq + Hash> Sublist<T> {
     pub fn new() -> Sublist<T> {
         Sublist::default()
     }
@@ -74,24 +55,18 @@ impl<T: Clone + PartialEq> Sublist<T> {
     /// The subject should be valid, see [`crate::is_valid_subscribe`]; others match what
     /// [`crate::matches`] says.
     pub fn insert(&mut self, subject: &[u8], queue: Option<&[u8]>, value: T) {
-        self.insert_at(subject, queue.map_or(Place::Nowhere, Place::Member), value);
+        self.insert_at(subject, queue.map(|name| (name, Location::Local)), value);
     }
 
-    /// Adds a subscription that stands for members of a queue group elsewhere, however many. Matches name it apart from
-    /// the others.
-    pub fn insert_remote(&mut self, subject: &[u8], queue: &[u8], value: T) {
-        self.insert_at(subject, Place::Remote(queue), value);
-    }
-
-    fn insert_at(&mut self, subject: &[u8], place: Place<'_>, value: T) {
+    /// [`Sublist::insert`], with the location of a queue group's member.
+    pub fn insert_at(&mut self, subject: &[u8], queue: Option<(&[u8], Location)>, value: T) {
         let interest = if is_literal(subject) {
             self.literals.get_or_insert(&self.hasher, subject)
         } else {
             self.wildcards.get_or_insert(&self.hasher, subject)
         };
-        interest.add(place, value);
+        interest.add(queue, value);
         self.count += 1;
-        self.generation.bump();
     }
 
     /// Removes one subscription equal to `value`. Returns whether there was one.
@@ -103,25 +78,22 @@ impl<T: Clone + PartialEq> Sublist<T> {
         };
         if removed {
             self.count -= 1;
-            self.generation.bump();
         }
         removed
     }
 
-    /// Replaces the content of `out` with everyone interested in the literal `subject`.
+    /// Everyone interested in the literal `subject`.
     #[inline]
-    pub fn match_into(&self, subject: &[u8], out: &mut Matches<T>) {
-        out.clear();
+    pub fn matches(&self, subject: &[u8]) -> Matches<T> {
+        let mut matches = Matches::default();
         if let Some(interest) = self.literals.get(&self.hasher, subject) {
-            out.add(interest);
-        }
-        if has_empty_token(subject) {
-            return;
+            matches.add(interest);
         }
         self.wildcards.visit(&self.hasher, subject, |interest| {
-            out.add(interest);
+            matches.add(interest);
             true
         });
+        matches
     }
 
     /// Whether anybody is interested in the literal `subject`.
@@ -129,9 +101,6 @@ impl<T: Clone + PartialEq> Sublist<T> {
     pub fn has_interest(&self, subject: &[u8]) -> bool {
         if self.literals.get(&self.hasher, subject).is_some() {
             return true;
-        }
-        if has_empty_token(subject) {
-            return false;
         }
         let mut found = false;
         self.wildcards.visit(&self.hasher, subject, |_| {
@@ -164,27 +133,6 @@ impl<T: Clone + PartialEq> Sublist<T> {
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
-
-    /// Makes cached answers invalid although the list has not changed: what is done with them has.
-    pub fn invalidate(&mut self) {
-        self.generation.bump();
-    }
-
-    /// The number of changes so far.
-    #[inline]
-    pub fn generation(&self) -> u64 {
-        self.generation.current()
-    }
-
-    /// A handle that reads [`Sublist::generation`] without the list.
-    pub fn generation_handle(&self) -> Generation {
-        self.generation.clone()
-    }
-}
-
-/// Wildcards stand for tokens that say something.
-fn has_empty_token(subject: &[u8]) -> bool {
-    crate::tokens(subject).any(<[u8]>::is_empty)
 }
 
 /// Hash tables here store half a hash beside each index: growing a table then needs no key, and

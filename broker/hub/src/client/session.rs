@@ -17,7 +17,6 @@ use routing::{
     subscription::{NewSub, Sub, Target},
     trace,
 };
-use subject::Matches;
 use wire::{
     CloseReason, ConnectOptions, Error, Field,
     client::{Op, Parsed, Publish},
@@ -450,9 +449,8 @@ fn send_no_responders(connection: &Arc<Connection>, message: &Message<'_>) {
     let header = Builder::with_status(503, "")
         .add("Nats-Subject", &*message.subject)
         .build();
-    let mut matches = Matches::default();
-    message.account.match_into(&reply, &mut matches);
-    let own = matches.plain().iter().find(|sub| match &sub.target {
+    let matches = message.account.matches(&reply);
+    let own = matches.plain().find(|sub| match &sub.target {
         Target::Client(target) => Arc::ptr_eq(target, connection),
         _ => false,
     });

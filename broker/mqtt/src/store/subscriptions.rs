@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ahash::AHashMap;
-use subject::{Matches, Sublist};
+use subject::Sublist;
 
 use super::state::{Alteration, SessionKey};
 use super::{SUBSCRIPTION_BYTES, Store};
@@ -31,7 +31,6 @@ pub(super) struct Subscriptions {
     groups: AHashMap<u64, Group>,
     last_id: u64,
     index: Sublist<u64>,
-    matches: Matches<u64>,
     interest: Vec<(Arc<Filter>, bool)>,
 }
 
@@ -74,9 +73,7 @@ impl Subscriptions {
     }
 
     pub fn for_each_match(&mut self, subject: &[u8], mut visit: impl FnMut(&mut Group)) {
-        self.matches.clear();
-        self.index.match_into(subject, &mut self.matches);
-        for id in self.matches.plain() {
+        for id in self.index.matches(subject).plain() {
             if let Some(group) = self.groups.get_mut(id)
                 && !group.filter.hides(subject)
             {

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use subject::Sublist;
+use subject::{Changes, Location, Sublist};
 
 use super::Account;
 use crate::{
@@ -21,6 +21,7 @@ use crate::{
 
 pub(super) struct Index {
     pub list: Sublist<Sub>,
+    pub changes: Arc<Changes>,
     /// By subject and queue.
     counts: BTreeMap<Box<[u8]>, Counts>,
     counted: Counted,
@@ -73,6 +74,7 @@ impl Index {
     pub fn new(mesh: &Mesh) -> Index {
         Index {
             list: Sublist::new(),
+            changes: Arc::default(),
             counts: BTreeMap::new(),
             counted: match (mesh.has_gateways(), mesh.is_clustered) {
                 (true, _) => Counted::All,
@@ -86,17 +88,20 @@ impl Index {
     }
 
     fn insert(&mut self, sub: &Sub) {
-        match sub.queue() {
-            Some(queue) if sub.remote().is_some() => {
-                self.list.insert_remote(sub.subject(), queue, sub.clone());
-            }
-            queue => self.list.insert(sub.subject(), queue, sub.clone()),
-        }
+        let location = match sub.remote() {
+            None => Location::Local,
+            Some((remote, _)) if remote.site.is_some() => Location::Leafnode,
+            Some(_) => Location::Mesh,
+        };
+        let queue = sub.queue().map(|name| (name, location));
+        self.list.insert_at(sub.subject(), queue, sub.clone());
+        self.changes.record(sub.subject());
         self.inserts += 1;
     }
 
     fn remove(&mut self, sub: &Sub) -> bool {
         let was_there = self.list.remove(sub.subject(), sub.queue(), sub);
+        self.changes.record(sub.subject());
         self.removes += u64::from(was_there);
         was_there
     }

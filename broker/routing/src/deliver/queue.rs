@@ -6,7 +6,7 @@
 
 use std::{cell::RefCell, sync::atomic::Ordering};
 
-use subject::QueueMatch;
+use subject::{Location, QueueMatch, work};
 
 use super::{
     MaybeTrace, Message, PASSES_MAX,
@@ -19,6 +19,9 @@ use crate::{
     subscription::Sub,
 };
 
+/// Leafnodes that are drawn for one message before all of them are checked for eligibility.
+const DRAWS_MAX: usize = 16;
+
 thread_local! {
     static RANDOM: RefCell<u64> = const { RefCell::new(0) };
 }
@@ -27,16 +30,16 @@ thread_local! {
 /// one.
 pub(super) fn to_one<'a, F: MaybeTrace>(
     message: &Message<'_>,
-    queue: &'a QueueMatch<Sub>,
+    queue: &QueueMatch<'a, Sub>,
     hops: &mut Hops<'a>,
     traced: F,
 ) -> bool {
-    if queue.remote.is_empty() {
+    if queue.count(Location::Mesh) + queue.count(Location::Leafnode) == 0 {
         return to_local_member(message, queue, traced);
     }
-    let here = queue.members.len() as u64;
+    let here = queue.count(Location::Local) as u64;
     let elsewhere = weight(message, queue, Tier::Cluster);
-    let candidates = match &queue.name[..] {
+    let candidates = match queue.name() {
         // Members of the system queue group are interchangeable, and a local one is the fastest.
         SYSTEM_QUEUE if here > 0 => here,
         _ => here + elsewhere,
@@ -59,19 +62,32 @@ pub(super) fn to_one<'a, F: MaybeTrace>(
 /// Tries the local members, from a random start, until one accepts the message.
 fn to_local_member<F: MaybeTrace>(
     message: &Message<'_>,
-    queue: &QueueMatch<Sub>,
+    queue: &QueueMatch<'_, Sub>,
     traced: F,
 ) -> bool {
-    let members = &queue.members;
-    if members.is_empty() {
+    let count = queue.count(Location::Local);
+    if count == 0 {
         return false;
     }
-    let start = random_below(members.len() as u64) as usize;
-    let mut others = members[start + 1..].iter().chain(&members[..start]);
-    to_local(message, &members[start], traced) || others.any(|sub| to_local(message, sub, traced))
+    let accepts = |at| {
+        queue
+            .get(Location::Local, at)
+            .is_some_and(|sub| to_local(message, sub, traced))
+    };
+    let start = random_below(count as u64) as usize;
+    accepts(start) || (start + 1..count).chain(0..start).any(accepts)
 }
 
-fn outside_cluster<'a>(message: &Message<'_>, queue: &'a QueueMatch<Sub>) -> Option<Hop<'a>> {
+/// Draws from all leafnodes until one is eligible. That gives the distribution of [`by_weight`] without visiting each.
+fn draw_leafnode<'a>(message: &Message<'_>, queue: &QueueMatch<'a, Sub>) -> Option<Hop<'a>> {
+    (0..queue.count(Location::Leafnode).min(DRAWS_MAX)).find_map(|_| {
+        let sub = queue.by_weight(Location::Leafnode, |sub| sub.weight.into(), random_below)?;
+        hop_in(Tier::Leafnode, message, sub)
+            .filter(|hop| queue.name() != SYSTEM_QUEUE || is_responsive(hop))
+    })
+}
+
+fn outside_cluster<'a>(message: &Message<'_>, queue: &QueueMatch<'a, Sub>) -> Option<Hop<'a>> {
     let any_of = |tier| by_weight(message, queue, tier, weight(message, queue, tier));
     let nearest_gateway = || {
         let gateways = candidates(message, queue, Tier::Gateway).map(|(hop, _)| hop);
@@ -87,14 +103,15 @@ fn outside_cluster<'a>(message: &Message<'_>, queue: &'a QueueMatch<Sub>) -> Opt
     let may_pass_on = message
         .relayed
         .is_some_and(|relayed| relayed.passes < PASSES_MAX);
-    any_of(Tier::Leafnode)
+    draw_leafnode(message, queue)
+        .or_else(|| any_of(Tier::Leafnode))
         .or_else(nearest_gateway)
         .or_else(|| may_pass_on.then(|| any_of(Tier::Fallback)).flatten())
 }
 
 fn by_weight<'a>(
     message: &Message<'_>,
-    queue: &'a QueueMatch<Sub>,
+    queue: &QueueMatch<'a, Sub>,
     tier: Tier,
     total: u64,
 ) -> Option<Hop<'a>> {
@@ -111,7 +128,7 @@ fn by_weight<'a>(
     None
 }
 
-fn weight(message: &Message<'_>, queue: &QueueMatch<Sub>, tier: Tier) -> u64 {
+fn weight(message: &Message<'_>, queue: &QueueMatch<'_, Sub>, tier: Tier) -> u64 {
     candidates(message, queue, tier)
         .map(|(_, weight)| weight)
         .sum()
@@ -120,25 +137,35 @@ fn weight(message: &Message<'_>, queue: &QueueMatch<Sub>, tier: Tier) -> u64 {
 /// The links of one tier that the message can be sent on, with the number of members behind each.
 fn candidates<'a>(
     message: &Message<'_>,
-    queue: &'a QueueMatch<Sub>,
+    queue: &QueueMatch<'a, Sub>,
     tier: Tier,
 ) -> impl Iterator<Item = (Hop<'a>, u64)> {
-    let source = message.source();
-    let all = queue.remote.iter().filter_map(move |sub| {
-        let (remote, _) = sub.remote()?;
-        let own_tier = match policy::rule(source, remote.link.kind).queues {
-            Tier::Cluster if remote.site.is_some() => Tier::Leafnode,
-            tier => tier,
-        };
-        let hop = (own_tier == tier).then(|| Hop::to(message, sub))??;
-        Some((hop, u64::from(sub.weight)))
-    });
-    // A leader that hangs stays a member until its route times out, long after another has been elected.
-    let answers =
-        |(hop, _): &(Hop<'_>, u64)| !hop.link.connection.is_unresponsive.load(Ordering::Relaxed);
+    let leafnodes =
+        matches!(tier, Tier::Leafnode | Tier::Fallback).then(|| queue.members(Location::Leafnode));
+    let members = queue
+        .members(Location::Mesh)
+        .chain(leafnodes.into_iter().flatten());
+    let all =
+        members.filter_map(move |sub| Some((hop_in(tier, message, sub)?, u64::from(sub.weight))));
     let is_selective =
-        queue.name[..] == *SYSTEM_QUEUE && all.clone().any(|server| answers(&server));
-    all.filter(move |server| !is_selective || answers(server))
+        queue.name() == SYSTEM_QUEUE && all.clone().any(|(hop, _)| is_responsive(&hop));
+    all.filter(move |(hop, _)| !is_selective || is_responsive(hop))
+}
+
+/// The hop to a remote member, if it is in this tier and may receive the message.
+fn hop_in<'a>(tier: Tier, message: &Message<'_>, sub: &'a Sub) -> Option<Hop<'a>> {
+    work::add(1);
+    let (remote, _) = sub.remote()?;
+    let own_tier = match policy::rule(message.source(), remote.link.kind).queues {
+        Tier::Cluster if remote.site.is_some() => Tier::Leafnode,
+        tier => tier,
+    };
+    (own_tier == tier).then(|| Hop::to(message, sub))?
+}
+
+/// A leader that hangs stays a member until its route times out, long after another has been elected.
+fn is_responsive(hop: &Hop<'_>) -> bool {
+    !hop.link.connection.is_unresponsive.load(Ordering::Relaxed)
 }
 
 /// A number below `bound`, which is not 0. Spreads load; not for secrets.

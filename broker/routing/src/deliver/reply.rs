@@ -25,7 +25,7 @@ pub(super) fn needs_redirect(
         sub.remote()
             .is_some_and(|(remote, _)| remote.link.kind == LinkKind::Hub)
     };
-    !(message.account.mesh.is_own(prefix) && matches.plain().iter().any(is_behind_hub))
+    !(message.account.mesh.is_own(prefix) && matches.plain().any(is_behind_hub))
 }
 
 /// Sends a reply that was published here to the server that its request named.
@@ -83,14 +83,12 @@ pub(crate) fn to_requester(message: &Message<'_>) -> bool {
 }
 
 fn to_subscribers(message: &Message<'_>, only_hubs: bool) -> bool {
-    let mut matches = Matches::default();
-    message.account.match_into(&message.subject, &mut matches);
+    let matches = message.account.matches(&message.subject);
     if !only_hubs {
         return fan_out(message, &matches, NoTrace);
     }
     let hops = matches
         .plain()
-        .iter()
         .filter(|sub| sub.subject().starts_with(reserved::GATEWAY_REPLY));
     let mut hops: Vec<Hop<'_>> = hops.filter_map(|sub| Hop::to(message, sub)).collect();
     hops.retain(|hop| hop.link.kind == LinkKind::Hub);

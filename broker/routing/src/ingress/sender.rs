@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use identity::{Login, Permissions};
-use subject::{MatchCache, Matches};
+use subject::MatchCache;
 use wire::{Field, client::Publish};
 
 use super::{Envelope, Principal, Refusal, Throttle, authorize};
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The size of one publisher's match cache.
-const MATCHES_CACHED: usize = 256;
+const MATCHES_CACHED: u16 = 256;
 
 pub struct Sender {
     account: Arc<Account>,
@@ -117,31 +117,17 @@ impl Sender {
             deliver_mapped(&message, mapped, traced, unanswered);
             return Ok(());
         }
-        let matches = match self.cache.get(account.generation(), &publish.subject) {
-            Some(matches) => matches,
-            None => {
-                // Mappings and matches are read together: a mapping that is set later invalidates the cached match.
-                // Mapped subjects are never cached.
-                let found = account.with_list(|list| match account.mapped(&publish.subject) {
-                    Some(mapped) => Err(mapped),
-                    None => Ok(self.cache.fill(list, &publish.subject)),
-                });
-                match found {
-                    Ok(matches) => matches,
-                    Err(mapped) => {
-                        // A mapping may have been added since the permissions were checked.
-                        let subject = match is_restricted {
-                            true => publish.subject.as_bytes(),
-                            false => &mapped,
-                        };
-                        deliver_mapped(&message, subject, traced, unanswered);
-                        return Ok(());
-                    }
+        match &account.cached_matches(&mut self.cache, &publish.subject, true) {
+            Ok(matches) => {
+                if !deliver::deliver(&message, matches, traced) {
+                    unanswered(&message);
                 }
             }
-        };
-        if !deliver::deliver(&message, matches, traced) {
-            unanswered(&message);
+            // The mapping was added after the permissions were checked.
+            Err(_) if is_restricted => {
+                deliver_mapped(&message, &publish.subject, traced, unanswered)
+            }
+            Err(mapped) => deliver_mapped(&message, mapped, traced, unanswered),
         }
         Ok(())
     }
@@ -158,15 +144,9 @@ impl Sender {
         if authorize(Principal::Deferred, envelope).is_err() {
             return false;
         }
-        let matches = match self.cache.get(account.generation(), subject) {
-            Some(matches) => matches,
-            None => account.with_list(|list| self.cache.fill(list, subject)),
-        };
-        deliver::deliver(
-            &message(account, &self.connection, publish),
-            matches,
-            NoTrace,
-        )
+        let message = message(account, &self.connection, publish);
+        let matches = account.cached_matches(&mut self.cache, subject, false);
+        matches.is_ok_and(|matches| deliver::deliver(&message, &matches, NoTrace))
     }
 }
 
@@ -199,8 +179,7 @@ fn deliver_direct<F: MaybeTrace>(
     traced: F,
     unanswered: impl FnOnce(&Message<'_>),
 ) {
-    let mut matches = Matches::default();
-    message.account.match_into(&message.subject, &mut matches);
+    let mut matches = message.account.matches(&message.subject);
     matches.retain_plain(|sub: &Sub| !matches!(sub.target, Target::Service(_)));
     if !deliver::deliver(message, &matches, traced) {
         unanswered(message);

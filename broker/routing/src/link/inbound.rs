@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The size of the match cache per link and account.
-const MATCHES_CACHED: usize = 1024;
+const MATCHES_CACHED: u16 = 1024;
 
 /// Receives the messages of one link in one account.
 pub struct Inbound {
@@ -128,25 +128,10 @@ impl Inbound {
         };
         if ReplyPrefix::split(&received.subject).is_some_and(is_for_mesh) {
             deliver::to_requester(&message);
-        } else if let Some(matches) = cache.get(account.generation(), &message.subject) {
-            deliver_traced(router, link, &message, matches, None);
         } else {
-            // As for clients, mappings and matches are read together, and mapped subjects are never cached.
-            let found = account.with_list(|list| {
-                let mapped = link
-                    .kind
-                    .is_ingress()
-                    .then(|| account.mapped(&message.subject));
-                match mapped.flatten() {
-                    Some(mapped) => Err(mapped),
-                    None => Ok(cache.fill(list, &message.subject)),
-                }
-            });
-            match found {
+            match &account.cached_matches(cache, &message.subject, link.kind.is_ingress()) {
                 Ok(matches) => deliver_traced(router, link, &message, matches, None),
-                Err(mapped) if is_chosen => {
-                    deliver_mapped(router, link, &message, relayed, &mapped)
-                }
+                Err(mapped) if is_chosen => deliver_mapped(router, link, &message, relayed, mapped),
                 Err(_) => {}
             }
         }
@@ -202,8 +187,7 @@ fn deliver_mapped(
         // The sender chose its queue groups for another subject.
         relayed.queues = None;
     }
-    let mut matches = Matches::default();
-    message.account.match_into(&subject, &mut matches);
+    let matches = message.account.matches(&subject);
     let message = Message {
         relayed: Some(&relayed),
         ..*message

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use consensus::NodeId;
 use engine::bus::Handler;
-use subject::{Matches, Sublist};
+use subject::Sublist;
 use tokio::time::Instant;
 
 pub struct Subscription {
@@ -54,9 +54,7 @@ impl Subscriptions {
         account: &str,
         subject: &[u8],
     ) -> impl Iterator<Item = (u64, &Subscription)> {
-        let mut found = Matches::default();
-        self.index.match_into(subject, &mut found);
-        let mut ids = found.plain().to_vec();
+        let mut ids = Vec::from_iter(self.index.matches(subject).plain().copied());
         ids.sort_unstable();
         let all = ids.into_iter().map(|id| (id, &self.all[&id]));
         all.filter(move |(_, one)| one.account == account)

@@ -1,120 +1,144 @@
 //! The subscriptions of one exact subject or filter.
 
-use smallvec::SmallVec;
+use std::hash::Hash;
+use std::sync::Arc;
 
-/// The subscriptions of one exact subject or filter. Sized for the usual case: one subscription,
-/// no queue group.
-#[derive(Debug)]
-pub(super) struct Interest<T> {
-    pub(super) plain: SmallVec<[T; 1]>,
-    groups: Option<Box<Groups<T>>>,
-}
+use super::list::List;
 
-#[derive(Debug)]
-struct Groups<T>(Vec<Group<T>>);
-
-/// A queue group.
-#[derive(Debug)]
-pub(super) struct Group<T> {
-    pub(super) name: Box<[u8]>,
-    pub(super) members: SmallVec<[T; 1]>,
-    /// Those that stand for members elsewhere.
-    pub(super) remote: SmallVec<[T; 1]>,
-}
-
-/// The group that a subscription belongs to, and how.
+/// Where a member of a queue group is. Matches list each location apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place<'a> {
-    Nowhere,
-    Member(&'a [u8]),
-    Remote(&'a [u8]),
+pub enum Location {
+    Local,
+    /// It stands for the members of another server of the cluster, or of another cluster.
+    Mesh,
+    /// It stands for the members behind a leafnode link. There may be thousands of those.
+    Leafnode,
 }
 
-impl<T> Default for Interest<T> {
-    fn default() -> Interest<T> {
-        Interest {
-            plain: SmallVec::new(),
-            groups: None,
-        }
-    }
+#[derive(Debug, Default)]
+pub(super) enum Interest<T> {
+    #[default]
+    Empty,
+    /// The usual case: one subscription, in no queue group.
+    One(T),
+    /// Shared with matches, and copied on write while one of them holds it.
+    Many(Arc<Subscribers<T>>),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Subscribers<T> {
+    pub plain: List<T>,
+    /// Sorted by name.
+    pub groups: Vec<Group<T>>,
+    /// The subscriptions in both.
+    pub len: usize,
+}
+
+/// The members of a queue group that use one filter.
+#[derive(Clone, Debug)]
+pub(super) struct Group<T> {
+    pub name: Box<[u8]>,
+    /// By [`Location`].
+    pub members: [List<T>; 3],
 }
 
 impl<T> Interest<T> {
-    pub(super) fn is_empty(&self) -> bool {
-        self.plain.is_empty() && self.groups.is_none()
+    pub fn is_empty(&self) -> bool {
+        matches!(self, Interest::Empty)
     }
 
-    pub(super) fn groups(&self) -> &[Group<T>] {
-        self.groups.as_deref().map_or(&[], |groups| &groups.0)
-    }
-
-    pub(super) fn for_each(&self, mut visit: impl FnMut(Option<&[u8]>, &T)) {
-        for value in &self.plain {
-            visit(None, value);
-        }
-        for group in self.groups() {
-            for value in group.members.iter().chain(&group.remote) {
-                visit(Some(&group.name), value);
+    pub fn for_each(&self, mut visit: impl FnMut(Option<&[u8]>, &T)) {
+        match self {
+            Interest::Empty => {}
+            Interest::One(value) => visit(None, value),
+            Interest::Many(all) => {
+                all.plain.iter().for_each(|value| visit(None, value));
+                for group in &all.groups {
+                    let members = group.members.iter().flat_map(|list| list.iter());
+                    members.for_each(|value| visit(Some(&group.name), value));
+                }
             }
         }
     }
 }
 
-impl<T: PartialEq> Interest<T> {
-    pub(super) fn add(&mut self, place: Place<'_>, value: T) {
-        match place {
-            Place::Nowhere => self.plain.push(value),
-            Place::Member(queue) => self.group(queue).members.push(value),
-            Place::Remote(queue) => self.group(queue).remote.push(value),
-        }
+impl<T: Clone + PartialEq + Hash> Interest<T> {
+    pub fn add(&mut self, queue: Option<(&[u8], Location)>, value: T) {
+        let mut all = match std::mem::take(self) {
+            Interest::Empty if queue.is_none() => {
+                *self = Interest::One(value);
+                return;
+            }
+            Interest::Empty => Subscribers::new(None),
+            Interest::One(first) => Subscribers::new(Some(first)),
+            Interest::Many(all) => all,
+        };
+        Arc::make_mut(&mut all).add(queue, value);
+        *self = Interest::Many(all);
     }
 
-    fn group(&mut self, name: &[u8]) -> &mut Group<T> {
-        let groups = &mut self
-            .groups
-            .get_or_insert_with(|| Box::new(Groups(Vec::new())))
-            .0;
-        let known = groups.iter().position(|group| &*group.name == name);
-        let index = known.unwrap_or_else(|| {
-            groups.push(Group {
-                name: name.into(),
-                members: SmallVec::new(),
-                remote: SmallVec::new(),
-            });
-            groups.len() - 1
-        });
-        &mut groups[index]
-    }
-
-    pub(super) fn remove(&mut self, queue: Option<&[u8]>, value: &T) -> bool {
-        let Some(queue) = queue else {
-            return remove_one(&mut self.plain, value);
+    pub fn remove(&mut self, queue: Option<&[u8]>, value: &T) -> bool {
+        let (is_removed, left) = match self {
+            Interest::Empty => return false,
+            Interest::One(only) => (queue.is_none() && only == value, 0),
+            Interest::Many(all) => (Arc::make_mut(all).remove(queue, value), all.len),
         };
-        let Some(groups) = &mut self.groups else {
-            return false;
-        };
-        let Some(index) = groups.0.iter().position(|group| &*group.name == queue) else {
-            return false;
-        };
-        let group = &mut groups.0[index];
-        let removed = remove_one(&mut group.remote, value) || remove_one(&mut group.members, value);
-        if group.members.is_empty() && group.remote.is_empty() {
-            groups.0.swap_remove(index);
+        if is_removed && left == 0 {
+            *self = Interest::Empty;
         }
-        if groups.0.is_empty() {
-            self.groups = None;
-        }
-        removed
+        is_removed
     }
 }
 
-fn remove_one<T: PartialEq>(values: &mut SmallVec<[T; 1]>, value: &T) -> bool {
-    let Some(index) = values.iter().position(|other| other == value) else {
-        return false;
-    };
-    values.swap_remove(index);
-    if values.len() * 4 < values.capacity() {
-        values.shrink_to_fit();
+/// The position of a queue group, or where it belongs.
+pub(super) fn find_group<T>(groups: &[Group<T>], name: &[u8]) -> Result<usize, usize> {
+    groups.binary_search_by(|group| (*group.name).cmp(name))
+}
+
+impl<T: PartialEq + Hash> Subscribers<T> {
+    fn new(first: Option<T>) -> Arc<Subscribers<T>> {
+        let mut plain = List::default();
+        first.into_iter().for_each(|value| plain.push(value));
+        Arc::new(Subscribers {
+            len: plain.len(),
+            plain,
+            groups: Vec::new(),
+        })
     }
-    true
+
+    fn add(&mut self, queue: Option<(&[u8], Location)>, value: T) {
+        self.len += 1;
+        let Some((name, location)) = queue else {
+            return self.plain.push(value);
+        };
+        let at = find_group(&self.groups, name).unwrap_or_else(|at| {
+            // Few filters have a second group.
+            self.groups
+                .reserve_exact(usize::from(self.groups.is_empty()));
+            let group = Group {
+                name: name.into(),
+                members: Default::default(),
+            };
+            self.groups.insert(at, group);
+            at
+        });
+        self.groups[at].members[location as usize].push(value);
+    }
+
+    fn remove(&mut self, queue: Option<&[u8]>, value: &T) -> bool {
+        let is_removed = match queue.map(|name| find_group(&self.groups, name)) {
+            None => self.plain.remove(value),
+            Some(Err(_)) => false,
+            Some(Ok(at)) => {
+                let members = &mut self.groups[at].members;
+                let is_removed = members.iter_mut().any(|list| list.remove(value));
+                if members.iter().all(|list| list.is_empty()) {
+                    self.groups.remove(at);
+                }
+                is_removed
+            }
+        };
+        self.len -= usize::from(is_removed);
+        is_removed
+    }
 }

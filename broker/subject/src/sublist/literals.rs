@@ -1,5 +1,7 @@
 //! Subscriptions without wildcards: one hash table keyed by the whole subject.
 
+use std::hash::Hash;
+
 use ahash::RandomState;
 use hashbrown::HashTable;
 
@@ -35,7 +37,7 @@ impl<T> Default for Literals<T> {
     }
 }
 
-impl<T: PartialEq> Literals<T> {
+impl<T: Clone + PartialEq + Hash> Literals<T> {
     #[inline]
     pub(super) fn get(&self, hasher: &RandomState, subject: &[u8]) -> Option<&Interest<T>> {
         if self.slots.is_empty() {

@@ -21,22 +21,28 @@ impl Naive {
 }
 
 fn answer(list: &Sublist<u32>, subject: &[u8]) -> Vec<(Option<Vec<u8>>, u32)> {
-    let mut matches = Matches::default();
-    list.match_into(subject, &mut matches);
-    let mut names: Vec<_> = matches.queues().iter().map(|group| &group.name).collect();
+    let matches = list.matches(subject);
+    let mut names: Vec<_> = matches.queues().map(|group| group.name()).collect();
     names.sort();
     names.dedup();
     assert_eq!(
         names.len(),
-        matches.queues().len(),
+        matches.queues().count(),
         "every group is named once"
     );
     assert_eq!(list.has_interest(subject), !matches.is_empty());
-    let plain = matches.plain().iter().map(|value| (None, *value));
-    let queued = matches.queues().iter().flat_map(|group| {
-        assert!(!group.members.iter().any(is_remote) && group.remote.iter().all(is_remote));
-        let all = group.members.iter().chain(&group.remote);
-        all.map(|value| (Some(group.name.clone()), *value))
+    let plain = matches.plain().map(|value| (None, *value));
+    let queued = matches.queues().flat_map(|group| {
+        assert!(!group.members(Location::Local).any(is_remote) && group.remote().all(is_remote));
+        let count = group.count(Location::Local);
+        let by_position = (0..count).filter_map(|at| group.get(Location::Local, at));
+        assert!(by_position.eq(group.members(Location::Local)));
+        let by_ticket =
+            (0..count as u64).filter_map(|it| group.by_weight(Location::Local, |_| 1, |_| it));
+        assert!(by_ticket.eq(group.members(Location::Local)));
+        group
+            .all()
+            .map(move |value| (Some(group.name().to_vec()), *value))
     });
     sorted(plain.chain(queued).collect())
 }
@@ -100,18 +106,16 @@ fn change() -> impl Strategy<Value = Change> {
 }
 
 fn apply(change: Change, list: &mut Sublist<u32>, naive: &mut Naive) {
-    let before = list.generation();
     let (filter, queue, value) = match change {
         Change::Insert(filter, queue, value) => {
             let queue = queue.map(String::into_bytes);
             match &queue {
                 Some(queue) if is_remote(&value) => {
-                    list.insert_remote(filter.as_bytes(), queue, value);
+                    list.insert_at(filter.as_bytes(), Some((queue, Location::Mesh)), value);
                 }
                 _ => list.insert(filter.as_bytes(), queue.as_deref(), value),
             }
             naive.0.push((filter.into_bytes(), queue, value));
-            assert_ne!(list.generation(), before);
             return;
         }
         Change::Remove(index) if naive.0.is_empty() => (index.to_string().into_bytes(), None, 0),
@@ -126,7 +130,6 @@ fn apply(change: Change, list: &mut Sublist<u32>, naive: &mut Naive) {
         .position(|entry| *entry == (filter.clone(), queue.clone(), value));
     let removed = list.remove(&filter, queue.as_deref(), &value);
     assert_eq!(removed, known.is_some());
-    assert_eq!(removed, list.generation() != before);
     if let Some(index) = known {
         naive.0.swap_remove(index);
     }
@@ -167,29 +170,33 @@ fn one_group_spans_filters() {
     list.insert(b"a.*", Some(b"q"), 1);
     list.insert(b"a.b", Some(b"q"), 2);
     list.insert(b">", Some(b"r"), 3);
-    let mut matches = Matches::default();
-    list.match_into(b"a.b", &mut matches);
+    let matches = list.matches(b"a.b");
     let groups: Vec<_> = matches
         .queues()
-        .iter()
-        .map(|group| (&*group.name, sorted(group.members.clone())))
+        .map(|group| (group.name(), sorted(group.all().copied().collect())))
         .collect();
     assert_eq!(sorted(groups), [(&b"q"[..], vec![1, 2]), (b"r", vec![3])]);
 }
 
 #[test]
-fn reused_matches_forget_the_last_answer() {
+fn a_held_answer_does_not_change() {
     let mut list = Sublist::new();
-    list.insert(b"a", Some(b"first"), 1);
-    list.insert(b"b", Some(b"second"), 2);
-    let mut matches = Matches::default();
-    list.match_into(b"a", &mut matches);
-    list.match_into(b"b", &mut matches);
-    assert_eq!(matches.queues().len(), 1);
-    assert_eq!(matches.queues()[0].name, b"second");
-    assert_eq!(matches.queues()[0].members, [2]);
-    list.match_into(b"c", &mut matches);
-    assert!(matches.is_empty());
+    (0..3).for_each(|value| list.insert(b"a", None, value));
+    let mut held = list.matches(b"a");
+    list.remove(b"a", None, &0);
+    held.retain_plain(|value| *value != 1);
+    assert_eq!(Vec::from_iter(held.plain()), [&0, &2]);
+    assert_eq!(answer(&list, b"a"), [(None, 1), (None, 2)]);
+}
+
+#[test]
+fn a_removal_does_not_visit_the_other_subscribers() {
+    for queue in [None, Some(&b"q"[..])] {
+        let mut list = Sublist::new();
+        (0..5000).for_each(|value| list.insert(b"a", queue, value));
+        let remove_all = || (0..5000).for_each(|value| assert!(list.remove(b"a", queue, &value)));
+        assert!(crate::work::measure(remove_all) < 3 * 5000);
+    }
 }
 
 #[test]

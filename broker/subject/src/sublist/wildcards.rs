@@ -3,7 +3,7 @@
 //! The edges of all nodes share one hash table keyed by parent and token, which costs a few bytes
 //! per edge whether a node has one child or a hundred thousand.
 
-use std::hash::{BuildHasher, Hasher};
+use std::hash::{BuildHasher, Hash, Hasher};
 
 use ahash::RandomState;
 use hashbrown::HashTable;
@@ -66,7 +66,7 @@ impl<T> Default for Wildcards<T> {
     }
 }
 
-impl<T: PartialEq> Wildcards<T> {
+impl<T: Clone + PartialEq + Hash> Wildcards<T> {
     /// Calls `visit` for the interest of every filter that matches, until it returns false.
     #[inline]
     pub(super) fn visit<'a>(
@@ -88,6 +88,10 @@ impl<T: PartialEq> Wildcards<T> {
         mut visit: impl FnMut(&'a Interest<T>) -> bool,
     ) {
         let tokens: SmallVec<[&[u8]; USUAL_TOKENS]> = tokens(subject).collect();
+        // No wildcard filter matches an empty token.
+        if tokens.iter().any(|token| token.is_empty()) {
+            return;
+        }
         // Nodes still to look at, with the number of tokens that lead to them.
         let mut pending: SmallVec<[(u32, u32); USUAL_TOKENS]> = SmallVec::new();
         pending.push((ROOT, 0));

@@ -1,0 +1,124 @@
+//! The cost of an operation does not grow with the state that it does not concern.
+
+use std::sync::Arc;
+
+use routing::{
+    Router, RouterOptions,
+    connection::{Connection, NewConnection},
+    delivery::{Delivery, OriginKind, Publish, SubscriptionId},
+    link::{Dialect, Link, Site},
+    policy::LinkKind,
+    publisher::Publisher,
+    subscription::{NewSub, Remote, Sub, Target},
+};
+use subject::work;
+
+fn router() -> Arc<Router> {
+    Router::new(RouterOptions {
+        server_name: "S".to_owned(),
+        cluster_name: None,
+        system_account: "$SYS".to_owned(),
+        no_match_cache: false,
+        mesh: Arc::default(),
+        memory: Default::default(),
+    })
+}
+
+/// `steps` builds state of the given size, and measures an operation beside it.
+fn assert_flat(steps: impl Fn(&Arc<Router>, usize) -> u64) {
+    let [small, large] = [50, 500].map(|size| steps(&router(), size));
+    assert!(
+        2 * large <= 3 * small,
+        "{small} steps, and {large} at ten times the size"
+    );
+}
+
+fn subscribe(router: &Router, subject: &str) -> SubscriptionId {
+    router.subscribe("A", subject, None, Arc::new(|_: &Delivery<'_>| {}))
+}
+
+fn message(subject: &str) -> Publish<'_> {
+    Publish {
+        subject: subject.as_bytes(),
+        ..Publish::default()
+    }
+}
+
+fn connection(router: &Router, kind: OriginKind) -> Arc<Connection> {
+    Connection::new(NewConnection {
+        id: router.next_id(),
+        kind,
+        peer: ([127, 0, 0, 1], 0).into(),
+        socket: None,
+        pool: router.account("A").outbound.clone(),
+        max_pending: 64 << 20,
+        tls: None,
+        nonce: Box::default(),
+    })
+}
+
+fn leafnode(router: &Router) -> Arc<Link> {
+    Arc::new(Link {
+        connection: connection(router, OriginKind::Leaf),
+        kind: LinkKind::Spoke,
+        dialect: Dialect::Leaf {
+            site: Site::new(router.next_id().to_string().as_bytes()),
+            is_trusted: false,
+            is_isolated: true,
+            ingress_group: None,
+        },
+        filter: Default::default(),
+        has_headers: true,
+        reply_hash: Default::default(),
+    })
+}
+
+/// A new leafnode with members of a queue group on `jobs`.
+fn remote_workers(router: &Router, weight: u32) -> Arc<Connection> {
+    let link = leafnode(router);
+    router.account("A").insert(&Sub::new(NewSub {
+        target: Target::Link(Remote {
+            link: link.clone(),
+            site: link.site().cloned(),
+        }),
+        subject: b"jobs",
+        queue: b"q",
+        sid: b"",
+        deny: None,
+        weight,
+        gossip: true,
+    }));
+    link.connection.clone()
+}
+
+#[test]
+fn a_queue_group_across_leafnodes() {
+    assert_flat(|router, size| {
+        let light = Vec::from_iter((0..size).map(|_| remote_workers(router, 1)));
+        let heavy = remote_workers(router, size as u32);
+        let publish = || assert!(router.publish(&router.account("A"), &message("jobs")));
+        publish();
+        let steps = work::measure(|| (0..1000).for_each(|_| publish()));
+        assert!((350..650).contains(&heavy.out.lock().messages));
+        // The last eligible one is found, however unlikely it is drawn.
+        for other in light[1..].iter().chain([&heavy]) {
+            other.close(wire::CloseReason::ClientClosed);
+        }
+        publish();
+        steps
+    });
+}
+
+#[test]
+fn a_batch_looks_up_each_run_of_subjects_once_and_sees_changes() {
+    let router = router();
+    let (account, inner) = (router.account("A"), router.clone());
+    subscribe(&router, "a");
+    let subscribe_late = move |_: &Delivery<'_>| _ = subscribe(&inner, "late");
+    router.subscribe("A", "trigger", None, Arc::new(subscribe_late));
+    let missed =
+        |subjects: &[&str]| Publisher::new(&account).publish_all(subjects, |it| message(it));
+    assert_eq!(missed(&["a", "a", "b", "a"]), [2]);
+    assert_eq!(account.lookups().matches, 3);
+    assert_eq!(missed(&["late", "trigger", "late"]), [0]);
+}
