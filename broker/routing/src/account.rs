@@ -1,10 +1,10 @@
 //! An account at run time: its interest index, its limits and its counters.
 
 mod index;
+mod watches;
 
 use std::{
     borrow::Cow,
-    collections::HashMap,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering},
@@ -16,9 +16,9 @@ use budget::{Holding, Share};
 use parking_lot::{Mutex, RwLock};
 use subject::{Changes, MatchCache, Matches, Sublist};
 
-use self::index::Index;
+pub use self::watches::InterestWatcher;
+use self::{index::Index, watches::Watches};
 use crate::{
-    delivery::WatchId,
     lookups::{Caches, Lookups},
     mappings::Mappings,
     memory::{CONNECTION_BYTES, Memory},
@@ -64,9 +64,6 @@ impl Default for AccountLimits {
     }
 }
 
-/// Called when the interest in a watched subject may have changed. `Router::has_interest` gives the current state.
-pub type InterestWatcher = Arc<dyn Fn() + Send + Sync>;
-
 /// One account. Each account has its own subject namespace.
 pub struct Account {
     name: String,
@@ -79,7 +76,7 @@ pub struct Account {
     /// When the last subscription was made, see [`crate::reply_routes::ticks`]; 0 without gateways.
     pub(crate) last_subscribed: AtomicU32,
     loop_marker: OnceLock<String>,
-    watches: Mutex<Watches>,
+    pub(crate) watches: Watches,
     /// Removed, and kept because other servers' interest in it still lives here.
     removed: AtomicBool,
     limits: [AtomicI64; 4],
@@ -127,12 +124,6 @@ pub fn name_hash(account: &str) -> u32 {
     })
 }
 
-#[derive(Default)]
-struct Watches {
-    by_subject: HashMap<Vec<u8>, Vec<(WatchId, InterestWatcher)>>,
-    subjects: HashMap<WatchId, Vec<u8>>,
-}
-
 impl Account {
     pub(crate) fn new(name: &str, mesh: Arc<Mesh>, memory: &Memory) -> Arc<Account> {
         let index = Index::new(&mesh);
@@ -145,7 +136,7 @@ impl Account {
             reply_routes: ReplyRoutes::default(),
             last_subscribed: AtomicU32::new(0),
             loop_marker: OnceLock::new(),
-            watches: Mutex::default(),
+            watches: Watches::default(),
             removed: AtomicBool::new(false),
             limits: [UNLIMITED; 4].map(AtomicI64::new),
             tag: Mutex::default(),
@@ -372,51 +363,5 @@ impl Account {
         groups
             .find(|group| group.name() == queue)
             .is_some_and(|group| group.all().any(is_meant))
-    }
-
-    pub fn watch(&self, id: WatchId, subject: &[u8], watcher: InterestWatcher) {
-        let mut watches = self.watches.lock();
-        watches.subjects.insert(id, subject.to_vec());
-        watches
-            .by_subject
-            .entry(subject.to_vec())
-            .or_default()
-            .push((id, watcher));
-    }
-
-    pub fn unwatch(&self, id: WatchId) -> bool {
-        let mut watches = self.watches.lock();
-        let Some(subject) = watches.subjects.remove(&id) else {
-            return false;
-        };
-        if let Some(watchers) = watches.by_subject.get_mut(&subject) {
-            watchers.retain(|(watch, _)| *watch != id);
-            if watchers.is_empty() {
-                watches.by_subject.remove(&subject);
-            }
-        }
-        true
-    }
-
-    fn notify_watchers(&self, filter: &[u8]) {
-        let watches = self.watches.lock();
-        if watches.by_subject.is_empty() {
-            return;
-        }
-        let mut concerned: Vec<InterestWatcher> = Vec::new();
-        if subject::is_literal(filter) {
-            let found = watches.by_subject.get(filter).into_iter().flatten();
-            concerned.extend(found.map(|(_, watcher)| watcher.clone()));
-        } else {
-            for (subject, watchers) in &watches.by_subject {
-                if subject::matches(filter, subject) {
-                    concerned.extend(watchers.iter().map(|(_, watcher)| watcher.clone()));
-                }
-            }
-        }
-        drop(watches);
-        for watcher in concerned {
-            watcher();
-        }
     }
 }

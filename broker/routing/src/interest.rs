@@ -44,7 +44,7 @@ impl Holder {
         }
     }
 
-    fn is_leafnode(self) -> bool {
+    pub fn is_leafnode(self) -> bool {
         matches!(self, Holder::RoutedSpoke | Holder::Spoke | Holder::Hub)
     }
 
@@ -162,8 +162,11 @@ impl Counts {
         found.unwrap_or(0)
     }
 
-    /// Whether so many sites hold this plain interest that adding or removing one changes no leafnode's announcement.
-    pub fn is_widespread(&self, holder: Holder) -> bool {
+    /// Whether others hold this plain interest too, so that a change just made alters no leafnode's announcement.
+    pub fn is_redundant(&self, holder: Holder, change: i64) -> bool {
+        if !holder.is_leafnode() {
+            return self.total(holder) > change.max(0).unsigned_abs();
+        }
         let sites = self.others.iter().flat_map(|others| &others.sites);
         sites.filter(|(_, by, _)| *by == holder).nth(2).is_some()
     }

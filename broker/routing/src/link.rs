@@ -100,6 +100,16 @@ impl Link {
         }
     }
 
+    pub(crate) fn is_isolated(&self) -> bool {
+        matches!(
+            self.dialect,
+            Dialect::Leaf {
+                is_isolated: true,
+                ..
+            }
+        )
+    }
+
     pub(crate) fn ingress_group(&self) -> Option<&[u8]> {
         match &self.dialect {
             Dialect::Leaf { ingress_group, .. } => ingress_group.as_deref(),

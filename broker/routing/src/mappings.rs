@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use subject::{Transform, TransformError};
+use subject::{FilterIndex, Transform, TransformError};
 
 use crate::{account::Account, router::Router};
 
@@ -39,9 +39,29 @@ pub struct MappingError {
 /// The mappings of one account, as this server applies them.
 #[derive(Default)]
 pub struct Mappings {
-    compiled: ArcSwapOption<Vec<Compiled>>,
+    compiled: ArcSwapOption<Table>,
     /// The configured form, for monitoring.
     written: ArcSwapOption<Vec<Mapping>>,
+}
+
+struct Table {
+    /// In order of precedence.
+    mappings: Vec<Compiled>,
+    by_source: FilterIndex,
+}
+
+impl Table {
+    fn new(mut mappings: Vec<Compiled>) -> Table {
+        mappings.sort_by_key(|mapping| !subject::is_literal(&mapping.source));
+        let mut by_source = FilterIndex::default();
+        for (mapping, position) in mappings.iter().zip(0..) {
+            by_source.insert(&mapping.source, position);
+        }
+        Table {
+            mappings,
+            by_source,
+        }
+    }
 }
 
 struct Compiled {
@@ -55,16 +75,15 @@ impl Router {
     pub fn set_mappings(&self, account: &str, mappings: &[Mapping]) -> Result<(), MappingError> {
         let cluster = self.cluster_name();
         let cluster = cluster.as_deref();
-        let mut compiled = mappings
+        let compiled = mappings
             .iter()
             .map(|mapping| compile(mapping, cluster))
             .collect::<Result<Vec<_>, _>>()?;
-        compiled.sort_by_key(|mapping| !subject::is_literal(&mapping.source));
         let account = self.known_account(account);
         if compiled.is_empty() && account.mappings.compiled.load().is_none() {
             return Ok(());
         }
-        let compiled = (!compiled.is_empty()).then(|| compiled.into());
+        let compiled = (!compiled.is_empty()).then(|| Arc::new(Table::new(compiled)));
         account.mappings.compiled.store(compiled);
         let written = (!mappings.is_empty()).then(|| Arc::new(mappings.to_vec()));
         let before = account.mappings.written.swap(written);
@@ -139,10 +158,9 @@ fn compile(mapping: &Mapping, cluster: Option<&str>) -> Result<Compiled, Mapping
     })
 }
 
-fn mapped(mappings: &[Compiled], subject: &[u8], random: u64) -> Option<Vec<u8>> {
-    let mapping = mappings
-        .iter()
-        .find(|mapping| subject::matches(&mapping.source, subject))?;
+fn mapped(table: &Table, subject: &[u8], random: u64) -> Option<Vec<u8>> {
+    let first = table.by_source.matching(subject).flatten().min()?;
+    let mapping = &table.mappings[*first as usize];
     let (all, _) = mapping.destinations.last().filter(|(all, _)| *all > 0)?;
     let ticket = (random % u64::from(WHOLE)) as u32;
     if ticket >= *all {
@@ -164,19 +182,15 @@ mod tests {
         }
     }
 
-    fn compiled(
-        source: &str,
-        destinations: Vec<Destination>,
-        cluster: Option<&str>,
-    ) -> Vec<Compiled> {
+    fn compiled(source: &str, destinations: Vec<Destination>, cluster: Option<&str>) -> Table {
         let mapping = Mapping {
             source: source.to_owned(),
             destinations,
         };
-        vec![compile(&mapping, cluster).unwrap()]
+        Table::new(vec![compile(&mapping, cluster).unwrap()])
     }
 
-    fn text(mappings: &[Compiled], subject: &str, random: u64) -> Option<String> {
+    fn text(mappings: &Table, subject: &str, random: u64) -> Option<String> {
         mapped(mappings, subject.as_bytes(), random)
             .map(|subject| String::from_utf8(subject).unwrap())
     }

@@ -48,7 +48,7 @@ pub struct Router {
     /// Leafnode connections by id.
     pub leaf_connections: Mutex<HashMap<u64, Arc<Connection>>>,
     handlers: Mutex<HashMap<SubscriptionId, (Arc<Account>, Sub)>>,
-    watches: Mutex<HashMap<WatchId, Arc<Account>>>,
+    watches: Mutex<HashMap<WatchId, (Arc<Account>, u32)>>,
     pub(crate) sharing: Mutex<Definitions>,
     pub(crate) trace_watcher: ArcSwapOption<TraceWatcher>,
     next_id: AtomicU64,
@@ -262,13 +262,15 @@ impl Router {
     ) -> WatchId {
         let account = self.account(account);
         let id = WatchId(self.next_id());
-        account.watch(id, subject.as_bytes(), watcher);
-        self.watches.lock().insert(id, account);
+        let key = account.watches.add(subject.as_bytes(), watcher);
+        self.watches.lock().insert(id, (account, key));
         id
     }
 
     pub fn unwatch_interest(&self, id: WatchId) -> bool {
-        let account = self.watches.lock().remove(&id);
-        account.is_some_and(|account| account.unwatch(id))
+        let watch = self.watches.lock().remove(&id);
+        watch
+            .map(|(account, key)| account.watches.remove(key))
+            .is_some()
     }
 }

@@ -1,12 +1,14 @@
 //! The subscriptions of one connection, found by sid.
 
+use std::collections::VecDeque;
+
 use crate::subscription::Sub;
 
 /// Sorted by length of the sid, then by the sid itself: clients count upwards, so a new
-/// subscription nearly always goes to the end, and four of them cost four pointers.
+/// subscription nearly always goes to the back, the oldest leaves at the front, and four of them cost four pointers.
 #[derive(Default)]
 pub struct SubTable {
-    sorted: Vec<Sub>,
+    sorted: VecDeque<Sub>,
 }
 
 impl SubTable {
@@ -14,7 +16,7 @@ impl SubTable {
         let wanted = (sid.len(), sid);
         if self
             .sorted
-            .last()
+            .back()
             .is_none_or(|last| (last.sid().len(), last.sid()) < wanted)
         {
             return Err(self.sorted.len());
@@ -40,15 +42,15 @@ impl SubTable {
 
     pub fn remove(&mut self, sid: &[u8]) -> Option<Sub> {
         let at = self.position(sid).ok()?;
-        let sub = self.sorted.remove(at);
+        let sub = self.sorted.remove(at)?;
         if self.sorted.is_empty() {
-            self.sorted = Vec::new();
+            self.sorted = VecDeque::new();
         }
         Some(sub)
     }
 
     pub fn take_all(&mut self) -> Vec<Sub> {
-        std::mem::take(&mut self.sorted)
+        std::mem::take(&mut self.sorted).into()
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Sub> {

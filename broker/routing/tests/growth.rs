@@ -7,6 +7,7 @@ use routing::{
     connection::{Connection, NewConnection},
     delivery::{Delivery, OriginKind, Publish, SubscriptionId},
     link::{Dialect, Link, Site},
+    mappings::{Destination, Mapping},
     policy::LinkKind,
     publisher::Publisher,
     subscription::{NewSub, Remote, Sub, Target},
@@ -28,7 +29,7 @@ fn router() -> Arc<Router> {
 fn assert_flat(steps: impl Fn(&Arc<Router>, usize) -> u64) {
     let [small, large] = [50, 500].map(|size| steps(&router(), size));
     assert!(
-        2 * large <= 3 * small,
+        small > 0 && 2 * large <= 3 * small,
         "{small} steps, and {large} at ten times the size"
     );
 }
@@ -121,4 +122,54 @@ fn a_batch_looks_up_each_run_of_subjects_once_and_sees_changes() {
     assert_eq!(missed(&["a", "a", "b", "a"]), [2]);
     assert_eq!(account.lookups().matches, 3);
     assert_eq!(missed(&["late", "trigger", "late"]), [0]);
+}
+
+#[test]
+fn an_inbox_beside_watchers() {
+    assert_flat(|router, size| {
+        for number in 0..size {
+            router.watch_interest(
+                "A",
+                &format!("_INBOX.{number}"),
+                Arc::new(|| work::add(1000)),
+            );
+        }
+        let steps = |filter| work::measure(|| _ = subscribe(router, filter));
+        assert_eq!(steps("*.7") / 1000, 1, "one watcher is called");
+        steps("_INBOX.new.*")
+    });
+}
+
+#[test]
+fn a_subscription_that_is_no_news_to_leafnodes() {
+    assert_flat(|router, size| {
+        (0..size).for_each(|_| assert!(router.account("A").attach_leaf(&leafnode(router))));
+        subscribe(router, "a");
+        work::measure(|| {
+            router.unsubscribe(subscribe(router, "a"));
+            remote_workers(router, 1);
+        })
+    });
+}
+
+#[test]
+fn a_subject_beside_mappings() {
+    assert_flat(|router, size| {
+        let mappings = (0..size).map(|number| Mapping {
+            source: format!("from.{number}.*"),
+            destinations: vec![Destination {
+                subject: "to.$1".to_owned(),
+                weight_percent: 100,
+                cluster: None,
+            }],
+        });
+        router.set_mappings("A", &Vec::from_iter(mappings)).unwrap();
+        let last = format!("from.{}.x", size - 1);
+        work::measure(|| {
+            assert_eq!(
+                router.account("A").mapped(last.as_bytes()).unwrap(),
+                b"to.x"
+            )
+        })
+    });
 }

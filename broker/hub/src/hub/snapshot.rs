@@ -188,7 +188,7 @@ fn account_snapshot(account: &Account, members: &[Arc<Connection>]) -> AccountSn
         out_bytes: out_bytes + bytes(&outbound),
         routed_in,
         routed_out,
-        leafnodes: account.leaves().len(),
+        leafnodes: account.leaf_count(),
         leaf_in,
         leaf_out,
         gateway_in,

@@ -26,6 +26,8 @@ pub(super) struct Index {
     counts: BTreeMap<Box<[u8]>, Counts>,
     counted: Counted,
     leaves: Vec<Arc<Link>>,
+    /// How many of them are sent the interest of other leafnodes.
+    unisolated_leaves: usize,
     pub inserts: u64,
     pub removes: u64,
 }
@@ -82,6 +84,7 @@ impl Index {
                 (false, false) => Counted::None,
             },
             leaves: Vec::new(),
+            unisolated_leaves: 0,
             inserts: 0,
             removes: 0,
         }
@@ -139,7 +142,7 @@ impl Account {
         self.count(&mut index, Change::of(sub, i64::from(sub.weight)));
         drop(index);
         self.cast_shadows(sub);
-        self.notify_watchers(sub.subject());
+        self.watches.notify(sub.subject());
     }
 
     /// Returns whether the subscription was there.
@@ -152,7 +155,7 @@ impl Account {
         drop(index);
         self.memory.release(memory_of(sub));
         self.drop_shadows(sub);
-        self.notify_watchers(sub.subject());
+        self.watches.notify(sub.subject());
         true
     }
 
@@ -195,7 +198,10 @@ impl Account {
                 self.announce(link, counts, &change);
             }
         }
-        if change.queue.is_some() || !counts.is_widespread(change.holder) {
+        let is_hidden = index.unisolated_leaves == 0 && change.holder.is_leafnode();
+        let is_redundant =
+            change.queue.is_none() && counts.is_redundant(change.holder, change.weight);
+        if !is_hidden && !is_redundant {
             for link in &index.leaves {
                 self.announce(link, counts, &change);
             }
@@ -206,6 +212,7 @@ impl Account {
     }
 
     fn announce(&self, link: &Link, counts: &Counts, change: &Change<'_>) {
+        subject::work::add(1);
         let Some(label) = change.holder.label(change.site, link, change.subject) else {
             return;
         };
@@ -256,6 +263,7 @@ impl Account {
         }
         index.count_all();
         index.leaves.push(link.clone());
+        index.unisolated_leaves += usize::from(!link.is_isolated());
         let own = |subject: &[u8]| link.announce(&self.name, subject, None, Label::Plain, 1);
         own(self.loop_marker().as_bytes());
         if self.mesh.has_gateways() {
@@ -267,7 +275,14 @@ impl Account {
 
     pub fn detach_leaf(&self, link: &Arc<Link>) {
         let mut index = self.index.write();
-        index.leaves.retain(|known| !Arc::ptr_eq(known, link));
+        if let Some(at) = index
+            .leaves
+            .iter()
+            .position(|known| Arc::ptr_eq(known, link))
+        {
+            index.leaves.remove(at);
+            index.unisolated_leaves -= usize::from(!link.is_isolated());
+        }
     }
 
     pub fn leaf_count(&self) -> usize {
