@@ -120,6 +120,8 @@ pub struct Store {
     subscriptions: Subscriptions,
     declined: Declined,
     edges: BTreeMap<u64, Edge>,
+    /// Edges that this round may have a frame for.
+    touched_edges: BTreeSet<u64>,
     /// Of sessions that have a connection and flights.
     paces: BTreeMap<SessionKey, Pace>,
     /// Sessions that may have something to send.
@@ -155,6 +157,7 @@ impl Store {
             subscriptions: Subscriptions::default(),
             declined: Declined::default(),
             edges: BTreeMap::new(),
+            touched_edges: BTreeSet::new(),
             paces: BTreeMap::new(),
             ready: BTreeSet::new(),
             last_served: 0,
@@ -178,10 +181,8 @@ impl Store {
     }
 
     pub fn stats(&self) -> Stats {
-        let connections = self.edges.values().map(|edge| edge.sessions.len());
         Stats {
             sessions: self.state.sessions.len() as u64,
-            connected_sessions: connections.sum::<usize>() as u64,
             retained_messages: self.state.retained.len() as u64,
             ..self.stats
         }

@@ -244,6 +244,7 @@ impl Store {
             self.stats.denied_messages += 1;
             return false;
         }
+        self.touched_edges.insert(to.edge);
         let count = edge.bodies.len();
         let body = *edge.bodies.entry(entry.message).or_insert(count);
         if body == count {

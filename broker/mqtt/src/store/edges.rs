@@ -58,6 +58,7 @@ impl Store {
     pub(super) fn index_edges(&mut self) {
         for id in self.state.edges.keys() {
             self.edges.entry(*id).or_default().answer_from(0);
+            self.touched_edges.insert(*id);
         }
     }
 
@@ -69,6 +70,7 @@ impl Store {
     }
 
     pub(super) fn push(&mut self, edge: u64, push: &Push<'_>) {
+        self.touched_edges.insert(edge);
         if let Some(edge) = self.edges.get_mut(&edge) {
             self.output_bytes += edge.push(push);
         }
@@ -107,6 +109,7 @@ impl Store {
             edge.has_progressed |= progress.applied > before;
             edge.answer_from(if head.is_probe { 0 } else { before });
         }
+        self.touched_edges.insert(head.edge);
         self.state.edges.insert(head.edge, progress);
         is_finished
     }
@@ -256,6 +259,7 @@ impl Store {
         self.record.put(&Change::Edge(id, None));
         self.state.edges.remove(&id);
         if let Some(edge) = self.edges.remove(&id) {
+            self.stats.connected_sessions -= edge.sessions.len() as u64;
             let due = edge.sessions.into_values().map(|key| (0, key));
             self.session_deadlines.extend(due);
         }
@@ -263,13 +267,15 @@ impl Store {
 
     /// Journals how far each edge has come, and makes the round's frames.
     pub(super) fn finish_frames(&mut self) {
-        let is_due = |edge: &Edge| edge.answer_from.is_some() || !edge.pushes.is_empty();
-        let due = self.edges.iter().filter(|(_, edge)| is_due(edge));
-        for id in due.map(|(id, _)| *id).collect::<Vec<_>>() {
+        for id in std::mem::take(&mut self.touched_edges) {
+            subject::work::add(1);
             let (Some(edge), Some(progress)) = (self.edges.get_mut(&id), self.state.edges.get(&id))
             else {
                 continue;
             };
+            if edge.answer_from.is_none() && edge.pushes.is_empty() {
+                continue;
+            }
             if std::mem::take(&mut edge.has_progressed) {
                 (self.record).put(&Change::Edge(id, Some(progress.clone())));
             }

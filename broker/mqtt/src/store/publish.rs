@@ -206,12 +206,14 @@ impl Store {
                     &[],
                 ));
             }
-            let members = group.members.iter();
+            let offline = (message.qos > QoS::AtMostOnce).then_some(&group.offline);
+            let members = group.connected.iter().chain(offline.into_iter().flatten());
             let members = members.filter(|(key, it)| !(it.no_local && from == Some(**key)));
             let members =
                 members.map(|(key, it)| Recipient::new(*key, it, message.qos, message.retain));
             recipients.extend(members);
         });
+        subject::work::add(recipients.len());
         if groups > 1 {
             recipients.sort_by_key(|it| (it.session, it.share.is_some()));
             recipients.dedup_by(|next, kept| {

@@ -24,7 +24,8 @@ impl Store {
             self.by_client_id.insert(session.client_id.clone(), *key);
             self.stats.state_bytes += session_bytes(session) as u64;
             for (filter, options) in &session.subscriptions {
-                self.subscriptions.insert(filter, *key, *options);
+                self.subscriptions
+                    .insert(filter, *key, *options, session.status.owner.is_some());
                 self.stats.subscriptions += 1;
                 self.stats.state_bytes += subscription_bytes(filter) as u64;
             }
@@ -37,6 +38,8 @@ impl Store {
             };
             (self.session_deadlines).extend(deadline.map(|at| (at, *key)));
         }
+        self.stats.connected_sessions =
+            self.edges.values().map(|it| it.sessions.len() as u64).sum();
     }
 
     pub(super) fn connect(&mut self, edge: u64, connection: u64, connect: &Connect<'_>) {
@@ -126,7 +129,14 @@ impl Store {
         if let Some(owner) = new.owner
             && let Some(edge) = self.edges.get_mut(&owner.edge)
         {
-            edge.sessions.insert(owner.connection, key);
+            let replaced = edge.sessions.insert(owner.connection, key);
+            self.stats.connected_sessions += u64::from(replaced.is_none());
+        }
+        if old.owner.is_some() != new.owner.is_some() {
+            for (filter, options) in &self.state.sessions[&key].subscriptions {
+                self.subscriptions
+                    .insert(filter, key, *options, new.owner.is_some());
+            }
         }
         self.alter(key, Alteration::Status(new));
     }
@@ -136,7 +146,8 @@ impl Store {
         if let Some(owner) = status.owner
             && let Some(edge) = self.edges.get_mut(&owner.edge)
         {
-            edge.sessions.remove(&owner.connection);
+            let removed = edge.sessions.remove(&owner.connection);
+            self.stats.connected_sessions -= u64::from(removed.is_some());
         }
     }
 

@@ -7,8 +7,8 @@ use super::Store;
 use super::edges::Edge;
 use super::publish::Recipient;
 use super::state::{Entry, MessageId, Session, SessionKey, State};
-use super::subscriptions::Group;
-use crate::session::QoS;
+use super::subscriptions::{Group, Members};
+use crate::session::{QoS, SubscriptionOptions};
 
 /// Connected members that are compared for one message.
 const MAX_CANDIDATES: usize = 16;
@@ -114,9 +114,7 @@ pub(super) fn choose(
     edges: &BTreeMap<u64, Edge>,
     declined: &[SessionKey],
 ) -> Option<Recipient> {
-    let later = (group.members).range((Excluded(group.last_chosen), Unbounded));
-    let rotation = later.chain(group.members.range(..=group.last_chosen));
-    let mut rotation = rotation.filter(|(key, _)| declined.binary_search(key).is_err());
+    let last = group.last_chosen;
     let backlog = |key: &SessionKey| {
         let session = state.sessions.get(key)?;
         let owner = session.status.owner?;
@@ -124,7 +122,8 @@ pub(super) fn choose(
         let is_reachable = edges.get(&owner.edge)?.channel != 0;
         is_reachable.then(|| waiting.saturating_sub(owner.window.into()))
     };
-    let connected = (rotation.clone()).filter_map(|member| Some((backlog(member.0)?, member)));
+    let connected = rotation(&group.connected, last, declined)
+        .filter_map(|member| Some((backlog(member.0)?, member)));
     let mut best: Option<(usize, _)> = None;
     for candidate in connected.take(MAX_CANDIDATES) {
         if best.is_none_or(|(least, _)| candidate.0 < least) {
@@ -134,7 +133,15 @@ pub(super) fn choose(
             break;
         }
     }
-    let offline = || rotation.find(|(_, options)| options.qos > QoS::AtMostOnce);
+    // A member whose edge has no channel counts as offline.
+    let offline = || {
+        let next = [&group.connected, &group.offline].map(|members| {
+            rotation(members, last, declined).find(|(_, options)| options.qos > QoS::AtMostOnce)
+        });
+        next.into_iter()
+            .flatten()
+            .min_by_key(|(key, _)| (**key <= last, **key))
+    };
     let (key, options) = best.map(|(_, member)| member).or_else(offline)?;
     let recipient = Recipient {
         share: Some(group.filter.clone()),
@@ -142,4 +149,17 @@ pub(super) fn choose(
     };
     group.last_chosen = recipient.session;
     Some(recipient)
+}
+
+/// The members that have not declined, beginning after `last`.
+fn rotation<'a>(
+    members: &'a Members,
+    last: SessionKey,
+    declined: &[SessionKey],
+) -> impl Iterator<Item = (&'a SessionKey, &'a SubscriptionOptions)> {
+    let later = members.range((Excluded(last), Unbounded));
+    later.chain(members.range(..=last)).filter(|(key, _)| {
+        subject::work::add(1);
+        declined.binary_search(key).is_err()
+    })
 }

@@ -8,7 +8,7 @@ use subject::Sublist;
 
 use super::state::{Alteration, SessionKey};
 use super::{SUBSCRIPTION_BYTES, Store};
-use crate::session::{Filter, Outcome, RetainHandling, SubscriptionOptions};
+use crate::session::{Filter, Outcome, QoS, RetainHandling, SubscriptionOptions};
 
 /// Of a filter's subject and share name together.
 const MAX_FILTER_BYTES: usize = 4096;
@@ -17,12 +17,46 @@ pub(super) fn subscription_bytes(filter: &Filter) -> usize {
     SUBSCRIPTION_BYTES + 4 * (filter.subject.len() + filter.share.len())
 }
 
+pub(super) type Members = BTreeMap<SessionKey, SubscriptionOptions>;
+
 /// The subscribers of one filter.
 pub(super) struct Group {
     pub filter: Arc<Filter>,
-    pub members: BTreeMap<SessionKey, SubscriptionOptions>,
+    pub connected: Members,
+    /// Disconnected members that a message of QoS 1 or 2 concerns.
+    pub offline: Members,
+    /// The other disconnected members.
+    dormant: Members,
     /// The member that a shared subscription chose last.
     pub last_chosen: SessionKey,
+}
+
+impl Group {
+    fn insert(&mut self, key: SessionKey, options: SubscriptionOptions, is_connected: bool) {
+        self.remove(key);
+        // These options also apply to a message that an overlapping subscription of the session queues.
+        let adds_options = self.filter.share.is_empty()
+            && (options.identifier != 0 || options.retain_as_published);
+        let members = match is_connected {
+            true => &mut self.connected,
+            false if options.qos > QoS::AtMostOnce || adds_options => &mut self.offline,
+            false => &mut self.dormant,
+        };
+        members.insert(key, options);
+    }
+
+    fn remove(&mut self, key: SessionKey) {
+        for members in [&mut self.connected, &mut self.offline, &mut self.dormant] {
+            if members.remove(&key).is_some() && members.is_empty() {
+                // Frees its last node.
+                members.clear();
+            }
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.connected.is_empty() && self.offline.is_empty() && self.dormant.is_empty()
+    }
 }
 
 #[derive(Default)]
@@ -35,7 +69,14 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscriptions {
-    pub fn insert(&mut self, filter: &Arc<Filter>, key: SessionKey, options: SubscriptionOptions) {
+    /// Adds a member, or updates it.
+    pub fn insert(
+        &mut self,
+        filter: &Arc<Filter>,
+        key: SessionKey,
+        options: SubscriptionOptions,
+        is_connected: bool,
+    ) {
         let id = *self.ids.entry(filter.clone()).or_insert_with(|| {
             self.last_id += 1;
             for subject in filter.subjects() {
@@ -46,18 +87,20 @@ impl Subscriptions {
         });
         let group = self.groups.entry(id).or_insert_with(|| Group {
             filter: filter.clone(),
-            members: BTreeMap::new(),
+            connected: Members::new(),
+            offline: Members::new(),
+            dormant: Members::new(),
             last_chosen: 0,
         });
-        group.members.insert(key, options);
+        group.insert(key, options, is_connected);
     }
 
     fn remove(&mut self, filter: &Arc<Filter>, key: SessionKey) {
         let Some(group) = self.group_mut(filter) else {
             return;
         };
-        group.members.remove(&key);
-        if group.members.is_empty()
+        group.remove(key);
+        if group.is_empty()
             && let Some(id) = self.ids.remove(filter)
         {
             self.groups.remove(&id);
@@ -113,7 +156,8 @@ impl Store {
         }
         let known = self.subscriptions.group_mut(&filter);
         let filter = known.map_or_else(|| Arc::new(filter), |group| group.filter.clone());
-        self.subscriptions.insert(&filter, key, options);
+        self.subscriptions
+            .insert(&filter, key, options, self.owner(key).is_some());
         self.alter(key, Alteration::Subscribe(filter.clone(), options));
         let wants_retained = match retained {
             RetainHandling::Always => true,

@@ -1,6 +1,7 @@
 //! A store and its links, joined by a network that the tests control.
 
 mod faults;
+mod growth;
 mod permissions;
 mod rules;
 
@@ -81,6 +82,7 @@ impl World {
                 stats.state_bytes,
                 stats.queued_messages,
                 stats.subscriptions,
+                stats.connected_sessions,
             )
         };
         assert_eq!(sizes(&self.store), sizes(&replayed));
@@ -92,7 +94,7 @@ impl World {
             let frames = frames.map(|frame| Input::Frame {
                 frame,
                 is_remote: false,
-                access: self.access[edge].clone(),
+                access: self.access.get(edge).cloned().unwrap_or_default(),
             });
             self.inputs
                 .extend(frames.filter(|_| !self.cut.contains(&edge)));

@@ -1,0 +1,56 @@
+//! The cost of an operation does not grow with the state that it does not concern.
+
+use subject::work;
+
+use super::*;
+
+/// `steps` builds state of the given size, and measures an operation beside it.
+fn assert_flat(size: usize, steps: impl Fn(&mut World, usize) -> u64) {
+    let [small, large] = [size, 10 * size].map(|it| steps(&mut World::new(Limits::default()), it));
+    assert!(
+        2 * large <= 3 * small,
+        "{small} steps, and {large} at ten times the size"
+    );
+}
+
+#[test]
+fn a_message_beside_offline_sessions_that_do_not_queue_it() {
+    use QoS::{AtLeastOnce, AtMostOnce};
+    for (filter, subscribed, qos) in [
+        ("g:a", AtLeastOnce, AtLeastOnce),
+        ("a", AtMostOnce, AtLeastOnce),
+        ("a", AtLeastOnce, AtMostOnce),
+    ] {
+        assert_flat(10, |world, size| {
+            for number in 0..size {
+                let device = world.device(&number.to_string());
+                world.subscribe(device, filter, subscribed);
+                world.disconnect(device, false);
+            }
+            let worker = world.device("0");
+            work::measure(|| {
+                for _ in 0..2 {
+                    world.publish(
+                        worker,
+                        Message {
+                            qos,
+                            ..message("a", "x")
+                        },
+                    );
+                    assert_eq!(world.drain(worker), ["x"]);
+                }
+            })
+        });
+    }
+}
+
+#[test]
+fn a_round_beside_idle_edges() {
+    assert_flat(10, |world, size| {
+        world
+            .links
+            .extend((2..size as u64).map(|edge| Link::new(edge, 5000, 0)));
+        let device = world.device("a");
+        work::measure(|| _ = world.publish(device, message("a", "x")))
+    });
+}
