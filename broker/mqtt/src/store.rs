@@ -6,7 +6,7 @@
 //! - `state`: what is durable; `checkpoint`: keeps the journal short.
 //! - `edges`: ops in, outcomes and pushes out; `access`: what an edge's links permit.
 //! - `sessions`: connecting, disconnecting, wills and expiry.
-//! - `subscriptions`, `retained`: the two indexes.
+//! - `subscriptions`, `retained`, `token_index`: the indexes.
 //! - `publish`: from a message to queues; `shared`: to which member; `delivery`: from queues to devices.
 
 mod access;
@@ -21,6 +21,7 @@ mod state;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
+mod token_index;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use self::shared::Declined;
 use self::state::{Alteration, MessageId, Record, SessionKey};
 pub use self::state::{ReplayError, State};
 use self::subscriptions::Subscriptions;
+use self::token_index::TokenIndex;
 use crate::limits::{Limits, Stats};
 use crate::session::{Filter, Message};
 
@@ -129,6 +131,10 @@ pub struct Store {
     last_served: SessionKey,
     session_deadlines: BTreeSet<(u64, SessionKey)>,
     retained_deadlines: BTreeSet<(u64, MessageId)>,
+    /// Built when a search first needs it.
+    retained_tokens: Option<TokenIndex>,
+    /// Its size, whether it is built or not.
+    retained_token_bytes: usize,
     checkpoint: Option<Checkpoint>,
 
     record: Record,
@@ -163,6 +169,8 @@ impl Store {
             last_served: 0,
             session_deadlines: BTreeSet::new(),
             retained_deadlines: BTreeSet::new(),
+            retained_tokens: None,
+            retained_token_bytes: 0,
             checkpoint: None,
             record: Record::default(),
             output_bytes: 0,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::retained::retained_bytes;
 use super::shared::choose;
 use super::state::{Alteration, Entry, MessageId, Session, SessionKey, State, Stored};
+use super::token_index::TokenIndex;
 use super::{ENTRY_BYTES, MAX_MESSAGE_BYTES, MESSAGE_BYTES, Store};
 use crate::binary::pack;
 use crate::session::{Filter, Message, Outcome, QoS, SubscriptionOptions};
@@ -57,6 +58,7 @@ impl Store {
         }
         for (subject, id) in retained {
             bytes += retained_bytes(subject);
+            self.retained_token_bytes += TokenIndex::bytes_for(subject);
             self.retained_deadlines.extend(self.deadline_of(*id));
         }
         self.charge(bytes);

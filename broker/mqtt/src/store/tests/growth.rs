@@ -54,3 +54,47 @@ fn a_round_beside_idle_edges() {
         work::measure(|| _ = world.publish(device, message("a", "x")))
     });
 }
+
+#[test]
+fn a_wildcard_beside_retained_messages_that_it_does_not_match() {
+    assert_flat(100, |world, size| {
+        let device = world.device("a");
+        let (empty, states) = (
+            world.store.stats().state_bytes,
+            (0..size).map(|it| format!("dev.{it}.state")),
+        );
+        for subject in states.clone() {
+            world.publish(device, retained(&subject, "on"));
+        }
+        let search = |world: &mut World, filter| {
+            let reader = world
+                .connect(
+                    0,
+                    Connect {
+                        expiry_seconds: 0,
+                        ..persistent("b")
+                    },
+                )
+                .0;
+            world.subscribe(reader, filter, QoS::AtLeastOnce);
+            let found = world.drain(reader);
+            world.disconnect(reader, false);
+            found
+        };
+        world.publish(device, retained("dev.9.alarm", "old"));
+        assert_eq!(search(world, "dev.*.alarm"), ["old"]);
+        let alarms = ["dev.9.alarm", "dev.0.alarm"];
+        for subject in alarms {
+            world.publish(device, retained(subject, subject));
+        }
+        let steps = work::measure(|| {
+            assert_eq!(search(world, "dev.*.alarm"), ["dev.0.alarm", "dev.9.alarm"]);
+            assert!(search(world, "dev.*").is_empty());
+        });
+        for subject in states.chain(alarms.map(String::from)) {
+            world.publish(device, retained(&subject, ""));
+        }
+        assert_eq!(world.store.stats().state_bytes, empty);
+        steps
+    });
+}

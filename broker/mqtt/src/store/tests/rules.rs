@@ -327,6 +327,8 @@ fn searches_without_matches_end_a_round() {
     for number in 0..1000 {
         world.publish(device, retained(&format!("d.{number}.state"), "x"));
     }
+    // No space for the token index.
+    world.store.limits.max_state_bytes = world.store.stats().state_bytes as usize + 100_000;
     for number in 0..50 {
         world.send(
             device,
