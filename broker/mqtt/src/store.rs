@@ -142,6 +142,8 @@ pub struct Store {
     output_bytes: usize,
     search_steps: usize,
     round: Round,
+    /// [`Store::prepare`] has begun this round.
+    is_begun: bool,
     /// A tick is due at the end of this round.
     is_tick_due: bool,
 }
@@ -176,6 +178,7 @@ impl Store {
             output_bytes: 0,
             search_steps: 0,
             round: Round::default(),
+            is_begun: false,
             is_tick_due: false,
         };
         store.index_edges();
@@ -208,7 +211,7 @@ impl Store {
 
     /// Whether a round without input would do something.
     pub fn has_work(&self) -> bool {
-        self.is_tick_due || !self.ready.is_empty() || self.checkpoint.is_some()
+        self.is_begun || self.is_tick_due || !self.ready.is_empty() || self.checkpoint.is_some()
     }
 
     /// Whether ticks can be left out.
@@ -218,10 +221,16 @@ impl Store {
             && self.retained_deadlines.is_empty()
     }
 
-    /// Takes as much of the input as makes a round.
-    pub fn run(&mut self, inputs: &mut VecDeque<Input>, now_ms: u64) -> Round {
+    /// Adds as much of the input to the next round as fits, and leaves that round open. The driver calls this while the
+    /// last round commits.
+    pub fn prepare(&mut self, inputs: &mut VecDeque<Input>, now_ms: u64) {
+        if self.is_round_full() {
+            return;
+        }
         self.now_ms = now_ms;
-        self.begin_checkpoint();
+        if !std::mem::replace(&mut self.is_begun, true) {
+            self.begin_checkpoint();
+        }
         self.expire();
         while !self.is_round_full()
             && let Some(input) = inputs.pop_front()
@@ -252,6 +261,12 @@ impl Store {
             self.resend_overdue();
         }
         self.deliver();
+    }
+
+    /// Takes as much of the input as fits, and ends the round.
+    pub fn run(&mut self, inputs: &mut VecDeque<Input>, now_ms: u64) -> Round {
+        self.prepare(inputs, now_ms);
+        self.is_begun = false;
         self.finish_frames();
         self.continue_checkpoint();
         (self.output_bytes, self.search_steps) = (0, 0);
@@ -263,7 +278,7 @@ impl Store {
         }
     }
 
-    fn is_round_full(&self) -> bool {
+    pub fn is_round_full(&self) -> bool {
         self.record.0.len() + self.output_bytes >= ROUND_BYTES
             || self.search_steps >= ROUND_SEARCH_STEPS
     }

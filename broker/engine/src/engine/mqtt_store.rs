@@ -4,6 +4,7 @@ mod inbox;
 mod journal;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use mqtt::frame;
 use mqtt::limits::{STREAM, Stats};
 use mqtt::session::Filter;
-use mqtt::store::{Round, Store, TICK_MS};
+use mqtt::store::{Input, Round, Store, TICK_MS};
 use tokio::time::{Instant, sleep, sleep_until};
 use wire::mqtt::{STATE, StoreQueue};
 
@@ -53,7 +54,7 @@ async fn serve(
     replica: &Arc<Replica>,
     leadership: &Leadership,
     role_count: u64,
-) -> Result<std::convert::Infallible, Failure> {
+) -> Result<Infallible, Failure> {
     let env = &replica.env;
     let now_ms = || (replica.now_ns() / 1_000_000) as u64;
     let (mut journal, state) = Journal::open(replica, role_count).await?;
@@ -83,7 +84,11 @@ async fn serve(
             return Err(Failure::Invariant(rule));
         }
         let has_record = !round.record.is_empty();
-        journal.append(&mut round).await?;
+        tokio::select! {
+            biased;
+            outcome = journal.append(&mut round) => outcome?,
+            never = prepare_next(&mut store, &port.inbox, &mut inputs, &now_ms) => match never {},
+        }
         port.send(round, &mut store);
         let stats = store.stats();
         warner.check(&port.account, &stats);
@@ -101,6 +106,28 @@ async fn serve(
             () = sleep_until(next_tick), if !store.is_dormant() => {}
         }
     }
+}
+
+/// Computes the next round while the last one commits. Only one record is proposed at a time: a second could be stored
+/// although the first was refused.
+async fn prepare_next(
+    store: &mut Store,
+    inbox: &Inbox,
+    inputs: &mut VecDeque<Input>,
+    now_ms: impl Fn() -> u64,
+) -> Infallible {
+    while !store.is_round_full() {
+        if inputs.is_empty() {
+            inbox.filled().await;
+        }
+        // The task that commits may be queued behind this one.
+        tokio::task::yield_now().await;
+        if inputs.is_empty() {
+            store.count_refused(inbox.take(inputs));
+        }
+        store.prepare(inputs, now_ms());
+    }
+    std::future::pending().await
 }
 
 /// Logs that a store has refused or dropped something.

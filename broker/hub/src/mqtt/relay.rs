@@ -1,6 +1,7 @@
 //! Connects this server's MQTT connections with their accounts' session stores: one [`Link`] and one task for each account.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -21,6 +22,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 const DEFAULT_REPLICAS: usize = 3;
 /// Time between two attempts to create the stream.
 const CREATE_MS: u64 = 1000;
+/// While the waiting frames have so many bytes, the relay's task dispatches them, which frees the store's or the route's.
+/// Fewer are not worth a wake-up, and with more the sender has to be slowed down.
+const HANDOFF_BYTES: Range<usize> = 4 << 10..1 << 20;
 
 /// Error codes of the JetStream API.
 const NO_PEERS: u64 = 10005;
@@ -59,14 +63,22 @@ struct Mailbox {
 struct Relay {
     started: Instant,
     state: Mutex<State>,
-    /// Notified when there are frames to send.
-    unsent: Notify,
+    arrivals: Mutex<Arrivals>,
+    /// Notified when there are frames to send or to dispatch.
+    has_work: Notify,
+}
+
+/// Frames from the store that have not been dispatched.
+#[derive(Default)]
+struct Arrivals {
+    assembler: Assembler,
+    frames: Vec<Bytes>,
+    bytes: usize,
 }
 
 struct State {
     link: Link,
     mailboxes: Mailboxes,
-    assembler: Assembler,
     /// The replica count for creating the stream, and whether it may be reduced.
     replicas: usize,
     may_reduce: bool,
@@ -173,7 +185,7 @@ impl Relay {
         let result = change(&mut state);
         if !had_unsent && state.link.has_unsent() {
             drop(state);
-            self.unsent.notify_one();
+            self.has_work.notify_one();
         }
         result
     }
@@ -183,11 +195,32 @@ impl Relay {
         if !delivery.reply.starts_with(wire::mqtt::STORE.as_bytes()) {
             return;
         }
-        self.update(|state| {
-            if let Some(frame) = state.assembler.add(delivery.headers(), delivery.payload()) {
-                (state.link).receive(&frame, self.now_ms(), &mut state.mailboxes.dispatcher());
-            }
-        });
+        let mut arrivals = self.arrivals.lock();
+        let Some(frame) = arrivals
+            .assembler
+            .add(delivery.headers(), delivery.payload())
+        else {
+            return;
+        };
+        arrivals.bytes += frame.len();
+        arrivals.frames.push(frame);
+        let hands_off = HANDOFF_BYTES.contains(&arrivals.bytes);
+        drop(arrivals);
+        match hands_off {
+            true => self.has_work.notify_one(),
+            false => self.update(|state| self.dispatch(state)),
+        }
+    }
+
+    /// Posts the events of the waiting frames. The lock on the state keeps them in order.
+    fn dispatch(&self, state: &mut State) {
+        let mut arrivals = self.arrivals.lock();
+        let frames = std::mem::take(&mut arrivals.frames);
+        arrivals.bytes = 0;
+        drop(arrivals);
+        for frame in frames {
+            (state.link).receive(&frame, self.now_ms(), &mut state.mailboxes.dispatcher());
+        }
     }
 
     /// Handles the response to a request to create the stream.
@@ -226,7 +259,6 @@ fn start(router: &Arc<Router>, account: &Arc<Account>, options: &RelayOptions) -
         state: Mutex::new(State {
             link: Link::new(edge, options.timeout.as_millis() as u64, 0),
             mailboxes: Mailboxes::default(),
-            assembler: Assembler::default(),
             replicas: match options.replicas {
                 0 => DEFAULT_REPLICAS,
                 configured => configured,
@@ -234,7 +266,8 @@ fn start(router: &Arc<Router>, account: &Arc<Account>, options: &RelayOptions) -
             may_reduce: options.replicas == 0,
             create_ms: 0,
         }),
-        unsent: Notify::new(),
+        arrivals: Mutex::default(),
+        has_work: Notify::new(),
     });
     let (carrier, store) = match options.is_remote {
         true => (account.clone(), frame::account_subject(&options.domain)),
@@ -298,11 +331,12 @@ impl Task {
         loop {
             let is_tick = tokio::select! {
                 _ = ticks.tick() => true,
-                () = self.relay.unsent.notified() => false,
+                () = self.relay.has_work.notified() => false,
             };
             let now_ms = self.relay.now_ms();
             let (frames, misses_store) = {
                 let state = &mut *self.relay.state.lock();
+                self.relay.dispatch(state);
                 if state.link.has_ended(now_ms) {
                     state.link.end(&mut state.mailboxes.dispatcher());
                     break;

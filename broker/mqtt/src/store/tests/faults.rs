@@ -146,6 +146,11 @@ fn play(faults: Vec<u8>) {
             5 => reader.reconnect(&mut world),
             6 => world.store.force_checkpoint(),
             7 => world.store.hold(reader.device.0 as u64),
+            12..=14 => {
+                // The last round is still committing.
+                world.store.prepare(&mut world.inputs, world.now_ms);
+                continue;
+            }
             _ => {}
         }
         world.run_store();
