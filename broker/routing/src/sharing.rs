@@ -1,6 +1,7 @@
 //! Imports and exports of streams and services between accounts.
 //!
 //! - `sharing` (here): the definitions, and whether an import is authorized.
+//! - [`definitions`]: those of all accounts, and which imports a change affects.
 //! - [`links`]: authorized imports at run time, rebuilt whenever either side changes.
 //! - [`shadows`]: subscriptions to imported streams, entered in the exporting account.
 //! - [`service`]: forwards a request into the exporting account.
@@ -14,6 +15,7 @@
 //! nothing pay nothing per message.
 
 mod client_info;
+mod definitions;
 mod import_chain;
 mod latency;
 mod links;
@@ -30,8 +32,9 @@ use identity::jwt::{ActivationClaims, Revocations};
 
 pub use client_info::ClientInfo;
 pub use client_info::{confine_to_account, rfc3339};
+pub use definitions::Definitions;
 pub use import_chain::ImportChain;
-pub use links::{Definitions, Links};
+pub use links::Links;
 pub use pending_snapshot::PendingResponseSnapshot;
 pub use remote_latency::{RemoteMeasurements, is_measured};
 pub use service::{ServiceLink, deliver as request};
@@ -242,5 +245,28 @@ mod tests {
             ..import("req.a")
         };
         assert!(!open.allows("A", &forged, 50));
+    }
+
+    #[test]
+    fn an_activation_is_checked_again_only_when_it_begins_or_ends() {
+        let mut claims = ActivationClaims::new("A");
+        (claims.not_before_s, claims.expires_at_s) = (Some(10), Some(100));
+        let imports = vec![Import {
+            activation: Some(claims),
+            ..import("req")
+        }];
+        let mut definitions = Definitions::default();
+        definitions.set(
+            "A",
+            Sharing {
+                imports,
+                exports: Vec::new(),
+            },
+        );
+        let due =
+            [9, 11, 99, 100, 101, 200, 50].map(|now_s| definitions.take_transitions(now_s).len());
+        assert_eq!(due, [0, 1, 0, 1, 1, 0, 1]);
+        definitions.set("A", Sharing::default());
+        assert!(definitions.take_transitions(200).is_empty());
     }
 }

@@ -10,6 +10,7 @@ use routing::{
     mappings::{Destination, Mapping},
     policy::LinkKind,
     publisher::Publisher,
+    sharing::{Access, Export, Import, ShareKind, Sharing},
     subscription::{NewSub, Remote, Sub, Target},
 };
 use subject::work;
@@ -171,5 +172,61 @@ fn a_subject_beside_mappings() {
                 b"to.x"
             )
         })
+    });
+}
+
+/// Exports the stream `<exporter>.>`.
+fn export(router: &Arc<Router>, exporter: &str, access: Access) {
+    let exports = vec![Export {
+        kind: ShareKind::Stream,
+        subject: format!("{exporter}.>"),
+        access,
+        responses: Default::default(),
+        response_threshold: Export::RESPONSE_THRESHOLD,
+        latency: None,
+        allow_trace: false,
+    }];
+    router.set_sharing(
+        exporter,
+        Sharing {
+            exports,
+            imports: Vec::new(),
+        },
+    );
+}
+
+#[test]
+fn an_exporter_and_a_subscription_beside_other_imports() {
+    assert_flat(|router, size| {
+        let imports = (0..size).map(|number| Import {
+            kind: ShareKind::Stream,
+            account: format!("E{number}"),
+            subject: format!("E{number}.*"),
+            local: None,
+            share: false,
+            allow_trace: false,
+            activation: None,
+        });
+        router.set_sharing(
+            "A",
+            Sharing {
+                imports: imports.collect(),
+                exports: Vec::new(),
+            },
+        );
+        subscribe(router, ">");
+        (0..size).for_each(|number| export(router, &format!("E{number}"), Access::Public));
+        let shadows = || router.account("E7").subscriptions();
+        let steps = work::measure(|| {
+            let id = subscribe(router, "E7.a");
+            export(router, "E7", Access::Accounts(Vec::new()));
+            assert_eq!(shadows(), 0);
+            export(router, "E7", Access::Public);
+            assert_eq!(shadows(), 2);
+            router.unsubscribe(id);
+            assert_eq!(shadows(), 1);
+        });
+        assert_eq!(router.account("E8").changes(), (1, 0));
+        steps
     });
 }

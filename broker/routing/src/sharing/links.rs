@@ -1,7 +1,7 @@
 //! Authorized imports at run time.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
@@ -9,7 +9,10 @@ use std::{
 use subject::Renaming;
 
 use super::{
-    Export, Import, ServiceLink, ShareKind, Sharing, import_chain::Service, shadows::StreamLink,
+    Access, Export, Import, ServiceLink, ShareKind, Sharing,
+    definitions::{Definitions, Pair},
+    import_chain::Service,
+    shadows::StreamLink,
 };
 use crate::{
     account::Account,
@@ -18,27 +21,30 @@ use crate::{
     subscription::{NewSub, Sub, Target},
 };
 
-/// The exports and imports of every account, by name.
-pub type Definitions = BTreeMap<String, Arc<Sharing>>;
-
 /// The authorized imports of one account.
 #[derive(Default)]
 pub struct Links {
-    list: Vec<Link>,
+    by_exporter: BTreeMap<String, Vec<Link>>,
 }
 
 struct Link {
     import: Import,
-    /// The export that allows it.
-    export: Export,
+    /// The [`terms`] of the export that allows it.
+    terms: Export,
     binding: Binding,
 }
 
-#[derive(Clone)]
 enum Binding {
     Stream(Arc<StreamLink>),
     /// The subscription for requests in the importing account.
     Service(Sub),
+}
+
+/// The changes to one importer that remain after its pairs are linked.
+#[derive(Default)]
+struct Update {
+    new_streams: Vec<Arc<StreamLink>>,
+    obsolete: Vec<Binding>,
 }
 
 impl Router {
@@ -46,36 +52,15 @@ impl Router {
     /// stays inactive until it is authorized.
     pub fn set_sharing(self: &Arc<Self>, account: &str, sharing: Sharing) {
         let mut definitions = self.sharing.lock();
-        let before = match sharing == Sharing::default() {
-            true => definitions.remove(account),
-            false => definitions.insert(account.to_owned(), Arc::new(sharing)),
-        };
-        if before.as_deref() == definitions.get(account).map(|now| &**now) {
-            return;
-        }
-        let concerned: Vec<String> = definitions
-            .iter()
-            .filter(|(_, sharing)| sharing.imports.iter().any(|one| one.account == account))
-            .map(|(name, _)| name.clone())
-            .filter(|name| name != account)
-            .collect();
-        for importer in concerned.iter().map(String::as_str).chain([account]) {
-            self.link(importer, &definitions);
-        }
+        let affected = definitions.set(account, sharing);
+        self.link(affected, &definitions);
     }
 
-    /// Checks the imports again whose activation token has a validity period.
+    /// Checks the imports again whose activation token has begun or ended.
     pub fn check_activations(self: &Arc<Self>) {
-        let definitions = self.sharing.lock();
-        let timed = |sharing: &Sharing| {
-            let mut activations = sharing.imports.iter().flat_map(|one| &one.activation);
-            activations.any(|activation| {
-                activation.expires_at_s.is_some() || activation.not_before_s.is_some()
-            })
-        };
-        for (importer, _) in definitions.iter().filter(|(_, sharing)| timed(sharing)) {
-            self.link(importer, &definitions);
-        }
+        let mut definitions = self.sharing.lock();
+        let affected = definitions.take_transitions(now_s());
+        self.link(affected, &definitions);
     }
 
     /// Expires pending responses, and the reply prefixes of old requests from other clusters.
@@ -87,73 +72,91 @@ impl Router {
         }
     }
 
-    /// The export that authorizes an account's import; `None` if the import is inactive.
+    /// The export that authorizes an account's import, without its access list; `None` if the import is inactive.
     pub fn export_behind(&self, account: &str, import: &Import) -> Option<Export> {
         let account = self.existing_account(account)?;
         let links = account.links.lock();
-        let link = links.list.iter().find(|link| link.import == *import)?;
-        Some(link.export.clone())
+        let link = links
+            .by_exporter
+            .get(&import.account)?
+            .iter()
+            .find(|link| link.import == *import)?;
+        Some(link.terms.clone())
     }
 
     /// The exports and imports of an account.
     pub fn sharing(&self, account: &str) -> Arc<Sharing> {
-        self.sharing
-            .lock()
-            .get(account)
-            .cloned()
-            .unwrap_or_default()
+        self.sharing.lock().get(account)
     }
 
-    /// Reconciles an account's links with its imports and the other accounts' exports. The caller holds the lock on the
-    /// definitions, so that two changes do not interleave.
-    fn link(self: &Arc<Self>, importer: &str, definitions: &Definitions) {
-        let account = self.known_account(importer);
-        let imports = definitions
-            .get(importer)
-            .map_or(&[][..], |sharing| &sharing.imports);
-        let mut links = account.links.lock();
-        let mut old = std::mem::take(&mut *links).list;
-        let mut streams_changed = false;
-        for import in imports {
-            let Some(export) = allowed(importer, import, definitions) else {
+    /// Reconciles links with the definitions. The caller holds their lock, so that two changes do not interleave.
+    fn link(self: &Arc<Self>, pairs: BTreeSet<Pair>, definitions: &Definitions) {
+        let mut updates: BTreeMap<&str, Update> = BTreeMap::new();
+        for pair in &pairs {
+            self.link_pair(
+                pair,
+                definitions,
+                updates.entry(&pair.importer).or_default(),
+            );
+        }
+        for (importer, update) in updates {
+            let (account, mut old_streams) = (self.known_account(importer), Vec::new());
+            for binding in update.obsolete {
+                match binding {
+                    Binding::Service(sub) => {
+                        sub.close();
+                        batch::run(|| account.remove(&sub));
+                    }
+                    Binding::Stream(stream) => old_streams.push(stream),
+                }
+            }
+            // The new ones first, so that no message is missed.
+            account.add_stream_links(update.new_streams);
+            account.remove_stream_links(&old_streams);
+        }
+    }
+
+    fn link_pair(self: &Arc<Self>, pair: &Pair, definitions: &Definitions, update: &mut Update) {
+        let account = self.known_account(&pair.importer);
+        let links = &mut account.links.lock().by_exporter;
+        let mut old = VecDeque::from(links.remove(&pair.exporter).unwrap_or_default());
+        let mut new = Vec::new();
+        for import in definitions.imports(pair) {
+            let Some(terms) = definitions
+                .authorize(&pair.importer, import, now_s())
+                .map(terms)
+            else {
                 tracing::debug!(
-                    account = importer,
+                    account = pair.importer,
                     exporter = import.account,
                     subject = import.subject,
                     "import is not authorized"
                 );
                 continue;
             };
-            let known = old
+            // Usually the first, since imports keep their order.
+            if let Some(known) = old
                 .iter()
-                .position(|link| link.import == *import && link.export == *export);
-            let binding = match known {
-                Some(known) => Some(old.swap_remove(known).binding),
-                None => self.bind(&account, import, export),
-            };
-            let Some(binding) = binding else { continue };
-            streams_changed |= known.is_none() && import.kind == ShareKind::Stream;
-            links.list.push(Link {
-                import: import.clone(),
-                export: export.clone(),
-                binding,
-            });
-        }
-        for link in old {
-            match link.binding {
-                Binding::Service(sub) => {
-                    sub.close();
-                    batch::run(|| account.remove(&sub));
+                .position(|it| it.import == *import && it.terms == terms)
+            {
+                new.extend(old.remove(known));
+            } else if let Some(binding) = self.bind(&account, import, &terms) {
+                if let Binding::Stream(stream) = &binding {
+                    update.new_streams.push(stream.clone());
                 }
-                Binding::Stream(_) => streams_changed = true,
+                new.push(Link {
+                    import: import.clone(),
+                    terms,
+                    binding,
+                });
             }
         }
-        if streams_changed {
-            let streams = links.list.iter().filter_map(|link| match &link.binding {
-                Binding::Stream(stream) => Some(stream.clone()),
-                Binding::Service(_) => None,
-            });
-            account.set_stream_links(streams.collect());
+        update
+            .obsolete
+            .extend(old.into_iter().map(|link| link.binding));
+        if !new.is_empty() {
+            new.shrink_to_fit();
+            links.insert(pair.exporter.clone(), new);
         }
     }
 
@@ -228,25 +231,19 @@ fn local_subject(import: &Import, renaming: Option<&Renaming>) -> Vec<u8> {
         .to_vec()
 }
 
-/// The export that allows an import: the one of exactly its subject, or else any.
-fn allowed<'d>(
-    importer: &str,
-    import: &Import,
-    definitions: &'d Definitions,
-) -> Option<&'d Export> {
-    let now_s = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_secs();
-    let now_s = i64::try_from(now_s).unwrap_or(i64::MAX);
-    let exports = &definitions.get(&import.account)?.exports;
-    let exact = exports
-        .iter()
-        .find(|export| export.kind == import.kind && export.subject == import.subject);
-    if let Some(exact) = exact {
-        return exact.allows(importer, import, now_s).then_some(exact);
+/// An export without its access list, which may name every account and on which no binding depends.
+fn terms(export: &Export) -> Export {
+    Export {
+        access: Access::Accounts(Vec::new()),
+        subject: export.subject.clone(),
+        latency: export.latency.clone(),
+        ..*export
     }
-    exports
-        .iter()
-        .find(|export| export.allows(importer, import, now_s))
+}
+
+fn now_s() -> i64 {
+    let elapsed = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
+    i64::try_from(elapsed.as_secs()).unwrap_or(i64::MAX)
 }

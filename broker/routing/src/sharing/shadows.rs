@@ -6,7 +6,7 @@
 
 use std::{
     borrow::Cow,
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
@@ -14,7 +14,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use subject::Renaming;
+use subject::{FilterIndex, Renaming, work};
 use wire::Field;
 
 use crate::{
@@ -72,12 +72,16 @@ pub struct Shadows {
 
 #[derive(Default)]
 struct Table {
-    links: Vec<Arc<StreamLink>>,
-    /// By the address of the importer's subscription.
+    links: HashMap<u32, Arc<StreamLink>>,
+    /// The keys of the links, by their local filters.
+    by_filter: FilterIndex,
+    last_key: u32,
+    /// By the address of the importer's subscription, and sorted by link.
     cast: HashMap<usize, Vec<Cast>>,
 }
 
 struct Cast {
+    link: u32,
     account: Arc<Account>,
     sub: Sub,
 }
@@ -87,7 +91,7 @@ impl Account {
     #[inline]
     pub fn cast_shadows(&self, sub: &Sub) {
         if self.shadows.any.load(Ordering::Acquire) && has_shadows(sub) {
-            self.shadows.table.lock().cast(sub);
+            self.shadows.table.lock().cast(sub, None);
         }
     }
 
@@ -101,13 +105,18 @@ impl Account {
         end(cast.into_iter().flatten());
     }
 
-    /// Replaces the imported streams.
-    pub fn set_stream_links(&self, links: Vec<Arc<StreamLink>>) {
+    /// Adds imported streams, and shadows for the subscriptions that overlap with them.
+    pub(super) fn add_stream_links(&self, links: Vec<Arc<StreamLink>>) {
+        if links.is_empty() {
+            return;
+        }
         let mut table = self.shadows.table.lock();
-        let old = std::mem::take(&mut table.cast);
+        let mut added = FilterIndex::default();
+        for link in links {
+            added.insert(&link.local, table.insert(&link));
+        }
         // Before the subscriptions are listed: one that is entered later sees it.
-        self.shadows.any.store(!links.is_empty(), Ordering::Release);
-        table.links = links;
+        self.shadows.any.store(true, Ordering::Release);
         let mut subs = Vec::new();
         self.with_list(|list| {
             list.for_each(|_, _, sub| {
@@ -117,21 +126,65 @@ impl Account {
             });
         });
         for sub in &subs {
-            table.cast(sub);
+            table.cast(sub, Some(&added));
         }
+    }
+
+    /// Removes imported streams and their shadows.
+    pub(super) fn remove_stream_links(&self, links: &[Arc<StreamLink>]) {
+        if links.is_empty() {
+            return;
+        }
+        let mut table = self.shadows.table.lock();
+        let keys: BTreeSet<u32> = links.iter().filter_map(|link| table.remove(link)).collect();
+        let mut ended = Vec::new();
+        table.cast.retain(|_, cast| {
+            ended.extend(cast.extract_if(.., |it| keys.contains(&it.link)));
+            !cast.is_empty()
+        });
+        self.shadows
+            .any
+            .store(!table.links.is_empty(), Ordering::Release);
         drop(table);
-        // The new ones first, so that no message is missed.
-        end(old.into_values().flatten());
+        end(ended.into_iter());
     }
 }
 
 impl Table {
-    fn cast(&mut self, sub: &Sub) {
-        if self.cast.contains_key(&sub.address()) || sub.is_closed() {
+    fn insert(&mut self, link: &Arc<StreamLink>) -> u32 {
+        while self.links.contains_key(&self.last_key) {
+            self.last_key = self.last_key.wrapping_add(1);
+        }
+        self.by_filter.insert(&link.local, self.last_key);
+        self.links.insert(self.last_key, link.clone());
+        self.last_key
+    }
+
+    fn remove(&mut self, link: &Arc<StreamLink>) -> Option<u32> {
+        let is_same = |key: &&u32| Arc::ptr_eq(&self.links[*key], link);
+        let key = *self
+            .by_filter
+            .matching(&link.local)
+            .flatten()
+            .find(is_same)?;
+        self.by_filter.remove(&link.local, key);
+        self.links.remove(&key);
+        Some(key)
+    }
+
+    /// Creates the shadows that a subscription lacks, for all links or `only` some.
+    fn cast(&mut self, sub: &Sub, only: Option<&FilterIndex>) {
+        if sub.is_closed() {
             return;
         }
-        let mut cast = Vec::new();
-        for link in &self.links {
+        let overlapping = only.unwrap_or(&self.by_filter).overlapping(sub.subject());
+        let mut cast = self.cast.remove(&sub.address()).unwrap_or_default();
+        for &key in BTreeSet::from_iter(overlapping.flatten()) {
+            work::add(1);
+            let Err(position) = cast.binary_search_by_key(&key, |it| it.link) else {
+                continue;
+            };
+            let link = &self.links[&key];
             let Some(subject) = link.part_of(sub.subject()) else {
                 continue;
             };
@@ -148,10 +201,14 @@ impl Table {
                 gossip: true,
             });
             link.exporter.insert(&shadow);
-            cast.push(Cast {
-                account: link.exporter.clone(),
-                sub: shadow,
-            });
+            cast.insert(
+                position,
+                Cast {
+                    link: key,
+                    account: link.exporter.clone(),
+                    sub: shadow,
+                },
+            );
         }
         if !cast.is_empty() {
             self.cast.insert(sub.address(), cast);
@@ -160,7 +217,7 @@ impl Table {
 }
 
 fn end(cast: impl Iterator<Item = Cast>) {
-    for Cast { account, sub } in cast {
+    for Cast { account, sub, .. } in cast {
         sub.close();
         account.remove(&sub);
     }

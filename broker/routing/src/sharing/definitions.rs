@@ -1,0 +1,144 @@
+//! The exports and imports of all accounts, indexed so that a change visits only the imports that it can affect.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use subject::{FilterIndex, work};
+
+use super::{Export, Import, Sharing};
+
+/// The imports of one account from another.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Pair {
+    pub exporter: String,
+    pub importer: String,
+}
+
+#[derive(Default)]
+pub struct Definitions {
+    accounts: BTreeMap<String, Definition>,
+    /// The positions among the importer's imports.
+    pairs: BTreeMap<Pair, Vec<usize>>,
+    /// The Unix seconds in which an activation token begins or ends.
+    transitions: BTreeMap<i64, BTreeSet<Pair>>,
+    checked_s: i64,
+}
+
+struct Definition {
+    sharing: Arc<Sharing>,
+    /// The positions of the exports, by subject.
+    exports: FilterIndex,
+}
+
+fn transitions(import: &Import) -> impl Iterator<Item = i64> {
+    let activation = import.activation.iter();
+    activation
+        .flat_map(|it| [it.not_before_s, it.expires_at_s])
+        .flatten()
+}
+
+impl Definitions {
+    pub(super) fn get(&self, account: &str) -> Arc<Sharing> {
+        self.accounts
+            .get(account)
+            .map(|it| it.sharing.clone())
+            .unwrap_or_default()
+    }
+
+    /// Replaces an account's definition. Returns the pairs that have to be linked again.
+    pub(super) fn set(&mut self, account: &str, new: Sharing) -> BTreeSet<Pair> {
+        let (old, mut affected) = (self.get(account), BTreeSet::new());
+        if old.imports != new.imports {
+            affected = self.replace_imports(account, &old.imports, &new.imports);
+        }
+        if old.exports != new.exports {
+            let first = Pair {
+                exporter: account.to_owned(),
+                importer: String::new(),
+            };
+            let pairs = self.pairs.range(first..).map(|(pair, _)| pair);
+            affected.extend(pairs.take_while(|it| it.exporter == account).cloned());
+        }
+        if new == Sharing::default() {
+            self.accounts.remove(account);
+        } else if new != *old {
+            let mut exports = FilterIndex::default();
+            for (export, position) in new.exports.iter().zip(0..) {
+                exports.insert(export.subject.as_bytes(), position);
+            }
+            let sharing = Arc::new(new);
+            self.accounts
+                .insert(account.to_owned(), Definition { sharing, exports });
+        }
+        affected
+    }
+
+    /// Returns the pairs of both.
+    fn replace_imports(
+        &mut self,
+        importer: &str,
+        old: &[Import],
+        new: &[Import],
+    ) -> BTreeSet<Pair> {
+        let pair = |import: &Import| Pair {
+            exporter: import.account.clone(),
+            importer: importer.to_owned(),
+        };
+        for import in old {
+            self.pairs.remove(&pair(import));
+            for at_s in transitions(import) {
+                let pairs = self.transitions.entry(at_s).or_default();
+                pairs.remove(&pair(import));
+                if pairs.is_empty() {
+                    self.transitions.remove(&at_s);
+                }
+            }
+        }
+        for (position, import) in new.iter().enumerate() {
+            self.pairs.entry(pair(import)).or_default().push(position);
+            for at_s in transitions(import) {
+                self.transitions
+                    .entry(at_s)
+                    .or_default()
+                    .insert(pair(import));
+            }
+        }
+        old.iter().chain(new).map(pair).collect()
+    }
+
+    /// The pairs with an activation token that has begun or ended since the last call. The clock may go back.
+    pub(super) fn take_transitions(&mut self, now_s: i64) -> BTreeSet<Pair> {
+        let last_s = std::mem::replace(&mut self.checked_s, now_s);
+        let passed = self
+            .transitions
+            .range(last_s.min(now_s)..=last_s.max(now_s));
+        passed.flat_map(|(_, pairs)| pairs).cloned().collect()
+    }
+
+    pub(super) fn imports(&self, pair: &Pair) -> impl Iterator<Item = &Import> {
+        let positions = self.pairs.get(pair).into_iter().flatten();
+        positions.map(|at| &self.accounts[&pair.importer].sharing.imports[*at])
+    }
+
+    /// The export that allows an import: the one of exactly its subject, or else the first.
+    pub(super) fn authorize(&self, importer: &str, import: &Import, now_s: i64) -> Option<&Export> {
+        work::add(1);
+        let Definition { sharing, exports } = self.accounts.get(&import.account)?;
+        let candidates = || {
+            let positions = exports.matching(import.subject.as_bytes()).flatten();
+            positions.map(|at| *at as usize)
+        };
+        let allows = |at: &usize| sharing.exports[*at].allows(importer, import, now_s);
+        let is_exact = |at: &usize| {
+            let export = &sharing.exports[*at];
+            export.kind == import.kind && export.subject == import.subject
+        };
+        let position = match candidates().find(is_exact) {
+            Some(exact) => Some(exact).filter(allows),
+            None => candidates().filter(allows).min(),
+        };
+        Some(&sharing.exports[position?])
+    }
+}
