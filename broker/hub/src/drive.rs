@@ -11,7 +11,10 @@ use std::{
     future::{Future, poll_fn},
     io::{self, ErrorKind},
     pin::{Pin, pin},
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -20,6 +23,7 @@ use bytes::BufMut;
 use routing::{
     batch::{self, Lag},
     connection::{Connection, NewConnection, Socket, signal},
+    delivery::OriginKind,
 };
 use tokio::{
     io::AsyncWrite,
@@ -158,6 +162,7 @@ pub(crate) struct Driver<P> {
     /// Nothing is read until it has elapsed.
     waiting: Option<Pin<Box<Sleep>>>,
     charges: Charges,
+    claim_changes: Arc<AtomicU64>,
     panics: Arc<PanicCounter>,
     open: OpenConnection,
 }
@@ -175,6 +180,7 @@ impl<P: Protocol> Driver<P> {
             is_paused: false,
             waiting: None,
             charges: Charges::new(shared.router.memory()),
+            claim_changes: shared.claim_changes.clone(),
             panics: shared.panics.clone(),
             open: shared.open.register(),
         }
@@ -215,12 +221,7 @@ impl<P: Protocol> Driver<P> {
         loop {
             let turn = poll_fn(|cx| self.charged_turn(cx)).await;
             let outcome = match turn {
-                Turn::Login(options) => {
-                    let login = self.protocol.login(options);
-                    let has_more = !matches!(&self.leftover[..], b"" | b"PING\r\n");
-                    let socket = self.socket.as_deref().filter(|_| !has_more);
-                    Box::pin(unless_closed(&self.connection, socket, login)).await
-                }
+                Turn::Login(options) => Box::pin(self.login(options)).await,
                 Turn::Reauthenticate => {
                     let login = self.protocol.reauthenticate();
                     Box::pin(unless_closed(&self.connection, None, login)).await
@@ -235,6 +236,19 @@ impl<P: Protocol> Driver<P> {
                 self.connection.out.lock().charge.move_to(&account.outbound);
             }
         }
+    }
+
+    async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
+        let claim_changes = self.claim_changes.load(Ordering::Acquire);
+        let has_more = !matches!(&self.leftover[..], b"" | b"PING\r\n");
+        let socket = self.socket.as_deref().filter(|_| !has_more);
+        unless_closed(&self.connection, socket, self.protocol.login(options)).await?;
+        // It may have been verified against old claims, before it was a member of its account.
+        let has_account = matches!(self.connection.kind, OriginKind::Client | OriginKind::Leaf);
+        if has_account && self.claim_changes.load(Ordering::Acquire) != claim_changes {
+            self.connection.signal(signal::REAUTHENTICATE);
+        }
+        Ok(())
     }
 
     /// Writes the final output of a connection. It does not wait for a peer that is not reading, except at server

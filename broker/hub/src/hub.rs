@@ -123,12 +123,17 @@ impl Hub {
         }
     }
 
-    fn kick_account(&self, account: &Arc<Account>, reason: CloseReason) {
+    /// The clients and leafnodes of one account.
+    fn connections_of(&self, account: &Account) -> impl Iterator<Item = Arc<Connection>> {
         let leaves = account
             .leaves()
             .into_iter()
             .map(|link| link.connection.clone());
-        for connection in self.router.members(account).into_iter().chain(leaves) {
+        self.router.members(account).into_iter().chain(leaves)
+    }
+
+    fn kick_account(&self, account: &Account, reason: CloseReason) {
+        for connection in self.connections_of(account) {
             match reason {
                 CloseReason::AuthenticationExpired => {
                     disconnect(&connection, &wire::Error::AccountExpired, reason);

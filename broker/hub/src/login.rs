@@ -28,7 +28,6 @@ pub(crate) fn record_connect_options(connection: &Connection, options: &ConnectO
     facts.version = options.version.as_str().into();
     facts.claimed = Claimed::new(options);
     facts.introduced = true;
-    facts.is_logging_in = true;
 }
 
 /// Calls the authenticator. `login` is the connection's current login, if this is a reauthentication.
@@ -63,7 +62,7 @@ pub(crate) async fn authenticate(
 /// Records an authenticated user that was rejected, so that the disconnect event names its account.
 pub(crate) fn record_rejected_login(shared: &Shared, connection: &Connection, login: Login) {
     let mut facts = connection.facts.lock();
-    facts.account = Some(shared.router.account(&login.account));
+    connection.set_account(&mut facts, Some(shared.router.account(&login.account)));
     facts.login = Some(Box::new(login));
 }
 
@@ -75,9 +74,8 @@ pub(crate) fn record_login(
     login: Login,
 ) {
     let mut facts = connection.facts.lock();
-    facts.account = account;
+    connection.set_account(&mut facts, account);
     facts.was_admitted = true;
-    facts.is_logging_in = false;
     facts.login = Some(Box::new(login));
     facts.options = has_credentials(&options).then_some(options);
 }
@@ -107,7 +105,7 @@ pub(crate) async fn reauthenticate(
         return Err(ReauthFailure::Silent);
     }
     let mut facts = connection.facts.lock();
-    facts.account = Some(account.clone());
+    connection.set_account(&mut facts, Some(account.clone()));
     facts.login = Some(Box::new(login.clone()));
     Ok(login)
 }

@@ -51,6 +51,8 @@ pub struct Shared {
     pub(crate) client_port: AtomicU64,
     pub(crate) websocket_port: AtomicU64,
     authenticator: Arc<dyn Authenticator>,
+    /// Counts the changes of any account's claims, so that a login in progress notices them.
+    pub(crate) claim_changes: Arc<AtomicU64>,
     closed: Mutex<VecDeque<ConnectionSnapshot>>,
     pub(crate) closed_totals: ClosedTotals,
     pub(crate) panics: Arc<PanicCounter>,
@@ -84,6 +86,7 @@ impl Shared {
             websocket_port: AtomicU64::new(websocket_port.into()),
             options,
             authenticator,
+            claim_changes: Arc::default(),
             closed: Mutex::default(),
             closed_totals: ClosedTotals::default(),
             panics: Arc::default(),

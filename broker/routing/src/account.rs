@@ -5,6 +5,7 @@ mod watches;
 
 use std::{
     borrow::Cow,
+    collections::BTreeSet,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering},
@@ -94,6 +95,8 @@ pub struct Account {
     /// Clients on this server, without those on reserved connections.
     pub connections: AtomicUsize,
     reserved_connections: AtomicUsize,
+    /// The ids of its clients on this server.
+    pub(crate) members: Mutex<BTreeSet<u64>>,
     /// The memory charged for its connections and subscriptions.
     pub(crate) memory: Holding,
     match_memory: Arc<Share>,
@@ -148,6 +151,7 @@ impl Account {
             remote_measurements: OnceLock::new(),
             connections: AtomicUsize::new(0),
             reserved_connections: AtomicUsize::new(0),
+            members: Mutex::default(),
             memory: memory.sessions.holding(name),
             match_memory: memory.matches.share(name),
             inbound: memory.inbound.share(name),

@@ -147,9 +147,8 @@ pub struct Facts {
     /// The whole CONNECT, kept when it carried credentials: they may have to be checked again.
     pub options: Option<Box<ConnectOptions>>,
     pub login: Option<Box<Login>>,
+    /// Changed by [`Connection::set_account`].
     pub account: Option<Arc<Account>>,
-    /// Its credentials are being verified.
-    pub is_logging_in: bool,
     /// It was admitted to the account.
     pub was_admitted: bool,
     /// It holds one of the account's reserved connections.
@@ -219,6 +218,19 @@ impl Connection {
                 ..Facts::default()
             }),
         })
+    }
+
+    /// Sets the account in its locked `facts`, and moves a client to that account's members.
+    pub fn set_account(&self, facts: &mut Facts, account: Option<Arc<Account>>) {
+        if facts.account.as_ref().map(Arc::as_ptr) == account.as_ref().map(Arc::as_ptr) {
+            return;
+        }
+        if let Some(new) = account.as_ref().filter(|_| self.kind == OriginKind::Client) {
+            new.members.lock().insert(self.id);
+        }
+        if let Some(old) = std::mem::replace(&mut facts.account, account) {
+            old.members.lock().remove(&self.id);
+        }
     }
 
     /// The certificates that the peer presented, in DER, its own first.

@@ -132,12 +132,14 @@ impl Router {
         accounts.entry(name.to_owned()).or_insert_with(new).clone()
     }
 
+    /// The account of that name, even if it was removed.
+    pub fn find_account(&self, name: &str) -> Option<Arc<Account>> {
+        self.accounts.read().get(name).cloned()
+    }
+
     pub fn existing_account(&self, name: &str) -> Option<Arc<Account>> {
-        self.accounts
-            .read()
-            .get(name)
+        self.find_account(name)
             .filter(|account| !account.is_removed())
-            .cloned()
     }
 
     /// Every account, by name.
@@ -159,16 +161,13 @@ impl Router {
         owing.cloned().collect()
     }
 
-    pub fn members(&self, account: &Arc<Account>) -> Vec<Arc<Connection>> {
-        let clients = self.clients.lock();
-        let is_member = |connection: &&Arc<Connection>| {
-            let facts = connection.facts.lock();
-            facts
-                .account
-                .as_ref()
-                .is_some_and(|of| Arc::ptr_eq(of, account))
-        };
-        clients.values().filter(is_member).cloned().collect()
+    /// The clients of one account, by id.
+    pub fn members(&self, account: &Account) -> Vec<Arc<Connection>> {
+        let ids = Vec::from_iter(account.members.lock().iter().copied());
+        subject::work::add(ids.len());
+        ids.iter()
+            .filter_map(|id| self.clients.lock().get(id).cloned())
+            .collect()
     }
 
     // The API for in-process publishers and subscribers.

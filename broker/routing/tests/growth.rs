@@ -230,3 +230,17 @@ fn an_exporter_and_a_subscription_beside_other_imports() {
         steps
     });
 }
+
+#[test]
+fn the_members_of_an_account_beside_other_clients() {
+    assert_flat(|router, size| {
+        for number in 0..size {
+            let client = connection(router, OriginKind::Client);
+            for account in ["A", if number < 3 { "A" } else { "B" }] {
+                client.set_account(&mut client.facts.lock(), Some(router.account(account)));
+            }
+            router.clients.lock().insert(client.id, client);
+        }
+        work::measure(|| assert_eq!(router.members(&router.account("A")).len(), 3))
+    });
+}

@@ -47,7 +47,6 @@ impl Hub {
         }
         let mut members = self.router.members(account);
         members.retain(|client| !client.facts.lock().is_reserved);
-        members.sort_unstable_by_key(|client| client.id);
         for client in members.iter().skip(max) {
             let reason = CloseReason::MaxAccountConnectionsExceeded;
             disconnect(client, &wire::Error::MaxAccountConnections, reason);

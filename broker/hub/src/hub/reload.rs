@@ -1,6 +1,6 @@
 //! Configuration reloads, and their propagation to live connections.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use routing::connection::{Connection, signal};
 use wire::{CloseReason, Error};
@@ -46,18 +46,13 @@ impl Hub {
 
     /// Checks the credentials of one account's clients again; see [`Hub::reauthenticate_all`].
     pub fn reauthenticate(&self, account: &str) {
-        for connection in self.clients_and_leafnodes() {
-            let facts = connection.facts.lock();
-            // A login in progress has no account yet, but may have been verified against the old claims.
-            let is_affected = facts.is_logging_in
-                || facts
-                    .account
-                    .as_ref()
-                    .is_some_and(|own| own.name() == account);
-            drop(facts);
-            if is_affected {
-                connection.signal(signal::REAUTHENTICATE);
-            }
+        // First, so that a login in progress either sees this or is among the members.
+        self.shared.claim_changes.fetch_add(1, Ordering::AcqRel);
+        let Some(account) = self.router.find_account(account) else {
+            return;
+        };
+        for connection in self.connections_of(&account) {
+            connection.signal(signal::REAUTHENTICATE);
         }
     }
 

@@ -95,19 +95,10 @@ impl Hub {
 
     /// The counters of every account, by name.
     pub fn account_snapshots(&self) -> Vec<AccountSnapshot> {
-        let clients: Vec<_> = self.router.clients.lock().values().cloned().collect();
-        let mut members: HashMap<*const Account, Vec<Arc<Connection>>> = HashMap::new();
-        for client in clients {
-            let account = client.facts.lock().account.as_ref().map(Arc::as_ptr);
-            if let Some(account) = account {
-                members.entry(account).or_default().push(client);
-            }
-        }
         let accounts = self.router.accounts();
-        let snapshots = accounts.iter().map(|account| {
-            let members = members.get(&Arc::as_ptr(account));
-            account_snapshot(account, members.map_or(&[], Vec::as_slice))
-        });
+        let snapshots = accounts
+            .iter()
+            .map(|account| account_snapshot(account, &self.router.members(account)));
         snapshots.collect()
     }
 

@@ -67,7 +67,7 @@ impl LeafSession {
             facts.name = options.name.as_str().into();
             facts.version = options.version.as_str().into();
             facts.claimed = Claimed::new(&options);
-            (facts.introduced, facts.is_logging_in) = (true, true);
+            facts.introduced = true;
         }
         let login = self.authenticate(&options, None).await.inspect_err(|_| {
             self.record_error(format!("authentication error - {}", Claimed::new(&options)));
@@ -117,7 +117,6 @@ impl LeafSession {
         set_expiry(&self.connection, &login);
         {
             let mut facts = self.connection.facts.lock();
-            facts.is_logging_in = false;
             (facts.login, facts.options) = (Some(Box::new(login)), Some(options));
         }
         batch::run(|| self.bind(account, peer, Some(&info)))
@@ -335,7 +334,8 @@ impl LeafSession {
         }
         {
             let mut facts = connection.facts.lock();
-            (facts.account, facts.was_admitted) = (Some(account.clone()), true);
+            connection.set_account(&mut facts, Some(account.clone()));
+            facts.was_admitted = true;
         }
         let established = Established {
             link: link.clone(),

@@ -180,7 +180,7 @@ impl Shared {
             _ => {}
         }
         // Remaining references to the connection must not keep the account alive.
-        connection.facts.lock().account = None;
+        connection.set_account(&mut connection.facts.lock(), None);
     }
 }
 
