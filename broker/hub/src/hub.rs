@@ -4,6 +4,7 @@ mod peer_counts;
 mod reload;
 pub(crate) mod snapshot;
 mod sweeper;
+mod timers;
 
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 pub(crate) mod servers;
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use identity::{Login, authenticator::ConnectionKind};
 use rand::Rng;
@@ -143,7 +143,7 @@ pub(crate) fn set_expiry(connection: &Connection, login: &Login) {
         let at_ms = u64::try_from(at_s).unwrap_or(0).saturating_mul(1000);
         at_ms.saturating_sub(connection.started_unix_ms())
     });
-    connection.deadline_ms.store(deadline_ms, Ordering::Relaxed);
+    connection.set_deadline_ms(deadline_ms);
 }
 
 /// Requests in flight stay answerable if the user keeps its response permission.

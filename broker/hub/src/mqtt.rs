@@ -12,11 +12,7 @@ mod reasons;
 mod relay;
 mod session;
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use routing::protocol_log;
 use wire::CloseReason;
@@ -88,15 +84,11 @@ pub(crate) fn serve(mqtt: Arc<Mqtt>, io: Io, cid: u64, peer: SocketAddr) {
         }
         None => CONNECT_TIMEOUT,
     };
-    connection
-        .deadline_ms
-        .store(timeout.as_millis() as u64, Ordering::Relaxed);
-    let excess = {
-        let mut clients = mqtt.router.clients.lock();
-        let excess = clients.len().checked_sub(limits.max_connections);
-        clients.insert(cid, connection.clone());
-        excess
-    };
+    connection.set_deadline_ms(timeout.as_millis() as u64);
+    let excess = mqtt
+        .router
+        .add_client(&connection)
+        .checked_sub(limits.max_connections);
     if excess.is_some_and(|excess| excess >= REFUSALS_MAX) {
         connection.close(CloseReason::MaxConnectionsExceeded);
     }

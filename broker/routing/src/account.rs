@@ -33,6 +33,7 @@ use crate::{
     subscription::Sub,
     trace::request::MessageTrace,
     traffic::LinkTraffic,
+    worklist::{Reminder, Worklist},
 };
 
 /// No limit, in the fields of [`AccountLimits`].
@@ -90,6 +91,8 @@ pub struct Account {
     pub message_trace: ArcSwapOption<MessageTrace>,
     /// Pending responses to requests of other accounts; created on first use.
     pub response_table: OnceLock<Arc<Responses>>,
+    /// Set while it has pending responses or reply prefixes, which expire.
+    pub(crate) expiry: Arc<Reminder<String>>,
     /// Requests whose latency other servers measure; created on first use.
     pub remote_measurements: OnceLock<Arc<RemoteMeasurements>>,
     /// Clients on this server, without those on reserved connections.
@@ -128,7 +131,12 @@ pub fn name_hash(account: &str) -> u32 {
 }
 
 impl Account {
-    pub(crate) fn new(name: &str, mesh: Arc<Mesh>, memory: &Memory) -> Arc<Account> {
+    pub(crate) fn new(
+        name: &str,
+        mesh: Arc<Mesh>,
+        memory: &Memory,
+        expiring: &Arc<Worklist<String>>,
+    ) -> Arc<Account> {
         let index = Index::new(&mesh);
         Arc::new(Account {
             name: name.to_owned(),
@@ -148,6 +156,7 @@ impl Account {
             mappings: Mappings::default(),
             message_trace: ArcSwapOption::empty(),
             response_table: OnceLock::new(),
+            expiry: Arc::new(expiring.reminder(name.to_owned())),
             remote_measurements: OnceLock::new(),
             connections: AtomicUsize::new(0),
             reserved_connections: AtomicUsize::new(0),

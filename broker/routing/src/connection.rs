@@ -8,7 +8,7 @@ use std::{
     io::ErrorKind,
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant, SystemTime},
@@ -29,6 +29,7 @@ use crate::{
     protocol_log,
     subs::SubTable,
     subscription::Sub,
+    worklist::Reminder,
 };
 
 /// Requests to the connection's own task, as bits of [`Connection::take_signals`].
@@ -116,9 +117,11 @@ pub struct Connection {
     pub last_ping_us: AtomicU64,
     /// Milliseconds from `started_at` to the end of the present stage: without a login the auth
     /// timeout, after it the login's expiry.
-    pub deadline_ms: AtomicU64,
+    deadline_ms: AtomicU64,
     /// An MQTT client is closed when it has been silent for this long; 0 = never.
-    pub silence_limit_ms: AtomicU32,
+    silence_limit_ms: AtomicU32,
+    /// Has the deadlines of a client computed again. Links are checked periodically instead.
+    pub(crate) reminder: OnceLock<Reminder<u64>>,
     is_mqtt: AtomicBool,
     pub pings_out: AtomicU32,
     /// Round trip in microseconds; 0 = not measured.
@@ -202,6 +205,7 @@ impl Connection {
             last_ping_us: AtomicU64::new(0),
             deadline_ms: AtomicU64::new(u64::MAX),
             silence_limit_ms: AtomicU32::new(0),
+            reminder: OnceLock::new(),
             is_mqtt: AtomicBool::new(false),
             pings_out: AtomicU32::new(0),
             rtt_us: AtomicU64::new(0),
@@ -252,6 +256,31 @@ impl Connection {
 
     pub fn age_us(&self) -> u64 {
         self.started_at.elapsed().as_micros() as u64
+    }
+
+    pub fn deadline_ms(&self) -> u64 {
+        self.deadline_ms.load(Ordering::Relaxed)
+    }
+
+    pub fn set_deadline_ms(&self, age_ms: u64) {
+        self.deadline_ms.store(age_ms, Ordering::Relaxed);
+        self.deadlines_changed();
+    }
+
+    pub fn silence_limit_ms(&self) -> u32 {
+        self.silence_limit_ms.load(Ordering::Acquire)
+    }
+
+    pub fn set_silence_limit_ms(&self, limit_ms: u32) {
+        self.silence_limit_ms.store(limit_ms, Ordering::Release);
+        self.deadlines_changed();
+    }
+
+    /// Also to be called when the socket is full, which starts the write deadline.
+    pub fn deadlines_changed(&self) {
+        if let Some(reminder) = self.reminder.get() {
+            reminder.set();
+        }
     }
 
     pub fn is_closed(&self) -> bool {
@@ -342,6 +371,7 @@ impl Connection {
     pub fn close(&self, reason: CloseReason) {
         self.reason.lock().get_or_insert(reason);
         self.state.store(state::CLOSED, Ordering::Release);
+        self.deadlines_changed();
         self.waker.wake();
     }
 
@@ -408,6 +438,7 @@ impl Connection {
             );
             if blocked {
                 drop(out);
+                self.deadlines_changed();
                 self.waker.wake();
                 return;
             }

@@ -37,6 +37,7 @@ pub mod subs;
 pub mod subscription;
 pub mod trace;
 pub mod traffic;
+pub mod worklist;
 
 pub use wire::reserved;
 

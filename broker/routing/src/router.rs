@@ -23,6 +23,7 @@ use crate::{
     sharing::Definitions,
     subscription::{NewSub, Sub, Target},
     trace::TraceWatcher,
+    worklist::Worklist,
 };
 
 pub struct RouterOptions {
@@ -43,7 +44,11 @@ pub struct Router {
     mesh: Arc<Mesh>,
     memory: Memory,
     accounts: RwLock<BTreeMap<String, Arc<Account>>>,
-    /// Client connections by id.
+    /// The names of the accounts that have something to expire.
+    pub(crate) expiring: Arc<Worklist<String>>,
+    /// The ids of the clients that are new, have closed, or may have an earlier deadline.
+    pub changed_clients: Arc<Worklist<u64>>,
+    /// Client connections by id; see [`Router::add_client`].
     pub clients: Mutex<HashMap<u64, Arc<Connection>>>,
     /// Leafnode connections by id.
     pub leaf_connections: Mutex<HashMap<u64, Arc<Connection>>>,
@@ -64,6 +69,8 @@ impl Router {
             mesh: options.mesh,
             memory: options.memory,
             accounts: RwLock::default(),
+            expiring: Arc::default(),
+            changed_clients: Arc::default(),
             clients: Mutex::default(),
             leaf_connections: Mutex::default(),
             handlers: Mutex::default(),
@@ -128,7 +135,7 @@ impl Router {
             return account.clone();
         }
         let mut accounts = self.accounts.write();
-        let new = || Account::new(name, self.mesh.clone(), &self.memory);
+        let new = || Account::new(name, self.mesh.clone(), &self.memory, &self.expiring);
         accounts.entry(name.to_owned()).or_insert_with(new).clone()
     }
 
@@ -152,13 +159,15 @@ impl Router {
             .collect()
     }
 
-    /// The accounts that have a table of pending responses, or hold reply prefixes of other clusters.
-    pub(crate) fn accounts_with_pending_replies(&self) -> Vec<Arc<Account>> {
-        let accounts = self.accounts.read();
-        let owing = accounts.values().filter(|account| {
-            account.response_table.get().is_some() || account.reply_routes.is_active()
-        });
-        owing.cloned().collect()
+    /// Registers a new client. Returns the number of the others.
+    pub fn add_client(&self, client: &Arc<Connection>) -> usize {
+        let reminder = client
+            .reminder
+            .get_or_init(|| self.changed_clients.reminder(client.id));
+        let mut clients = self.clients.lock();
+        clients.insert(client.id, client.clone());
+        reminder.set();
+        clients.len() - 1
     }
 
     /// The clients of one account, by id.

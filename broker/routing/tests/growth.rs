@@ -239,8 +239,15 @@ fn the_members_of_an_account_beside_other_clients() {
             for account in ["A", if number < 3 { "A" } else { "B" }] {
                 client.set_account(&mut client.facts.lock(), Some(router.account(account)));
             }
-            router.clients.lock().insert(client.id, client);
+            router.add_client(&client);
         }
         work::measure(|| assert_eq!(router.members(&router.account("A")).len(), 3))
     });
+}
+
+#[test]
+fn accounts_without_pending_responses_are_not_visited() {
+    let router = router();
+    router.account("A").responses();
+    assert_eq!(work::measure(|| router.expire_responses()), 0);
 }

@@ -1,10 +1,6 @@
 //! New client connections, up to the point where their driver takes over.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use super::{proxied, session::Session};
 use routing::{batch, protocol_log};
@@ -86,15 +82,10 @@ impl Clients {
         let listener = ListenerKind::of(&connection);
         if self.shared.authenticator().has_users(listener.kind()) {
             let limit_ms = self.auth_timeout(listener).as_millis() as u64;
-            connection.deadline_ms.store(limit_ms, Ordering::Relaxed);
+            connection.set_deadline_ms(limit_ms);
         }
         // Other clients may have connected since this one was accepted.
-        let is_full = {
-            let mut clients = self.router.clients.lock();
-            let is_full = clients.len() >= limits.max_connections;
-            clients.insert(connection.id, connection.clone());
-            is_full
-        };
+        let is_full = self.router.add_client(&connection) >= limits.max_connections;
         if greet {
             let info = &greeting.info;
             batch::run(|| connection.send(0, |out| encode::info(out, info)));

@@ -108,9 +108,7 @@ impl Protocol for Session {
     async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
         let is_explicit = options.is_some();
         // The client has met its deadline. The authenticator has its own timeout.
-        self.connection
-            .deadline_ms
-            .store(u64::MAX, Ordering::Relaxed);
+        self.connection.set_deadline_ms(u64::MAX);
         match self.try_login(options.unwrap_or_default()).await {
             Ok(()) if is_explicit => self.ok(),
             Ok(()) => {}

@@ -109,7 +109,10 @@ pub(super) fn write_through(
         connection.out.lock().put_back(chunk, written, state);
         match poll {
             Poll::Ready(result) => drop(result?),
-            Poll::Pending => return Ok(()),
+            Poll::Pending => {
+                connection.deadlines_changed();
+                return Ok(());
+            }
         }
     }
     match pin!(transport).poll_flush(cx) {

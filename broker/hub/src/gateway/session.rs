@@ -1,9 +1,6 @@
 //! The protocol of one gateway connection, outbound or inbound.
 
-use std::{
-    io,
-    sync::{Arc, atomic::Ordering},
-};
+use std::{io, sync::Arc};
 
 use routing::{
     connection::{Connection, traits},
@@ -64,10 +61,7 @@ pub(super) async fn accept(gateways: Arc<Gateways>, handshake: Handshake) {
         Ok(handshake) => {
             let driver = GatewaySession::start(&gateways, handshake, false, |_| {});
             let limit_ms = options.auth_timeout.as_millis() as u64;
-            driver
-                .connection()
-                .deadline_ms
-                .store(limit_ms, Ordering::Relaxed);
+            driver.connection().set_deadline_ms(limit_ms);
             driver.run().await;
         }
         // A port probe is not an error.
@@ -184,9 +178,7 @@ impl GatewaySession {
         self.cluster.clone_from(&info.gateway);
         self.limits.max_payload = PENDING_BYTES_MAX;
         self.connection.facts.lock().name = info.server_name.as_str().into();
-        self.connection
-            .deadline_ms
-            .store(u64::MAX, Ordering::Relaxed);
+        self.connection.set_deadline_ms(u64::MAX);
         self.connection.set_trait(traits::INTRODUCED, true);
         if let Some(entry) = self
             .gateways

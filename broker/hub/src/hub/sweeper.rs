@@ -1,4 +1,5 @@
-//! Periodic work such as pings and deadlines. One task serves all connections, which have no timers of their own.
+//! Periodic work such as pings and deadlines. One task checks each link at every tick, and a client only when one of
+//! its deadlines has come or changed.
 
 use std::{
     sync::{
@@ -10,7 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 use routing::{
-    batch,
+    Router, batch,
     connection::{Connection, traits},
     delivery::OriginKind,
     liveness::{Liveness, Sample, Timeouts},
@@ -18,7 +19,7 @@ use routing::{
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use wire::{CloseReason, Error, encode};
 
-use super::Hub;
+use super::{Hub, timers::Timers};
 use crate::{
     close,
     options::{ClusterOptions, Compression, Limits, LinkTimeouts, WriteTimeout},
@@ -41,7 +42,7 @@ const ROUTE_PING_INTERVAL: Duration = Duration::from_secs(30);
 /// The ping interval of routes and gateways that have no ping options of their own.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// A busy connection is not pinged, unless its round trip was measured longer ago than this.
-const RTT_STALE_US: u64 = 3_600_000_000;
+const RTT_STALE: Duration = Duration::from_secs(3600);
 /// Longest pause between two client disconnects in lame duck mode.
 const DRAIN_PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -53,13 +54,14 @@ async fn run(hub: Weak<Hub>) {
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut tick: u32 = 0;
+    let mut clients = ClientChecks::default();
     loop {
         ticks.tick().await;
         let Some(hub) = hub.upgrade() else { return };
         if hub.shared.phase() == Phase::Stopped {
             return;
         }
-        hub.shared.panics.contain(|| sweep(&hub));
+        hub.shared.panics.contain(|| sweep(&hub, &mut clients));
         hub.shared.panics.contain(|| hub.router.expire_responses());
         tick = tick.wrapping_add(1);
         if tick.is_multiple_of(ACTIVATION_TICKS) {
@@ -80,7 +82,7 @@ async fn run(hub: Weak<Hub>) {
 }
 
 /// The ping and write timeout settings for one kind of connection.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 struct Policy {
     write_deadline: Duration,
     write_timeout: WriteTimeout,
@@ -139,7 +141,56 @@ impl Policy {
     }
 }
 
-fn sweep(hub: &Hub) {
+#[derive(Default)]
+struct ClientChecks {
+    timers: Timers,
+    /// The timers were computed with these: for other clients, and for those over WebSocket.
+    policies: Option<[Policy; 2]>,
+}
+
+impl ClientChecks {
+    fn run(&mut self, router: &Router, policies: [Policy; 2]) {
+        let now = std::time::Instant::now();
+        let mut changed = router.changed_clients.take();
+        if self.policies.as_ref() != Some(&policies) {
+            changed.extend(router.clients.lock().keys());
+        }
+        let policies = self.policies.insert(policies);
+        for id in changed {
+            self.timers.set(id, Some(now));
+        }
+        for id in Vec::from_iter(self.timers.expired(now)) {
+            subject::work::add(1);
+            let client = router.clients.lock().get(&id).cloned();
+            let next = client.and_then(|client| {
+                let policy = &policies[usize::from(client.has_trait(traits::WEBSOCKET))];
+                check(&client, policy);
+                next_check(&client, policy)
+            });
+            self.timers.set(id, next);
+        }
+    }
+}
+
+/// The earliest time at which [`check`] can have something to do for a client. Traffic only postpones it.
+fn next_check(client: &Connection, policy: &Policy) -> Option<std::time::Instant> {
+    if client.is_closed() {
+        return None;
+    }
+    let liveness = match client.is_mqtt() {
+        true => keep_alive_end(client),
+        false => next_ping(client, policy),
+    };
+    let age = liveness.min(Duration::from_millis(client.deadline_ms()));
+    let stuck_since = client.out.lock().stuck_since(policy.write_timeout);
+    let write_deadline = stuck_since.and_then(|since| since.checked_add(policy.write_deadline));
+    write_deadline
+        .into_iter()
+        .chain(client.started_at.checked_add(age))
+        .min()
+}
+
+fn sweep(hub: &Hub, clients: &mut ClientChecks) {
     let limits = hub.shared.limits();
     let client_policy = Policy::for_clients(&limits);
     let websocket_interval = hub
@@ -150,14 +201,8 @@ fn sweep(hub: &Hub) {
         ping_interval: websocket_interval.unwrap_or(limits.ping_interval),
         ..client_policy.clone()
     };
-    let clients: Vec<_> = hub.router.clients.lock().values().cloned().collect();
     batch::run(|| {
-        for client in &clients {
-            match client.has_trait(traits::WEBSOCKET) {
-                true => check(client, &websocket_policy),
-                false => check(client, &client_policy),
-            }
-        }
+        clients.run(&hub.router, [client_policy, websocket_policy]);
         if let Some(cluster) = hub.routes.options() {
             let route_policy = Policy::for_routes(&limits, &cluster);
             for route in &hub.routes.connections() {
@@ -196,8 +241,8 @@ fn check(connection: &Arc<Connection>, policy: &Policy) {
         connection.close(CloseReason::SlowConsumerWriteDeadline);
         return;
     }
-    let age_ms = connection.age_ms();
-    if age_ms >= connection.deadline_ms.load(Ordering::Relaxed) {
+    let age = connection.started_at.elapsed();
+    if age >= Duration::from_millis(connection.deadline_ms()) {
         let expires_with_account = {
             let facts = connection.facts.lock();
             facts.login.as_ref().map(|login| login.ends_with_account())
@@ -214,8 +259,12 @@ fn check(connection: &Arc<Connection>, policy: &Policy) {
         (Some(liveness), Some(timeouts)) if connection.has_trait(traits::INTRODUCED) => {
             probe(connection, liveness, timeouts);
         }
-        _ if connection.is_mqtt() => check_keep_alive(connection, age_ms),
-        _ => ping_when_due(connection, age_ms, policy),
+        _ if connection.is_mqtt() => {
+            if age > keep_alive_end(connection) {
+                connection.close(CloseReason::StaleConnection);
+            }
+        }
+        _ => ping_when_due(connection, age, policy),
     }
 }
 
@@ -254,46 +303,50 @@ fn probe(connection: &Arc<Connection>, liveness: &Mutex<Liveness>, mut timeouts:
     }
 }
 
-/// Enforces the keep-alive of an MQTT client, which sends its own pings.
-fn check_keep_alive(connection: &Connection, age_ms: u64) {
-    let limit_ms = u64::from(connection.silence_limit_ms.load(Ordering::Acquire));
-    let silent_ms = age_ms.saturating_sub(connection.last_in_ms.load(Ordering::Relaxed));
-    if limit_ms > 0 && silent_ms > limit_ms {
-        connection.close(CloseReason::StaleConnection);
+/// The age at which a connection will have been silent for this long.
+fn silent_for(connection: &Connection, silence: Duration) -> Duration {
+    Duration::from_millis(connection.last_in_ms.load(Ordering::Relaxed)).saturating_add(silence)
+}
+
+/// The age at which an MQTT client, which sends its own pings, exceeds its keep-alive.
+fn keep_alive_end(connection: &Connection) -> Duration {
+    match connection.silence_limit_ms() {
+        0 => Duration::MAX,
+        limit_ms => silent_for(connection, Duration::from_millis(limit_ms.into())),
     }
 }
 
-fn ping_when_due(connection: &Arc<Connection>, age_ms: u64, policy: &Policy) {
+/// The age at which the next ping is due.
+fn next_ping(connection: &Connection, policy: &Policy) -> Duration {
     let interval = policy.ping_interval;
-    let first = match connection.kind {
-        OriginKind::Client => FIRST_PING_CLIENT_MS,
-        _ => FIRST_PING_LINK_MS,
-    };
-    let age_us = age_ms * 1000;
-    let since_ping = age_us.saturating_sub(connection.last_ping_us.load(Ordering::Relaxed));
     if !connection.has_trait(traits::PINGED) {
-        if age_ms >= first.min(interval.as_millis() as u64) {
-            connection.set_trait(traits::PINGED, true);
-            ping(connection);
-        }
+        return interval.min(Duration::from_millis(match connection.kind {
+            OriginKind::Client => FIRST_PING_CLIENT_MS,
+            _ => FIRST_PING_LINK_MS,
+        }));
+    }
+    let last = Duration::from_micros(connection.last_ping_us.load(Ordering::Relaxed));
+    let regular = last.saturating_add(interval);
+    let is_measured = connection.rtt_us.load(Ordering::Relaxed) > 0
+        && connection.pings_out.load(Ordering::Relaxed) == 0;
+    match is_measured && !policy.always_pinged {
+        true => regular.max(silent_for(connection, interval).min(last + RTT_STALE)),
+        false => regular,
+    }
+}
+
+fn ping_when_due(connection: &Arc<Connection>, age: Duration, policy: &Policy) {
+    if age < next_ping(connection, policy) {
         return;
     }
-    let interval_us = interval.as_micros() as u64;
-    if since_ping < interval_us {
-        return;
-    }
-    let silent_ms = age_ms.saturating_sub(connection.last_in_ms.load(Ordering::Relaxed));
-    let busy = silent_ms * 1000 < interval_us && connection.pings_out.load(Ordering::Relaxed) == 0;
-    let measured = !policy.always_pinged
-        && connection.rtt_us.load(Ordering::Relaxed) > 0
-        && since_ping < RTT_STALE_US;
-    if busy && measured {
-        return;
+    if !connection.has_trait(traits::PINGED) {
+        connection.set_trait(traits::PINGED, true);
+        return ping(connection);
     }
     if crosses_wan(connection) && connection.pings_out.load(Ordering::Relaxed) > 0 {
         // A pong may be queued behind messages on a slow link. Any received byte proves liveness, and while the socket
         // is full the write deadline applies instead.
-        if silent_ms * 1000 < interval_us || connection.is_blocked() {
+        if age < silent_for(connection, policy.ping_interval) || connection.is_blocked() {
             connection.pings_out.store(0, Ordering::Relaxed);
         }
     }
@@ -355,7 +408,51 @@ fn drain_schedule(count: usize, left: Duration) -> impl Iterator<Item = Duration
 
 #[cfg(test)]
 mod tests {
+    use routing::{RouterOptions, connection::NewConnection};
+
     use super::*;
+
+    #[test]
+    fn only_clients_with_a_due_or_changed_deadline_are_visited() {
+        let router = Router::new(RouterOptions {
+            server_name: String::new(),
+            cluster_name: None,
+            system_account: String::new(),
+            no_match_cache: false,
+            mesh: Arc::default(),
+            memory: Default::default(),
+        });
+        let clients = Vec::from_iter((0..100).map(|id| {
+            let client = Connection::new(NewConnection {
+                id,
+                kind: OriginKind::Client,
+                peer: ([127, 0, 0, 1], 0).into(),
+                socket: None,
+                pool: router.memory().outbound.of(""),
+                max_pending: 1 << 20,
+                tls: None,
+                nonce: Box::default(),
+            });
+            client.set_trait(traits::PINGED, true);
+            router.add_client(&client);
+            client
+        }));
+        let mut checks = ClientChecks::default();
+        let mut visits = |ping_interval| {
+            let policy = Policy {
+                ping_interval,
+                ..Policy::for_clients(&Limits::default())
+            };
+            subject::work::measure(|| checks.run(&router, [policy.clone(), policy]))
+        };
+        assert_eq!([Duration::MAX; 2].map(&mut visits), [100, 0]);
+        clients[0].set_deadline_ms(0);
+        assert_eq!([Duration::MAX; 3].map(&mut visits), [1, 1, 0]);
+        assert!(clients[0].is_closed());
+        // A reload shortens the interval.
+        assert_eq!([Duration::ZERO; 2].map(&mut visits), [100, 99]);
+        assert_eq!(clients[1].pings_out.load(Ordering::Relaxed), 2);
+    }
 
     #[test]
     fn drain_finishes_in_time_with_bounded_pauses() {

@@ -1,6 +1,6 @@
 //! Binding a leafnode link to an account: the peer's identity and the link's permissions.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use identity::{Login, PermissionRules, Permissions, SubjectRules};
 use routing::{
@@ -162,9 +162,7 @@ impl LeafSession {
                 allow_responses: None,
             },
         };
-        self.connection
-            .deadline_ms
-            .store(u64::MAX, Ordering::Relaxed);
+        self.connection.set_deadline_ms(u64::MAX);
         {
             let mut facts = self.connection.facts.lock();
             (facts.name, facts.introduced) = (peer.server.name.as_str().into(), true);

@@ -1,9 +1,6 @@
 //! The protocol of one leafnode link.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use routing::{
     account::Account,
@@ -94,9 +91,7 @@ impl LeafSession {
             (Role::Accepted, Some(listener)) => listener.auth_timeout,
             _ => ESTABLISH_TIMEOUT,
         };
-        connection
-            .deadline_ms
-            .store(limit.as_millis() as u64, Ordering::Relaxed);
+        connection.set_deadline_ms(limit.as_millis() as u64);
         leaves
             .router
             .leaf_connections
@@ -261,9 +256,7 @@ impl Protocol for LeafSession {
 
     async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
         // The leafnode has met its deadline. The authenticator has its own timeout.
-        self.connection
-            .deadline_ms
-            .store(u64::MAX, Ordering::Relaxed);
+        self.connection.set_deadline_ms(u64::MAX);
         let outcome = self.establish_accepted(options.unwrap_or_default()).await;
         outcome.map_err(|error| self.fail(&error))
     }

@@ -97,7 +97,7 @@ impl Protocol for Session {
         } = &self.host;
         let (mqtt, connection) = (mqtt.clone(), connection.clone());
         // From here on the authenticator and the store have deadlines of their own.
-        connection.deadline_ms.store(u64::MAX, Ordering::Relaxed);
+        connection.set_deadline_ms(u64::MAX);
         if self.is_excess {
             return Err(self.refuse(&wire::Error::MaxConnections));
         }
@@ -382,13 +382,11 @@ impl Session {
     /// count.
     fn update_keep_alive(&self) {
         let (connection, limit_ms) = (&self.host.connection, self.machine.silence_limit_ms());
-        if connection.silence_limit_ms.load(Ordering::Relaxed) != limit_ms {
+        if connection.silence_limit_ms() != limit_ms {
             connection
                 .last_in_ms
                 .store(connection.age_ms(), Ordering::Relaxed);
-            connection
-                .silence_limit_ms
-                .store(limit_ms, Ordering::Release);
+            connection.set_silence_limit_ms(limit_ms);
         }
     }
 

@@ -85,6 +85,7 @@ impl Inbound {
         if let Some(reply) = fields.reply.as_deref() {
             if let Some(prefix) = reply_prefix {
                 account.reply_routes.remember(reply, prefix, Instant::now());
+                account.expiry.set();
             }
             if sharing::is_measured(reply) && !link.kind.is_ingress() {
                 router.begin_measurement(account, reply);

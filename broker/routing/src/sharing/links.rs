@@ -66,9 +66,14 @@ impl Router {
     /// Expires pending responses, and the reply prefixes of old requests from other clusters.
     pub fn expire_responses(&self) {
         let now = Instant::now();
-        for account in self.accounts_with_pending_replies() {
+        let names = self.expiring.take();
+        for account in names.iter().filter_map(|name| self.find_account(name)) {
+            subject::work::add(1);
             account.expire_responses(now);
             account.reply_routes.expire(now);
+            if account.reply_routes.is_active() {
+                account.expiry.set();
+            }
         }
     }
 

@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     fn account(name: &str) -> Arc<Account> {
-        Account::new(name, Arc::default(), &Default::default())
+        Account::new(name, Arc::default(), &Default::default(), &Arc::default())
     }
 
     fn expected(account: &Arc<Account>) -> PendingResponse {

@@ -28,6 +28,7 @@ use crate::{
     reserved,
     subscription::{NewSub, Sub, Target},
     trace,
+    worklist::Reminder,
 };
 
 /// The lengths of an account's prefix and of a token.
@@ -41,6 +42,7 @@ const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmn
 pub struct Responses {
     prefix: String,
     table: Mutex<PendingTable>,
+    expiry: Arc<Reminder<String>>,
 }
 
 impl Account {
@@ -56,6 +58,7 @@ impl Account {
             let prefix: String = (0..PREFIX_LEN).map(|_| letter()).collect();
             Arc::new(Responses {
                 prefix: format!("{SERVICE_REPLY}{prefix}."),
+                expiry: self.expiry.clone(),
                 table: Mutex::default(),
             })
         });
@@ -129,7 +132,9 @@ impl Account {
 impl Responses {
     /// Registers a pending response; `None` if there are too many already.
     pub fn expect(&self, expected: PendingResponse) -> Option<Token> {
-        self.table.lock().insert(expected)
+        let token = self.table.lock().insert(expected);
+        self.expiry.set();
+        token
     }
 
     /// Calls `show` with every pending response.
@@ -199,6 +204,9 @@ impl Responses {
             let tokens = abandoned.iter().map(|to| to.token);
             tokens.filter_map(|token| table.remove(token)).collect()
         };
+        if self.table.lock().iter().next().is_some() {
+            self.expiry.set();
+        }
         let report = |ended: Vec<PendingResponse>, outcome| {
             for measure in ended.into_iter().filter_map(|expected| expected.measure) {
                 measure.report(outcome);
@@ -320,11 +328,13 @@ impl Listener {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::worklist::Worklist;
 
     #[test]
     fn a_token_is_read_back_from_its_subject() {
         let responses = Responses {
             prefix: "_R_.AbCdEf.".to_owned(),
+            expiry: Arc::new(Arc::new(Worklist::default()).reminder(String::new())),
             table: Mutex::default(),
         };
         for token in [0, 1, 61, 62, u64::MAX, 0x0123_4567_89ab_cdef] {

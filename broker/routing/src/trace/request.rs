@@ -187,7 +187,12 @@ mod tests {
 
     #[test]
     fn only_lines_of_that_name_are_looked_at() {
-        let account = Account::new("A", std::sync::Arc::default(), &Default::default());
+        let account = Account::new(
+            "A",
+            std::sync::Arc::default(),
+            &Default::default(),
+            &Default::default(),
+        );
         let is_possible = |lines: &str| {
             let block = format!("NATS/1.0\r\n{lines}\r\n");
             super::is_possible(block.as_bytes(), &account)
