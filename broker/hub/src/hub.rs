@@ -11,6 +11,7 @@ use std::sync::Arc;
 use routing::{
     Router, RouterOptions,
     account::{Account, AccountLimits},
+    batch::{self, SharedFlush},
     mesh::Mesh,
     rate::Rate,
     sharing::Sharing,
@@ -93,6 +94,7 @@ impl Hub {
             mqtt,
             websockets,
         });
+        batch::set_flush_spawner(spawn_flushes);
         sweeper::start(&hub);
         hub
     }
@@ -224,5 +226,19 @@ impl Hub {
             });
         }
         found
+    }
+}
+
+/// Offers the writes of a large fan-out to the runtime's other workers.
+fn spawn_flushes(flush: &Arc<SharedFlush>, threads: usize) {
+    let Ok(runtime) = tokio::runtime::Handle::try_current() else {
+        return;
+    };
+    // This worker is one of the threads, but the task that it spawns last stays in its LIFO slot.
+    let tasks = threads.min(runtime.metrics().num_workers());
+    if tasks > 1 {
+        for flush in std::iter::repeat_n(flush.clone(), tasks) {
+            runtime.spawn(async move { flush.run() });
+        }
     }
 }

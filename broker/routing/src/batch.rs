@@ -1,12 +1,15 @@
 //! Groups the deliveries of one read (or one internal batch) so that each target is written once.
 //!
-//! The state is per thread and a batch never spans an await, so nothing here is shared.
+//! The state is per thread and a batch never spans an await.
+
+mod parallel;
 
 use std::{
     cell::{Cell, RefCell},
     sync::Arc,
 };
 
+pub use self::parallel::{SharedFlush, set_flush_spawner};
 use crate::connection::Connection;
 
 thread_local! {
@@ -15,9 +18,6 @@ thread_local! {
     static LAG: Cell<Lag> = const { Cell::new(Lag::None) };
     static DIRTY: RefCell<Vec<Arc<Connection>>> = const { RefCell::new(Vec::new()) };
 }
-
-/// Targets of earlier batches may have made the list long; it is shortened to this.
-const DIRTY_KEEP: usize = 1024;
 
 /// Runs `f`; every connection it appended to is written when the outermost batch of this thread
 /// ends. Must not block or await inside.
@@ -87,10 +87,12 @@ impl Drop for Guard {
 
 fn flush() {
     let mut dirty = DIRTY.take();
+    if dirty.len() >= 2 * parallel::TARGETS_PER_THREAD {
+        return parallel::flush(dirty);
+    }
     for target in dirty.drain(..) {
         target.flush();
     }
-    dirty.shrink_to(DIRTY_KEEP);
     DIRTY.with_borrow_mut(|current| {
         if current.is_empty() {
             *current = dirty;

@@ -3,6 +3,7 @@
 mod admission;
 mod client;
 mod compression;
+mod fan_out;
 mod gateway;
 mod handlers;
 mod healing;
