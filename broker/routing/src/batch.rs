@@ -2,6 +2,7 @@
 //!
 //! The state is per thread and a batch never spans an await.
 
+pub(crate) mod link_traffic;
 mod parallel;
 
 use std::{
@@ -86,6 +87,7 @@ impl Drop for Guard {
 }
 
 fn flush() {
+    link_traffic::flush();
     let mut dirty = DIRTY.take();
     if dirty.len() >= 2 * parallel::TARGETS_PER_THREAD {
         return parallel::flush(dirty);

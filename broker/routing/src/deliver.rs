@@ -155,8 +155,10 @@ fn fan_out<F: MaybeTrace>(message: &Message<'_>, matches: &Matches<Sub>, traced:
                 if let Target::Client(target) = &sub.target {
                     delivered |= to_client(message, sub, target, traced);
                 } else if let Some((remote, _)) = sub.remote() {
-                    if policy::rule(message.source(), remote.link.kind).forwards {
-                        hops.extend(Hop::to(message, sub));
+                    if policy::rule(message.source(), remote.link.kind).forwards
+                        && let Some(hop) = Hop::to(message, sub)
+                    {
+                        hops.push(hop);
                     }
                 } else {
                     delivered |= to_local(message, sub, traced);

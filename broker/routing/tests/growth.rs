@@ -251,3 +251,22 @@ fn accounts_without_pending_responses_are_not_visited() {
     router.account("A").responses();
     assert_eq!(work::measure(|| router.expire_responses()), 0);
 }
+
+#[test]
+fn link_traffic_is_added_once_for_a_batch() {
+    let router = router();
+    let account = router.account("A");
+    remote_workers(&router, 1);
+    let sent = || {
+        account
+            .link_traffic(LinkKind::Spoke)
+            .outbound
+            .load()
+            .messages
+    };
+    router.batch(|| {
+        (0..3).for_each(|_| assert!(router.publish(&account, &message("jobs"))));
+        assert_eq!(sent(), 0);
+    });
+    assert_eq!(sent(), 3);
+}

@@ -6,7 +6,10 @@ use wire::Field;
 use super::{LINE_OVERHEAD_BYTES, MaybeTrace, Message, line_size};
 use crate::{
     backlog::settle,
-    batch,
+    batch::{
+        self,
+        link_traffic::{self, Direction},
+    },
     connection::traits,
     link::{Link, message::encode},
     policy::LinkKind,
@@ -77,6 +80,16 @@ impl<'a> Hop<'a> {
 
 /// Returns whether the message was sent on any link.
 pub(super) fn send<F: MaybeTrace>(message: &Message<'_>, hops: &mut [Hop<'_>], traced: F) -> bool {
+    if let [
+        Hop {
+            link,
+            queue,
+            import: None,
+        },
+    ] = hops
+    {
+        return send_on(message, link, queue.as_slice(), traced);
+    }
     hops.sort_unstable_by_key(Hop::destination);
     let mut is_sent = false;
     for same in hops.chunk_by(|one, other| one.destination() == other.destination()) {
@@ -154,7 +167,11 @@ fn send_on<F: MaybeTrace>(message: &Message<'_>, link: &Link, queues: &[&[u8]], 
     if must_flush {
         batch::schedule_flush(connection);
     }
-    let traffic = message.account.link_traffic(link.kind);
-    traffic.outbound.add(1, message.body.len() as u64);
+    link_traffic::count(
+        message.account,
+        link.kind,
+        Direction::Outbound,
+        message.body.len(),
+    );
     true
 }

@@ -8,6 +8,7 @@ use wire::{Field, headers, route};
 use super::{Link, message, mqtt};
 use crate::{
     account::Account,
+    batch::link_traffic::{self, Direction},
     deliver::{self, Message, NoTrace, Relayed},
     delivery::Origin,
     ingress::{Envelope, Principal, Refusal, authorize},
@@ -31,7 +32,12 @@ pub struct Inbound {
 
 /// Receives the messages of a link that carries many accounts.
 #[derive(Default)]
-pub struct InboundByAccount(HashMap<Box<[u8]>, Inbound>);
+pub struct InboundByAccount {
+    accounts: Vec<Inbound>,
+    positions: HashMap<Box<[u8]>, usize>,
+    /// The position of the last message's account, which is usually that of the next.
+    last: usize,
+}
 
 impl InboundByAccount {
     /// A message for an unknown account is dropped.
@@ -39,19 +45,24 @@ impl InboundByAccount {
         let Some(name) = message.account.as_deref() else {
             return;
         };
-        let inbound = match self.0.get_mut(name) {
-            Some(inbound) => inbound,
-            None => {
-                let account = std::str::from_utf8(name).ok();
-                let Some(account) = account.and_then(|name| router.existing_account(name)) else {
-                    return;
-                };
-                let entry = self.0.entry(name.into());
-                entry.or_insert(Inbound::new(router, account))
-            }
-        };
+        let last = self.accounts.get(self.last);
+        if last.is_none_or(|it| it.account.name().as_bytes() != name) {
+            let Some(position) = self.position(router, name) else {
+                return;
+            };
+            self.last = position;
+        }
         // These links have no permissions to violate, and what they filter is dropped.
-        let _ = inbound.receive(router, link, message);
+        let _ = self.accounts[self.last].receive(router, link, message);
+    }
+
+    fn position(&mut self, router: &Router, name: &[u8]) -> Option<usize> {
+        self.positions.get(name).copied().or_else(|| {
+            let account = router.existing_account(std::str::from_utf8(name).ok()?)?;
+            self.positions.insert(name.into(), self.accounts.len());
+            self.accounts.push(Inbound::new(router, account));
+            Some(self.accounts.len() - 1)
+        })
     }
 }
 
@@ -70,8 +81,12 @@ impl Inbound {
         received: &route::Message<'_>,
     ) -> Result<(), Refusal> {
         let Inbound { account, cache } = self;
-        let traffic = account.link_traffic(link.kind);
-        traffic.inbound.add(1, received.message.len() as u64);
+        link_traffic::count(
+            account,
+            link.kind,
+            Direction::Inbound,
+            received.message.len(),
+        );
         let fields = message::decode(link, received);
         let plain_subject = reply_routes::without_gateway_prefix(&received.subject);
         let envelope = Envelope {
