@@ -98,7 +98,7 @@ impl Local {
             stopped: Stop::new(group),
         });
         machine.role(Role::Leader { term: TERM });
-        tokio::spawn(local.clone().run(machine, requests));
+        task_cpu::spawn("applier", local.clone().run(machine, requests));
         Ok(local)
     }
 

@@ -18,6 +18,7 @@ mod receive;
 mod record;
 mod rejoin;
 mod replica;
+mod runtime;
 mod sole_voter;
 mod state;
 mod to_local;

@@ -82,7 +82,7 @@ impl Stop {
     /// Spawns a task of the group. A panic fails the group.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let (stop, task) = (self.clone(), Box::pin(task));
-        tokio::spawn(async move { stop.contain_task(task).await.ok() });
+        task_cpu::spawn("raft", async move { stop.contain_task(task).await.ok() });
     }
 
     fn panicked(&self, panic: &(dyn Any + Send)) -> MachineError {

@@ -16,12 +16,17 @@ impl Default for Tasks {
 impl Tasks {
     /// Drops the task if JetStream has stopped: one that is being aborted may still spawn others.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_as("jetstream", task);
+    }
+
+    /// The same, with its own label in the metrics of CPU time.
+    pub fn spawn_as(&self, kind: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         // Boxed, so that the runtime's generic task code is compiled only once.
         let task: BoxFuture<'static, ()> = Box::pin(task);
         if let Some(tasks) = &mut *self.0.lock() {
             // Frees the finished ones.
             while tasks.try_join_next().is_some() {}
-            tasks.spawn(task);
+            tasks.spawn(task_cpu::measure(kind, task));
         }
     }
 

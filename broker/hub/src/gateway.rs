@@ -149,7 +149,10 @@ impl Gateways {
         self.routes.announce();
         self.shared
             .accept_until(Phase::Stopped, listener, |socket, peer| {
-                tokio::spawn(session::accept(self.clone(), Handshake::new(socket, peer)));
+                task_cpu::spawn(
+                    "gateway",
+                    session::accept(self.clone(), Handshake::new(socket, peer)),
+                );
             })
             .await;
     }
@@ -222,7 +225,10 @@ impl Gateways {
                 wake,
             };
             table.clusters.insert(name.to_owned(), cluster);
-            tokio::spawn(dial::keep_connected(self.clone(), name.to_owned(), woken));
+            task_cpu::spawn(
+                "gateway",
+                dial::keep_connected(self.clone(), name.to_owned(), woken),
+            );
         }
     }
 

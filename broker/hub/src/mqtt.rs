@@ -100,5 +100,8 @@ pub(crate) fn serve(mqtt: Arc<Mqtt>, io: Io, cid: u64, peer: SocketAddr) {
         protocol_log::name(&connection)
     );
     let session = Session::new(mqtt.clone(), connection, options, excess.is_some());
-    tokio::spawn(Driver::new(endpoint, session, &mqtt.shared).run());
+    task_cpu::spawn(
+        "mqtt_client",
+        Driver::new(endpoint, session, &mqtt.shared).run(),
+    );
 }

@@ -96,7 +96,7 @@ impl WebSockets {
         let websockets = self.clone();
         self.shared
             .accept_until(Phase::LameDuck, listener, move |stream, peer| {
-                tokio::spawn(websockets.clone().accept(stream, peer));
+                task_cpu::spawn("websocket", websockets.clone().accept(stream, peer));
             })
             .await;
     }

@@ -11,6 +11,7 @@ mod links;
 mod mqtt;
 mod process;
 mod sheet;
+mod tasks;
 mod wal;
 
 use std::sync::{Arc, Weak};
@@ -54,6 +55,7 @@ impl Collector for ServerCollector {
         let mut sheet = Sheet::default();
         if let Some(sources) = self.0.upgrade() {
             process::fill(&sources, &mut sheet);
+            tasks::fill(&mut sheet);
             connections::fill(&sources, &mut sheet);
             if let Some(engine) = sources.engine() {
                 jetstream::fill(&engine, &mut sheet);

@@ -197,7 +197,7 @@ impl Peers {
         ));
         links.insert((to, traffic), link.clone());
         let connection = link.clone().dial(self.shared.dialer.dial(to));
-        tokio::spawn(async move {
+        task_cpu::spawn("peer", async move {
             if let reason @ CloseReason::IdleTimeout(_) = connection.await {
                 tracing::warn!(peer = %to, ?traffic, "outbound peer connection closed: {reason}");
             }

@@ -265,7 +265,7 @@ impl Link {
         let (reader, writer) = tokio::io::split(stream);
         // A separate task, so that responses are written while requests keep arriving.
         let mut writing = JoinSet::new();
-        writing.spawn(self.clone().write_frames(writer));
+        writing.spawn(task_cpu::measure("peer", self.clone().write_frames(writer)));
         let frames = async {
             tokio::select! {
                 result = self.read_requests(reader, handle) => result,

@@ -10,9 +10,10 @@ use openraft::entry::{RaftEntry, RaftPayload};
 use openraft::errors::ClientWriteError;
 use openraft::raft::responder::Responder;
 use openraft::rt::deterministic_rng::DeterministicRng;
-use openraft::{EntryPayload, OptionalSend, RaftTypeConfig, TokioRuntime};
+use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
 
 use super::continuity::Proposal;
+use super::runtime::MeasuredTokio;
 use crate::NodeId;
 
 /// The types of all our groups. The random generator is task-local and seeded, so a group draws
@@ -20,7 +21,7 @@ use crate::NodeId;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Types;
 
-pub(crate) type Runtime = DeterministicRng<TokioRuntime>;
+pub(crate) type Runtime = DeterministicRng<MeasuredTokio>;
 pub(crate) type LeaderId = openraft::vote::leader_id_std::LeaderId<u64, NodeId>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type LogId = openraft::type_config::alias::LogIdOf<Types>;

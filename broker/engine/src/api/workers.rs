@@ -33,7 +33,9 @@ struct Lane {
 
 /// Handles requests until JetStream stops.
 pub fn start(api: &Arc<Api>) {
-    api.cluster.tasks.spawn(dispatch(api.clone()));
+    api.cluster
+        .tasks
+        .spawn_as("api_dispatcher", dispatch(api.clone()));
 }
 
 async fn dispatch(api: Arc<Api>) {
@@ -64,12 +66,10 @@ fn enqueue(api: &Arc<Api>, lanes: &Lanes, job: Job) -> Option<Job> {
     let mut all = lanes.lock();
     let lane = all.entry(key).or_insert_with_key(|key| {
         let arrived = Arc::<Notify>::default();
-        api.cluster.tasks.spawn(work(
-            api.clone(),
-            lanes.clone(),
-            key.clone(),
-            arrived.clone(),
-        ));
+        api.cluster.tasks.spawn_as(
+            "api",
+            work(api.clone(), lanes.clone(), key.clone(), arrived.clone()),
+        );
         Lane {
             jobs: VecDeque::new(),
             memory: api.cluster.env.memory.queues.holding(&key.0),

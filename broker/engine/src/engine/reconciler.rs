@@ -300,8 +300,7 @@ impl Reconciler {
 
     fn serve(&self, local: Arc<LocalStream>) {
         usage::share_room(&self.quotas, &local.replica);
-        let supervisor = supervisor::run(self.api.clone(), local);
-        self.cluster.tasks.spawn(supervisor);
+        supervisor::spawn(&self.api, local);
     }
 
     /// Stops and deletes a replica, whether it is open or out of service.

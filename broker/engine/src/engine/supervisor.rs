@@ -6,6 +6,7 @@ use std::sync::Arc;
 use consensus::Role;
 use futures::FutureExt;
 use jetstream::consumer::End;
+use mqtt::limits::STREAM;
 
 use super::{convergence, dead_letters, mqtt_store, transfer};
 use crate::api::backup::restore;
@@ -17,8 +18,16 @@ use crate::meta::MetaState;
 use crate::replica::Replica;
 use crate::router::StreamRoutes;
 
+pub(super) fn spawn(api: &Arc<Api>, local: Arc<LocalStream>) {
+    let kind = match local.replica.key().1 == STREAM {
+        true => "mqtt_store",
+        false => "stream",
+    };
+    api.cluster.tasks.spawn_as(kind, run(api.clone(), local));
+}
+
 /// Runs until the replica ends. A panic stops its group, which would otherwise keep a leader that serves nobody.
-pub(super) async fn run(api: Arc<Api>, local: Arc<LocalStream>) {
+async fn run(api: Arc<Api>, local: Arc<LocalStream>) {
     let group = local.replica.group().cloned();
     let task = Box::pin(lead_or_follow(api, local.clone()));
     match group {

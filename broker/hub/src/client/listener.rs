@@ -49,16 +49,16 @@ impl Clients {
             return;
         }
         if self.shared.limits().proxy_protocol {
-            tokio::spawn(proxied::accept(self, stream, greeting));
+            task_cpu::spawn("client", proxied::accept(self, stream, greeting));
             return;
         }
         match self.tls() {
             Some(tls) => {
-                tokio::spawn(negotiate_tls(self, stream, greeting, tls, false));
+                task_cpu::spawn("client", negotiate_tls(self, stream, greeting, tls, false));
             }
             None => {
                 let driver = self.start(Io::Plain(stream), greeting, true);
-                tokio::spawn(driver.run());
+                task_cpu::spawn("client", driver.run());
             }
         }
     }

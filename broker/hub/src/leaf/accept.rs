@@ -31,7 +31,10 @@ impl Leaves {
         self.routes.announce();
         self.shared
             .accept_until(Phase::LameDuck, listener, |socket, peer| {
-                tokio::spawn(self.clone().accept(Handshake::new(socket, peer)));
+                task_cpu::spawn(
+                    "leafnode",
+                    self.clone().accept(Handshake::new(socket, peer)),
+                );
             })
             .await;
     }

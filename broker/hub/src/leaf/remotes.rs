@@ -144,7 +144,7 @@ impl Leaves {
                 is_removed: watch::Sender::new(false),
             });
             remotes.push(remote.clone());
-            tokio::spawn(keep_connected(self.clone(), remote));
+            task_cpu::spawn("leafnode", keep_connected(self.clone(), remote));
         }
         for remote in old {
             remote.is_removed.send_replace(true);

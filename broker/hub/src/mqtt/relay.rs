@@ -292,7 +292,7 @@ fn start(router: &Arc<Router>, account: &Arc<Account>, options: &RelayOptions) -
         max_payload: options.max_payload,
         frames_sent: 0,
     };
-    tokio::spawn(task.run());
+    task_cpu::spawn("mqtt_relay", task.run());
     relay
 }
 

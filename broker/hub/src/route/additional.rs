@@ -50,7 +50,10 @@ pub(super) async fn maintain_additional(
             let (stop_sender, stopped) = watch::channel(());
             for assignment in pool.others() {
                 let (routes, location) = (routes.clone(), location.clone());
-                tokio::spawn(maintain_one(routes, location, assignment, stopped.clone()));
+                task_cpu::spawn(
+                    "route",
+                    maintain_one(routes, location, assignment, stopped.clone()),
+                );
             }
             active = Some((pool, stop_sender));
         }

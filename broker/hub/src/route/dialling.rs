@@ -138,7 +138,7 @@ impl Routes {
             address,
             is_configured,
         };
-        tokio::spawn(keep_dialling(self.clone(), target, stopped));
+        task_cpu::spawn("route", keep_dialling(self.clone(), target, stopped));
     }
 }
 
@@ -182,7 +182,7 @@ impl RouteTasks {
         address: SocketAddr,
         route: impl Future<Output = io::Result<()>> + Send + 'static,
     ) {
-        let task = self.routes.spawn(route);
+        let task = self.routes.spawn(task_cpu::measure("route", route));
         self.addresses.insert(task.id(), address);
     }
 

@@ -180,7 +180,7 @@ impl Routes {
         let routes = self.clone();
         self.shared
             .accept_until(Phase::Stopped, listener, move |stream, peer| {
-                tokio::spawn(accept(routes.clone(), stream, peer));
+                task_cpu::spawn("route", accept(routes.clone(), stream, peer));
             })
             .await;
     }

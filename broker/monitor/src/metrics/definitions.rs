@@ -36,6 +36,12 @@ definitions! {
         "Time since the server started.";
     CPU: COUNTER "weir_process_cpu_seconds_total" []
         "Total user and system CPU time.";
+    TASKS: GAUGE "weir_tasks" ["kind"]
+        "Running tasks of this kind. The kind `wal` counts threads.";
+    TASK_CPU: COUNTER "weir_task_cpu_seconds_total" ["kind"]
+        "Estimated CPU time of all tasks of this kind, including ended ones.";
+    BUSIEST_TASK_CPU: GAUGE "weir_busiest_task_cpu_seconds" ["kind"]
+        "The most CPU time that one task of this kind has used. A task cannot use more than one core.";
     MEMORY: GAUGE "weir_process_resident_memory_bytes" []
         "Resident memory size of the process.";
     OPEN_FILES: GAUGE "weir_process_open_files" []

@@ -19,7 +19,11 @@ async fn a_scrape_shows_what_the_server_did() {
         client.request("x", "hello").await;
     }
     client.settle().await;
-    let (status, headers, _) = server.get("/metrics").await;
+    let (status, headers, page) = server.get("/metrics").await;
+    for kind in ["client", "stream", "applier", "api"] {
+        let series = format!("weir_busiest_task_cpu_seconds{{kind=\"{kind}\"}}");
+        assert!(page.contains(&series), "no {series} in\n{page}");
+    }
     assert_eq!(status, 200);
     assert!(
         headers.contains("content-type: text/plain; version=0.0.4"),
