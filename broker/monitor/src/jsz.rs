@@ -199,7 +199,7 @@ pub fn jsz(sources: &Sources, options: &JszOptions) -> Result<JsInfo, BadRequest
     info.total = info.stats.accounts;
     info.evacuating = engine.is_evacuating();
     if options.accounts || options.streams || options.consumer || !options.account.is_empty() {
-        info.account_details = account_details(sources, engine, &assets, options);
+        info.account_details = account_details(sources, engine, options);
     }
     Ok(info)
 }
@@ -221,19 +221,14 @@ fn count(info: &mut JsInfo, assets: &[Arc<LocalStream>], options: &JszOptions) {
     }
 }
 
-fn account_details(
-    sources: &Sources,
-    engine: &Engine,
-    assets: &[Arc<LocalStream>],
-    options: &JszOptions,
-) -> Vec<AccountDetail> {
+fn account_details(sources: &Sources, engine: &Engine, options: &JszOptions) -> Vec<AccountDetail> {
     let mut names = engine.accounts().account_names();
     if !options.account.is_empty() {
         names.retain(|name| *name == options.account);
     }
     let (offset, limit) = window(options.offset, options.limit);
     let page = names.iter().skip(offset).take(limit);
-    page.map(|name| account::detail(sources, engine, assets, name, options))
+    page.map(|name| account::detail(sources, engine, name, options))
         .collect()
 }
 
@@ -253,8 +248,7 @@ pub fn account_detail(
         let text = format!("account {name:?} not jetstream enabled");
         return Err(BadRequest::new(text));
     }
-    let assets = engine.replicas();
-    Ok(account::detail(sources, &engine, &assets, name, options))
+    Ok(account::detail(sources, &engine, name, options))
 }
 
 /// What other pages say about JetStream. The directory is only told to who asks this server itself.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use budget::{Budget, Share};
+use futures::future::join_all;
 use jetstream::api::Verb;
 use jetstream::api::account::{AccountInfo, AccountLimits, ApiStats, Tier};
 use jetstream::config::{Limits, Storage};
@@ -107,15 +108,14 @@ async fn report(api: &Arc<Api>, account: &str) -> AccountReport {
         account: account.to_owned(),
     };
     let peers = &*api.cluster.env.peers;
-    for node in nodes
+    let others = nodes
         .into_iter()
-        .filter(|node| *node != here && peers.is_online(*node))
-    {
-        if let Some(theirs) = rpc::call(peers, node, &request, GATHER_TIMEOUT).await {
-            add(&mut report.usage, &theirs.usage);
-            report.api_total += theirs.api_total;
-            report.api_errors += theirs.api_errors;
-        }
+        .filter(|node| *node != here && peers.is_online(*node));
+    let calls = others.map(|node| rpc::call(peers, node, &request, GATHER_TIMEOUT));
+    for theirs in join_all(calls).await.into_iter().flatten() {
+        add(&mut report.usage, &theirs.usage);
+        report.api_total += theirs.api_total;
+        report.api_errors += theirs.api_errors;
     }
     api.federation.add_usage(account, &mut report.usage);
     report

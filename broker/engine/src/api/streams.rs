@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
+use jetstream::ApiError;
 use jetstream::api::stream::{
     Alternate, CreateResponse, InfoRequest, InfoResponse, ListRequest, NamesResponse, PurgeRequest,
     PurgeResponse, StreamInfo,
@@ -13,7 +15,6 @@ use jetstream::command::Action;
 use jetstream::level;
 use jetstream::stream::Answer;
 use jetstream::timestamp::Timestamp;
-use jetstream::{ApiError, StreamConfig};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -85,7 +86,7 @@ pub async fn list(cluster: &Arc<Cluster>, federation: &Arc<Federation>, job: &Jo
         return Outcome::respond(Verb::StreamList, &empty);
     }
     let mut streams = gather_everywhere(cluster, federation, &job.account, page).await;
-    let found: Vec<&str> = streams.iter().filter_map(name_of).collect();
+    let found: BTreeSet<&str> = streams.iter().filter_map(name_of).collect();
     let missing = page.iter().filter(|name| !found.contains(&name.as_str()));
     let missing: Vec<String> = missing.cloned().collect();
     let absent = missing
@@ -137,17 +138,14 @@ pub fn info(cluster: &Arc<Cluster>, local: &Arc<LocalStream>, job: &Job) -> Outc
 /// A stream and its mirrors, those of its own cluster first; nothing if it has none.
 fn alternates(cluster: &Arc<Cluster>, replica: &Replica, cluster_name: &str) -> Vec<Alternate> {
     let (account, name) = replica.key();
-    let alternate = |config: &StreamConfig| Alternate {
-        name: config.name.clone(),
+    let alternate = |name: &String| Alternate {
+        name: name.clone(),
         domain: cluster.env.options.domain.clone(),
         cluster: cluster_name.to_owned(),
     };
     let found: Vec<Alternate> = cluster.meta.read(|meta| {
-        let streams = meta.streams().of(&account).map(|stream| &stream.config);
-        let same = streams.filter(|config| {
-            let origin = config.mirror.as_ref().map(|mirror| &mirror.name);
-            config.name == name || origin == Some(&name)
-        });
+        let mut same: BTreeSet<_> = meta.streams().mirrors(&account, &name).collect();
+        same.insert(&name);
         let entries = meta.directory().of(&account);
         let mirrors = entries.filter(|(_, _, entry)| {
             entry.is_mirror && entry.origins.iter().any(|origin| origin.name == name)
@@ -157,7 +155,7 @@ fn alternates(cluster: &Arc<Cluster>, replica: &Replica, cluster_name: &str) -> 
             domain: cluster.env.options.domain.clone(),
             cluster: owner.clone(),
         });
-        same.map(alternate).chain(remote).collect()
+        same.into_iter().map(alternate).chain(remote).collect()
     });
     if found.len() > 1 { found } else { Vec::new() }
 }
@@ -260,13 +258,16 @@ pub fn announce(cluster: &Arc<Cluster>, accounts: &Accounts, local: &Arc<LocalSt
 /// The infos of those of an account's streams that this server leads; all of them if `names` is
 /// empty.
 pub fn local_stream_infos(cluster: &Arc<Cluster>, account: &str, names: &[String]) -> Vec<Value> {
-    let wanted = cluster.registry.all().into_iter().filter(|local| {
-        let (theirs, name) = local.replica.key();
-        theirs == account
-            && local.replica.is_leader()
-            && (names.is_empty() || names.contains(&name))
-    });
+    let named = names
+        .iter()
+        .filter_map(|name| cluster.registry.get(account, name));
+    let wanted = match names {
+        [] => cluster.registry.of_account(account),
+        _ => named.collect(),
+    };
     wanted
+        .into_iter()
+        .filter(|local| local.replica.is_leader())
         .filter_map(|local| serde_json::to_value(stream_info(cluster, &local)).ok())
         .collect()
 }
@@ -300,7 +301,7 @@ async fn gather_everywhere(
             false => gather_infos(cluster, account, &local).await,
         }
     };
-    let elsewhere = futures::future::join_all(remote.into_iter().map(ask));
+    let elsewhere = join_all(remote.into_iter().map(ask));
     let (mut infos, theirs) = futures::future::join(here, elsewhere).await;
     infos.extend(theirs.into_iter().flatten().flatten());
     infos
@@ -327,9 +328,7 @@ pub async fn gather_infos(cluster: &Arc<Cluster>, account: &str, names: &[String
         .filter(|node| peers.is_online(*node))
         .map(|node| rpc::call(peers, node, &query, GATHER_TIMEOUT))
         .collect();
-    for call in calls {
-        infos.extend(call.await.into_iter().flatten());
-    }
+    infos.extend(join_all(calls).await.into_iter().flatten().flatten());
     infos.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
     infos.dedup_by(|a, b| name_of(a) == name_of(b));
     infos
@@ -366,13 +365,14 @@ async fn names_matching(
         filter.is_empty() || subjects.iter().any(overlaps)
     };
     cluster.meta.read(|meta| {
-        let local = meta.streams().of(account).map(|stream| &stream.config);
-        let local = local.filter(|config| matches(&config.subjects));
+        let streams = meta.streams();
+        let local = match filter {
+            "" => streams.of(account).map(|it| &it.config.name).collect(),
+            _ => streams.overlapping(account, filter),
+        };
         let remote = meta.directory().of(account);
         let remote = remote.filter(|(_, _, entry)| entry.exists() && matches(&entry.subjects));
-        let names = local
-            .map(|config| &config.name)
-            .chain(remote.map(|(_, name, _)| name));
+        let names = local.into_iter().chain(remote.map(|(_, name, _)| name));
         names
             .collect::<BTreeSet<_>>()
             .into_iter()

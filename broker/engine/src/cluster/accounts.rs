@@ -94,11 +94,7 @@ impl Accounts {
         let (api_total, api_errors) = requests.unwrap_or_default();
         drop(accounts);
         AccountReport {
-            usage: cluster
-                .registry
-                .led_usage()
-                .remove(account)
-                .unwrap_or_default(),
+            usage: cluster.registry.account_usage(account),
             api_total,
             api_errors,
         }

@@ -23,10 +23,41 @@ struct Open {
     by_group: BTreeMap<u64, Arc<LocalStream>>,
 }
 
+impl Open {
+    fn of_account(&self, account: &str) -> impl Iterator<Item = &Arc<LocalStream>> {
+        let from = self.by_key.range((account.to_owned(), String::new())..);
+        from.map_while(move |(key, local)| (key.0 == account).then_some(local))
+    }
+}
+
+/// Counts each replica as a step, for the tests of how cost grows.
+fn visit<'a>(replicas: impl Iterator<Item = &'a Arc<LocalStream>>) -> Vec<Arc<LocalStream>> {
+    replicas
+        .inspect(|_| subject::work::add(1))
+        .cloned()
+        .collect()
+}
+
 impl Registry {
     /// The open replicas, ordered by account and name.
     pub fn all(&self) -> Vec<Arc<LocalStream>> {
-        self.open.read().by_key.values().cloned().collect()
+        visit(self.open.read().by_key.values())
+    }
+
+    /// The open replicas of one account, ordered by name.
+    pub fn of_account(&self, account: &str) -> Vec<Arc<LocalStream>> {
+        visit(self.open.read().of_account(account))
+    }
+
+    /// An account's usage in the streams that this server leads.
+    pub(crate) fn account_usage(&self, account: &str) -> TierUsage {
+        let mut sum = TierUsage::new();
+        for local in self.of_account(account) {
+            if local.replica.is_leader() {
+                allowance::add(&mut sum, &local.replica.usage());
+            }
+        }
+        sum
     }
 
     /// The streams with a replica here, open or offline.

@@ -53,8 +53,8 @@ impl Engine {
 pub(super) async fn migrate(cluster: &Arc<Cluster>, uplinks: &Uplinks) {
     let accounts = uplinks.0.read().clone();
     for (account, _) in accounts.iter().filter(|(_, is_down)| **is_down) {
-        let mut led = cluster.registry.all();
-        led.retain(|local| local.replica.is_leader() && local.replica.key().0 == *account);
+        let mut led = cluster.registry.of_account(account);
+        led.retain(|local| local.replica.is_leader());
         if led.is_empty() {
             continue;
         }

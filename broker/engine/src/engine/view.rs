@@ -85,6 +85,11 @@ impl Engine {
         self.cluster.registry.all()
     }
 
+    /// The open replicas of one account, ordered by name.
+    pub fn account_replicas(&self, account: &str) -> Vec<Arc<LocalStream>> {
+        self.cluster.registry.of_account(account)
+    }
+
     pub fn replica(&self, account: &str, stream: &str) -> Option<Arc<LocalStream>> {
         self.cluster.registry.get(account, stream)
     }

@@ -1,7 +1,7 @@
 //! The cluster's streams, with sums and an index that follow each change: nobody who adds a stream to thousands has to
 //! look at all of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Sum;
 
 use consensus::NodeId;
@@ -29,7 +29,15 @@ struct AccountStreams {
     by_name: BTreeMap<String, Assignment>,
     /// The names of the streams that take messages of these subjects.
     subjects: PatternMap<String>,
+    /// The name of each mirror's origin, and its own.
+    mirrors: BTreeSet<(String, String)>,
     promises: Promises,
+}
+
+impl AccountStreams {
+    fn iter(&self) -> impl Iterator<Item = &Assignment> {
+        self.by_name.values().inspect(|_| subject::work::add(1))
+    }
 }
 
 /// What was promised to some streams with `max_bytes`. It may be more than there is anywhere.
@@ -111,13 +119,13 @@ impl Streams {
     /// The streams of one account in name order.
     pub fn of(&self, account: &str) -> impl Iterator<Item = &Assignment> {
         let account = self.accounts.get(account).into_iter();
-        account.flat_map(|account| account.by_name.values())
+        account.flat_map(AccountStreams::iter)
     }
 
     /// All streams, by account and name.
     pub fn iter(&self) -> impl Iterator<Item = &Assignment> {
         let accounts = self.accounts.values();
-        accounts.flat_map(|account| account.by_name.values())
+        accounts.flat_map(AccountStreams::iter)
     }
 
     /// The names of an account's streams that take some of the messages which this pattern matches.
@@ -126,6 +134,14 @@ impl Streams {
         account.map_or_else(Vec::new, |account| {
             account.subjects.overlapping(pattern.as_bytes())
         })
+    }
+
+    /// The names of the account's streams that mirror a stream of this name.
+    pub fn mirrors(&self, account: &str, origin: &str) -> impl Iterator<Item = &String> {
+        let account = self.accounts.get(account).into_iter();
+        let from =
+            account.flat_map(move |it| it.mirrors.range((origin.to_owned(), String::new())..));
+        from.map_while(move |(of, mirror)| (of == origin).then_some(mirror))
     }
 
     pub fn promises(&self, account: &str) -> Promises {
@@ -148,6 +164,9 @@ impl Streams {
         for subject in &stream.config.subjects {
             account.subjects.insert(subject.as_bytes(), name.clone());
         }
+        if let Some(origin) = &stream.config.mirror {
+            account.mirrors.insert((origin.name.clone(), name.clone()));
+        }
         let tier = account.promises.entry(replicas_of(&stream.config));
         tier.or_default().add(&stream.config);
         account.by_name.insert(name, stream);
@@ -158,6 +177,11 @@ impl Streams {
         let stream = streams.by_name.remove(name)?;
         for subject in &stream.config.subjects {
             streams.subjects.remove(subject.as_bytes(), name);
+        }
+        if let Some(origin) = &stream.config.mirror {
+            streams
+                .mirrors
+                .remove(&(origin.name.clone(), name.to_owned()));
         }
         let replicas = replicas_of(&stream.config);
         if let Some(tier) = streams.promises.get_mut(&replicas) {

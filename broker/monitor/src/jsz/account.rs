@@ -1,7 +1,5 @@
 //! The part of `jsz` about one account, its streams and their consumers.
 
-use std::sync::Arc;
-
 use engine::{Engine, LocalStream};
 use jetstream::StreamConfig;
 use jetstream::api::ClusterInfo;
@@ -60,15 +58,11 @@ pub struct RaftGroupDetail {
 pub(super) fn detail(
     sources: &Sources,
     engine: &Engine,
-    assets: &[Arc<LocalStream>],
     name: &str,
     options: &JszOptions,
 ) -> AccountDetail {
-    let own: Vec<_> = assets
-        .iter()
-        .filter(|asset| asset.replica.account() == name)
-        .collect();
-    let (memory, storage) = stored_bytes(own.iter().copied());
+    let own = engine.account_replicas(name);
+    let (memory, storage) = stored_bytes(own.iter());
     let limits = engine.accounts().account_limits(name).unwrap_or_default();
     let stream_detail = match options.streams || options.consumer {
         true => {
