@@ -364,6 +364,15 @@ impl Group {
         self.stop().contain_task(task).await.ok();
     }
 
+    /// Returns when the replica has stopped. Until then, it wakes its task whenever the vote, the leader or the members
+    /// change.
+    pub async fn watch(&self) {
+        if let Driver::Replicated(replica) = &self.driver {
+            replica.watch().await;
+        }
+        self.stop().stopped().await;
+    }
+
     fn stop(&self) -> &Stop {
         match &self.driver {
             Driver::Local(local) => local.stop(),

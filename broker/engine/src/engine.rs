@@ -180,7 +180,7 @@ impl Engine {
         drop(peers_up);
         if !is_up {
             // Others lead its streams now, and count them.
-            self.quotas.elsewhere.lock().remove(&node);
+            self.quotas.forget_report(node);
         }
         if is_up {
             // A recovery may have been waiting for this peer.

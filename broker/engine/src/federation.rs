@@ -8,7 +8,7 @@ pub(crate) mod rules;
 pub(crate) mod sync;
 pub(crate) mod wire;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -69,6 +69,8 @@ struct Peer {
     /// Of its listing, in its last heartbeat.
     digest: Option<u64>,
     usage: BTreeMap<String, TierUsage>,
+    /// The accounts whose usage has changed since [`Federation::take_usage_changes`].
+    usage_changes: BTreeSet<String>,
     sync: Arc<sync::State>,
 }
 
@@ -129,6 +131,8 @@ impl Federation {
         peer.heard = Some(Instant::now());
         peer.digest = Some(heartbeat.digest);
         if let Some(usage) = heartbeat.usage.take() {
+            peer.usage_changes
+                .extend(allowance::differing(&peer.usage, &usage));
             peer.usage = usage;
         }
         true
@@ -153,6 +157,15 @@ impl Federation {
         let mut members = self.members();
         members.retain(|member| self.is_reachable(member));
         members
+    }
+
+    /// The accounts for which another cluster has reported a different usage since the last call.
+    pub fn take_usage_changes(&self) -> Vec<String> {
+        let mut peers = self.peers.lock();
+        peers
+            .values_mut()
+            .flat_map(|peer| std::mem::take(&mut peer.usage_changes))
+            .collect()
     }
 
     /// Adds what an account uses in the other clusters, as they last reported it.

@@ -13,6 +13,7 @@
 //! The crate knows neither sockets nor the hub: the server gives it a [`bus::Bus`], a clock, a file
 //! system and a way to ask its peers, and so does the simulation.
 
+mod activity;
 mod api;
 pub mod archive;
 pub mod batches;

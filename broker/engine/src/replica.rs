@@ -40,6 +40,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
+use crate::activity::{Activity, Tracked};
 use crate::batches::OpenBatches;
 use crate::blocking;
 use crate::clock::StreamClock;
@@ -76,7 +77,8 @@ pub struct Replica {
     pub env: Arc<Env>,
     pub assignment: RwLock<Assignment>,
     assigned_at: Mutex<Instant>,
-    state: RwLock<State>,
+    state: RwLock<Tracked<State>>,
+    pub(crate) activity: Arc<Activity>,
     proposals: Mutex<Proposals>,
     /// Only in a cluster.
     recorder: OnceLock<Recorder>,
@@ -174,6 +176,7 @@ impl Replica {
         let node = env.node();
         let memory = env.memory.state.holding(&assignment.account);
         memory.set(state.machine.memory_bytes());
+        let activity = Arc::<Activity>::default();
         Ok(Arc::new_cyclic(|this| Replica {
             this: this.clone(),
             unproposed: Unproposed::default(),
@@ -188,7 +191,8 @@ impl Replica {
             memory,
             assignment: RwLock::new(assignment),
             assigned_at: Mutex::new(Instant::now()),
-            state: RwLock::new(state),
+            state: RwLock::new(Tracked::new(state, activity.clone())),
+            activity,
             role: watch::Sender::new(Role::Follower { leader: None }),
             recorder: OnceLock::new(),
             role_count: AtomicU64::new(0),
@@ -357,11 +361,15 @@ impl Replica {
         self.memory.set(self.read(StreamMachine::memory_bytes));
     }
 
-    /// Frees the read buffers and files that were not used since the last call, unless the stream is busy.
-    pub fn release_idle_buffers(&self) {
-        if let Some(mut state) = self.state.try_write() {
-            state.machine.store_mut().relax();
-        }
+    /// Frees the read buffers and files that were not used since the last call. False if the stream is busy.
+    pub fn release_idle_buffers(&self) -> bool {
+        let Some(mut state) = self.state.try_write() else {
+            return false;
+        };
+        let machine = &mut state.untracked_mut().machine;
+        machine.store_mut().relax();
+        self.memory.set(machine.memory_bytes());
+        true
     }
 
     /// Disk space that the next checkpoints would free, besides the log.

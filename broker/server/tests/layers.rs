@@ -9,7 +9,7 @@ use std::path::Path;
 const LAYERS: [(&str, &str); 4] = [
     (
         "engine",
-        "blocking memory bus clock encrypt executions foreign format level random tasks batches archive env meta peer replica \
+        "activity blocking memory bus clock encrypt executions foreign format level random tasks batches archive env meta peer replica \
          leader identity cluster recovery health federation router api engine testing lib",
     ),
     (

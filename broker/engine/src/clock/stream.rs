@@ -105,6 +105,12 @@ impl StreamClock {
         self.is_due |= (timeline.offset_ns(), timeline.is_set()) != (self.offset_ns, self.is_set);
     }
 
+    /// Whether nothing is left to correct until the broker's clock steps.
+    pub fn is_settled(&self, timeline: &Timeline, now: Reading) -> bool {
+        let is_applied = (timeline.offset_ns(), timeline.is_set()) == (self.offset_ns, self.is_set);
+        is_applied && !self.is_due && self.lag_ns(now) == 0
+    }
+
     /// Below feature level 3, stream time itself has to meet the wall time. If it is ahead, it slows to half pace.
     /// If it is behind, it jumps, but only once the step is trusted and if that ages no message.
     pub fn converge(&mut self, now: Reading, has_expiring_messages: bool) {

@@ -138,7 +138,7 @@ impl OfflineReplicas {
         self.get(key).map(|(_, reason)| reason)
     }
 
-    pub(super) fn keys(&self) -> Vec<StreamKey> {
+    pub(crate) fn keys(&self) -> Vec<StreamKey> {
         self.0.lock().keys().cloned().collect()
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 
 use super::offline::OfflineReplicas;
+use crate::activity::{Duty, Queues};
 use crate::leader::LocalStream;
 use crate::meta::StreamKey;
 use crate::meta::allowance::{self, TierUsage};
@@ -13,6 +14,7 @@ use crate::meta::allowance::{self, TierUsage};
 #[derive(Default)]
 pub struct Registry {
     open: RwLock<Open>,
+    queues: Arc<Queues>,
     /// Replicas that are out of service. One that failed while it was open is in both lists until it is reopened.
     pub(crate) offline: OfflineReplicas,
 }
@@ -39,7 +41,7 @@ fn visit<'a>(replicas: impl Iterator<Item = &'a Arc<LocalStream>>) -> Vec<Arc<Lo
 }
 
 impl Registry {
-    /// The open replicas, ordered by account and name.
+    /// The open replicas, ordered by account and name. Periodic work uses [`Registry::due`] instead.
     pub fn all(&self) -> Vec<Arc<LocalStream>> {
         visit(self.open.read().by_key.values())
     }
@@ -72,16 +74,42 @@ impl Registry {
             .collect()
     }
 
-    /// The streams whose replica is offline or has just failed.
-    pub(crate) fn out_of_service(&self) -> BTreeSet<StreamKey> {
-        let failed = self
-            .all()
+    /// The open replicas that have been active since the last call for this duty.
+    pub(crate) fn due(&self, duty: Duty) -> Vec<Arc<LocalStream>> {
+        self.changes(duty)
             .into_iter()
-            .filter(|it| it.replica.stop_reason().is_some());
-        failed
-            .map(|it| it.replica.key())
-            .chain(self.offline.keys())
+            .filter_map(|(_, local)| local)
             .collect()
+    }
+
+    /// The same by group, with `None` for the replicas that have been closed.
+    pub(crate) fn changes(&self, duty: Duty) -> Vec<(u64, Option<Arc<LocalStream>>)> {
+        let open = self.open.read();
+        let groups = self
+            .queues
+            .take(duty)
+            .unwrap_or_else(|| open.by_group.keys().copied().collect());
+        subject::work::add(groups.len());
+        let dequeue = |group| {
+            let local = open.by_group.get(&group)?;
+            local.replica.activity.dequeue(duty);
+            Some(local.clone())
+        };
+        groups
+            .into_iter()
+            .map(|group| (group, dequeue(group)))
+            .collect()
+    }
+
+    /// The open replica with the next higher group, or else the lowest.
+    pub(crate) fn after(&self, group: u64) -> Option<(u64, StreamKey)> {
+        let by_group = &self.open.read().by_group;
+        let (group, local) = by_group.range(group + 1..).chain(by_group).next()?;
+        Some((*group, local.replica.key()))
+    }
+
+    pub(crate) fn has_account(&self, account: &str) -> bool {
+        self.open.read().of_account(account).next().is_some()
     }
 
     pub fn get(&self, account: &str, stream: &str) -> Option<Arc<LocalStream>> {
@@ -99,24 +127,15 @@ impl Registry {
         let mut open = self.open.write();
         open.by_key.insert(key, local.clone());
         open.by_group.insert(group, local.clone());
+        local.replica.activity.register(&self.queues, group);
     }
 
     pub(crate) fn remove(&self, key: &StreamKey) -> Option<Arc<LocalStream>> {
         let mut open = self.open.write();
         let local = open.by_key.remove(key)?;
-        open.by_group.remove(&local.replica.assignment.read().group);
+        let group = local.replica.assignment.read().group;
+        open.by_group.remove(&group);
+        self.queues.push_all(group);
         Some(local)
-    }
-
-    /// Each account's usage in the streams that this server leads.
-    pub(crate) fn led_usage(&self) -> BTreeMap<String, TierUsage> {
-        let mut all: BTreeMap<String, TierUsage> = BTreeMap::new();
-        for local in self.all() {
-            if local.replica.is_leader() {
-                let of_account = all.entry(local.replica.account()).or_default();
-                allowance::add(of_account, &local.replica.usage());
-            }
-        }
-        all
     }
 }

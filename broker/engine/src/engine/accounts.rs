@@ -27,6 +27,7 @@ impl Engine {
     fn set_access(&self, name: &str, allowance: Option<Allowance>, imports: Vec<String>) {
         let mut accounts = self.accounts().by_name.write();
         let account = accounts.entry(name.to_owned()).or_default();
+        let has_new_limits = account.allowance != allowance;
         account.allowance = allowance;
         account.imports = imports;
         if covers(&account.imports, "$JS.API.INFO") {
@@ -35,6 +36,10 @@ impl Engine {
             }
         } else if account.subscriptions.is_empty() {
             account.subscriptions = api::subscribe(&self.cluster.env, name, &self.api.router.queue);
+        }
+        drop(accounts);
+        if has_new_limits {
+            self.quotas.apply_limits(name);
         }
     }
 
@@ -52,5 +57,6 @@ impl Engine {
                 self.cluster.env.bus.unsubscribe(id);
             }
         }
+        self.quotas.apply_limits(name);
     }
 }

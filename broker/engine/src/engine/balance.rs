@@ -9,6 +9,7 @@ use std::sync::Arc;
 use consensus::{Group, NodeId};
 
 use super::uplinks::Uplinks;
+use crate::activity::Duty;
 use crate::cluster::Cluster;
 use crate::cluster::succession;
 use crate::leader::Leadership;
@@ -22,18 +23,42 @@ const SETTLED_NS: i64 = 60_000_000_000;
 /// Leaderships handed over in one go.
 const HAND_OVERS_MAX: usize = 16;
 
+/// The leaders and replicas of this server's groups.
+#[derive(Default)]
+pub(super) struct Leaders {
+    by_group: BTreeMap<u64, (NodeId, Vec<NodeId>)>,
+    led: Led,
+}
+
+impl Leaders {
+    fn update(&mut self, cluster: &Cluster) {
+        let mut has_changed = false;
+        for (group, local) in cluster.registry.changes(Duty::Balance) {
+            let now = local.and_then(|local| {
+                let replicas = local.replica.assignment.read().replicas.clone();
+                Some((local.replica.leader()?, replicas))
+            });
+            has_changed |= self.by_group.remove(&group) != now;
+            self.by_group.extend(now.map(|now| (group, now)));
+        }
+        if has_changed {
+            self.led = compare(cluster.env.node(), self.by_group.values().cloned());
+        }
+    }
+}
+
 /// Hands over some of what this server leads beyond others.
-pub(super) async fn spread_leaderships(cluster: &Arc<Cluster>, uplinks: &Uplinks) {
-    if !cluster.env.is_clustered() || cluster.is_evacuating() {
+pub(super) async fn spread_leaderships(
+    cluster: &Arc<Cluster>,
+    uplinks: &Uplinks,
+    leaders: &mut Leaders,
+) {
+    leaders.update(cluster);
+    let mut led = leaders.led.clone();
+    if cluster.is_evacuating() || !led.values().any(|(own, theirs)| has_surplus(*own, *theirs)) {
         return;
     }
-    let here = cluster.env.node();
     let replicas = cluster.registry.all();
-    let groups = replicas.iter().filter_map(|local| {
-        let replicas = local.replica.assignment.read().replicas.clone();
-        Some((local.replica.leader()?, replicas))
-    });
-    let mut led = compare(here, groups);
     let mut handed_over = 0;
     for local in replicas.iter().filter(|local| is_at_rest(local)) {
         let Some(group) = local.replica.group() else {

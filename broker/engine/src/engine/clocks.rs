@@ -11,6 +11,7 @@ use storage::format::{Format, NewerFormat};
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 use tokio::time::{Instant, MissedTickBehavior};
 
+use crate::activity::Duty;
 use crate::clock::Reading;
 use crate::cluster::Cluster;
 use crate::env::Env;
@@ -118,6 +119,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut votes: Votes) {
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut next_record, mut reported) = (Instant::now(), Report::default());
+    let mut followed = None;
     let mut recorded_setback_ns = read_ns(env, SETBACK_FILE).unwrap_or(0);
     loop {
         ticks.tick().await;
@@ -125,12 +127,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut votes: Votes) {
         if votes.is_stale(&peers) || env.clock.read().is_outvoted {
             votes.collect(env, peers).await;
         }
-        let lags: Vec<i64> = cluster
-            .registry
-            .all()
-            .iter()
-            .map(|it| it.replica.follow_clock())
-            .collect();
+        let lags = follow_clock(&cluster, &mut followed);
         let now = env.clock.read();
         let streams_off = lags.iter().filter(|lag_ns| **lag_ns != 0).count();
         env.clock.set_streams_off(streams_off);
@@ -150,6 +147,24 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut votes: Votes) {
             (next_record, recorded_setback_ns) = (Instant::now() + RECORD_INTERVAL, setback_ns);
         }
     }
+}
+
+/// Corrects the streams that may differ from the clock, and returns their lags. An idle stream can only come to differ
+/// when the clock steps, and gets new means of correction with the feature level. `followed` has both from last time.
+fn follow_clock(cluster: &Cluster, followed: &mut Option<(i64, Level)>) -> Vec<i64> {
+    let now = cluster.env.clock.read();
+    let current = (
+        now.wall_ns.saturating_sub(now.steady_ns),
+        cluster.env.level.get(),
+    );
+    let replicas = match followed.replace(current) == Some(current) {
+        true => cluster.registry.due(Duty::FollowClock),
+        false => cluster.registry.all(),
+    };
+    replicas
+        .iter()
+        .map(|it| it.replica.follow_clock())
+        .collect()
 }
 
 /// This broker's answer to [`rpc::Time`].

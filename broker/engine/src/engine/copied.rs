@@ -15,10 +15,11 @@ use jetstream::consumer::{ConsumerConfig, StreamFacts, config};
 
 use tokio::sync::Notify;
 
+use crate::activity::Duty;
 use crate::api::readers;
-use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
 use crate::cluster::read_index;
+use crate::cluster::{Cluster, Registry};
 use crate::federation::Federation;
 use crate::federation::wire::Refresh;
 use crate::leader::LocalStream;
@@ -44,10 +45,27 @@ pub(super) async fn run(
 ) {
     loop {
         let changed = streams_changed.notified();
-        end_abandoned(&cluster, &federation).await;
-        end_short_lived(&cluster, &accounts).await;
+        let origins = origins(&cluster.registry);
+        end_abandoned(&cluster, &federation, &origins).await;
+        end_short_lived(&cluster, &accounts, origins).await;
         let _ = tokio::time::timeout(LOOK, changed).await;
     }
+}
+
+/// The streams that are led here and have consumers of mirrors or sources. They stay due, because it is a change of
+/// another stream that ends such a consumer.
+fn origins(registry: &Registry) -> Vec<Arc<LocalStream>> {
+    let mut origins = registry.due(Duty::CheckCopies);
+    origins.retain(|local| {
+        local.replica.is_leader()
+            && local
+                .replica
+                .read(|it| it.consumers().copying().next().is_some())
+    });
+    for local in &origins {
+        local.replica.activity.revisit(Duty::CheckCopies);
+    }
+    origins
 }
 
 /// Keeps what mirrors and sources have not stored, if they read this stream with consumers that end by themselves.
@@ -79,8 +97,12 @@ pub(super) async fn keep_for_copies(
 
 /// Has mirrors and sources that go on with a consumer from before the stream removed what was read ask for the one
 /// that is kept: they do when they hear nothing more.
-async fn end_short_lived(cluster: &Arc<Cluster>, accounts: &Accounts) {
-    for local in cluster.registry.all() {
+async fn end_short_lived(
+    cluster: &Arc<Cluster>,
+    accounts: &Accounts,
+    origins: Vec<Arc<LocalStream>>,
+) {
+    for local in origins {
         if !local.replica.is_leader() || local.replica.config().retention == Retention::Limits {
             continue;
         }
@@ -103,8 +125,12 @@ async fn is_directory_current(federation: &Arc<Federation>) -> bool {
     !federation.is_active() || federation.call(&federation.name(), Refresh).await == Some(true)
 }
 
-async fn end_abandoned(cluster: &Arc<Cluster>, federation: &Arc<Federation>) {
-    let seen = abandoned(cluster);
+async fn end_abandoned(
+    cluster: &Arc<Cluster>,
+    federation: &Arc<Federation>,
+    origins: &[Arc<LocalStream>],
+) {
+    let seen = abandoned(cluster, origins);
     if seen.is_empty()
         || !is_directory_current(federation).await
         || !read_index::catch_up(cluster).await
@@ -115,7 +141,7 @@ async fn end_abandoned(cluster: &Arc<Cluster>, federation: &Arc<Federation>) {
         local,
         name,
         deliver_subject,
-    } in abandoned(cluster)
+    } in abandoned(cluster, origins)
     {
         let is_same = |seen: &Abandoned| {
             Arc::ptr_eq(&seen.local, &local)
@@ -135,9 +161,9 @@ async fn end_abandoned(cluster: &Arc<Cluster>, federation: &Arc<Federation>) {
 }
 
 /// As far as this server knows.
-fn abandoned(cluster: &Arc<Cluster>) -> Vec<Abandoned> {
+fn abandoned(cluster: &Arc<Cluster>, origins: &[Arc<LocalStream>]) -> Vec<Abandoned> {
     let mut found = Vec::new();
-    for local in cluster.registry.all() {
+    for local in origins {
         if !local.replica.is_leader() {
             continue;
         }

@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
 use super::Engine;
-use super::usage::{self, Quotas};
+use super::usage::Quotas;
 use crate::api::{self, Api};
 use crate::bus::{Handler, Incoming, Outgoing, SubscriptionId};
 use crate::federation::wire::{self, Call, Difference, Envelope, Heartbeat, Method, json};
@@ -181,7 +181,7 @@ impl Node {
         {
             return;
         }
-        let usage = usage::of_cluster(&self.quotas);
+        let usage = self.quotas.cluster_usage();
         let is_known = (self.told_usage.as_ref())
             .is_some_and(|(at, told)| *told == usage && at.elapsed() < USAGE_AGAIN);
         if !is_known {

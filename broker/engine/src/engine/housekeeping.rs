@@ -1,33 +1,48 @@
 //! Periodic upkeep: usage, stalled groups, and idle memory.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::stalls::Stalls;
-use super::usage::{Quotas, Watch};
-use crate::cluster::Cluster;
+use super::usage::{Quotas, UsageTracker};
+use crate::activity::Duty;
+use crate::cluster::{Cluster, Registry};
 
 const TICK: Duration = Duration::from_millis(250);
 const TICKS_PER_RELEASE: u32 = 8;
 const TICKS_PER_SECOND: u32 = 4;
 
 pub(super) async fn run(cluster: Arc<Cluster>, quotas: Arc<Quotas>) {
-    let (mut usage, mut stalls) = (Watch::default(), Stalls::default());
+    let (mut usage, mut stalls) = (UsageTracker::default(), Stalls::default());
+    let mut used = BTreeSet::new();
     let mut ticks = tokio::time::interval(TICK);
     for tick in (1..=TICKS_PER_RELEASE).cycle() {
         ticks.tick().await;
-        usage.look(&quotas);
+        usage.update(&quotas);
         if tick == TICKS_PER_RELEASE {
-            for local in cluster.registry.all() {
-                local.replica.release_idle_buffers();
-                local.updates.expire();
-            }
+            release_buffers(&cluster.registry, &mut used);
         }
         if tick.is_multiple_of(TICKS_PER_SECOND) {
             stalls.look(&cluster);
-            for local in cluster.registry.all() {
+            for local in cluster.registry.due(Duty::CountMemory) {
                 local.replica.update_memory();
             }
+        }
+    }
+}
+
+/// A buffer is freed by the second visit after its last use, so the groups that were `used` last time are visited again.
+fn release_buffers(registry: &Registry, used: &mut BTreeSet<u64>) {
+    let due = registry.changes(Duty::ReleaseBuffers).into_iter();
+    let before = std::mem::replace(used, due.map(|(group, _)| group).collect());
+    for local in used
+        .union(&before)
+        .filter_map(|group| registry.of_group(*group))
+    {
+        local.updates.expire();
+        if !local.replica.release_idle_buffers() || !local.updates.is_empty() {
+            local.replica.activity.revisit(Duty::ReleaseBuffers);
         }
     }
 }

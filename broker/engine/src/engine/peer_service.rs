@@ -49,8 +49,7 @@ impl Engine {
                 rpc.reply(api.accounts.account_report(cluster, &rpc.account))
             }
             Request::ReportUsage(rpc) => {
-                let mut elsewhere = self.quotas.elsewhere.lock();
-                elsewhere.insert(from, rpc.accounts.clone());
+                self.quotas.set_report(from, rpc.accounts.clone());
                 rpc.reply(())
             }
             Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(

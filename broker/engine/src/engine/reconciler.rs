@@ -13,8 +13,9 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::yield_now;
 use tokio::time::MissedTickBehavior;
 
-use super::usage::{self, Quotas};
+use super::usage::Quotas;
 use super::{responses, supervisor};
+use crate::activity::Duty;
 use crate::api::Api;
 use crate::cluster::drift::{self, Drift};
 use crate::cluster::meta_group::Change;
@@ -25,9 +26,8 @@ use crate::meta::{Assignment, MetaEvent, ReplyTo, StreamKey};
 use crate::recovery::{self, orphans};
 use crate::replica::{Replica, advisory, is_volatile};
 
-/// Failed replicas are looked for at every tick, and all streams are compared at every few.
+/// The interval at which active, drifting and offline replicas are compared.
 const TICK: Duration = Duration::from_millis(500);
-const TICKS_PER_RESYNC: u32 = 4;
 
 pub(super) struct Reconciler {
     cluster: Arc<Cluster>,
@@ -46,6 +46,8 @@ pub(super) struct Reconciler {
     recovering: BTreeSet<u64>,
     /// Streams that seem to have moved off this server, and wait for a read index.
     departed: BTreeSet<StreamKey>,
+    /// Each tick also compares one replica without a reason, in turn. This is the last one's group.
+    audited: u64,
     is_confirming: bool,
     has_deleted_orphans: bool,
     /// Has at most one entry for each recovery, and one for the read index.
@@ -90,6 +92,7 @@ impl Reconciler {
             removals: BTreeMap::new(),
             recovering: BTreeSet::new(),
             departed: BTreeSet::new(),
+            audited: 0,
             is_confirming: false,
             has_deleted_orphans: false,
             finished: mpsc::unbounded_channel(),
@@ -101,7 +104,6 @@ impl Reconciler {
     pub(super) async fn run(mut self) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut count = 0u32;
         let mut exclusion = self.cluster.exclusion.subscribe();
         loop {
             tokio::select! {
@@ -112,10 +114,7 @@ impl Reconciler {
                     self.has_deleted_orphans = false;
                     self.resync().await;
                 }
-                _ = ticks.tick() => {
-                    count = count.wrapping_add(1);
-                    self.tick(count.is_multiple_of(TICKS_PER_RESYNC)).await;
-                }
+                _ = ticks.tick() => self.tick().await,
                 () = std::future::ready(()), if !self.backlog.is_empty() => {}
                 Some(change) = self.changes.recv() => self.enqueue(change),
             }
@@ -136,6 +135,9 @@ impl Reconciler {
         let registry = &cluster.registry;
         while let Some(drift) = drift::compare(&cluster, key) {
             let local = registry.get(&key.0, &key.1);
+            if let Some(local) = &local {
+                local.replica.activity.revisit(Duty::Reconcile);
+            }
             let stream = cluster.meta.assignment(key);
             // The events behind this state have been sent by now.
             self.receive_all();
@@ -196,13 +198,22 @@ impl Reconciler {
         }
     }
 
-    async fn tick(&mut self, is_resync_due: bool) {
-        if is_resync_due {
-            self.resync().await;
-        } else {
-            for key in self.cluster.registry.out_of_service() {
-                self.reconcile(&key, Meta::MayLag).await;
-            }
+    async fn tick(&mut self) {
+        let registry = &self.cluster.registry;
+        let mut keys = BTreeSet::from_iter(registry.offline.keys());
+        keys.extend(
+            registry
+                .due(Duty::Reconcile)
+                .iter()
+                .map(|it| it.replica.key()),
+        );
+        if let Some((group, key)) = registry.after(self.audited) {
+            self.audited = group;
+            keys.insert(key);
+        }
+        for key in keys {
+            self.reconcile(&key, Meta::MayLag).await;
+            tokio::task::consume_budget().await;
         }
         if !self.has_deleted_orphans || !self.cluster.env.wal.damaged().is_empty() {
             self.confirm_meta();
@@ -243,6 +254,7 @@ impl Reconciler {
         };
         if let Some(key) = event.stream() {
             self.reconcile(&key, Meta::MayLag).await;
+            self.quotas.invalidate([key.0]);
         }
         match &event {
             MetaEvent::Added { group, .. } => drop(self.creations.remove(group)),
@@ -299,7 +311,7 @@ impl Reconciler {
     }
 
     fn serve(&self, local: Arc<LocalStream>) {
-        usage::share_room(&self.quotas, &local.replica);
+        self.quotas.connect(&local.replica);
         supervisor::spawn(&self.api, local);
     }
 
@@ -332,6 +344,7 @@ impl Reconciler {
         let leadership = local.leadership();
         registry.remove(key);
         local.replica.remove(stream_remains).await;
+        self.quotas.invalidate([key.0.clone()]);
         // After the response, a publish must find no responders rather than time out.
         if let Some(leadership) = leadership {
             leadership.over().await;
@@ -368,7 +381,7 @@ impl Reconciler {
         let (cluster, finished) = (self.cluster.clone(), self.finished.0.clone());
         let departed = std::mem::take(&mut self.departed);
         self.cluster.tasks.spawn(async move {
-            // After a failure, the next resync finds these streams again.
+            // After a failure, the next tick finds these streams again.
             let confirmed = read_index::catch_up(&cluster).await.then_some(departed);
             finished.send(Finished::ReadIndex(confirmed)).ok();
         });

@@ -24,28 +24,29 @@ pub(super) async fn run(cluster: Arc<Cluster>, uplinks: Arc<Uplinks>) {
         return;
     }
     let mut rounds = 0u32;
+    let (mut all_placed_at, mut leaders) = (None, balance::Leaders::default());
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        keep_placed(&cluster);
+        let applied = Some(cluster.meta.applied_index());
+        if cluster.meta.is_leader() && all_placed_at != applied && keep_placed(&cluster) {
+            all_placed_at = applied;
+        }
         if cluster.is_evacuating() {
             succession::hand_over_all(&cluster).await;
         }
         uplinks::migrate(&cluster, &uplinks).await;
         rounds = rounds.wrapping_add(1);
         if rounds.is_multiple_of(ROUNDS_PER_BALANCING) {
-            balance::spread_leaderships(&cluster, &uplinks).await;
+            balance::spread_leaderships(&cluster, &uplinks, &mut leaders).await;
         }
     }
 }
 
 /// On the meta leader: reassigns streams that are not where they may be. A stream for which there is no server stays
-/// where it is; its info says what it waits for.
-fn keep_placed(cluster: &Cluster) {
-    if !cluster.meta.is_leader() {
-        return;
-    }
+/// where it is; its info says what it waits for. True if there were none, which holds until the meta state changes.
+fn keep_placed(cluster: &Cluster) -> bool {
     let unique_tag = cluster.env.options.unique_tag.as_deref();
     let mut plan = cluster.meta.plan();
     let (moving, misplaced) = cluster.meta.read(|meta| {
@@ -57,6 +58,9 @@ fn keep_placed(cluster: &Cluster) {
         let moving = streams().filter(|stream| stream.moving.is_some());
         (moving.count(), misplaced.collect::<Vec<_>>())
     });
+    if misplaced.is_empty() {
+        return true;
+    }
     let mut room = MOVES_AT_ONCE.saturating_sub(moving);
     let mut candidates = Candidates::new(cluster, &plan);
     for (stream, keep) in misplaced {
@@ -79,9 +83,10 @@ fn keep_placed(cluster: &Cluster) {
             reply: None,
         };
         if plan.propose(&command).is_err() {
-            return;
+            break;
         }
     }
+    false
 }
 
 /// Whether a stream lacks a replica on an eligible server, and has a copy to move. A move that is under way is

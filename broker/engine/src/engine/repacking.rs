@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::activity::Duty;
 use crate::cluster::Cluster;
 use crate::leader::LocalStream;
 
@@ -26,9 +27,10 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     loop {
         ticks.tick().await;
         resting.retain(|_, until| *until > Instant::now());
-        for local in cluster.registry.all() {
+        for local in cluster.registry.due(Duty::Repack) {
             let group = local.replica.assignment.read().group;
             if resting.contains_key(&group) {
+                local.replica.activity.revisit(Duty::Repack);
                 continue;
             }
             match local.replica.repack().await {
@@ -38,6 +40,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
                     let (account, stream) = local.replica.key();
                     tracing::warn!(account, stream, %error, "cannot repack segment; will retry");
                     resting.insert(group, Instant::now() + REST);
+                    local.replica.activity.revisit(Duty::Repack);
                 }
             }
             changed.insert(group, Arc::downgrade(&local));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use consensus::NodeId;
 
+use crate::activity::Duty;
 use crate::cluster::Cluster;
 
 /// Time between two reports of a stream that stays without a quorum.
@@ -25,6 +26,10 @@ impl Stalls {
     }
 
     fn look_for_quorums(&mut self, cluster: &Arc<Cluster>) {
+        let holders: Vec<NodeId> = cluster.meta.read(|meta| meta.streams().holders().collect());
+        if holders.into_iter().all(|node| cluster.is_online(node)) {
+            return self.lost.clear();
+        }
         let (here, now_ns) = (cluster.env.node(), cluster.env.clock.monotonic_ns());
         let mut stalled = BTreeMap::new();
         for local in cluster.registry.all() {
@@ -53,7 +58,12 @@ impl Stalls {
     }
 
     fn look_for_room(&mut self, cluster: &Arc<Cluster>) {
-        let is_full = cluster.is_full();
+        let mut full = cluster.registry.due(Duty::ReportFull);
+        full.retain(|local| local.replica.is_full());
+        for local in &full {
+            local.replica.activity.revisit(Duty::ReportFull);
+        }
+        let is_full = cluster.env.wal.is_full() || !full.is_empty();
         if is_full && !self.is_full {
             let full = cluster
                 .registry

@@ -3,8 +3,10 @@
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use consensus::Role;
-use futures::FutureExt;
+use consensus::{Group, Role};
+use futures::future::OptionFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use jetstream::consumer::End;
 use mqtt::limits::STREAM;
 
@@ -23,7 +25,28 @@ pub(super) fn spawn(api: &Arc<Api>, local: Arc<LocalStream>) {
         true => "mqtt_store",
         false => "stream",
     };
-    api.cluster.tasks.spawn_as(kind, run(api.clone(), local));
+    let (replica, task) = (local.replica.clone(), run(api.clone(), local));
+    api.cluster.tasks.spawn_as(kind, async move {
+        let watched = async {
+            tokio::select! {
+                biased;
+                () = task => {}
+                () = wake_on_changes(&replica) => {}
+            }
+        };
+        replica.activity.track(watched).await;
+    });
+}
+
+/// Wakes the replica's task when its assignment or its group changes, which counts as activity. Never returns.
+async fn wake_on_changes(replica: &Replica) {
+    let mut assignments = replica.assignment_changes();
+    // The sender lives as long as the replica.
+    let assignments = async { while assignments.changed().await.is_ok() {} };
+    let group = OptionFuture::from(replica.group().map(Group::watch));
+    // Unlike `join`, this polls them only when they have woken the task.
+    let mut watchers = FuturesUnordered::from_iter([assignments.boxed(), group.map(drop).boxed()]);
+    while watchers.next().await.is_some() {}
 }
 
 /// Runs until the replica ends. A panic stops its group, which would otherwise keep a leader that serves nobody.

@@ -1,112 +1,46 @@
 //! Enforces each account's storage quota across the cluster, and this server's own capacity.
+//!
+//! Streams adjust a [`Quota`] as they apply commands. It is recomputed for the accounts whose replicas were active, or
+//! whose limits or usage elsewhere have changed.
+
+mod ledger;
+mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
+use consensus::NodeId;
 use jetstream::config::Storage;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
+use crate::activity::Duty;
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
-use crate::env::Env;
-use crate::env::OFFERED_PERCENT;
+use crate::env::{Env, OFFERED_PERCENT};
 use crate::federation::Federation;
-use crate::meta::allowance::{self, TierUsage, replicas_of};
-use crate::peer::rpc;
+use crate::meta::allowance::{self, TierUsage, UsageByAccount, replicas_of};
 use crate::replica::Replica;
 use crate::replica::quota::{Quota, Share};
+use ledger::{Ledger, StreamUsage};
+use reports::Reporter;
 
-/// Intervals of the usage report, after a change and without one.
-const REPORT_NEWS: Duration = Duration::from_millis(500);
-const REPORT_AGAIN: Duration = Duration::from_secs(15);
-/// How long a report may take.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+const STORAGES: [Storage; 2] = [Storage::File, Storage::Memory];
 
-/// The last usage report, and the exhausted media.
-#[derive(Default)]
-pub(super) struct Watch {
-    told: BTreeMap<String, TierUsage>,
-    told_at: Option<Instant>,
-    /// Storage types whose capacity was exhausted at the last check.
-    used_up: Vec<Storage>,
-}
-
-impl Watch {
-    /// Updates the accounts' remaining quotas, and reports local usage to the peers.
-    pub(super) fn look(&mut self, quotas: &Quotas) {
-        let here = quotas.cluster.registry.led_usage();
-        set_rooms(quotas, &all_usage(quotas, here.clone()));
-        self.look_here(quotas);
-        self.report(&quotas.cluster, here);
-    }
-
-    /// Updates this server's remaining capacity, and logs when it is exhausted.
-    fn look_here(&mut self, quotas: &Quotas) {
-        let was_used_up = std::mem::take(&mut self.used_up);
-        let left_of = |storage| {
-            offered(&quotas.cluster.env, storage).map(|offered| {
-                let used = bytes_here(&quotas.cluster, storage);
-                i64::try_from(offered).unwrap_or(i64::MAX) - i64::try_from(used).unwrap_or(i64::MAX)
-            })
-        };
-        let media = [Storage::File, Storage::Memory].map(|medium| (medium, left_of(medium)));
-        for storage in [Storage::File, Storage::Memory] {
-            let needed = media
-                .iter()
-                .filter(|(medium, _)| occupies(&quotas.cluster.env, storage, *medium));
-            let left = needed.filter_map(|(_, left)| *left).min();
-            quotas.of_server(storage).set(left);
-            if left.is_some_and(|left| left < 0) {
-                self.used_up.push(storage);
-                if !was_used_up.contains(&storage) {
-                    tracing::error!(
-                        ?storage,
-                        "JetStream storage limit of this server exceeded; rejecting publishes"
-                    );
-                }
-            }
-        }
-    }
-
-    fn report(&mut self, cluster: &Arc<Cluster>, usage: BTreeMap<String, TierUsage>) {
-        let since = self.told_at.map(|at| at.elapsed());
-        let wait = if usage == self.told {
-            REPORT_AGAIN
-        } else {
-            REPORT_NEWS
-        };
-        if since.is_some_and(|since| since < wait) || !cluster.env.is_clustered() {
-            return;
-        }
-        let request = rpc::ReportUsage {
-            accounts: usage.clone(),
-        };
-        self.told = usage;
-        self.told_at = Some(Instant::now());
-        let peers: Vec<_> = cluster.peers_up.lock().iter().copied().collect();
-        for peer in peers {
-            let call = rpc::call(&*cluster.env.peers, peer, &request, REPORT_TIMEOUT);
-            cluster.tasks.spawn(async move {
-                call.await;
-            });
-        }
-    }
-}
-
-/// Streams share a quota by account, tier and whether they are file streams.
-type Key = (String, Option<u64>, bool);
+/// The streams of an account share a quota by tier, and by whether they are file streams.
+type AccountQuotas = BTreeMap<(Option<u64>, bool), Arc<Quota>>;
 
 /// The remaining quotas of the streams on this server.
 pub(crate) struct Quotas {
     cluster: Arc<Cluster>,
     accounts: Arc<Accounts>,
     federation: Arc<Federation>,
-    /// Each peer's last usage report.
-    pub(super) elsewhere: Mutex<BTreeMap<consensus::NodeId, BTreeMap<String, TierUsage>>>,
-    /// By which limits of accounts they share.
-    of_accounts: Mutex<BTreeMap<Key, Arc<Quota>>>,
+    ledger: Mutex<Ledger>,
+    /// The usage that each peer has reported.
+    elsewhere: Mutex<BTreeMap<NodeId, UsageByAccount>>,
+    /// The accounts with a replica here.
+    of_accounts: Mutex<BTreeMap<String, AccountQuotas>>,
+    /// The accounts whose quotas the next update recomputes.
+    stale: Mutex<BTreeSet<String>>,
     files: Arc<Quota>,
     memory: Arc<Quota>,
 }
@@ -121,17 +55,207 @@ impl Quotas {
             cluster,
             accounts,
             federation,
+            ledger: Mutex::default(),
             elsewhere: Mutex::default(),
             of_accounts: Mutex::default(),
+            stale: Mutex::default(),
             files: Arc::default(),
             memory: Arc::default(),
         })
+    }
+
+    /// Connects a registered replica to the quotas of its account and of this server.
+    pub(super) fn connect(&self, replica: &Replica) {
+        let account = replica.account();
+        let (replicas, storage) =
+            replica.read(|it| (replicas_of(it.config()), it.config().storage));
+        let mut all = self.of_accounts.lock();
+        let tier = self
+            .accounts
+            .allowance(&account)
+            .and_then(|it| it.tier(replicas));
+        let (quotas, key) = (
+            all.entry(account.clone()).or_default(),
+            (tier, storage == Storage::File),
+        );
+        let is_new = !quotas.contains_key(&key);
+        replica.set_share(Share {
+            room: quotas.entry(key).or_default().clone(),
+            server: self.of_server(storage).clone(),
+            replicas,
+        });
+        drop(all);
+        if is_new {
+            self.recount(&account);
+        }
+    }
+
+    /// Puts an account's new limits into force.
+    pub(super) fn apply_limits(&self, account: &str) {
+        for local in self.cluster.registry.of_account(account) {
+            self.connect(&local.replica);
+        }
+        self.recount(account);
+    }
+
+    pub(super) fn invalidate(&self, accounts: impl IntoIterator<Item = String>) {
+        self.stale.lock().extend(accounts);
+    }
+
+    /// Replaces all that a peer has reported.
+    pub(super) fn set_report(&self, peer: NodeId, usage: UsageByAccount) {
+        let mut elsewhere = self.elsewhere.lock();
+        let known = elsewhere.entry(peer).or_default();
+        self.invalidate(allowance::differing(known, &usage));
+        *known = usage;
+    }
+
+    pub(super) fn forget_report(&self, peer: NodeId) {
+        let known = self.elsewhere.lock().remove(&peer);
+        self.invalidate(known.unwrap_or_default().into_keys());
+    }
+
+    /// The usage of all accounts in this cluster.
+    pub(super) fn cluster_usage(&self) -> UsageByAccount {
+        let mut here = self.ledger.lock().led().clone();
+        for account in self.elsewhere.lock().values().flat_map(BTreeMap::keys) {
+            here.entry(account.clone()).or_default();
+        }
+        for (account, usage) in &mut here {
+            *usage = self.in_cluster(account, std::mem::take(usage));
+        }
+        here
     }
 
     fn of_server(&self, storage: Storage) -> &Arc<Quota> {
         match storage {
             Storage::File => &self.files,
             Storage::Memory => &self.memory,
+        }
+    }
+
+    /// Recomputes an account's quotas between two updates, when the ledger lags.
+    fn recount(&self, account: &str) {
+        self.recompute(account, self.cluster.registry.account_usage(account));
+        // This may have overwritten what a concurrent update set.
+        self.invalidate([account.to_owned()]);
+    }
+
+    fn recompute(&self, account: &str, here: TierUsage) {
+        let mut used = self.in_cluster(account, here);
+        self.federation.add_usage(account, &mut used);
+        let mut all = self.of_accounts.lock();
+        if !self.cluster.registry.has_account(account) {
+            all.remove(account);
+        }
+        // Read under the lock, so that an old limit never overwrites a new one.
+        let allowance = self.accounts.allowance(account);
+        for ((tier, is_file), quota) in all.get(account).into_iter().flatten() {
+            let storage = match is_file {
+                true => Storage::File,
+                false => Storage::Memory,
+            };
+            quota.set(
+                allowance
+                    .as_ref()
+                    .and_then(|it| it.left(tier.unwrap_or(1), storage, &used)),
+            );
+        }
+    }
+
+    /// Adds the peers' reports to an account's usage `here`.
+    ///
+    /// Just after a leader change or a deletion, a stale report counts a stream once too often. Only local usage counts
+    /// until the next report, so that nothing within the quota is refused.
+    fn in_cluster(&self, account: &str, here: TierUsage) -> TierUsage {
+        let mut used = here.clone();
+        for reported in self
+            .elsewhere
+            .lock()
+            .values()
+            .filter_map(|it| it.get(account))
+        {
+            allowance::add(&mut used, reported);
+        }
+        let tiers = self
+            .cluster
+            .meta
+            .read(|meta| meta.streams().promises(account));
+        let existing: usize = tiers.values().map(|tier| tier.streams).sum();
+        if allowance::total(&used).streams <= existing as u64 {
+            return used;
+        }
+        // It may also be the meta state that lags.
+        self.invalidate([account.to_owned()]);
+        here
+    }
+}
+
+/// The state of the periodic update.
+#[derive(Default)]
+pub(super) struct UsageTracker {
+    reporter: Reporter,
+    /// The other clusters whose usage counted at the last update.
+    clusters: Vec<String>,
+    /// Storage types whose capacity was exhausted at the last update.
+    exhausted: Vec<Storage>,
+}
+
+impl UsageTracker {
+    /// Updates the remaining quotas, and reports local usage to the peers.
+    pub(super) fn update(&mut self, quotas: &Quotas) {
+        // Taken first, so that the ledger is at least as new as each invalidation.
+        let mut stale = std::mem::take(&mut *quotas.stale.lock());
+        for (group, local) in quotas.cluster.registry.changes(Duty::CountUsage) {
+            let usage = local.map(|local| {
+                // An update of the stream may have changed its tier.
+                quotas.connect(&local.replica);
+                StreamUsage::of(&local.replica)
+            });
+            stale.extend(quotas.ledger.lock().set(group, usage));
+        }
+        stale.extend(quotas.federation.take_usage_changes());
+        let clusters = quotas.federation.members();
+        if self.clusters != clusters {
+            self.clusters = clusters;
+            stale.extend(quotas.of_accounts.lock().keys().cloned());
+        }
+        for account in stale {
+            let here = quotas.ledger.lock().led_by(&account);
+            quotas.recompute(&account, here);
+        }
+        self.update_capacity(quotas);
+        self.reporter
+            .report(&quotas.cluster, &mut quotas.ledger.lock());
+    }
+
+    /// Updates this server's remaining capacity, and logs when it is exhausted.
+    fn update_capacity(&mut self, quotas: &Quotas) {
+        let env = &quotas.cluster.env;
+        let was_exhausted = std::mem::take(&mut self.exhausted);
+        let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+        let left_of = |medium| {
+            let kinds = STORAGES
+                .into_iter()
+                .filter(|storage| occupies(env, *storage, medium));
+            let used = kinds.map(|storage| quotas.ledger.lock().stored(storage));
+            Some(signed(offered(env, medium)?) - signed(used.sum()))
+        };
+        for storage in STORAGES {
+            let media = STORAGES
+                .into_iter()
+                .filter(|medium| occupies(env, storage, *medium));
+            let left = media.filter_map(left_of).min();
+            quotas.of_server(storage).set(left);
+            if left.is_some_and(|left| left < 0) {
+                self.exhausted.push(storage);
+                if !was_exhausted.contains(&storage) {
+                    tracing::error!(
+                        ?storage,
+                        "JetStream storage limit of this server exceeded; rejecting publishes"
+                    );
+                }
+            }
         }
     }
 }
@@ -175,120 +299,17 @@ fn bytes_here(cluster: &Arc<Cluster>, medium: Storage) -> u64 {
     sizes.sum()
 }
 
-/// Connects a replica to its account's quota.
-pub(super) fn share_room(quotas: &Quotas, replica: &Replica) {
-    let (key, share, is_new) = share_of(quotas, replica);
-    if is_new {
-        let used = all_usage(quotas, quotas.cluster.registry.led_usage());
-        set_room(&quotas.accounts, &key, share.replicas, &share.room, &used);
-    }
-    replica.set_share(share);
-}
-
-fn share_of(quotas: &Quotas, replica: &Replica) -> (Key, Share, bool) {
-    let account = replica.account();
-    let (replicas, storage) = replica.read(|machine| {
-        let config = machine.config();
-        (replicas_of(config), config.storage)
-    });
-    let tier = quotas
-        .accounts
-        .allowance(&account)
-        .and_then(|allowance| allowance.tier(replicas));
-    let key = (account, tier, storage == Storage::File);
-    let server = quotas.of_server(storage).clone();
-    let mut rooms = quotas.of_accounts.lock();
-    let is_new = !rooms.contains_key(&key);
-    let room = rooms.entry(key.clone()).or_default().clone();
-    let share = Share {
-        room,
-        server,
-        replicas,
-    };
-    (key, share, is_new)
-}
-
-fn set_rooms(quotas: &Quotas, used: &BTreeMap<String, TierUsage>) {
-    let mut seen = BTreeSet::new();
-    for local in quotas.cluster.registry.all() {
-        let (key, share, _) = share_of(quotas, &local.replica);
-        if !seen.contains(&key) {
-            set_room(&quotas.accounts, &key, share.replicas, &share.room, used);
-            seen.insert(key);
-        }
-        local.replica.set_share(share);
-    }
-    let mut rooms = quotas.of_accounts.lock();
-    rooms.retain(|key, _| seen.contains(key));
-}
-
-fn set_room(
-    accounts: &Accounts,
-    (account, _, is_file): &Key,
-    replicas: u64,
-    room: &Quota,
-    used: &BTreeMap<String, TierUsage>,
-) {
-    let storage = match is_file {
-        true => Storage::File,
-        false => Storage::Memory,
-    };
-    let nothing = TierUsage::new();
-    let used = used.get(account).unwrap_or(&nothing);
-    let allowance = accounts.allowance(account);
-    room.set(allowance.and_then(|allowance| allowance.left(replicas, storage, used)));
-}
-
-/// What is used in all clusters by the accounts that use anything in this one.
-fn all_usage(quotas: &Quotas, here: BTreeMap<String, TierUsage>) -> BTreeMap<String, TierUsage> {
-    let mut used = cluster_usage(quotas, here);
-    for (account, usage) in &mut used {
-        quotas.federation.add_usage(account, usage);
-    }
-    used
-}
-
-pub(super) fn of_cluster(quotas: &Quotas) -> BTreeMap<String, TierUsage> {
-    cluster_usage(quotas, quotas.cluster.registry.led_usage())
-}
-
-/// What is used here and on the other servers of this cluster.
-///
-/// Just after a leader change or a deletion, a stale report counts a stream once too often. Only local usage counts for
-/// that account until the next report, so that nothing within its quota is refused.
-fn cluster_usage(
-    quotas: &Quotas,
-    mut here: BTreeMap<String, TierUsage>,
-) -> BTreeMap<String, TierUsage> {
-    let mut used = here.clone();
-    for elsewhere in quotas.elsewhere.lock().values() {
-        for (account, usage) in elsewhere {
-            allowance::add(used.entry(account.clone()).or_default(), usage);
-        }
-    }
-    for (account, usage) in &mut used {
-        let tiers = quotas
-            .cluster
-            .meta
-            .read(|meta| meta.streams().promises(account));
-        let existing: usize = tiers.values().map(|tier| tier.streams).sum();
-        let counted: u64 = usage.values().map(|tier| tier.streams).sum();
-        if counted > existing as u64 {
-            *usage = here.remove(account).unwrap_or_default();
-        }
-    }
-    used
-}
-
 #[cfg(test)]
 mod tests {
-    use consensus::{Machine, NodeId};
+    use consensus::Machine;
     use jetstream::StreamConfig;
+    use jetstream::api::account::AccountLimits;
 
     use super::*;
+    use crate::leader::LocalStream;
     use crate::meta::MetaCommand;
     use crate::meta::allowance::Usage;
-    use crate::peer::Rpc;
+    use crate::peer::{Rpc, rpc};
     use crate::testing;
 
     #[tokio::test]
@@ -316,8 +337,35 @@ mod tests {
             .handle_peer(NodeId(2), report.encode())
             .await
             .unwrap();
-        assert_eq!(all_usage(&engine.quotas, BTreeMap::new()), usage);
+        let (quotas, reported) = (&engine.quotas, &usage[testing::ACCOUNT]);
+        assert_eq!(
+            quotas.in_cluster(testing::ACCOUNT, TierUsage::new()),
+            *reported
+        );
         // Its leadership has moved here since the report.
-        assert_eq!(all_usage(&engine.quotas, usage.clone()), usage);
+        assert_eq!(
+            quotas.in_cluster(testing::ACCOUNT, reported.clone()),
+            *reported
+        );
+    }
+
+    #[tokio::test]
+    async fn a_new_limit_holds_at_once() {
+        let (engine, _start) = testing::lone_server();
+        let stream = testing::assignment(StreamConfig::default());
+        let replica = Replica::open(engine.env().clone(), stream).unwrap();
+        engine
+            .cluster
+            .registry
+            .insert(&LocalStream::new(replica.clone()));
+        engine.quotas.connect(&replica);
+        for max_storage in [100, 200] {
+            let limits = AccountLimits {
+                max_storage,
+                ..AccountLimits::default()
+            };
+            engine.enable_account(testing::ACCOUNT, limits);
+            assert_eq!(replica.share().room.left(), Some(max_storage));
+        }
     }
 }

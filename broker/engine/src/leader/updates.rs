@@ -47,6 +47,10 @@ impl PendingUpdates {
         *pending = updates;
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     pub(crate) fn expire(&self) {
         let is_expired = |update: &mut Update| update.committed.elapsed() > PENDING_AGE_MAX;
         let mut pending = self.0.lock();

@@ -22,6 +22,8 @@ pub enum Allowance {
 /// What an account uses, by the number of replicas. Every replica is counted.
 pub type TierUsage = BTreeMap<u64, Usage>;
 
+pub type UsageByAccount = BTreeMap<String, TierUsage>;
+
 impl From<AccountLimits> for Allowance {
     fn from(limits: AccountLimits) -> Self {
         Allowance::Flat(limits)
@@ -112,6 +114,27 @@ pub fn add(sum: &mut TierUsage, more: &TierUsage) {
     for (replicas, usage) in more {
         *sum.entry(*replicas).or_default() += *usage;
     }
+}
+
+/// Takes back what [`add`] added.
+pub fn subtract(sum: &mut TierUsage, less: &TierUsage) {
+    for (replicas, usage) in less {
+        let tier = sum.entry(*replicas).or_default();
+        tier.memory_bytes -= usage.memory_bytes;
+        tier.file_bytes -= usage.file_bytes;
+        tier.streams -= usage.streams;
+        tier.consumers -= usage.consumers;
+    }
+    sum.retain(|_, tier| *tier != Usage::default());
+}
+
+/// The accounts on which two reports differ, some of them twice.
+pub fn differing(one: &UsageByAccount, other: &UsageByAccount) -> Vec<String> {
+    let accounts = one.keys().chain(other.keys());
+    accounts
+        .filter(|account| one.get(*account) != other.get(*account))
+        .cloned()
+        .collect()
 }
 
 /// Storage and asset counts of one account on one server.

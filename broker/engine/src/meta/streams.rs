@@ -149,6 +149,11 @@ impl Streams {
         account.map_or_else(Promises::default, |account| account.promises.clone())
     }
 
+    /// The servers that hold any stream.
+    pub fn holders(&self) -> impl Iterator<Item = NodeId> {
+        self.loads.keys().copied()
+    }
+
     pub fn load(&self, node: NodeId) -> Load {
         self.loads.get(&node).copied().unwrap_or_default()
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use consensus::{GroupId, NodeId, OpenError, Release, Start};
 
 use super::{migration, standalone};
+use crate::activity::Duty;
 use crate::cluster::Cluster;
 use crate::cluster::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
 use crate::env::Env;
@@ -34,9 +35,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 
 /// Fetches known corrupt messages from other replicas, before a client needs them.
 fn repair_messages(cluster: &Arc<Cluster>) {
-    for local in cluster.registry.all() {
+    for local in cluster.registry.due(Duty::Repair) {
         let has_others = local.replica.assignment.read().replicas.len() > 1;
         if has_others && !repair::known(&local.replica).is_empty() {
+            local.replica.activity.revisit(Duty::Repair);
             cluster
                 .tasks
                 .spawn(repair::repair_known(Arc::clone(&local.replica)));

@@ -90,6 +90,9 @@ fn affected(cluster: &Cluster) -> Vec<Affected> {
                 && !online.contains(node)
                 && *node != cluster.env.node()
         };
+        if !meta.streams().holders().any(|node| is_gone(&node)) {
+            return Vec::new();
+        }
         let streams = meta.streams().iter();
         let streams = streams.filter(|stream| stream.holders().any(|node| is_gone(&node)));
         let affected = streams.map(|stream| {

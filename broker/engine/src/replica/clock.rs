@@ -4,6 +4,7 @@ use consensus::{Group, ProposeError};
 use jetstream::command::{Action, Restore};
 
 use super::{Propose, Replica};
+use crate::activity::Duty;
 use crate::level::Level;
 
 impl Replica {
@@ -30,7 +31,14 @@ impl Replica {
         });
         // The next call repeats a correction that fails.
         self.correct_clock(Group::propose, &Action::Tick).ok();
-        self.clock.lock().lag_ns(self.env.clock.read())
+        self.read(|machine| {
+            let clock = self.clock.lock();
+            let now = self.env.clock.read();
+            if !clock.is_settled(machine.timeline(), now) {
+                self.activity.revisit(Duty::FollowClock);
+            }
+            clock.lag_ns(now)
+        })
     }
 
     /// Proposes the correction that must precede `next`, if one is due. Returns the stream time for `next`.

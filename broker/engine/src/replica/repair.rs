@@ -50,12 +50,11 @@ pub async fn repair_known(replica: Arc<Replica>) {
 
 /// The messages that are known to be damaged, and that somebody may still have.
 pub fn known(replica: &Replica) -> Vec<u64> {
-    replica.read(|machine| {
-        let store = machine.store();
-        let mut damaged = store.damaged();
-        damaged.retain(|seq| !store.is_given_up(*seq));
-        damaged
-    })
+    let state = crate::blocking::read(&replica.state);
+    let store = state.untracked().machine.store();
+    let mut damaged = store.damaged();
+    damaged.retain(|seq| !store.is_given_up(*seq));
+    damaged
 }
 
 /// Repairs many messages, and says how many.

@@ -11,6 +11,7 @@ use consensus::NodeId;
 use jetstream::consumer::status;
 
 use super::OFFER_TIMEOUT;
+use crate::activity::Duty;
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
@@ -51,7 +52,7 @@ pub async fn run(cluster: Arc<Cluster>) {
 
 fn news(registry: &Registry) -> BTreeMap<NodeId, Vec<WaitingPulls>> {
     let mut news: BTreeMap<NodeId, Vec<WaitingPulls>> = BTreeMap::new();
-    for local in registry.all() {
+    for local in registry.due(Duty::ReportPulls) {
         let (group, others) = others(&local.replica);
         let Some(leadership) = local.leadership().filter(|_| !others.is_empty()) else {
             continue;

@@ -13,6 +13,7 @@ mod handover;
 mod interruptions;
 mod jepsen;
 mod late_copies;
+mod many_streams;
 mod mqtt;
 mod readers;
 mod requests;

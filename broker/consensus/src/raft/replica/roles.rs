@@ -237,6 +237,16 @@ impl Replica {
         }
     }
 
+    /// Wakes at each change of the vote, the leader or the members, until the replica or openraft stops.
+    pub(crate) async fn watch(&self) {
+        let mut metrics = self.raft.server_metrics();
+        tokio::select! {
+            biased;
+            () = self.stop.stopped() => {}
+            () = async { while metrics.changed().await.is_ok() {} } => {}
+        }
+    }
+
     /// Passes each change of role to the machine's task.
     async fn report_roles(&self) {
         let mut metrics = self.raft.server_metrics();

@@ -325,7 +325,7 @@ impl Complete {
         let adopt = || {
             if let Some(mut machine) = self.machine.take() {
                 machine.swap_store(store);
-                *replica.state.write() = State::new(machine);
+                **replica.state.write() = State::new(machine);
             }
         };
         let switched = replica
@@ -358,7 +358,7 @@ impl Complete {
             state.machine.swap_store(&mut store);
             store.skip_to(self.end.last_seq + 1);
             machine.swap_store(&mut store);
-            *state = State::new(machine);
+            **state = State::new(machine);
         }
         replica
             .directory

@@ -1,0 +1,61 @@
+//! What other streams add to the cost of a request and of doing nothing, counted in steps of all three brokers.
+
+use std::time::Duration;
+
+use jetstream::api::account::AccountLimits;
+use serde_json::json;
+use sim::client::Client;
+use sim::cluster::Cluster;
+use sim::scenario::{client, perform, play};
+use subject::work;
+use tokio::time::sleep;
+
+/// Longer than the interval of every periodic duty.
+const ALL_DUTIES: Duration = Duration::from_secs(20);
+
+async fn create(client: &mut Client, name: &str) {
+    let config = json!({"name": name, "subjects": [name], "num_replicas": 3});
+    perform(client, &format!("STREAM.CREATE.{name}"), &config).await;
+}
+
+/// Runs `workload` beside 10 idle streams and beside 50. The additional ones must cost less than a step each.
+fn assert_independent(workload: impl AsyncFn(&Cluster)) {
+    let [few, many] = [10, 50].map(|count| {
+        let mut steps = 0;
+        play(async |cluster| {
+            for engine in cluster.engines().lock().values() {
+                engine.enable_account("B", AccountLimits::default());
+            }
+            let mut client = client(cluster, "setup");
+            for n in 0..count {
+                create(&mut client, &format!("S{n}")).await;
+            }
+            sleep(ALL_DUTIES).await;
+            let before = work::steps();
+            workload(cluster).await;
+            steps = work::steps() - before;
+        });
+        steps
+    });
+    assert!(many < few + 40, "{few} steps grew to {many}");
+}
+
+#[test]
+fn requests_do_not_visit_other_streams() {
+    assert_independent(async |cluster| {
+        let mut owner = client(cluster, "owner");
+        perform(&mut owner, "STREAM.INFO.S0", &json!({})).await;
+        let found = perform(&mut owner, "STREAM.NAMES", &json!({"subject": "S0"})).await;
+        assert_eq!(found["streams"], json!(["S0"]));
+        let mut tenant = client(cluster, "tenant").in_account("B");
+        create(&mut tenant, "T").await;
+        for request in ["INFO", "STREAM.LIST", "STREAM.DELETE.T"] {
+            perform(&mut tenant, request, &json!({})).await;
+        }
+    });
+}
+
+#[test]
+fn idle_streams_are_not_visited() {
+    assert_independent(async |_| sleep(ALL_DUTIES).await);
+}
