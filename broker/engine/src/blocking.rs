@@ -20,6 +20,12 @@ pub fn run<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
     result.expect("the work was done")
 }
 
+/// Runs a future that blocks between its awaits. Unlike work on the blocking pool, it ends when its task is aborted.
+pub async fn off_worker<T>(work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    std::future::poll_fn(|context| run(true, || work.as_mut().poll(context))).await
+}
+
 fn hand_off(work: &mut dyn FnMut()) {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),

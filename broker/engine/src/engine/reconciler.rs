@@ -1,9 +1,11 @@
 //! Makes this server's replicas match the committed meta state.
 //!
 //! It is level-triggered: a meta change, a snapshot, a start and a timer only say which streams to compare
-//! ([`drift::compare`]). This one task opens, updates and deletes all replicas. What has to go through a stream's log
-//! is left to its leader ([`super::convergence`]).
+//! ([`drift::compare`]). This one task decides what to open, update and delete, and [`operations`] does the disk work.
+//! What has to go through a stream's log is left to its leader ([`super::convergence`]).
 
+mod opening;
+mod operations;
 #[cfg(test)]
 mod tests;
 
@@ -16,10 +18,11 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::yield_now;
 use tokio::time::MissedTickBehavior;
 
+use super::responses;
 use super::usage::Quotas;
-use super::{responses, supervisor};
 use crate::activity::Duty;
 use crate::api::Api;
+use crate::blocking;
 use crate::cluster::drift::{self, Drift};
 use crate::cluster::meta_group::Change;
 use crate::cluster::offline::Reason;
@@ -27,7 +30,8 @@ use crate::cluster::{Cluster, membership, read_index};
 use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaEvent, ReplyTo, StreamKey};
 use crate::recovery::{self, orphans};
-use crate::replica::{Replica, advisory, is_volatile};
+use crate::replica::{Replica, advisory};
+use operations::Operations;
 
 /// The interval at which active, drifting and offline replicas are compared.
 const TICK: Duration = Duration::from_millis(500);
@@ -45,6 +49,7 @@ pub(super) struct Reconciler {
     creations: BTreeMap<u64, ReplyTo>,
     /// The streams that the backlog removes, by group, and whether clients see that as a deletion.
     removals: BTreeMap<u64, (Assignment, bool)>,
+    operations: Operations,
     /// Groups whose recovery is running.
     recovering: BTreeSet<u64>,
     /// Streams that seem to have moved off this server, and wait for a read index.
@@ -93,6 +98,7 @@ impl Reconciler {
             backlog: VecDeque::new(),
             creations: BTreeMap::new(),
             removals: BTreeMap::new(),
+            operations: Operations::new(),
             recovering: BTreeSet::new(),
             departed: BTreeSet::new(),
             audited: 0,
@@ -101,6 +107,7 @@ impl Reconciler {
             finished: mpsc::unbounded_channel(),
         };
         reconciler.resync().await;
+        reconciler.settle().await;
         reconciler
     }
 
@@ -112,6 +119,7 @@ impl Reconciler {
             tokio::select! {
                 biased;
                 Some(finished) = self.finished.1.recv() => self.finish(finished).await,
+                Some((key, events)) = self.operations.next() => self.advance(key, events).await,
                 Ok(()) = exclusion.changed() => {
                     // The replicas that an exclusion closes may have been deleted by the time it ends.
                     self.has_deleted_orphans = false;
@@ -123,8 +131,7 @@ impl Reconciler {
             }
             if let Some(change) = self.backlog.pop_front() {
                 self.handle(change).await;
-                // Many streams may be created at once, and each opens its files.
-                yield_now().await;
+                tokio::task::consume_budget().await;
             }
             if !self.departed.is_empty() {
                 self.confirm_meta();
@@ -132,11 +139,13 @@ impl Reconciler {
         }
     }
 
-    /// Corrects one stream's replica, until only its leader or a later attempt can do more.
+    /// Corrects one stream's replica, until only an operation, its leader or a later attempt can do more.
     async fn reconcile(&mut self, key: &StreamKey, meta: Meta) {
         let cluster = self.cluster.clone();
         let registry = &cluster.registry;
-        while let Some(drift) = drift::compare(&cluster, key) {
+        while !self.operations.is_busy(key)
+            && let Some(drift) = drift::compare(&cluster, key)
+        {
             let local = registry.get(&key.0, &key.1);
             if let Some(local) = &local {
                 local.replica.activity.revisit(Duty::Reconcile);
@@ -146,10 +155,7 @@ impl Reconciler {
             self.receive_all();
             let is_assigned = |it: &Assignment| it.is_held_by(cluster.env.node());
             match (drift, stream, local) {
-                (Drift::Excluded, _, Some(local)) => {
-                    registry.remove(key);
-                    local.replica.close().await;
-                }
+                (Drift::Excluded, _, Some(local)) => self.close(key, local),
                 // A lagging meta state may miss that the stream has moved back, and that this replica votes again.
                 (Drift::Unassigned { group }, Some(stream), _)
                     if stream.group == group && (meta == Meta::MayLag || is_assigned(&stream)) =>
@@ -157,12 +163,12 @@ impl Reconciler {
                     self.departed.insert(key.clone());
                     return;
                 }
-                (Drift::Unassigned { group }, ..) => self.remove(key, group).await,
+                (Drift::Unassigned { group }, ..) => self.remove(key, group),
                 (Drift::Missing, Some(stream), _) if is_assigned(&stream) => {
                     if self.recovering.contains(&stream.group) {
                         return;
                     }
-                    self.open(stream).await;
+                    self.open(stream);
                 }
                 (Drift::Failed(reason), _, Some(local)) => {
                     let group = local.replica.assignment.read().group;
@@ -182,8 +188,7 @@ impl Reconciler {
                         continue;
                     }
                     // A newer release updated it. The files stay as they are, and opening reports it as offline.
-                    registry.remove(key);
-                    local.replica.close().await;
+                    self.close(key, local);
                 }
                 (Drift::Config | Drift::Members, _, Some(local)) => {
                     return local.replica.wake_convergence();
@@ -255,10 +260,30 @@ impl Reconciler {
                 return self.resync().await;
             }
         };
-        if let Some(key) = event.stream() {
-            self.reconcile(&key, Meta::MayLag).await;
-            self.quotas.invalidate([key.0]);
+        match event.stream() {
+            Some(key) => self.advance(key, vec![event]).await,
+            None => self.complete(event),
         }
+    }
+
+    /// Reconciles a stream, and completes its events once it needs no further operation.
+    async fn advance(&mut self, key: StreamKey, mut events: Vec<MetaEvent>) {
+        self.reconcile(&key, Meta::MayLag).await;
+        match self.operations.waiting(&key) {
+            Some(waiting) => waiting.append(&mut events),
+            None => events.into_iter().for_each(|event| self.complete(event)),
+        }
+        self.quotas.invalidate([key.0]);
+    }
+
+    /// Waits for all operations, and for those that follow from them.
+    async fn settle(&mut self) {
+        while let Some((key, events)) = self.operations.next().await {
+            self.advance(key, events).await;
+        }
+    }
+
+    fn complete(&mut self, event: MetaEvent) {
         match &event {
             MetaEvent::Added { group, .. } => drop(self.creations.remove(group)),
             MetaEvent::Removed { stream, .. } => {
@@ -275,58 +300,50 @@ impl Reconciler {
         responses::respond_to(&self.cluster, &self.api.router, event);
     }
 
-    /// Registers the replica, or marks it as offline.
-    async fn open(&mut self, stream: Assignment) {
-        let cluster = self.cluster.clone();
-        let (env, key, group) = (&cluster.env, stream.key(), stream.group_id());
-        let offline = |reason: Reason| cluster.registry.offline.note(&key, group.0, reason);
-        let start = recovery::replica::start_of(env, &stream);
-        let is_volatile = is_volatile(env, &stream);
-        if let Err(reason) = recovery::replica::convert_group(env, &stream).await {
-            return offline(reason);
-        }
-        let replica = match Replica::open(env.clone(), stream) {
-            Ok(replica) => replica,
-            Err(error) => return offline(error.into()),
+    fn open(&mut self, stream: Assignment) {
+        let (key, group, cluster) = (stream.key(), stream.group, self.cluster.clone());
+        let creation = self.creations.remove(&group);
+        let open = opening::open(self.api.clone(), self.quotas.clone(), stream, creation);
+        // Otherwise it would be tried again at once.
+        let on_failure = move |key: &StreamKey| {
+            cluster
+                .registry
+                .offline
+                .note(key, group, "opening it was interrupted")
         };
-        if let Some(reply) = self.creations.remove(&group.0) {
-            replica.announce(reply);
-        }
-        let local = LocalStream::new(replica.clone());
-        cluster.registry.insert(&local);
-        if is_volatile {
-            replica.attach_volatile();
-        } else {
-            let opened = match env.is_clustered() {
-                true => {
-                    env.consensus
-                        .replicated(group, start, replica.clone())
-                        .await
-                }
-                false => env.consensus.local(group, replica.clone()).await,
-            };
-            match opened {
-                Ok(group) => replica.attach(group),
-                Err(error) => return offline(error.to_string().into()),
-            }
-        }
-        self.serve(local);
+        self.operations
+            .start(&self.cluster.tasks, key, Box::pin(open), on_failure);
     }
 
-    fn serve(&self, local: Arc<LocalStream>) {
-        self.quotas.connect(&local.replica);
-        supervisor::spawn(&self.api, local);
+    /// Stops a replica and keeps its files.
+    fn close(&mut self, key: &StreamKey, local: Arc<LocalStream>) {
+        self.cluster.registry.remove(key);
+        local.replica.end();
+        self.clean_up(key, async move { local.replica.close().await });
+    }
+
+    /// Starts an operation on a replica that is no longer registered.
+    fn clean_up(&mut self, key: &StreamKey, operation: impl Future<Output = ()> + Send + 'static) {
+        self.operations.start(
+            &self.cluster.tasks,
+            key.clone(),
+            Box::pin(operation),
+            |_| (),
+        );
     }
 
     /// Stops and deletes a replica, whether it is open or out of service.
-    async fn remove(&mut self, key: &StreamKey, group: u64) {
+    fn remove(&mut self, key: &StreamKey, group: u64) {
         let registry = &self.cluster.registry;
         let stream_remains = self.stream_remains(key, group);
         registry.offline.forget(key, group);
         let Some(local) = registry.of_group(group) else {
             // Otherwise it is deleted when its recovery ends.
             if !self.recovering.contains(&group) {
-                orphans::delete(&self.cluster.env, GroupId(group), stream_remains).await;
+                let env = self.cluster.env.clone();
+                self.clean_up(key, async move {
+                    orphans::delete(&env, GroupId(group), stream_remains).await
+                });
             }
             return;
         };
@@ -346,12 +363,15 @@ impl Reconciler {
         }
         let leadership = local.leadership();
         registry.remove(key);
-        local.replica.remove(stream_remains).await;
-        self.quotas.invalidate([key.0.clone()]);
-        // After the response, a publish must find no responders rather than time out.
-        if let Some(leadership) = leadership {
-            leadership.over().await;
-        }
+        // At once, because a later stream may take its subjects.
+        local.replica.end();
+        self.clean_up(key, async move {
+            local.replica.remove(stream_remains).await;
+            // After the response, a publish must find no responders rather than time out.
+            if let Some(leadership) = leadership {
+                leadership.over().await;
+            }
+        });
     }
 
     fn stream_remains(&self, key: &StreamKey, group: u64) -> bool {
@@ -372,7 +392,8 @@ impl Reconciler {
                 failed.replica.close().await;
             }
             let reopened = recovery::replica::reopen(&cluster, stream.clone(), missing, start);
-            let outcome = Finished::Recovery(Box::new(stream), reopened.await);
+            let outcome =
+                Finished::Recovery(Box::new(stream), blocking::off_worker(reopened).await);
             finished.send(outcome).ok();
         });
     }
@@ -399,7 +420,10 @@ impl Reconciler {
                 for key in departed {
                     self.reconcile(&key, Meta::Current).await;
                 }
-                if !std::mem::replace(&mut self.has_deleted_orphans, true) {
+                // The files of a running operation can look like orphans.
+                if self.operations.is_idle()
+                    && !std::mem::replace(&mut self.has_deleted_orphans, true)
+                {
                     orphans::delete_all(&self.cluster).await;
                 }
                 recovery::replica::settle_wal_damage(&self.cluster);
@@ -426,7 +450,7 @@ impl Reconciler {
                     stream = key.1,
                     "stream replica is back online"
                 );
-                self.serve(local);
+                opening::serve(&self.api, &self.quotas, local);
             }
             Err(reason) => registry.offline.note(&key, stream.group, reason),
         }

@@ -35,13 +35,18 @@ async fn started() -> (Engine, Reconciler) {
     (engine, reconciler)
 }
 
+async fn resync(reconciler: &mut Reconciler) {
+    reconciler.resync().await;
+    reconciler.settle().await;
+}
+
 #[tokio::test]
 async fn events_of_an_earlier_stream_leave_its_namesake_alone() {
     let (engine, mut reconciler) = started().await;
     for (index, command) in (1..).zip([add(), remove("S"), add()]) {
         engine.meta().apply(index, command.encode());
     }
-    reconciler.resync().await;
+    resync(&mut reconciler).await;
     let local = engine.replica(testing::ACCOUNT, "S").unwrap();
     assert_eq!(reconciler.backlog.len(), 3);
     while let Some(change) = reconciler.backlog.pop_front() {
@@ -56,7 +61,7 @@ async fn events_of_an_earlier_stream_leave_its_namesake_alone() {
 async fn an_open_replica_gets_an_update_that_came_without_an_event() {
     let (engine, mut reconciler) = started().await;
     engine.meta().apply(1, add().encode());
-    reconciler.resync().await;
+    resync(&mut reconciler).await;
     let (stream, reply) = (stream(2), None);
     let update = MetaCommand::UpdateStream { stream, reply };
     engine.meta().apply(2, update.encode());
@@ -69,7 +74,7 @@ async fn an_open_replica_gets_an_update_that_came_without_an_event() {
 async fn a_replica_that_moved_away_is_deleted_only_on_a_current_meta_state() {
     let (engine, mut reconciler) = started().await;
     engine.meta().apply(1, add().encode());
-    reconciler.resync().await;
+    resync(&mut reconciler).await;
     let (key, replicas) = (stream(1).key(), vec![consensus::NodeId(2)]);
     let stream = Box::new(stream(1).moved_to(replicas.clone(), 0, None));
     let finish = MetaCommand::FinishMove {
@@ -82,7 +87,7 @@ async fn a_replica_that_moved_away_is_deleted_only_on_a_current_meta_state() {
     let update = MetaCommand::UpdateStream { stream, reply };
     engine.meta().apply(2, update.encode());
     engine.meta().apply(3, finish.encode());
-    reconciler.resync().await;
+    resync(&mut reconciler).await;
     assert!(engine.replica(&key.0, &key.1).is_some());
     reconciler.reconcile(&key, Meta::Current).await;
     assert!(engine.replica(&key.0, &key.1).is_none());
@@ -93,7 +98,7 @@ async fn a_stream_of_a_newer_server_is_offline_alone_and_can_be_deleted() {
     let (engine, mut reconciler) = started().await;
     engine.meta().apply(1, add().encode());
     engine.meta().apply(2, testing::add_newer_stream("NEWER"));
-    reconciler.resync().await;
+    resync(&mut reconciler).await;
     assert!(engine.replica(testing::ACCOUNT, "S").is_some());
     let offline = engine.offline_replicas();
     assert_eq!(offline.len(), 1);
@@ -111,6 +116,37 @@ async fn a_stream_of_a_newer_server_is_offline_alone_and_can_be_deleted() {
     assert_eq!(config["colour"], "red", "a newer server will want it");
 
     engine.meta().apply(3, remove("NEWER").encode());
-    reconciler.resync().await;
+    resync(&mut reconciler).await;
     assert_eq!(engine.offline_replicas(), []);
+}
+
+#[tokio::test]
+async fn a_slow_deletion_delays_only_its_own_stream() {
+    let (engine, mut reconciler) = started().await;
+    engine.meta().apply(1, add().encode());
+    resync(&mut reconciler).await;
+    let old = engine.replica(testing::ACCOUNT, "S").unwrap();
+    let blocks_deletion = old.replica.pause_repacking().await;
+    let (mut stream, reply) = (stream(1), None);
+    stream.config.name = "OTHER".into();
+    for (index, command) in
+        (2..).zip([remove("S"), add(), MetaCommand::AddStream { stream, reply }])
+    {
+        engine.meta().apply(index, command.encode());
+    }
+    handle_all(&mut reconciler).await;
+    reconciler.operations.next().await;
+    let is_open = |name| engine.replica(testing::ACCOUNT, name).is_some();
+    assert!(is_open("OTHER") && !is_open("S"));
+    assert_eq!(reconciler.removals.len(), 1, "its response waits");
+    drop(blocks_deletion);
+    reconciler.settle().await;
+    assert!(is_open("S") && reconciler.removals.is_empty());
+}
+
+async fn handle_all(reconciler: &mut Reconciler) {
+    reconciler.receive_all();
+    while let Some(change) = reconciler.backlog.pop_front() {
+        reconciler.handle(change).await;
+    }
 }

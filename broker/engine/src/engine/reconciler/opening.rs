@@ -1,0 +1,69 @@
+//! Opens a replica and starts its task.
+
+use std::sync::Arc;
+
+use crate::api::Api;
+use crate::cluster::Cluster;
+use crate::cluster::offline::Reason;
+use crate::engine::supervisor;
+use crate::engine::usage::Quotas;
+use crate::leader::LocalStream;
+use crate::meta::{Assignment, ReplyTo};
+use crate::recovery;
+use crate::replica::{Replica, is_volatile};
+
+/// Registers the replica, or marks it as offline. `creation` is the request that its first leader answers.
+pub(super) async fn open(
+    api: Arc<Api>,
+    quotas: Arc<Quotas>,
+    stream: Assignment,
+    creation: Option<ReplyTo>,
+) {
+    let cluster = &api.cluster;
+    // This may have waited for its turn.
+    if cluster.exclusion().is_some() {
+        return;
+    }
+    match register(cluster, &stream).await {
+        Ok(local) => {
+            if let Some(reply) = creation {
+                local.replica.announce(reply);
+            }
+            serve(&api, &quotas, local);
+        }
+        Err(reason) => {
+            cluster
+                .registry
+                .offline
+                .note(&stream.key(), stream.group, reason);
+        }
+    }
+}
+
+pub(super) fn serve(api: &Arc<Api>, quotas: &Quotas, local: Arc<LocalStream>) {
+    quotas.connect(&local.replica);
+    supervisor::spawn(api, local);
+}
+
+async fn register(cluster: &Cluster, stream: &Assignment) -> Result<Arc<LocalStream>, Reason> {
+    let (env, group) = (&cluster.env, stream.group_id());
+    recovery::replica::convert_group(env, stream).await?;
+    let replica = Replica::open(env.clone(), stream.clone())?;
+    let local = LocalStream::new(replica.clone());
+    cluster.registry.insert(&local);
+    if is_volatile(env, stream) {
+        replica.attach_volatile();
+        return Ok(local);
+    }
+    let start = recovery::replica::start_of(env, stream);
+    let opened = match env.is_clustered() {
+        true => {
+            env.consensus
+                .replicated(group, start, replica.clone())
+                .await
+        }
+        false => env.consensus.local(group, replica.clone()).await,
+    };
+    replica.attach(opened.map_err(|error| error.to_string())?);
+    Ok(local)
+}

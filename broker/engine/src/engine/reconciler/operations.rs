@@ -1,0 +1,74 @@
+//! Runs the opening, closing and deletion of replicas in parallel, with at most one operation for each stream.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use consensus::BoxFuture;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::sync::{Semaphore, oneshot};
+
+use crate::blocking;
+use crate::meta::{MetaEvent, StreamKey};
+use crate::tasks::Tasks;
+
+/// Operations that run at the same time. Each may occupy a thread.
+const RUNNING_MAX: usize = 16;
+
+pub(super) struct Operations {
+    /// The streams with an operation, and the events whose responses wait for it, oldest first.
+    busy: BTreeMap<StreamKey, Vec<MetaEvent>>,
+    endings: FuturesUnordered<BoxFuture<'static, StreamKey>>,
+    slots: Arc<Semaphore>,
+}
+
+impl Operations {
+    pub(super) fn new() -> Self {
+        Operations {
+            busy: BTreeMap::new(),
+            endings: FuturesUnordered::new(),
+            slots: Arc::new(Semaphore::new(RUNNING_MAX)),
+        }
+    }
+
+    /// The stream must not be busy. `on_failure` is called if the operation panics, or JetStream stops first.
+    pub(super) fn start(
+        &mut self,
+        tasks: &Tasks,
+        key: StreamKey,
+        operation: BoxFuture<'static, ()>,
+        on_failure: impl FnOnce(&StreamKey) + Send + 'static,
+    ) {
+        let (slots, (done, ended)) = (self.slots.clone(), oneshot::channel());
+        self.busy.insert(key.clone(), Vec::new());
+        tasks.spawn(async move {
+            let _slot = slots.acquire().await;
+            blocking::off_worker(operation).await;
+            done.send(()).ok();
+        });
+        self.endings.push(Box::pin(async move {
+            if ended.await.is_err() {
+                on_failure(&key);
+            }
+            key
+        }));
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.busy.is_empty()
+    }
+
+    pub(super) fn is_busy(&self, key: &StreamKey) -> bool {
+        self.busy.contains_key(key)
+    }
+
+    /// The events that wait for a stream's operation; `None` if it has none.
+    pub(super) fn waiting(&mut self, key: &StreamKey) -> Option<&mut Vec<MetaEvent>> {
+        self.busy.get_mut(key)
+    }
+
+    /// The next stream whose operation ends, with the events that waited. `None` if idle. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<(StreamKey, Vec<MetaEvent>)> {
+        self.busy.remove_entry(&self.endings.next().await?)
+    }
+}
