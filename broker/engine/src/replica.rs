@@ -433,6 +433,11 @@ impl Replica {
         self.announcements.lock().push(reply);
     }
 
+    /// Whether a leader on another server has sent it entries since it was opened.
+    pub(crate) fn has_followed(&self) -> bool {
+        self.group().is_some_and(|group| group.taken() > 0)
+    }
+
     pub(crate) fn take_announcements(&self) -> Vec<ReplyTo> {
         std::mem::take(&mut self.announcements.lock())
     }

@@ -31,8 +31,8 @@ use crate::replica::Replica;
 /// How long other servers are waited for when a list is put together.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long somebody may wait for a new stream to be led, nanoseconds. A stream that nobody has used since then has been
-/// announced by an earlier leader.
+/// For how long after a stream's creation a later leader responds too, in case the first did not get that far.
+/// In nanoseconds. The first leader responds however late it is.
 const AWAITED_NS: i64 = 10_000_000_000;
 
 pub async fn names(cluster: &Arc<Cluster>, federation: &Arc<Federation>, job: &Job) -> Outcome {
@@ -230,7 +230,7 @@ pub fn announce(cluster: &Arc<Cluster>, accounts: &Accounts, local: &Arc<LocalSt
     // Whoever led before answered before it did anything else.
     let is_first = local.replica.read(|machine| machine.applied_index() == 0);
     let age_ns = cluster.env.now_ns() - local.replica.read(|machine| machine.created_ns());
-    if replies.is_empty() || !is_first || age_ns > AWAITED_NS {
+    if replies.is_empty() || !is_first || age_ns > AWAITED_NS && local.replica.has_followed() {
         return;
     }
     let info = stream_info(cluster, local);

@@ -285,7 +285,12 @@ impl Reconciler {
 
     fn complete(&mut self, event: MetaEvent) {
         match &event {
-            MetaEvent::Added { group, .. } => drop(self.creations.remove(group)),
+            MetaEvent::Added { group, .. } => {
+                let reply = self.creations.remove(group);
+                if let Some((stream, _)) = self.removals.get(group) {
+                    responses::deleted_before_led(&self.cluster, stream, reply);
+                }
+            }
             MetaEvent::Removed { stream, .. } => {
                 self.removals.remove(&stream.group);
                 orphans::delete_tombstone(&self.cluster.env, stream.group_id());
@@ -351,6 +356,10 @@ impl Reconciler {
             Some((stream, is_deletion)) => {
                 if is_deletion && local.replica.is_leader() {
                     advisory::consumers_deleted(&local.replica);
+                }
+                if !local.replica.has_followed() {
+                    let reply = local.replica.take_announcements().pop();
+                    responses::deleted_before_led(&self.cluster, &stream, reply);
                 }
                 // The final ownership decides how its leader ends.
                 local.replica.assignment.write().ownership = stream.ownership;

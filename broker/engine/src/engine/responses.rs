@@ -2,7 +2,7 @@
 
 use jetstream::ApiError;
 use jetstream::api::advisory::ActionKind;
-use jetstream::api::{SUCCESS, refuse, respond};
+use jetstream::api::{SUCCESS, Verb, refuse, respond};
 
 use crate::api::answer;
 use crate::cluster::Cluster;
@@ -22,6 +22,45 @@ pub(super) fn forward(router: &std::sync::Arc<Router>, command: &[u8]) {
 /// Clients do not see the removal that ends a move between clusters.
 pub(super) fn is_deletion(stream: &Assignment, reply: &Option<ReplyTo>) -> bool {
     reply.is_some() || !stream.is_changing_cluster()
+}
+
+/// Responds to the creation of a stream that was deleted before this server saw it led. Only one server does.
+pub(super) fn deleted_before_led(cluster: &Cluster, stream: &Assignment, reply: Option<ReplyTo>) {
+    let is_responder = stream.replicas.len() == 1 || cluster.meta.is_leader();
+    if is_responder && stream.is_held_by(cluster.env.node()) {
+        let error = ApiError::stream_create("stream was deleted while it was being created");
+        refuse_creation(cluster, stream, reply, &error);
+    }
+}
+
+/// Responds to the creation of a stream whose replica here cannot be opened, unless another one may lead.
+pub(super) fn failed_to_open(
+    cluster: &Cluster,
+    stream: &Assignment,
+    reply: Option<ReplyTo>,
+    reason: &str,
+) {
+    if stream.replicas.len() == 1 {
+        refuse_creation(
+            cluster,
+            stream,
+            reply,
+            &ApiError::stream_offline_reason(reason),
+        );
+    }
+}
+
+fn refuse_creation(
+    cluster: &Cluster,
+    stream: &Assignment,
+    reply: Option<ReplyTo>,
+    error: &ApiError,
+) {
+    let verb = match stream.is_restored {
+        true => Verb::StreamRestore,
+        false => Verb::StreamCreate,
+    };
+    answer(&cluster.env, reply, refuse(verb.response_name(), error));
 }
 
 /// Call it after the event's stream has been reconciled. A stream's leader responds to its creation and updates.

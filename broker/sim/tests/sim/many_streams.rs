@@ -1,14 +1,17 @@
-//! What other streams add to the cost of a request and of doing nothing, counted in steps of all three brokers.
+//! What other streams add to the cost of a request and of doing nothing, counted in steps of all three brokers,
+//! and creations that are held up.
 
 use std::time::Duration;
 
+use engine::bus::Outgoing;
 use jetstream::api::account::AccountLimits;
 use serde_json::json;
 use sim::client::Client;
 use sim::cluster::Cluster;
-use sim::scenario::{client, perform, play};
+use sim::network::PROPAGATION;
+use sim::scenario::{PATIENCE, client, perform, play};
 use subject::work;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// Longer than the interval of every periodic duty.
 const ALL_DUTIES: Duration = Duration::from_secs(20);
@@ -58,4 +61,42 @@ fn requests_do_not_visit_other_streams() {
 #[test]
 fn idle_streams_are_not_visited() {
     assert_independent(async |_| sleep(ALL_DUTIES).await);
+}
+
+#[test]
+fn a_creation_is_answered_however_late_its_first_leader_is() {
+    play(async |cluster| {
+        let mut client = client(cluster, "app");
+        for broker in cluster.brokers.values() {
+            broker.pace.set_longest(Duration::from_secs(20));
+        }
+        let created = client
+            .api("STREAM.CREATE.S", &json!({"name": "S"}), 10 * ALL_DUTIES)
+            .await;
+        assert_eq!(created.expect("a response")["did_create"], true);
+    });
+}
+
+#[test]
+fn a_creation_that_a_deletion_overtakes_is_answered() {
+    play(async |cluster| {
+        let mut client = client(cluster, "app");
+        let broker = client.broker().unwrap();
+        let requests = [
+            ("CREATE", r#"{"name":"S","num_replicas":3}"#),
+            ("DELETE", ""),
+        ];
+        let inboxes = [client.inbox(broker), client.inbox(broker)];
+        sleep(PROPAGATION).await;
+        for ((verb, body), inbox) in requests.into_iter().zip(&inboxes) {
+            let request = Outgoing {
+                reply: Some(inbox.subject.clone().into()),
+                ..Outgoing::new(format!("$JS.API.STREAM.{verb}.S"), body)
+            };
+            client.publish(broker, &request);
+        }
+        for mut inbox in inboxes {
+            assert!(inbox.next(Instant::now() + PATIENCE).await.is_some());
+        }
+    });
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::cluster::offline::Reason;
-use crate::engine::supervisor;
 use crate::engine::usage::Quotas;
+use crate::engine::{responses, supervisor};
 use crate::leader::LocalStream;
 use crate::meta::{Assignment, ReplyTo};
 use crate::recovery;
@@ -32,6 +32,7 @@ pub(super) async fn open(
             serve(&api, &quotas, local);
         }
         Err(reason) => {
+            responses::failed_to_open(cluster, &stream, creation, &reason.text);
             cluster
                 .registry
                 .offline
