@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::wal::Loss;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::group::Driver;
 use crate::kind::Kind;
@@ -32,6 +33,8 @@ pub(crate) struct Shared {
     groups: Mutex<BTreeMap<GroupId, Slot>>,
     reachable: Reachable,
     snapshot_window: Arc<Semaphore>,
+    /// Aligns the heartbeats of all groups.
+    epoch: Instant,
 }
 
 enum Slot {
@@ -76,6 +79,7 @@ impl Consensus {
                 options,
                 groups,
                 reachable: Reachable::default(),
+                epoch: Instant::now(),
             }),
         }
     }
@@ -199,6 +203,7 @@ impl Consensus {
                 opening.stop.clone(),
             );
             let replica = opening.run(replica).await??;
+            replica.stop().spawn(replica.clone().pace(shared.epoch));
             Ok(opening.finish(Driver::Replicated(replica)))
         })
     }

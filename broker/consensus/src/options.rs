@@ -51,8 +51,7 @@ pub struct Options {
 /// heartbeats of thousands of idle groups can be rare.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timing {
-    /// Time between two heartbeats of a leader to each follower. Openraft looks at its clocks about five times
-    /// in it, for each group, which is most of what an idle group costs.
+    /// Time between two heartbeats of a leader to each follower.
     pub heartbeat_ms: u64,
     /// Shortest random part of the election timeout; must exceed one heartbeat and a third.
     pub election_min_ms: u64,

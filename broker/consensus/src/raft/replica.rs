@@ -1,7 +1,7 @@
 //! This server's replica of one replicated group.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -34,6 +34,7 @@ mod change;
 mod config;
 mod lease;
 mod open;
+mod pacing;
 mod roles;
 
 /// Log, machine and openraft of one group.
@@ -69,6 +70,8 @@ pub(crate) struct Replica {
     /// Told whenever a leader sends something. Only [`Self::wake`] listens: openraft names the last leader after a
     /// start, whether or not that is still there.
     heard: Notify,
+    /// Whether an append or a heartbeat has succeeded in this interval; see [`pacing`].
+    is_led: AtomicBool,
     /// Told when a rival candidate of the same term should yield to this one.
     split_vote: Notify,
     /// Counts what leaders have sent to be stored here.
@@ -171,6 +174,9 @@ impl Replica {
     async fn answer_one(&self, request: Request) -> Bytes {
         let raft = &self.raft;
         let stopped = || refuse(Refused::Stopped);
+        if matches!(request, Request::Vote(_) | Request::Transfer(_)) {
+            self.resume_ticks();
+        }
         match request {
             Request::Append(rpc) if !self.follower_lease.grant(rpc.vote.leader_id.term) => {
                 refuse(Refused::Busy)
@@ -180,7 +186,11 @@ impl Replica {
                 self.taken
                     .fetch_add(rpc.entries.len() as u64, Ordering::AcqRel);
                 match raft.append_entries(rpc).await {
-                    Ok(response) => append_answer(&response),
+                    Ok(response) => {
+                        self.is_led
+                            .fetch_or(response.is_success(), Ordering::Relaxed);
+                        append_answer(&response)
+                    }
                     Err(_) => stopped(),
                 }
             }

@@ -28,7 +28,7 @@ const SYNC: Duration = Duration::from_millis(1);
 
 /// Nobody tells these servers who is gone: in simulated time they notice it by the silence sooner than by default. In
 /// real time a machine that stands still for a moment must not look like that.
-fn timing(blocking: Blocking) -> Timing {
+pub fn timing(blocking: Blocking) -> Timing {
     match blocking {
         Blocking::Threads => Timing::default(),
         Blocking::Inline => Timing {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use consensus::{Lease, ProposeError, Role};
 use tokio::time::Instant;
 
-use crate::harness::{Cluster, command, node, until};
+use crate::harness::{Cluster, command, node, timing, until};
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_knows_whether_the_group_goes_on_without_a_replica() {
@@ -424,4 +424,24 @@ async fn the_only_member_leads_again_at_once() {
     );
     cluster.commit(1, 5).await;
     cluster.agree().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_group_wakes_its_servers_only_for_heartbeats() {
+    const HEARTBEATS: u64 = 20;
+    let cluster = Cluster::start(3, 5).await;
+    let leader = cluster.leader().await;
+    let wakeups = || {
+        tokio::runtime::Handle::current()
+            .metrics()
+            .worker_park_count(0)
+    };
+    let interval = Duration::from_millis(timing(consensus::Blocking::Inline).heartbeat_ms);
+    tokio::time::sleep(3 * interval).await;
+    let before = wakeups();
+    tokio::time::sleep(HEARTBEATS as u32 * interval).await;
+    // The ticks of three replicas alone would be 15.
+    let each = (wakeups() - before) / HEARTBEATS;
+    assert!(each < 15, "{each} wakeups for each heartbeat");
+    assert!(cluster.server(leader).leads());
 }

@@ -101,6 +101,7 @@ impl Replica {
             electing: Mutex::default(),
             changing: Mutex::default(),
             heard: Notify::new(),
+            is_led: AtomicBool::new(false),
             split_vote: Notify::new(),
             taken: AtomicU64::new(0),
             stop,
