@@ -91,6 +91,9 @@ impl RaftNetworkFactory<Types> for Network {
 /// How long a peer may take to store entries before they are sent again.
 const APPEND_TIMEOUT: Duration = Duration::from_millis(2400);
 
+/// Pauses between requests for a new group's first vote. The voter usually opens its replica a moment after the candidate.
+const FIRST_VOTE_PAUSES_MS: [u64; 6] = [1, 2, 4, 8, 16, 32];
+
 impl Peer {
     /// Sends a request. It is on its way when this returns, not when the future is first polled, so
     /// requests keep the order of the calls.
@@ -221,13 +224,18 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(
-            Lane::Vote,
-            &Request::Vote(rpc),
-            option.hard_ttl(),
-            read_vote_answer,
-        )
-        .await
+        let is_first = rpc.vote.leader_id.term == 1;
+        let request = Request::Vote(rpc);
+        let ask = || self.call(Lane::Vote, &request, option.hard_ttl(), read_vote_answer);
+        for pause_ms in FIRST_VOTE_PAUSES_MS.into_iter().filter(|_| is_first) {
+            match ask().await {
+                Err(RPCError::Unreachable(_)) => {
+                    tokio::time::sleep(Duration::from_millis(pause_ms)).await
+                }
+                answer => return answer,
+            }
+        }
+        ask().await
     }
 
     async fn pre_vote(

@@ -445,3 +445,16 @@ async fn an_idle_group_wakes_its_servers_only_for_heartbeats() {
     assert!(each < 15, "{each} wakeups for each heartbeat");
     assert!(cluster.server(leader).leads());
 }
+
+#[tokio::test(start_paused = true)]
+async fn founders_that_open_a_moment_apart_need_one_election() {
+    for order in [[1, 2, 3], [2, 3, 1], [3, 1, 2]] {
+        let mut cluster = Cluster::off(3, 6);
+        for id in order {
+            cluster.boot(id).await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let leader = cluster.leader().await;
+        assert_eq!(cluster.server(leader).group().term(), 1);
+    }
+}
