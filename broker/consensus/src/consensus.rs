@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use storage::wal::Loss;
 use tokio::sync::Semaphore;
@@ -30,7 +30,7 @@ pub struct Consensus {
 
 pub(crate) struct Shared {
     options: Options,
-    groups: Mutex<BTreeMap<GroupId, Slot>>,
+    groups: RwLock<BTreeMap<GroupId, Slot>>,
     reachable: Reachable,
     snapshot_window: Arc<Semaphore>,
     /// Aligns the heartbeats of all groups.
@@ -72,7 +72,7 @@ pub struct Release {
 impl Consensus {
     /// No groups yet.
     pub fn new(options: Options) -> Self {
-        let groups = Mutex::new(BTreeMap::new());
+        let groups = RwLock::new(BTreeMap::new());
         Self {
             shared: Arc::new(Shared {
                 snapshot_window: Arc::new(Semaphore::new(options.limits.snapshot_window)),
@@ -222,7 +222,7 @@ impl Consensus {
 
     /// The open group of this id.
     pub fn group(&self, group: GroupId) -> Option<Group> {
-        match self.shared.groups.lock().get(&group) {
+        match self.shared.groups.read().get(&group) {
             Some(Slot::Open(group)) => Some(group.clone()),
             _ => None,
         }
@@ -230,7 +230,7 @@ impl Consensus {
 
     /// All open groups, in the order of their ids.
     pub fn groups(&self) -> Vec<Group> {
-        let groups = self.shared.groups.lock();
+        let groups = self.shared.groups.read();
         let open = groups.values().filter_map(|slot| match slot {
             Slot::Open(group) => Some(group.clone()),
             Slot::Opening => None,
@@ -272,7 +272,7 @@ impl Consensus {
 
     /// Deletes the log of a group that is not open here.
     pub fn remove(&self, group: GroupId) -> Result<(), OpenError> {
-        if self.shared.groups.lock().contains_key(&group) {
+        if self.shared.groups.read().contains_key(&group) {
             return Err(OpenError::AlreadyOpen(group));
         }
         Ok(self.shared.remove(group)?)
@@ -303,7 +303,7 @@ impl Consensus {
 impl Shared {
     /// Reserves the id of a group; given back unless the opening succeeds.
     fn begin(self: &Arc<Self>, group: GroupId) -> Result<Opening, OpenError> {
-        let mut groups = self.groups.lock();
+        let mut groups = self.groups.write();
         if groups.contains_key(&group) {
             return Err(OpenError::AlreadyOpen(group));
         }
@@ -330,7 +330,7 @@ impl Shared {
     }
 
     pub(crate) fn close(&self, group: GroupId) {
-        self.groups.lock().remove(&group);
+        self.groups.write().remove(&group);
     }
 
     pub(crate) fn remove(&self, group: GroupId) -> Result<(), StorageError> {
@@ -370,7 +370,7 @@ impl Opening {
         };
         self.home
             .groups
-            .lock()
+            .write()
             .insert(self.group, Slot::Open(group.clone()));
         self.open = true;
         group

@@ -18,7 +18,7 @@ use consensus::{BoxFuture, Lane, NodeId, Transport, TransportError};
 use engine::level::Level;
 use engine::peer::frame::Kind;
 use engine::peer::{Hello, UnsupportedRpc};
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use link::{CloseReason, Link, RequestError};
@@ -28,6 +28,13 @@ use link::{CloseReason, Link, RequestError};
 const BULK_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 /// Maximum bytes of responses queued on one connection.
 const RESPONSE_QUEUE_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// One task reads a connection, so a server with more workers opens more connections for log entries. With fewer, a
+/// single one saves system calls.
+const WORKERS_PER_ENTRY_LINK: usize = 4;
+const ENTRY_LINKS_MAX: usize = 8;
+/// There are no more of them than can each queue this much.
+const ENTRY_QUEUE_BYTES_MIN: usize = 32 * 1024 * 1024;
 
 type Response = BoxFuture<'static, Result<Bytes, TransportError>>;
 
@@ -80,7 +87,8 @@ struct Shared {
     dialer: Arc<dyn Dialer>,
     queue_bytes_max: usize,
     keepalive_timeout: Duration,
-    links: Mutex<HashMap<(NodeId, Traffic), Arc<Link>>>,
+    entry_links: usize,
+    links: RwLock<HashMap<(NodeId, Traffic), Arc<Link>>>,
     next_id: AtomicU64,
 }
 
@@ -89,20 +97,25 @@ struct Shared {
 enum Traffic {
     Control,
     Rpc,
-    Entries,
+    /// One of several connections, each for a fixed share of the groups.
+    Entries(u64),
     Snapshots,
 }
 
 impl Peers {
     /// Requests fail immediately while more than `queue_bytes_max` bytes are queued on their
-    /// connection.
+    /// connection. The connections for log entries divide that limit among them.
     pub fn new(dialer: Arc<dyn Dialer>, queue_bytes_max: usize, max_rtt: Duration) -> Self {
+        let workers = tokio::runtime::Handle::current().metrics().num_workers();
         Peers {
             shared: Arc::new(Shared {
                 dialer,
                 queue_bytes_max,
                 keepalive_timeout: keepalive::timeout(max_rtt),
-                links: Mutex::default(),
+                entry_links: (workers / WORKERS_PER_ENTRY_LINK)
+                    .min(queue_bytes_max / ENTRY_QUEUE_BYTES_MIN)
+                    .clamp(1, ENTRY_LINKS_MAX),
+                links: RwLock::default(),
                 next_id: AtomicU64::new(keepalive::FRAME_ID + 1),
             }),
         }
@@ -115,7 +128,7 @@ impl Peers {
 
     /// Sends a liveness probe. Also dials the connections that a failover needs immediately.
     pub fn ping(&self, to: NodeId, timeout: Duration) -> Response {
-        for traffic in [Traffic::Rpc, Traffic::Entries] {
+        for traffic in self.entry_links().chain([Traffic::Rpc]) {
             self.link(to, traffic);
         }
         self.send(
@@ -125,6 +138,10 @@ impl Peers {
             Bytes::new(),
             timeout,
         )
+    }
+
+    fn entry_links(&self) -> impl Iterator<Item = Traffic> {
+        (0..self.shared.entry_links as u64).map(Traffic::Entries)
     }
 
     fn send(
@@ -157,21 +174,24 @@ impl Peers {
 
     /// Drops the connections to a peer that left or changed its address.
     pub fn forget(&self, peer: NodeId) {
-        self.close(peer, &[Traffic::Control]);
+        self.close(peer, [Traffic::Control]);
         self.reconnect(peer);
     }
 
     /// Drops all but the control connection. Called when the failure detector changes the peer's
     /// state, so that requests do not wait for the keepalive timeout.
     pub fn reconnect(&self, peer: NodeId) {
-        self.close(peer, &[Traffic::Rpc, Traffic::Entries, Traffic::Snapshots]);
+        self.close(
+            peer,
+            self.entry_links().chain([Traffic::Rpc, Traffic::Snapshots]),
+        );
     }
 
-    fn close(&self, peer: NodeId, kinds: &[Traffic]) {
-        let mut links = self.shared.links.lock();
+    fn close(&self, peer: NodeId, kinds: impl IntoIterator<Item = Traffic>) {
+        let mut links = self.shared.links.write();
         for link in kinds
-            .iter()
-            .filter_map(|traffic| links.remove(&(peer, *traffic)))
+            .into_iter()
+            .filter_map(|traffic| links.remove(&(peer, traffic)))
         {
             link.close("peer disconnected");
         }
@@ -179,22 +199,25 @@ impl Peers {
 
     /// Drops all connections.
     pub fn forget_all(&self) {
-        for (_, link) in self.shared.links.lock().drain() {
+        for (_, link) in self.shared.links.write().drain() {
             link.close("JetStream is disabled");
         }
     }
 
     fn link(&self, to: NodeId, traffic: Traffic) -> Arc<Link> {
-        let mut links = self.shared.links.lock();
-        if let Some(link) = links.get(&(to, traffic))
-            && !link.is_closed()
-        {
-            return link.clone();
+        let open = |link: Option<&Arc<Link>>| link.filter(|link| !link.is_closed()).cloned();
+        if let Some(link) = open(self.shared.links.read().get(&(to, traffic))) {
+            return link;
         }
-        let link = Arc::new(Link::new(
-            self.shared.queue_bytes_max,
-            self.shared.keepalive_timeout,
-        ));
+        let mut links = self.shared.links.write();
+        if let Some(link) = open(links.get(&(to, traffic))) {
+            return link;
+        }
+        let queue_bytes_max = match traffic {
+            Traffic::Entries(_) => self.shared.queue_bytes_max / self.shared.entry_links,
+            _ => self.shared.queue_bytes_max,
+        };
+        let link = Arc::new(Link::new(queue_bytes_max, self.shared.keepalive_timeout));
         links.insert((to, traffic), link.clone());
         let connection = link.clone().dial(self.shared.dialer.dial(to));
         task_cpu::spawn("peer", async move {
@@ -245,7 +268,10 @@ impl Transport for Peers {
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let (flow, timeout) = match lane {
             Lane::Heartbeat | Lane::Vote => ((Traffic::Control, 0), timeout),
-            Lane::Append(group) => ((Traffic::Entries, group.0), timeout.max(BULK_TIMEOUT_MIN)),
+            Lane::Append(group) => {
+                let traffic = Traffic::Entries(group.0 % self.shared.entry_links as u64);
+                ((traffic, group.0), timeout.max(BULK_TIMEOUT_MIN))
+            }
             Lane::Snapshot => ((Traffic::Snapshots, 0), timeout.max(BULK_TIMEOUT_MIN)),
         };
         self.send(to, flow, Channel::Consensus, request, timeout)
@@ -256,6 +282,8 @@ impl Transport for Peers {
 mod tests {
     use bytes::Buf as _;
     use engine::level::LevelRange;
+
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -320,6 +348,18 @@ mod tests {
         let (one, two) = tokio::join!(call(&peers, 2, b"\x07"), call(&peers, 2, b"\x08"));
         assert_eq!(one.unwrap(), "1 [1, 7]");
         assert_eq!(two.unwrap(), "1 [1, 8]");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 16)]
+    async fn a_server_with_many_workers_spreads_groups_over_connections() {
+        let peers = Peers::new(Arc::new(EchoDialer(Level::NEWEST)), usize::MAX, RTT);
+        for group in 0..20 {
+            let lane = Lane::Append(consensus::GroupId(group));
+            peers.call(NodeId(2), lane, "x".into(), RTT).await.unwrap();
+        }
+        assert_eq!(peers.shared.links.read().len(), 4);
+        peers.reconnect(NodeId(2));
+        assert!(peers.shared.links.read().is_empty());
     }
 
     /// Records the order of the requests that it handles.
