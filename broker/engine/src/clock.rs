@@ -7,10 +7,12 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
+use arc_swap::ArcSwapOption;
 use jetstream::stream::{CLOCK_PROBATION_NS, CLOCK_TOLERANCE_NS};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 pub use stream::StreamClock;
 
@@ -18,6 +20,10 @@ pub use stream::StreamClock;
 const MAX_ABSENCE_NS: i64 = 30 * 86_400_000_000_000;
 /// 2025-01-01. A clock that shows an earlier time has not been set.
 const EARLIEST_NS: i64 = 1_735_689_600_000_000_000;
+
+/// How long a reading is extrapolated, and how far the clock may differ from the result.
+const ANCHOR_AGE_MAX_NS: i64 = 100_000_000;
+const ANCHOR_ERROR_MAX_NS: u64 = 5_000;
 
 /// Tells the time; the simulation has its own, with jumps.
 pub trait Clock: Send + Sync {
@@ -73,6 +79,27 @@ impl Reading {
 pub struct SteadyClock {
     source: Box<dyn Clock>,
     state: Mutex<State>,
+    /// Present while the clock is trusted and keeps pace with the monotonic clock. Reading then takes no lock.
+    anchor: ArcSwapOption<Anchor>,
+}
+
+/// A reading from which later ones follow by the monotonic clock.
+struct Anchor {
+    reading: Reading,
+    monotonic_ns: i64,
+}
+
+impl Anchor {
+    fn extrapolate(&self, own_ns: i64, monotonic_ns: i64) -> Option<Reading> {
+        let passed_ns = monotonic_ns - self.monotonic_ns;
+        let reading = Reading {
+            wall_ns: self.reading.wall_ns.saturating_add(passed_ns),
+            steady_ns: self.reading.steady_ns.saturating_add(passed_ns),
+            ..self.reading
+        };
+        let is_exact = reading.wall_ns.abs_diff(own_ns) <= ANCHOR_ERROR_MAX_NS;
+        (is_exact && (0..=ANCHOR_AGE_MAX_NS).contains(&passed_ns)).then_some(reading)
+    }
 }
 
 #[derive(Default)]
@@ -165,6 +192,7 @@ impl SteadyClock {
         SteadyClock {
             source: Box::new(source),
             state: Mutex::new(state),
+            anchor: ArcSwapOption::empty(),
         }
     }
 
@@ -180,7 +208,41 @@ impl SteadyClock {
     }
 
     pub fn read(&self) -> Reading {
-        let mut state = self.state.lock();
+        self.extrapolate().unwrap_or_else(|| self.read_locked())
+    }
+
+    fn extrapolate(&self) -> Option<Reading> {
+        // Sampled before the anchor is loaded, and so before its removal.
+        let (own_ns, monotonic_ns) = (self.source.wall_ns(), self.monotonic_ns());
+        self.anchor
+            .load()
+            .as_ref()?
+            .extrapolate(own_ns, monotonic_ns)
+    }
+
+    /// Locks the state for a change that affects readings.
+    fn change(&self) -> MutexGuard<'_, State> {
+        self.remove_anchor(self.state.lock())
+    }
+
+    /// Also moves the state past every reading that the anchor may have given.
+    fn remove_anchor<'a>(&self, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+        if self.anchor.load().is_some() {
+            self.anchor.store(None);
+            let passed_ns = (self.monotonic_ns() - state.monotonic_ns).min(ANCHOR_AGE_MAX_NS);
+            state.monotonic_ns += passed_ns;
+            state.steady_ns += passed_ns;
+        }
+        state
+    }
+
+    fn read_locked(&self) -> Reading {
+        let state = self.state.lock();
+        // Threads that have waited here use the anchor of the first, instead of each replacing it.
+        if let Some(reading) = self.extrapolate() {
+            return reading;
+        }
+        let mut state = self.remove_anchor(state);
         let is_step = |step_ns: i64| step_ns.saturating_abs() > CLOCK_TOLERANCE_NS;
         let sample = || (self.source.wall_ns(), self.monotonic_ns());
         let (mut own_ns, mut monotonic_ns) = sample();
@@ -198,14 +260,21 @@ impl SteadyClock {
             // A small correction backwards is absorbed at half pace.
             state.steady_ns += (passed_ns + step_ns).max(passed_ns / 2);
         }
-        Reading {
+        let reading = Reading {
             wall_ns: state.steady_ns.saturating_add(state.skew_ns),
             steady_ns: state.steady_ns,
             stepped_ns: state.stepped_ns,
             unverified_ns: state.unverified_ns,
             doubt_ns: state.doubt_ns(),
             is_outvoted: state.is_outvoted,
+        };
+        if reading.doubt_ns == 0 && reading.wall_ns.abs_diff(own_ns) <= ANCHOR_ERROR_MAX_NS / 2 {
+            self.anchor.store(Some(Arc::new(Anchor {
+                reading,
+                monotonic_ns,
+            })));
         }
+        reading
     }
 
     /// The wall time, nanoseconds since 1970.
@@ -216,7 +285,7 @@ impl SteadyClock {
     /// Compares the clock with the time at which the broker last ran, and with the [setback](Self::setback_ns) then.
     /// Returns whether they fit. Call it once, at the start.
     pub fn resume(&self, recorded_ns: i64, setback_ns: i64) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.change();
         state.highest_skew_ns = setback_ns;
         let absence_ns = state.steady_ns.saturating_sub(recorded_ns);
         let may_be_corrected = setback_ns > 0 && absence_ns >= setback_ns - CLOCK_TOLERANCE_NS;
@@ -247,7 +316,7 @@ impl SteadyClock {
     /// Replaces what is known of the peers' clocks: each minus [`monotonic_ns`](Self::monotonic_ns).
     pub fn set_peers(&self, mut peers_ns: Vec<i64>) {
         peers_ns.sort_unstable();
-        self.state.lock().peers_ns = peers_ns;
+        self.change().peers_ns = peers_ns;
     }
 
     /// Lets the downtime count only up to `trusted_ns`. Returns whether that is the present.
@@ -255,7 +324,7 @@ impl SteadyClock {
         let now = self.read();
         let unverified_ns = now.wall_ns.saturating_sub(trusted_ns);
         let is_verified = unverified_ns <= CLOCK_TOLERANCE_NS;
-        self.state.lock().unverified_ns = match is_verified {
+        self.change().unverified_ns = match is_verified {
             true => 0,
             // Steps are left out already.
             false => (unverified_ns - now.stepped_ns).max(0),
@@ -266,7 +335,7 @@ impl SteadyClock {
     /// Ends all doubt, because peers have confirmed the time. Call it only before streams are opened.
     pub fn confirm(&self) {
         self.read();
-        let mut state = self.state.lock();
+        let mut state = self.change();
         (state.stepped_ns, state.probation) = (0, None);
     }
 

@@ -158,3 +158,16 @@ fn a_step_that_is_taken_back_is_no_setback() {
     }
     assert_eq!(clock.setback_ns(), 0);
 }
+
+#[test]
+fn a_regular_reading_takes_no_lock_and_a_correction_never_precedes_it() {
+    let (source, clock) = started_at(START);
+    clock.read();
+    source.pass(ANCHOR_AGE_MAX_NS);
+    let locked = clock.state.lock();
+    let extrapolated = clock.extrapolate().expect("an anchor");
+    drop(locked);
+    assert_eq!(extrapolated.wall_ns, START + ANCHOR_AGE_MAX_NS);
+    source.step(-ANCHOR_AGE_MAX_NS);
+    assert_eq!(clock.read().steady_ns, extrapolated.steady_ns);
+}
