@@ -1,6 +1,8 @@
 //! JetStream's view of live connections.
 
-use std::collections::{HashMap, HashSet};
+mod cache;
+
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use engine::bus::{
@@ -8,8 +10,10 @@ use engine::bus::{
     Trace, WatchId,
 };
 use hub::{Account, Delivery, Hub, OriginKind, Publish, Publisher, StreamEntry};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use serde_json::Value;
+
+use cache::Cache;
 
 /// The hub as a [`Bus`].
 pub struct HubBus {
@@ -17,7 +21,7 @@ pub struct HubBus {
     /// `None` after JetStream has stopped listening.
     registrations: Mutex<Option<Registrations>>,
     /// A cache: publishing is too frequent to look the account up in the hub each time.
-    accounts: RwLock<HashMap<String, Arc<Account>>>,
+    accounts: Cache<Arc<Account>>,
 }
 
 /// JetStream's subscriptions and interest watches, so that all are removed however it stops.
@@ -32,19 +36,13 @@ impl HubBus {
         HubBus {
             hub,
             registrations: Mutex::new(Some(Registrations::default())),
-            accounts: RwLock::default(),
+            accounts: Cache::new(),
         }
     }
 
-    fn account(&self, name: &str) -> Arc<Account> {
-        if let Some(account) = self.accounts.read().get(name) {
-            return account.clone();
-        }
-        let account = self.hub.router.account(name);
+    fn account(&self, name: &str) -> &Arc<Account> {
         self.accounts
-            .write()
-            .insert(name.to_owned(), account.clone());
-        account
+            .get_or_insert_with(name, || self.hub.router.account(name))
     }
 
     fn listen(
@@ -95,7 +93,7 @@ impl Bus for HubBus {
 
     fn publish_wills(&self, account: &str, wills: &[Outgoing]) {
         let account = self.account(account);
-        let mut publisher = Publisher::deferred(&account);
+        let mut publisher = Publisher::deferred(account);
         self.hub.router.batch(|| {
             wills
                 .iter()
@@ -105,13 +103,11 @@ impl Bus for HubBus {
 
     fn deliver(&self, account: &str, messages: &[Outgoing]) -> Vec<usize> {
         let account = self.account(account);
-        Publisher::new(&account).publish_all(messages, publish)
+        Publisher::new(account).publish_all(messages, publish)
     }
 
     fn has_interest(&self, account: &str, subject: &str) -> bool {
-        self.hub
-            .router
-            .has_interest(&self.account(account), subject)
+        self.hub.router.has_interest(self.account(account), subject)
     }
 
     fn backlog(&self, account: &str, subject: &str) -> Backlog {
@@ -128,13 +124,13 @@ impl Bus for HubBus {
     fn has_literal_interest(&self, account: &str, subject: &str) -> bool {
         self.hub
             .router
-            .has_literal_interest(&self.account(account), subject)
+            .has_literal_interest(self.account(account), subject)
     }
 
     fn has_subscriber(&self, account: &str, subject: &str, queue: Option<&str>) -> bool {
         self.hub
             .router
-            .has_subscriber(&self.account(account), subject, queue)
+            .has_subscriber(self.account(account), subject, queue)
     }
 
     fn max_payload(&self, account: &str) -> u64 {
