@@ -52,6 +52,9 @@ impl Engine {
                 self.quotas.set_report(from, rpc.accounts.clone());
                 rpc.reply(())
             }
+            Request::ReportUsageChanges(rpc) => {
+                rpc.reply(self.quotas.amend_report(from, rpc.serial, &rpc.accounts))
+            }
             Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(
                 &cluster.registry,
                 &rpc.account,

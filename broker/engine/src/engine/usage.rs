@@ -22,7 +22,7 @@ use crate::meta::allowance::{self, TierUsage, UsageByAccount, replicas_of};
 use crate::replica::Replica;
 use crate::replica::quota::{Quota, Share};
 use ledger::{Ledger, StreamUsage};
-use reports::Reporter;
+use reports::{Report, Reporter};
 
 const STORAGES: [Storage; 2] = [Storage::File, Storage::Memory];
 
@@ -36,7 +36,7 @@ pub(crate) struct Quotas {
     federation: Arc<Federation>,
     ledger: Mutex<Ledger>,
     /// The usage that each peer has reported.
-    elsewhere: Mutex<BTreeMap<NodeId, UsageByAccount>>,
+    elsewhere: Mutex<BTreeMap<NodeId, Report>>,
     /// The accounts with a replica here.
     of_accounts: Mutex<BTreeMap<String, AccountQuotas>>,
     /// The accounts whose quotas the next update recomputes.
@@ -106,19 +106,33 @@ impl Quotas {
     pub(super) fn set_report(&self, peer: NodeId, usage: UsageByAccount) {
         let mut elsewhere = self.elsewhere.lock();
         let known = elsewhere.entry(peer).or_default();
-        self.invalidate(allowance::differing(known, &usage));
-        *known = usage;
+        self.invalidate(allowance::differing(&known.usage, &usage));
+        *known = Report { serial: 0, usage };
+    }
+
+    /// False if the peer has to send a full report.
+    pub(super) fn amend_report(&self, peer: NodeId, serial: u64, changes: &UsageByAccount) -> bool {
+        let mut elsewhere = self.elsewhere.lock();
+        self.invalidate(changes.keys().cloned());
+        elsewhere
+            .get_mut(&peer)
+            .is_some_and(|known| known.amend(serial, changes))
     }
 
     pub(super) fn forget_report(&self, peer: NodeId) {
         let known = self.elsewhere.lock().remove(&peer);
-        self.invalidate(known.unwrap_or_default().into_keys());
+        self.invalidate(known.unwrap_or_default().usage.into_keys());
     }
 
     /// The usage of all accounts in this cluster.
     pub(super) fn cluster_usage(&self) -> UsageByAccount {
         let mut here = self.ledger.lock().led().clone();
-        for account in self.elsewhere.lock().values().flat_map(BTreeMap::keys) {
+        for account in self
+            .elsewhere
+            .lock()
+            .values()
+            .flat_map(|it| it.usage.keys())
+        {
             here.entry(account.clone()).or_default();
         }
         for (account, usage) in &mut here {
@@ -173,7 +187,7 @@ impl Quotas {
             .elsewhere
             .lock()
             .values()
-            .filter_map(|it| it.get(account))
+            .filter_map(|it| it.usage.get(account))
         {
             allowance::add(&mut used, reported);
         }

@@ -140,6 +140,13 @@ rpcs! {
         #[serde(deserialize_with = "usage_by_account")]
         accounts: BTreeMap<String, TierUsage>,
     } -> ();
+    /// Reports the accounts whose usage has changed; an empty usage removes one. `serial` counts these reports since
+    /// the last [`ReportUsage`]. False if the callee has missed one. Only from feature level 3.
+    "usage_changes": ReportUsageChanges {
+        serial: u64,
+        #[serde(deserialize_with = "usage_by_account")]
+        accounts: BTreeMap<String, TierUsage>,
+    } -> bool;
     /// Checks a stream's existing consumers against new limits.
     "consumer_limits": CheckConsumerLimits {
         account: String,

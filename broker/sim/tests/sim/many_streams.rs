@@ -6,10 +6,11 @@ use std::time::Duration;
 use engine::bus::Outgoing;
 use jetstream::api::account::AccountLimits;
 use serde_json::json;
+use sim::broker::ACCOUNT;
 use sim::client::Client;
 use sim::cluster::Cluster;
 use sim::network::PROPAGATION;
-use sim::scenario::{PATIENCE, client, perform, play};
+use sim::scenario::{PATIENCE, client, perform, play, store, until};
 use subject::work;
 use tokio::time::{Instant, sleep};
 
@@ -97,6 +98,41 @@ fn a_creation_that_a_deletion_overtakes_is_answered() {
         }
         for mut inbox in inboxes {
             assert!(inbox.next(Instant::now() + PATIENCE).await.is_some());
+        }
+    });
+}
+
+#[test]
+fn a_quota_follows_the_usage_on_other_brokers() {
+    play(async |cluster| {
+        let limits = AccountLimits {
+            max_storage: 1500,
+            ..AccountLimits::default()
+        };
+        for engine in cluster.engines().lock().values() {
+            engine.enable_account(ACCOUNT, limits.clone());
+        }
+        let mut client = client(cluster, "app");
+        for name in ["S", "T"] {
+            perform(
+                &mut client,
+                &format!("STREAM.CREATE.{name}"),
+                &json!({"name": name}),
+            )
+            .await;
+        }
+        assert_ne!(cluster.leader_of("S"), cluster.leader_of("T"));
+        let engine = cluster.brokers[&cluster.leader_of("T").unwrap()]
+            .engine()
+            .unwrap();
+        let other = engine.replica(ACCOUNT, "T").unwrap();
+        let fits = || other.replica.share().fits(1000);
+        for request in ["STREAM.PURGE.S", "STREAM.DELETE.S"] {
+            sleep(ALL_DUTIES).await;
+            store(&mut client, Outgoing::new("S", vec![0; 1000])).await;
+            until("the quota is used", || (!fits()).then_some(())).await;
+            perform(&mut client, request, &json!({})).await;
+            until("the quota is free", || fits().then_some(())).await;
         }
     });
 }
