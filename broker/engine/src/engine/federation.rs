@@ -174,7 +174,7 @@ impl Node {
 
     fn beat(&mut self) {
         let federation = &self.api.federation;
-        let digest = rules::digest(&federation.listing());
+        let digest = federation.digest();
         let is_told = |(at, told): (Instant, u64)| told == digest && at.elapsed() < HEARTBEAT;
         let group = self.api.cluster.meta.group();
         if self.told.is_some_and(is_told) || group.and_then(|it| it.hears_majority()) != Some(true)

@@ -19,12 +19,15 @@ pub(super) struct State {
     last: tokio::sync::Mutex<Option<Instant>>,
     /// The claims granted since the cluster was last asked.
     pub(super) granted: Mutex<BTreeSet<StreamKey>>,
+    /// The digest of its entries in the directory, with the applied index at which it was computed.
+    digest: Mutex<Option<(u64, u64)>>,
 }
 
 pub(super) struct Cached {
     /// The applied index and the version of the claims.
     version: (u64, u64),
     listing: Arc<Listing>,
+    digest: Option<u64>,
 }
 
 impl Federation {
@@ -45,15 +48,42 @@ impl Federation {
         let domain = &self.cluster.env.options.domain;
         let listing = meta.read(|meta| rules::listing(meta, domain, pending.claims.values()));
         let listing = Arc::new(listing);
-        cached.insert(Cached { version, listing }).listing.clone()
+        cached
+            .insert(Cached {
+                version,
+                listing,
+                digest: None,
+            })
+            .listing
+            .clone()
+    }
+
+    /// The digest of this cluster's own listing.
+    pub fn digest(&self) -> u64 {
+        let listing = self.listing();
+        match &mut *self.listing.lock() {
+            Some(cached) => *cached
+                .digest
+                .get_or_insert_with(|| rules::digest(&cached.listing)),
+            None => rules::digest(&listing),
+        }
+    }
+
+    /// The digest of a member's entries in the directory.
+    fn known_digest(&self, member: &str) -> Option<u64> {
+        let (state, applied) = (self.sync_state(member), self.cluster.meta.applied_index());
+        let mut cached = state.digest.lock();
+        if cached.is_none_or(|(at, _)| at != applied) {
+            *cached = self
+                .directory(|it| Some((applied, rules::digest(&it.members().get(member)?.streams))));
+        }
+        cached.map(|(_, digest)| digest)
     }
 
     /// Whether the sender's entries are out of date here, and no sync is running.
     pub fn needs_sync(&self, heartbeat: &Heartbeat) -> bool {
-        let known = self.directory(|directory| {
-            let member = directory.members().get(&heartbeat.cluster)?;
-            Some((member.votes, rules::digest(&member.streams)))
-        });
+        let votes = self.directory(|it| Some(it.members().get(&heartbeat.cluster)?.votes));
+        let known = votes.and_then(|votes| Some((votes, self.known_digest(&heartbeat.cluster)?)));
         known != Some((heartbeat.votes, heartbeat.digest))
             && self.sync_state(&heartbeat.cluster).last.try_lock().is_ok()
     }
@@ -97,11 +127,7 @@ impl Federation {
         let mut members = self.reachable_members();
         members.retain(|member| {
             let announced = self.peers.lock().get(member).and_then(|peer| peer.digest);
-            let known = self.directory(|directory| {
-                let member = directory.members().get(member)?;
-                Some(rules::digest(&member.streams))
-            });
-            known != announced
+            self.known_digest(member) != announced
         });
         join_all(members.iter().map(|member| self.sync(member))).await;
     }
