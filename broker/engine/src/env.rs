@@ -70,7 +70,7 @@ pub struct Ceilings {
     pub max_replicated_streams: usize,
     /// Bytes of messages in files on one server.
     pub max_stored_bytes: u64,
-    /// Requests of the API that wait for a worker; more are dropped, and their senders ask again.
+    /// API requests that wait for the worker of one stream, or of one account; more are refused.
     pub max_waiting_requests: usize,
     /// Messages that wait to be proposed for one stream, and their bytes; more are refused.
     pub max_buffered_messages: usize,

@@ -30,7 +30,7 @@ use crate::env::Env;
 use crate::peer::{Rpc, rpc};
 
 pub use job::{Job, Routing};
-pub use queue::RequestQueue;
+pub use queue::{Lane, RequestQueue};
 pub use requests::Admission;
 pub use stream::StreamRoutes;
 
@@ -53,10 +53,7 @@ pub struct Router {
 impl Router {
     pub fn new(cluster: Arc<Cluster>) -> Arc<Router> {
         Arc::new(Router {
-            queue: RequestQueue::new(
-                cluster.env.offer().ceilings.max_waiting_requests,
-                cluster.env.memory.queues.limit(),
-            ),
+            queue: RequestQueue::new(Arc::downgrade(&cluster)),
             cluster,
             parking: parking::Parking::new(),
             awaiting_interest: Arc::new(Semaphore::new(AWAITING_INTEREST_MAX)),

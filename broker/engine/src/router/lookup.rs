@@ -33,6 +33,25 @@ pub fn stream_of(meta: &MetaGroup, job: &Job) -> Option<StreamKey> {
     Some((job.account.clone(), name.to_owned()))
 }
 
+/// Whether this server would keep silent, because only the stream's replicas and the meta leader can have a response.
+pub fn is_for_others(cluster: &Cluster, job: &Job) -> bool {
+    let env = &cluster.env;
+    if !env.is_clustered() || cluster.meta.is_leader() || job.account == env.system_account() {
+        return false;
+    }
+    let Some(request) = ApiRequest::parse(&job.subject).filter(|it| is_for_stream(it.verb)) else {
+        return false;
+    };
+    let is_elsewhere = cluster.meta.read(|meta| {
+        let stream = meta.stream(&job.account, request.stream);
+        stream.is_some_and(|stream| !stream.is_held_by(env.node()))
+    });
+    is_elsewhere
+        && cluster.registry.get(&job.account, request.stream).is_none()
+        && cluster.is_ready()
+        && !cluster.is_unavailable()
+}
+
 /// Whether a request may be answered by the next leader. Who is asked to let another one lead is not.
 pub fn may_wait(verb: Verb) -> bool {
     let is_for_leader = matches!(

@@ -1,99 +1,184 @@
-//! Requests that wait for a worker. Accounts take turns, and the one that asks most loses requests
-//! when there are too many, so that nobody waits for the flood of another account.
+//! API requests that wait for a worker.
+//!
+//! The task that receives a request puts it straight into a [`Lane`]: that of its stream, or else that of its account.
+//! Each lane has its own worker and limit, and its memory is charged to the account, so a flood delays nobody else.
 
-use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::{Arc, OnceLock, Weak};
 
+use budget::Holding;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Notify;
 
-use super::Job;
+use super::{Job, lookup};
 use crate::bus::{Handler, Incoming};
+use crate::cluster::Cluster;
+use crate::meta::StreamKey;
 use crate::peer::RequestKey;
 
-/// Most bytes of all requests that wait.
-const MAX_BYTES: usize = 128 * 1024 * 1024;
-
+/// The lanes are spread over this many locks.
+const SHARDS: usize = 32;
+/// Dropped requests that wait to be refused. Further ones get no response.
 const SHED_MAX: usize = 10_000;
 /// Latest requests of clients here of which it is known who asked.
 const ASKERS_MAX: usize = 1024;
 
-/// Where requests wait; cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct RequestQueue(Arc<Shared>);
 
+type Shard = Arc<Mutex<BTreeMap<StreamKey, Backlog>>>;
+type SpawnWorker = Box<dyn Fn(Lane) + Send + Sync>;
+
+#[derive(Default)]
 struct Shared {
-    /// Most requests that wait.
-    limit: usize,
-    bytes_max: usize,
-    /// Dropped requests without their bodies, to be refused; at most [`SHED_MAX`].
-    shed: Mutex<Vec<Job>>,
-    queues: Mutex<Queues>,
-    arrived: Notify,
-    /// Requests that found no room.
-    dropped: AtomicU64,
+    /// Weak, because the cluster's bus holds this queue.
+    cluster: Weak<Cluster>,
+    shards: [Shard; SHARDS],
+    spawn_worker: OnceLock<SpawnWorker>,
+    overflow: Mutex<Overflow>,
+    has_overflowed: Notify,
     /// Reply subjects and connections of the latest requests of clients here: another server may answer them.
     askers: Mutex<VecDeque<(String, RequestKey, u64)>>,
 }
 
-#[derive(Default)]
-struct Queues {
-    by_account: HashMap<String, Queue>,
-    /// Accounts with requests, the next one first.
-    turns: VecDeque<String>,
-    count: usize,
-    bytes: usize,
+struct Backlog {
+    jobs: VecDeque<Job>,
+    memory: Holding,
+    arrived: Arc<Notify>,
 }
 
+/// Requests for which their lane had no space.
 #[derive(Default)]
-struct Queue {
-    jobs: VecDeque<Job>,
-    bytes: usize,
+pub struct Overflow {
+    pub count: u64,
+    /// The first [`SHED_MAX`] of them, without their bodies.
+    pub jobs: Vec<Job>,
+}
+
+/// A worker's end of one lane.
+pub struct Lane {
+    shard: Shard,
+    key: StreamKey,
+    pub arrived: Arc<Notify>,
+}
+
+impl Lane {
+    fn new(shard: &Shard, key: &StreamKey, backlog: &Backlog) -> Lane {
+        Lane {
+            shard: shard.clone(),
+            key: key.clone(),
+            arrived: backlog.arrived.clone(),
+        }
+    }
+
+    /// The oldest request, and whether more wait.
+    pub fn pop(&self) -> Option<(Job, bool)> {
+        let mut shard = self.shard.lock();
+        let backlog = shard.get_mut(&self.key)?;
+        let job = backlog.jobs.pop_front()?;
+        backlog.memory.release(job.size() as u64);
+        Some((job, !backlog.jobs.is_empty()))
+    }
+
+    /// False if a request waits. Otherwise the worker must end, because the next request starts another.
+    pub fn try_close(&self) -> bool {
+        let mut shard = self.shard.lock();
+        let is_empty = shard.get(&self.key).is_none_or(|it| it.jobs.is_empty());
+        if is_empty {
+            shard.remove(&self.key);
+        }
+        is_empty
+    }
 }
 
 impl RequestQueue {
-    pub fn new(limit: usize, memory_bytes: u64) -> Self {
+    pub fn new(cluster: Weak<Cluster>) -> Self {
         RequestQueue(Arc::new(Shared {
-            limit,
-            bytes_max: MAX_BYTES.min((memory_bytes / 2) as usize),
-            shed: Mutex::default(),
-            queues: Mutex::default(),
-            arrived: Notify::new(),
-            dropped: AtomicU64::new(0),
-            askers: Mutex::default(),
+            cluster,
+            ..Shared::default()
         }))
     }
 
-    /// The next request, as soon as there is one.
-    pub async fn next(&self) -> Job {
-        loop {
-            let arrived = self.0.arrived.notified();
-            let (job, is_last) = {
-                let mut queues = self.0.queues.lock();
-                (queues.take(), queues.count == 0)
-            };
-            if let Some(job) = job {
-                if !is_last {
-                    // Several may have come before anybody slept.
-                    self.0.arrived.notify_one();
-                }
-                return job;
+    /// Calls `spawn_worker` for each lane, now and whenever one is created. Call it once.
+    pub fn start(&self, spawn_worker: impl Fn(Lane) + Send + Sync + 'static) {
+        // With all locks held, so that no lane gets two workers.
+        let locked = self.0.shards.each_ref().map(|shard| (shard, shard.lock()));
+        let spawn_worker = self.0.spawn_worker.get_or_init(|| Box::new(spawn_worker));
+        for (shard, lanes) in &locked {
+            for (key, backlog) in lanes.iter() {
+                spawn_worker(Lane::new(shard, key, backlog));
             }
-            arrived.await;
         }
+    }
+
+    pub fn add(&self, job: Job) {
+        let Some(cluster) = self.0.cluster.upgrade() else {
+            return;
+        };
+        let Some(key) = lookup::stream_of(&cluster.meta, &job) else {
+            return;
+        };
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&key);
+        let shard = &self.0.shards[hash as usize % SHARDS];
+        let (mut lanes, mut worker) = (shard.lock(), None);
+        let backlog = lanes.entry(key).or_insert_with_key(|key| {
+            let backlog = Backlog {
+                jobs: VecDeque::new(),
+                memory: cluster.env.memory.queues.holding(&key.0),
+                arrived: Arc::default(),
+            };
+            worker = self
+                .0
+                .spawn_worker
+                .get()
+                .zip(Some(Lane::new(shard, key, &backlog)));
+            backlog
+        });
+        // One always fits, so that the API works while publishes hold all of the memory.
+        if backlog.jobs.is_empty() {
+            backlog.memory.set(job.size() as u64);
+        } else if backlog.jobs.len() >= cluster.env.offer().ceilings.max_waiting_requests
+            || !backlog.memory.try_add(job.size() as u64)
+        {
+            return self.shed(job);
+        }
+        backlog.jobs.push_back(job);
+        backlog.arrived.notify_one();
+        drop(lanes);
+        if let Some((spawn_worker, lane)) = worker {
+            spawn_worker(lane);
+        }
+    }
+
+    fn shed(&self, job: Job) {
+        let mut overflow = self.0.overflow.lock();
+        overflow.count += 1;
+        if overflow.jobs.len() < SHED_MAX {
+            overflow.jobs.push(Job {
+                headers: Bytes::new(),
+                payload: Bytes::new(),
+                ..job
+            });
+        }
+        self.0.has_overflowed.notify_one();
+    }
+
+    /// Waits until requests have been dropped, and takes them.
+    pub async fn overflow(&self) -> Overflow {
+        while self.0.overflow.lock().count == 0 {
+            self.0.has_overflowed.notified().await;
+        }
+        std::mem::take(&mut self.0.overflow.lock())
     }
 
     /// How many requests wait for a worker.
     pub fn waiting(&self) -> usize {
-        self.0.queues.lock().count
-    }
-
-    /// How many requests were dropped since this was last asked.
-    pub fn take_dropped(&self) -> u64 {
-        self.0.dropped.swap(0, Ordering::Relaxed)
+        let count = |shard: &Shard| shard.lock().values().map(|it| it.jobs.len()).sum::<usize>();
+        self.0.shards.iter().map(count).sum()
     }
 
     /// The connection of the client of this server that wants an answer there.
@@ -112,78 +197,6 @@ impl RequestQueue {
             askers.pop_front();
         }
         askers.push_back((job.reply.clone(), job.key(), job.connection));
-    }
-
-    pub fn take_shed(&self) -> Vec<Job> {
-        std::mem::take(&mut self.0.shed.lock())
-    }
-
-    pub fn add(&self, job: Job) {
-        let mut queues = self.0.queues.lock();
-        queues.add(job);
-        while queues.count > self.0.limit || queues.bytes > self.0.bytes_max {
-            let (dropped, mut shed) = (queues.drop_one(), self.0.shed.lock());
-            if shed.len() < SHED_MAX {
-                shed.extend(dropped.map(|job| Job {
-                    headers: Bytes::new(),
-                    payload: Bytes::new(),
-                    ..job
-                }));
-            }
-            self.0.dropped.fetch_add(1, Ordering::Relaxed);
-        }
-        drop(queues);
-        self.0.arrived.notify_one();
-    }
-}
-
-impl Queues {
-    fn add(&mut self, job: Job) {
-        let size = job.size();
-        if !self.by_account.contains_key(&job.account) {
-            self.turns.push_back(job.account.clone());
-        }
-        let queue = self.by_account.entry(job.account.clone()).or_default();
-        queue.jobs.push_back(job);
-        queue.bytes += size;
-        self.bytes += size;
-        self.count += 1;
-    }
-
-    fn take(&mut self) -> Option<Job> {
-        let account = self.turns.pop_front()?;
-        let job = self.by_account.get_mut(&account)?.jobs.pop_front()?;
-        if self.forget(&account, &job) {
-            self.turns.push_back(account);
-        }
-        Some(job)
-    }
-
-    /// Drops the latest request of the account that has most waiting.
-    fn drop_one(&mut self) -> Option<Job> {
-        let most = self.by_account.iter().max_by_key(|(_, queue)| queue.bytes);
-        let account = most?.0.clone();
-        let job = self.by_account.get_mut(&account)?.jobs.pop_back()?;
-        if !self.forget(&account, &job) {
-            self.turns.retain(|turn| *turn != account);
-        }
-        Some(job)
-    }
-
-    /// Counts a request out; whether its account has more.
-    fn forget(&mut self, account: &str, job: &Job) -> bool {
-        let size = job.size();
-        self.bytes -= size;
-        self.count -= 1;
-        let Some(queue) = self.by_account.get_mut(account) else {
-            return false;
-        };
-        queue.bytes -= size;
-        let has_more = !queue.jobs.is_empty();
-        if !has_more {
-            self.by_account.remove(account);
-        }
-        has_more
     }
 }
 
@@ -214,13 +227,18 @@ impl Handler for RequestQueue {
         if job.connection != 0 {
             self.note_asker(&job);
         }
-        self.add(job);
+        if let Some(cluster) = self.0.cluster.upgrade()
+            && !lookup::is_for_others(&cluster, &job)
+        {
+            self.add(job);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing;
 
     fn ask(waiting: &RequestQueue, account: &str, payload: &[u8]) {
         waiting.deliver(&Incoming {
@@ -234,33 +252,9 @@ mod tests {
         });
     }
 
-    #[tokio::test]
-    async fn accounts_take_turns() {
-        let waiting = RequestQueue::new(100, u64::MAX);
-        for payload in [b"1", b"2", b"3"] {
-            ask(&waiting, "flood", payload);
-        }
-        ask(&waiting, "other", b"1");
-        let mut order = Vec::new();
-        for _ in 0..4 {
-            let job = waiting.next().await;
-            order.push((job.account, job.payload));
-        }
-        let expected = [
-            ("flood", "1"),
-            ("other", "1"),
-            ("flood", "2"),
-            ("flood", "3"),
-        ];
-        let expected =
-            expected.map(|(account, payload)| (account.to_owned(), Bytes::from(payload)));
-        assert_eq!(order, expected);
-        assert_eq!(waiting.waiting(), 0);
-    }
-
     #[test]
     fn the_latest_who_asked_are_known() {
-        let waiting = RequestQueue::new(10, u64::MAX);
+        let waiting = RequestQueue::new(Weak::new());
         for connection in 1..=ASKERS_MAX as u64 + 1 {
             waiting.deliver(&Incoming {
                 account: "A",
@@ -284,23 +278,32 @@ mod tests {
 
     #[tokio::test]
     async fn a_flood_costs_only_the_account_that_makes_it() {
-        let waiting = RequestQueue::new(10, u64::MAX);
+        let (engine, _start) = testing::lone_server();
+        engine.env().offer.write().ceilings.max_waiting_requests = 10;
+        let waiting = &engine.api.router.queue;
         for _ in 0..20 {
-            ask(&waiting, "flood", b"x");
+            ask(waiting, "flood", b"x");
         }
-        ask(&waiting, "other", b"x");
-        assert_eq!((waiting.waiting(), waiting.take_dropped()), (10, 11));
-        waiting.next().await;
-        assert_eq!(waiting.next().await.account, "other");
+        let (sender, lanes) = std::sync::mpsc::channel();
+        waiting.start(move |lane| sender.send(lane).unwrap());
+        ask(waiting, "other", b"x");
+        assert_eq!(
+            (waiting.waiting(), waiting.overflow().await.count),
+            (11, 10)
+        );
+        let firsts: Vec<_> = lanes
+            .try_iter()
+            .map(|lane| lane.pop().unwrap().0.account)
+            .collect();
+        assert_eq!(firsts, ["flood", "other"]);
     }
 
-    #[test]
-    fn requests_that_wait_are_bounded_in_bytes() {
-        let waiting = RequestQueue::new(usize::MAX, u64::MAX);
-        let large = vec![0; MAX_BYTES / 4];
-        for _ in 0..9 {
-            ask(&waiting, "flood", &large);
+    #[tokio::test]
+    async fn requests_that_wait_are_charged_to_the_memory_for_queues() {
+        let (engine, _start) = testing::lone_server();
+        for _ in 0..3 {
+            ask(&engine.api.router.queue, "flood", &vec![0; 1 << 20]);
         }
-        assert_eq!((waiting.waiting(), waiting.take_dropped()), (3, 6));
+        assert!(engine.env().memory.queues.used() >= 3 << 20);
     }
 }

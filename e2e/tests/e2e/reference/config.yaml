@@ -114,7 +114,7 @@
     limits: ["{JetStream limits}", "", Limits on streams and consumers.]
     max_buffered_msgs: [integer, "`100000`", Publishes that may be queued for a stream.]
     max_buffered_size: [size, "`128MB`", Bytes of publishes that may be queued for a stream.]
-    request_queue_limit: [integer, "`10000`", API requests that may be queued.]
+    request_queue_limit: [integer, "`10000`", API requests that may be queued for one stream or for the rest of an account.]
     info_queue_limit: [integer, "", "Separate queue limit for info requests. `request_queue_limit` covers all requests.", ignored]
     extension_hint: [string, "", "For a leafnode that shares its hub's system account and domain. `will_extend`: create no stream before joining the hub. `no_extend`: never join it."]
     max_outstanding_catchup: [size, "", Bytes in flight to replicas that are catching up., ignored]
