@@ -26,11 +26,30 @@ pub async fn off_worker<T>(work: impl Future<Output = T>) -> T {
     std::future::poll_fn(|context| run(true, || work.as_mut().poll(context))).await
 }
 
-fn hand_off(work: &mut dyn FnMut()) {
-    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
+/// Runs `work` on this thread, while another takes over its tasks if it is a runtime worker.
+pub fn hand_off(work: &mut dyn FnMut()) {
+    match has_threads() {
+        true => tokio::task::block_in_place(work),
+        false => work(),
     }
+}
+
+/// Runs `work` on a blocking thread.
+pub async fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    if !has_threads() {
+        return work();
+    }
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is shutting down.
+        Err(_) => std::future::pending().await,
+    }
+}
+
+/// False in the simulation, which must stay on one thread.
+fn has_threads() -> bool {
+    Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
 pub fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -43,6 +43,7 @@ mod tasks;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
+pub use blocking::hand_off;
 pub use cluster::info::MetaCluster;
 pub use cluster::meta_group::MetaGroup;
 pub use cluster::offline::OfflineReplica;

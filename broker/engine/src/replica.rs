@@ -17,6 +17,7 @@ mod pages;
 pub(crate) mod promotion;
 pub(crate) mod proposals;
 pub(crate) mod quota;
+mod reads;
 mod repack;
 pub(crate) mod repair;
 mod snapshot;

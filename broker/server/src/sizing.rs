@@ -1,7 +1,7 @@
 //! Divides the memory limit and the volume among buffers, caches and the write-ahead log. See `docs/limits.md`.
 
 use consensus::Limits;
-use engine::memory::Memory;
+use engine::memory::{Memory, ReadCache};
 use storage::wal;
 
 const MIB: u64 = 1 << 20;
@@ -58,6 +58,11 @@ impl Sizing {
     pub fn engine(&self) -> Memory {
         // The rest is for the buffers above, their copies and the program, which do not grow beyond a point.
         let reserved = (self.memory_bytes / 8 * 5).min(self.memory_bytes / 5 + 256 * MIB);
-        Memory::new(self.memory_bytes / 8, self.memory_bytes - reserved)
+        let read_cache = ReadCache::new((self.memory_bytes / 32).min(1024 * MIB) as usize);
+        Memory::new(
+            self.memory_bytes / 8,
+            self.memory_bytes - reserved,
+            read_cache,
+        )
     }
 }

@@ -50,6 +50,7 @@ pub(super) async fn run(cluster: &Cluster, local: &LocalStream, leadership: &Lea
                 leadership,
                 name,
                 target_leader: None,
+                loaded: None,
             };
             copiers.push(copier.run(&slots));
         }
@@ -72,6 +73,8 @@ struct Copier<'a> {
     name: String,
     /// The server that answered last.
     target_leader: Option<NodeId>,
+    /// The latest disk read.
+    loaded: Option<messages::Loaded>,
 }
 
 /// The next dead letters of a consumer.
@@ -98,7 +101,7 @@ impl Copier<'_> {
             } else {
                 1
             };
-            let Some(next) = self.read(most) else {
+            let Some(next) = messages::without_waiting(|| self.read(most)) else {
                 self.report(None);
                 return self.name;
             };
@@ -145,6 +148,10 @@ impl Copier<'_> {
         }
         match unreadable {
             None => Ok(()),
+            Some(messages::Error::Cold(read)) => {
+                self.loaded = Some(self.local.replica.load(*read).await);
+                Ok(())
+            }
             Some(messages::Error::Archived { seq }) => (self.local.replica.bring_back(seq).await)
                 .map_err(|error| format!("cannot fetch message {seq} from the archive: {error}")),
             Some(error) => {

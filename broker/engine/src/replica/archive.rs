@@ -129,7 +129,7 @@ impl Replica {
         let Some(work) = self.with_files(move || work.read()).await? else {
             // Reading finds out what is damaged, so that it is repaired first.
             for seq in seqs {
-                self.read(|machine| machine.store().get(seq)).ok();
+                self.message(seq).await.ok();
             }
             return Ok(false);
         };
@@ -234,10 +234,12 @@ impl Replica {
     async fn fetch(&self, seq: u64) -> Result<(), ArchiveError> {
         let archive = self.env.archive.as_deref().ok_or(ArchiveError::None)?;
         let _fetching = self.archiving.fetching.lock().await;
-        let work = self.read(|machine| match machine.store().get(seq) {
-            Err(messages::Error::Archived { .. }) => machine.store().download(seq),
+        let work = match self.message(seq).await {
+            Err(messages::Error::Archived { .. }) => {
+                self.read(|machine| machine.store().download(seq))
+            }
             _ => None,
-        });
+        };
         let Some(work) = work else { return Ok(()) };
         let group = self.assignment.read().group;
         let fetched = async {
@@ -248,7 +250,7 @@ impl Replica {
             let (object, size_bytes) = (work.object(), work.size_bytes());
             let copy = self.with_files(move || work.copy(&content)).await?;
             self.read(|machine| machine.store().keep_copy(copy))?;
-            match self.read(|machine| machine.store().get(seq)) {
+            match self.message(seq).await {
                 // Nobody should try that for ever.
                 Err(messages::Error::Archived { .. }) => Err(ArchiveError::Damaged(object)),
                 _ => Ok(size_bytes),
@@ -267,21 +269,20 @@ impl Replica {
         mut read: impl FnMut(&jetstream::StreamMachine) -> Result<T, messages::Error>,
     ) -> Result<T, ArchiveError> {
         for _ in 0..READS_MAX {
-            match self.read(&mut read) {
+            match self.read_messages(&mut read).await {
                 Err(messages::Error::Archived { seq }) => self.bring_back(seq).await?,
                 outcome => return Ok(outcome?),
             }
         }
-        Ok(self.read(read)?)
+        Ok(self.read_messages(read).await?)
     }
 
     /// A message for another replica, which lost its own copy.
     pub(crate) async fn copy_for_replica(&self, seq: u64) -> Option<StoredMessage> {
-        let read = || self.read(|machine| machine.store().get(seq));
-        match read() {
+        match self.message(seq).await {
             Err(messages::Error::Archived { .. }) => {
                 self.fetch(seq).await.ok()?;
-                read().ok()?
+                self.message(seq).await.ok()?
             }
             found => found.ok()?,
         }

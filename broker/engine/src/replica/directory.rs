@@ -246,6 +246,7 @@ impl Directory {
         if env.archive.is_none() {
             store.borrow_from(env.wal.log(assignment.group_id()));
         }
+        store.share_cache(env.memory.read_cache.clone());
         if store.seal().is_none() {
             self.generations.lock().are_at_risk = true;
         }

@@ -140,14 +140,13 @@ impl<'a> Scan<'a> {
     /// Promotion is a failover, so after one failed recovery it waits for no further ones.
     async fn read(&mut self, seq: u64) -> Option<StoredMessage> {
         let replica = self.replica;
-        let get = || replica.read(|machine| machine.store().get(seq));
-        let is_recovered = match get() {
+        let is_recovered = match replica.message(seq).await {
             Ok(message) => return message,
             Err(_) if self.unreadable > 0 => false,
             Err(Error::Archived { .. }) => replica.bring_back(seq).await.is_ok(),
             Err(_) => crate::replica::repair::repair(replica, seq).await,
         };
-        if is_recovered && let Ok(message) = get() {
+        if is_recovered && let Ok(message) = replica.message(seq).await {
             return message;
         }
         self.unreadable += 1;

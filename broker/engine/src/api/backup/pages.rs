@@ -36,22 +36,23 @@ impl Pages {
 
     /// The next `bytes` bytes; fewer only at the end. What was removed since the backup began is not in it,
     /// nor what came later.
-    pub fn next(&mut self, bytes: usize) -> Result<Bytes, messages::Error> {
+    pub async fn next(&mut self, bytes: usize) -> Result<Bytes, messages::Error> {
         while self.writer.ready_bytes() < bytes && !self.is_complete {
             match self.contents.next_file() {
                 Some(file) => self.writer.add(&file),
-                None => self.add_messages()?,
+                None => self.add_messages().await?,
             }
         }
         Ok(self.writer.take(bytes))
     }
 
-    fn add_messages(&mut self) -> Result<(), messages::Error> {
+    async fn add_messages(&mut self) -> Result<(), messages::Error> {
         let from_seq = self.next_seq;
         let batch = self
             .replica
             .replica
-            .read(|machine| machine.store().read_batch(from_seq, BATCH))?;
+            .read_messages(|machine| machine.store().read_batch(from_seq, BATCH))
+            .await?;
         let last_seq = self.contents.state.last_seq;
         let is_last = batch.last().is_none_or(|message| message.seq >= last_seq);
         for message in batch {

@@ -157,7 +157,7 @@ async fn stream_out(
 /// The next part of a backup, for which messages may have to come from the archive.
 async fn next_chunk(replica: &Replica, pages: &mut Pages, bytes: usize) -> Result<Bytes, Failure> {
     loop {
-        match pages.next(bytes) {
+        match pages.next(bytes).await {
             Err(messages::Error::Archived { seq }) => replica.bring_back(seq).await?,
             chunk => return Ok(chunk?),
         }

@@ -212,7 +212,8 @@ impl<'a> Session<'a> {
         while sent_seq < state.last_seq {
             let messages = match local
                 .replica
-                .read(|it| it.messages_after(sent_seq, bytes_max))
+                .read_messages(|it| it.messages_after(sent_seq, bytes_max))
+                .await
             {
                 Ok(messages) => messages,
                 Err(messages::Error::Archived { seq }) => {

@@ -25,6 +25,8 @@ pub struct Reader {
     out: BytesMut,
     complete: bool,
     is_resumed: bool,
+    /// The latest disk read.
+    loaded: Option<messages::Loaded>,
 }
 
 impl Reader {
@@ -35,6 +37,7 @@ impl Reader {
             out: BytesMut::new(),
             complete: false,
             is_resumed: false,
+            loaded: None,
         }
     }
 
@@ -45,9 +48,14 @@ impl Reader {
             return Err(MachineError::new("replica is offline"));
         }
         let store = state.machine.store();
-        let batch = store.read_batch(self.next_seq, BATCH);
+        let batch = messages::without_waiting(|| store.read_batch(self.next_seq, BATCH));
         let batch = match batch {
             Ok(batch) => batch,
+            Err(messages::Error::Cold(read)) => {
+                drop(state);
+                self.loaded = Some(read.run());
+                return Ok(());
+            }
             Err(messages::Error::Damaged { seq }) => return self.tell_damaged(store, seq),
             Err(messages::Error::Archived { seq }) => {
                 crate::replica::archive::request(&replica, seq);
