@@ -242,6 +242,23 @@ impl Group {
         }
     }
 
+    /// The highest commit index that this replica has sent to followers. They may apply and serve those entries
+    /// before it does, so a linearizable read at the leader waits for them.
+    pub fn announced_commit(&self) -> u64 {
+        match &self.driver {
+            Driver::Local(_) => 0,
+            Driver::Replicated(replica) => replica.announced_commit(),
+        }
+    }
+
+    /// Waits until this replica has applied a read index. False if it stops first.
+    pub fn until_applied(&self, index: u64) -> BoxFuture<'_, bool> {
+        match &self.driver {
+            Driver::Local(_) => Box::pin(ready(true)),
+            Driver::Replicated(replica) => Box::pin(replica.until_applied(index)),
+        }
+    }
+
     /// Index of the last applied entry; 0 if there is none.
     pub fn applied_index(&self) -> u64 {
         match &self.driver {

@@ -15,6 +15,7 @@ mod order;
 mod outbox;
 mod pacing;
 mod rate_limit;
+pub(crate) mod read_index;
 mod remote_pulls;
 mod stream;
 mod subscriptions;

@@ -5,7 +5,7 @@ mod snapshot;
 mod unanswered;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,6 +46,8 @@ pub(crate) struct Network {
     pub blocking: Blocking,
     pub stop: Stop,
     pub unanswered: Unanswered,
+    /// See [`crate::Group::announced_commit`].
+    pub announced_commit: Arc<AtomicU64>,
     /// See [`crate::Machine::may_lag_on_followers`].
     pub coalesces_commits: bool,
     /// Numbers the snapshot transfers of this replica.
@@ -106,6 +108,11 @@ impl Peer {
     ) -> BoxFuture<'static, Result<T, RPCError<Types>>> {
         let (node, to) = (self.network.node, self.to);
         let action = action(request);
+        if let Request::Append(append) = request
+            && let Some(commit) = append.leader_commit
+        {
+            (self.network.announced_commit).fetch_max(commit.index, Ordering::SeqCst);
+        }
         let bytes = request.encode(self.network.group);
         let answer = self.network.transport.call(to, lane, bytes, timeout);
         Box::pin(async move {

@@ -54,6 +54,7 @@ pub(crate) struct Replica {
     reachable: Reachable,
     follower_lease: FollowerLease,
     unanswered: Unanswered,
+    announced_commit: Arc<AtomicU64>,
     /// The term in which a majority last said that this replica leads, and when it was asked to.
     confirmed: parking_lot::Mutex<Option<(u64, Instant)>>,
     /// The latest term in which this replica led and asked for another leader.

@@ -81,6 +81,10 @@ impl Engine {
                 local(rpc.group)
                     .is_some_and(|local| pulls::take(&api.router, &local, &rpc.requests)),
             ),
+            Request::StreamReadIndex(rpc) => rpc.reply(match local(rpc.group) {
+                Some(local) => crate::leader::read_index::for_follower(&local).await,
+                None => None,
+            }),
             Request::ForwardRequest(rpc) => rpc.reply(api.router.accept(&rpc.request)),
             Request::WasExecuted(rpc) => rpc.reply(api.router.has_executed(&rpc.request)),
             Request::ReportPulls(rpc) => {

@@ -177,6 +177,9 @@ rpcs! {
     } -> bool;
     /// Forwards pull requests that arrived during an election. True if the callee leads and takes them.
     "pulls": ForwardPulls { group: u64, requests: Vec<Forwarded> } -> bool;
+    /// The log index that a linearizable read of a stream must see; `None` unless the callee is its leader. Only from
+    /// feature level 3.
+    "read_index": StreamReadIndex { group: u64 } -> Option<u64>;
     /// Forwards an API request that reached a former leader. True if the callee takes it.
     "request": ForwardRequest { request: ForwardedRequest } -> bool;
     /// Whether the callee, a former leader, has executed this API request.

@@ -48,6 +48,20 @@ impl Replica {
         is_renewed
     }
 
+    pub(crate) fn announced_commit(&self) -> u64 {
+        self.announced_commit.load(Ordering::SeqCst)
+    }
+
+    pub(crate) async fn until_applied(&self, index: u64) -> bool {
+        let mut metrics = self.raft.data_metrics();
+        while self.applied_index() < index {
+            if metrics.changed().await.is_err() {
+                return false;
+            }
+        }
+        true
+    }
+
     /// Answers a candidate once the lease that this replica granted has expired.
     pub(super) async fn vote_for(
         &self,

@@ -64,6 +64,7 @@ impl Replica {
             _ => false,
         };
         let unanswered = Unanswered::default();
+        let announced_commit = Arc::<AtomicU64>::default();
         let network = Network {
             group,
             node: options.node,
@@ -73,6 +74,7 @@ impl Replica {
             blocking: options.blocking,
             stop: stop.clone(),
             unanswered: unanswered.clone(),
+            announced_commit: announced_commit.clone(),
             coalesces_commits: state.may_lag_on_followers(),
             snapshot_window,
             transfers: Arc::new(AtomicU64::new(0)),
@@ -95,6 +97,7 @@ impl Replica {
             reachable: reachable.clone(),
             follower_lease,
             unanswered,
+            announced_commit,
             confirmed: parking_lot::Mutex::default(),
             handed_over: AtomicU64::new(0),
             votes_from,
