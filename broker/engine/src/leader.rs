@@ -42,9 +42,9 @@ use crate::replica::traces;
 pub use consumer_lock::ConsumerLock;
 pub use consumers::{Consumers, nobody_listens};
 pub use copying::Copying;
-pub use direct::direct_get;
+pub use direct::{GetHandler, TO_LEADER};
 pub use stream::LocalStream;
-pub use subscriptions::DIRECT_GROUP;
+pub use subscriptions::{DIRECT_GROUP, Requests};
 pub(crate) use updates::Update;
 
 use consumers::Rest;
@@ -192,9 +192,9 @@ impl Leader {
     /// Makes this replica the one that works for the stream. Clients can use all of it when this returns.
     pub fn start(local: &Arc<LocalStream>, role_count: u64) -> Leader {
         let leadership = begin(local);
-        let mut subscriptions = Subscriptions::open(&local.replica, &leadership);
+        let mut subscriptions = Subscriptions::open(local, &leadership);
         let readable = leadership.copying.lock().readable(&local.replica);
-        subscriptions.answer_direct_gets(&leadership, &readable);
+        subscriptions.answer_direct_gets(&readable);
         Leader {
             outbox: Outbox::new(&local.replica, role_count),
             local: local.clone(),
@@ -304,7 +304,7 @@ async fn lead(
         }
         if leadership.copying.lock().take_caught_up() || is_changed {
             let readable = leadership.copying.lock().readable(replica);
-            subscriptions.answer_direct_gets(leadership, &readable);
+            subscriptions.answer_direct_gets(&readable);
         }
         if is_changed {
             followed = changes;

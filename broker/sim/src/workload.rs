@@ -63,6 +63,7 @@ pub async fn prepare(world: &World, seed: u64, is_copying: bool) {
     let keys = json!({
         "name": KEYS, "subjects": ["keys.>"], "num_replicas": 3, "storage": "file",
         "max_msgs_per_subject": 1, "duplicate_window": DUPLICATE_WINDOW_NS,
+        "allow_direct": true,
         "compression": compression,
     });
     let jobs = json!({
@@ -129,7 +130,12 @@ pub fn start(world: &World, history: &Recorder, seed: u64, is_copying: bool) -> 
         let keeper = client(&format!("keeper-{number}"));
         clients.spawn(keys::run(keeper, history.clone()));
     }
-    clients.spawn(visitor::run(client("visitor"), history.clone()));
+    for (name, read) in [
+        ("visitor", visitor::Read::Api),
+        ("getter", visitor::Read::Direct),
+    ] {
+        clients.spawn(visitor::run(client(name), history.clone(), read));
+    }
     for stream in [EVENTS, JOBS] {
         let reader = client(&format!("consumer-{stream}"));
         clients.spawn(consumer::run(reader, history.clone(), stream));

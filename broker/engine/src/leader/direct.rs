@@ -1,193 +1,122 @@
-//! Direct gets: any replica of a stream answers them with plain messages.
+//! Direct gets, which every replica answers outside the leader's task.
+//!
+//! A get that needs no waiting is answered on the task that read it. Any other joins its connection's [`lane`], where it
+//! waits for the read [`barrier`] and the disk.
 
-use std::sync::Arc;
-use std::time::Duration;
+mod answer;
+mod barrier;
+mod lane;
+
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use jetstream::api::stream::MsgGetRequest;
+use consensus::NodeId;
 use jetstream::consumer::status;
-use jetstream::read::{self, DirectGet, DirectReply};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::Semaphore;
 
-use crate::bus::Outgoing;
-use crate::leader::inbox::Request;
-use crate::leader::pacing::Pacer;
+use super::LocalStream;
+use crate::bus::{Handler, Incoming, Outgoing};
+use crate::level::Level;
 use crate::replica::Replica;
-use crate::replica::repair::repair_if_damaged;
+use answer::Answer;
 
-/// Most bytes sent for one request.
-const ANSWER_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Bytes read before they are sent. The client can begin with them while the next ones are read, and what else the
-/// stream has to do does not wait for a long answer.
-const PIECE_BYTES: usize = 32 * 1024;
+/// Replaces `$JS.API.` in a get that a follower forwards to the leader.
+pub const TO_LEADER: &str = "$JS.LEADER.";
 
-const CONGESTION_PAUSE: Duration = Duration::from_millis(2);
+/// Gets of one stream that wait for the disk at once.
+const COLD_GETS_MAX: usize = 64;
+/// Gets of one stream that continue outside their lane: long ones, and those that wait for the archive.
+const LONG_GETS_MAX: usize = 1000;
 
-/// Answers `DIRECT.GET.<stream>[.<subject>]`. What is short is added to `out`.
-pub fn direct_get(replica: &Replica, request: &Request, out: &mut Vec<Outgoing>) {
-    let Some(reply) = &request.reply else { return };
-    let (_, stream) = replica.key();
-    let Ok(subject) = std::str::from_utf8(&request.subject) else {
-        return;
-    };
-    // The name may be that of the stream which this one mirrors.
-    let wanted = subject
-        .split_once("DIRECT.GET.")
-        .and_then(|(_, name)| name.split_once('.'))
-        .map_or("", |(_, wanted)| wanted);
-    let refuse = |status| outgoing(reply, plain_status(status));
-    if jetstream::api::demands_higher_level(&request.headers) {
-        out.push(refuse(status::REQUIRED_API_LEVEL));
-        return;
-    }
-    if request.payload.is_empty() && wanted.is_empty() {
-        out.push(refuse("408 Empty Request"));
-        return;
-    }
-    let Ok(wanted) = read::parse_request(&request.payload, wanted) else {
-        out.push(refuse("408 Malformed Request"));
-        return;
-    };
-    let is_long = (wanted.batch > 0 || !wanted.multi_last.is_empty()) && replica.is_large();
-    let mut answer = Answer {
-        reply: reply.clone(),
-        stream,
-        wanted,
-        get: None,
-    };
-    let begin = out.len();
-    let mut rest = crate::blocking::run(is_long, || answer.go_on(replica, out));
-    if rest == Rest::Nothing {
-        return;
-    }
-    if let Some((replica, place)) = replica.this().zip(replica.place_for_long_get()) {
-        let piece = out.split_off(begin);
-        tokio::spawn(finish(replica, answer, piece, rest, place));
-        return;
-    }
-    // With too many under way this one is answered at once. If it had to wait for the archive, it is as if the rest had
-    // been lost: clients ask again.
-    while rest == Rest::Readable {
-        rest = answer.go_on(replica, out);
-    }
+/// The direct gets that are under way at one replica.
+pub(crate) struct Gets {
+    lanes: lane::Lanes,
+    barrier: barrier::Barrier,
+    cold: Semaphore,
+    long: Arc<Semaphore>,
 }
 
-/// What is still to be sent after a piece of an answer.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Rest {
-    Nothing,
-    Readable,
-    /// It begins with a message that is archived.
-    Archived(u64),
-}
-
-/// A direct get that is being answered.
-struct Answer {
-    reply: Bytes,
-    stream: String,
-    wanted: MsgGetRequest,
-    /// Once the request has been judged.
-    get: Option<DirectGet>,
-}
-
-impl Answer {
-    /// Adds the next piece to `out`.
-    fn go_on(&mut self, replica: &Replica, out: &mut Vec<Outgoing>) -> Rest {
-        match self.read(replica, out) {
-            Ok(true) => Rest::Nothing,
-            Ok(false) => Rest::Readable,
-            Err(messages::Error::Archived { seq }) => Rest::Archived(seq),
-            Err(error) => {
-                repair_if_damaged(replica, &error);
-                Rest::Nothing
-            }
+impl Gets {
+    pub(super) fn new(replica: &Replica) -> Gets {
+        Gets {
+            lanes: lane::Lanes::new(replica.env.memory.queues.holding(&replica.account())),
+            barrier: barrier::Barrier::default(),
+            cold: Semaphore::new(COLD_GETS_MAX),
+            long: Arc::new(Semaphore::new(LONG_GETS_MAX)),
         }
     }
 
-    /// Whether that was all. Also after an error, the next call goes on where this one ended.
-    fn read(
-        &mut self,
-        replica: &Replica,
-        out: &mut Vec<Outgoing>,
-    ) -> Result<bool, messages::Error> {
-        replica.read(|machine| {
-            let store = machine.store();
-            let get = match &mut self.get {
-                Some(get) => get,
-                None => {
-                    match DirectGet::start(
-                        store,
-                        machine.timeline(),
-                        &self.stream,
-                        &self.wanted,
-                        ANSWER_BYTES_MAX,
-                    )? {
-                        Ok(get) => self.get.insert(get),
-                        Err(refusal) => {
-                            out.push(outgoing(&self.reply, refusal));
-                            return Ok(true);
-                        }
-                    }
-                }
-            };
-            let mut size_bytes = 0;
-            while let Some(message) = get.next(store)? {
-                size_bytes += message.headers.len() + message.payload.len();
-                out.push(outgoing(&self.reply, message));
-                if size_bytes >= PIECE_BYTES {
-                    return Ok(false);
-                }
-            }
-            Ok(true)
-        })
+    pub(crate) fn waiting(&self) -> usize {
+        self.lanes.waiting()
     }
 }
 
-/// Sends a piece and all that follows, while the stream goes on.
-async fn finish(
-    replica: Arc<Replica>,
-    mut answer: Answer,
-    mut piece: Vec<Outgoing>,
-    mut rest: Rest,
-    _place: OwnedSemaphorePermit,
-) {
-    let (pacer, account, reply) = (
-        Pacer::default(),
-        replica.account(),
-        String::from_utf8_lossy(&answer.reply).into_owned(),
-    );
-    loop {
-        while pacer.must_wait(&replica.env, &account, &reply) && !replica.has_ended() {
-            tokio::time::sleep(CONGESTION_PAUSE).await;
-        }
-        replica.env.bus.publish(&account, &piece);
-        pacer.sent(piece.drain(..).map(|message| message.size()).sum());
-        match rest {
-            Rest::Nothing => return,
-            Rest::Readable => tokio::task::yield_now().await,
-            Rest::Archived(seq) => {
-                if let Err(error) = replica.bring_back(seq).await {
-                    let (account, stream) = replica.key();
-                    tracing::warn!(account, stream, seq, %error, "direct get failed: cannot fetch message from the archive");
-                    return;
-                }
-            }
-        }
-        rest = answer.go_on(&replica, &mut piece);
+/// Handles `DIRECT.GET.<stream>[.<subject>]`, whatever the replica's role.
+pub struct GetHandler(Weak<LocalStream>);
+
+impl GetHandler {
+    pub fn new(local: &Arc<LocalStream>) -> Arc<GetHandler> {
+        Arc::new(GetHandler(Arc::downgrade(local)))
     }
 }
 
-fn outgoing(reply: &Bytes, message: DirectReply) -> Outgoing {
+impl Handler for GetHandler {
+    fn deliver(&self, message: &Incoming<'_>) {
+        let (Some(local), Some(reply)) = (self.0.upgrade(), message.reply) else {
+            return;
+        };
+        let leadership = local.leadership();
+        let unsettled = leadership.as_ref().and_then(|it| it.inbox.unsettled());
+        let may_answer = unsettled.is_none() && !local.gets.lanes.is_open(message.connection);
+        if may_answer && answer_at_once(&local.replica, leadership.is_some(), message) {
+            return;
+        }
+        if lane::enqueue(&local, message, unsettled).is_err() {
+            let refusal = refusal(reply, "429 Too Many Requests");
+            local.replica.env.bus.publish(message.account, &[refusal]);
+        }
+    }
+}
+
+/// Answers or forwards a get, unless that needs a wait or much work.
+fn answer_at_once(replica: &Replica, is_leader: bool, message: &Incoming<'_>) -> bool {
+    if !barrier::is_open(replica, is_leader) {
+        return replica.env.level.get() < Level::V3 && forward(replica, message);
+    }
+    let reply = Answer::parse(message)
+        .ok()
+        .and_then(|it| it.try_single(replica));
+    reply
+        .map(|reply| replica.env.bus.publish(message.account, &[reply]))
+        .is_some()
+}
+
+/// Sends a get to the leader. False if that is unreachable, or the get was forwarded before.
+fn forward(replica: &Replica, message: &Incoming<'_>) -> bool {
+    let (Some(call), Some(_)) = (
+        message.subject.strip_prefix(b"$JS.API."),
+        remote_leader(replica),
+    ) else {
+        return false;
+    };
+    let subject = [TO_LEADER.as_bytes(), call].concat();
+    let forwarded = Outgoing {
+        reply: message.reply.map(Bytes::copy_from_slice),
+        headers: Bytes::copy_from_slice(message.headers),
+        ..Outgoing::new(subject, Bytes::copy_from_slice(message.payload))
+    };
+    let missed = replica.env.bus.deliver(message.account, &[forwarded]);
+    missed.is_empty()
+}
+
+fn remote_leader(replica: &Replica) -> Option<NodeId> {
+    let leader = replica.group()?.leader()?;
+    (leader != replica.env.node() && replica.env.peers.is_online(leader)).then_some(leader)
+}
+
+fn refusal(reply: &[u8], status: &str) -> Outgoing {
     Outgoing {
-        headers: message.headers,
-        payload: message.payload,
-        ..Outgoing::new(reply.clone(), "")
-    }
-}
-
-fn plain_status(status: &str) -> DirectReply {
-    DirectReply {
         headers: status::line(status),
-        payload: Bytes::new(),
+        ..Outgoing::new(Bytes::copy_from_slice(reply), "")
     }
 }

@@ -13,6 +13,7 @@ use jetstream::Publish;
 use jetstream::command::{MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::bus::{Bus, Follower, Incoming, Outgoing};
 use crate::env::Ceilings;
@@ -42,8 +43,6 @@ pub struct Request {
     pub reply: Option<Bytes>,
     pub headers: Bytes,
     pub payload: Bytes,
-    /// How many publishes without a reply subject had arrived before it.
-    after: u64,
 }
 
 impl Request {
@@ -59,7 +58,6 @@ impl Request {
     pub fn new(kind: RequestKind, message: &Incoming<'_>) -> Self {
         Request {
             kind,
-            after: 0,
             subject: Bytes::copy_from_slice(message.subject),
             reply: message.reply.map(Bytes::copy_from_slice),
             headers: Bytes::copy_from_slice(message.headers),
@@ -73,7 +71,6 @@ pub enum RequestKind {
     Ack,
     Pull,
     FlowControl,
-    DirectGet,
     /// The headers of a publish that exceeded the stream's rate limit.
     Throttled,
 }
@@ -81,6 +78,29 @@ pub enum RequestKind {
 /// The queue was full and the message was not taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Overflow;
+
+/// The publishes without a reply subject that arrived before a read. Their publishers cannot wait for them.
+pub struct Settlement {
+    settled: Arc<Settled>,
+    arrived: u64,
+    deadline: Instant,
+}
+
+impl Settlement {
+    /// Returns once they are stored or lost, and [`SETTLE_MAX`] after the read's arrival in any case.
+    pub async fn wait(&self) {
+        let settled = async {
+            loop {
+                let grown = self.settled.grown.notified();
+                if self.settled.count.load(Ordering::Acquire) >= self.arrived {
+                    return;
+                }
+                grown.await;
+            }
+        };
+        tokio::time::timeout_at(self.deadline, settled).await.ok();
+    }
+}
 
 pub struct Inbox {
     /// Most messages that wait to be proposed, and most bytes of them.
@@ -103,10 +123,8 @@ struct Queues {
     bytes: usize,
     traces: Traces,
     requests: Vec<Request>,
-    /// Reads that wait until what arrived before them is stored.
-    waiting_reads: Vec<Request>,
     rehearsals: Vec<Rehearsal>,
-    /// Bytes of the requests, the reads that wait and the rehearsals.
+    /// Bytes of the requests and the rehearsals.
     request_bytes: usize,
     request_memory: Option<Holding>,
     /// Publishes without a reply subject so far.
@@ -193,7 +211,7 @@ impl Inbox {
     /// gets none, and its message is delivered again.
     pub fn request_or_refuse(&self, bus: &dyn Bus, kind: RequestKind, message: &Incoming<'_>) {
         if self.request(kind, message).is_err()
-            && matches!(kind, RequestKind::Pull | RequestKind::DirectGet)
+            && kind == RequestKind::Pull
             && let Some(reply) = message.reply
         {
             let headers = status::line("429 Too Many Requests");
@@ -208,11 +226,10 @@ impl Inbox {
     }
 
     pub fn request(&self, kind: RequestKind, message: &Incoming<'_>) -> Result<(), Overflow> {
-        let mut request = Request::new(kind, message);
+        let request = Request::new(kind, message);
         let mut queues = self.queues.lock();
-        let count = queues.requests.len() + queues.waiting_reads.len();
+        let count = queues.requests.len();
         queues.make_room(count, message, self.settled.memory.share())?;
-        request.after = queues.unanswered;
         queues.requests.push(request);
         let first = queues.requests.len() == 1;
         drop(queues);
@@ -312,46 +329,34 @@ impl Inbox {
         batch
     }
 
-    /// Takes the requests that may be answered now.
     pub fn take_requests(&self) -> Vec<Request> {
         let mut queues = self.queues.lock();
-        let settled = self.settled.count.load(Ordering::Acquire);
-        if queues.waiting_reads.is_empty() && settled == queues.unanswered {
-            let ready = std::mem::take(&mut queues.requests);
-            queues.count_requests();
-            return ready;
-        }
-        let mut all = std::mem::take(&mut queues.waiting_reads);
-        all.append(&mut queues.requests);
-        let must_wait =
-            |request: &Request| request.kind == RequestKind::DirectGet && request.after > settled;
-        let (waiting, ready) = all.into_iter().partition(must_wait);
-        queues.waiting_reads = waiting;
+        let ready = std::mem::take(&mut queues.requests);
         queues.count_requests();
         ready
     }
 
-    /// Returns once the publishes that arrived before, and whose publishers are not told, are stored
-    /// or lost, so that what is read then shows them; after [`SETTLE_MAX`] in any case.
-    pub async fn settle(&self) {
+    /// What a read that arrives now has to wait for, if anything.
+    pub fn unsettled(&self) -> Option<Settlement> {
         let arrived = self.queues.lock().unanswered;
-        let settled = async {
-            loop {
-                let grown = self.settled.grown.notified();
-                if self.settled.count.load(Ordering::Acquire) >= arrived {
-                    return;
-                }
-                grown.await;
-            }
-        };
-        tokio::time::timeout(SETTLE_MAX, settled).await.ok();
+        (self.settled.count.load(Ordering::Acquire) < arrived).then(|| Settlement {
+            settled: self.settled.clone(),
+            arrived,
+            deadline: Instant::now() + SETTLE_MAX,
+        })
+    }
+
+    /// Waits for [`Inbox::unsettled`].
+    pub async fn settle(&self) {
+        if let Some(unsettled) = self.unsettled() {
+            unsettled.wait().await;
+        }
     }
 
     /// How many publishes wait, and how many requests.
     pub fn waiting(&self) -> (usize, usize) {
         let queues = self.queues.lock();
-        let requests = queues.requests.len() + queues.waiting_reads.len();
-        (queues.publishes.len(), requests)
+        (queues.publishes.len(), queues.requests.len())
     }
 
     pub fn is_empty(&self) -> bool {
@@ -387,8 +392,7 @@ impl Queues {
 
     /// Counts the bytes of what is left when some were taken, which are few.
     fn count_requests(&mut self) {
-        let requests = self.requests.iter().chain(&self.waiting_reads);
-        let requests = requests.map(|one| {
+        let requests = self.requests.iter().map(|one| {
             one.subject.len()
                 + one.reply.as_ref().map_or(0, Bytes::len)
                 + one.headers.len()
@@ -429,6 +433,8 @@ fn size(message: &Incoming<'_>) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
 
     fn incoming<'a>(subject: &'a [u8], payload: &'a [u8]) -> Incoming<'a> {
@@ -459,8 +465,8 @@ mod tests {
         assert!(inbox.take_batch().publishes.is_empty());
     }
 
-    #[test]
-    fn a_read_waits_for_publishes_that_nobody_is_told_about() {
+    #[tokio::test(start_paused = true)]
+    async fn a_read_waits_for_publishes_that_nobody_is_told_about() {
         let inbox = Inbox::new(
             &Ceilings::default(),
             &budget::Budget::new(u64::MAX).share("A"),
@@ -470,9 +476,7 @@ mod tests {
             ..incoming(b"a", b"one")
         };
         inbox.publish(&silent).unwrap();
-        inbox
-            .request(RequestKind::DirectGet, &incoming(b"get", b""))
-            .unwrap();
+        let read = inbox.unsettled().expect("the publish");
         inbox
             .request(RequestKind::Pull, &incoming(b"pull", b""))
             .unwrap();
@@ -485,11 +489,11 @@ mod tests {
         let batch = inbox.take_batch();
         let waiter = batch.unanswered.clone();
         drop(batch);
-        assert!(inbox.take_requests().is_empty() && inbox.is_empty());
+        assert!(read.wait().now_or_never().is_none() && inbox.is_empty());
         // A later publish does not hold it up.
         inbox.publish(&silent).unwrap();
         drop(waiter);
-        assert_eq!(inbox.take_requests().len(), 1);
+        assert!(read.wait().now_or_never().is_some());
     }
 
     #[test]
@@ -499,10 +503,7 @@ mod tests {
             &budget::Budget::new(u64::MAX).share("A"),
         );
         inbox.publish(&incoming(b"a", b"one")).unwrap();
-        inbox
-            .request(RequestKind::DirectGet, &incoming(b"get", b""))
-            .unwrap();
-        assert_eq!(inbox.take_requests().len(), 1);
+        assert!(inbox.unsettled().is_none());
     }
 
     #[tokio::test]

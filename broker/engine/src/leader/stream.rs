@@ -6,6 +6,7 @@ use jetstream::consumer::End;
 use parking_lot::Mutex;
 
 use super::Leadership;
+use super::direct::Gets;
 use super::remote_pulls::RemotePulls;
 use super::updates::PendingUpdates;
 use crate::replica::Replica;
@@ -15,6 +16,7 @@ pub struct LocalStream {
     pub replica: Arc<Replica>,
     pub(super) leadership: Mutex<Option<Arc<Leadership>>>,
 
+    pub(crate) gets: Gets,
     pub(crate) remote_pulls: RemotePulls,
     pub(crate) updates: PendingUpdates,
 }
@@ -22,6 +24,7 @@ pub struct LocalStream {
 impl LocalStream {
     pub(crate) fn new(replica: Arc<Replica>) -> Arc<LocalStream> {
         Arc::new(LocalStream {
+            gets: Gets::new(&replica),
             replica,
             leadership: Mutex::default(),
             remote_pulls: RemotePulls::default(),

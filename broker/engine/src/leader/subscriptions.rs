@@ -5,8 +5,8 @@ use std::sync::Arc;
 use jetstream::api::publish::PubAckWriter;
 use jetstream::config::source::short_hash;
 
-use super::Leadership;
 use super::rate_limit::RateLimit;
+use super::{GetHandler, Leadership, LocalStream};
 use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId, Trace};
 use crate::leader::inbox::{Overflow, RequestKind};
 use crate::replica::Replica;
@@ -20,6 +20,7 @@ pub struct Subscriptions {
     requests: Vec<SubscriptionId>,
     /// The direct gets that are answered, with their subscriptions.
     direct: Vec<(String, SubscriptionId)>,
+    gets: Arc<GetHandler>,
     rate_limit: Arc<RateLimit>,
 }
 
@@ -40,7 +41,8 @@ impl Drop for Subscriptions {
 
 impl Subscriptions {
     /// Listens for publishes to the stream and for acknowledgements.
-    pub fn open(replica: &Arc<Replica>, leadership: &Arc<Leadership>) -> Self {
+    pub fn open(local: &Arc<LocalStream>, leadership: &Arc<Leadership>) -> Self {
+        let replica = &local.replica;
         let bus = replica.env.bus.clone();
         let (account, stream) = replica.key();
         // Exact forms: permission for `$JS.ACK.<stream>.<consumer>.>` must not reach any other consumer.
@@ -58,12 +60,7 @@ impl Subscriptions {
             (RequestKind::FlowControl, format!("$JS.FC.{stream}.>")),
         ];
         let requests = kinds.into_iter().map(|(kind, subject)| {
-            let handler = Arc::new(Requests {
-                kind,
-                bus: bus.clone(),
-                leadership: leadership.clone(),
-            });
-            bus.subscribe(&account, &subject, handler)
+            bus.subscribe(&account, &subject, Requests::new(&bus, leadership, kind))
         });
         let requests = requests.collect();
         let mut subscriptions = Subscriptions {
@@ -72,6 +69,7 @@ impl Subscriptions {
             subjects: Vec::new(),
             requests,
             direct: Vec::new(),
+            gets: GetHandler::new(local),
             rate_limit: Arc::new(RateLimit::new()),
         };
         subscriptions.follow_config(replica, leadership);
@@ -79,7 +77,7 @@ impl Subscriptions {
     }
 
     /// Answers these direct gets, named by what follows `DIRECT.GET.`, and no others.
-    pub fn answer_direct_gets(&mut self, leadership: &Arc<Leadership>, wanted: &[String]) {
+    pub fn answer_direct_gets(&mut self, wanted: &[String]) {
         self.direct.retain(|(known, id)| {
             let stays = wanted.contains(known);
             if !stays {
@@ -91,14 +89,9 @@ impl Subscriptions {
             if self.direct.iter().any(|(known, _)| known == gets) {
                 continue;
             }
-            let handler = Arc::new(Requests {
-                kind: RequestKind::DirectGet,
-                bus: self.bus.clone(),
-                leadership: leadership.clone(),
-            });
             let subject = format!("$JS.API.DIRECT.GET.{gets}");
             let (bus, account) = (&self.bus, &self.account);
-            let id = bus.subscribe_in_group(account, &subject, DIRECT_GROUP, handler);
+            let id = bus.subscribe_in_group(account, &subject, DIRECT_GROUP, self.gets.clone());
             self.direct.push((gets.clone(), id));
         }
     }
@@ -211,10 +204,21 @@ impl Publishes {
     }
 }
 
-struct Requests {
+/// Queues one kind of request for the leader's task.
+pub struct Requests {
     bus: Arc<dyn Bus>,
     kind: RequestKind,
     leadership: Arc<Leadership>,
+}
+
+impl Requests {
+    pub fn new(bus: &Arc<dyn Bus>, leadership: &Arc<Leadership>, kind: RequestKind) -> Arc<Self> {
+        Arc::new(Requests {
+            bus: bus.clone(),
+            kind,
+            leadership: leadership.clone(),
+        })
+    }
 }
 
 impl Handler for Requests {

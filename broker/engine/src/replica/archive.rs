@@ -1,12 +1,10 @@
 //! Carries segments of one replica to the archive and back.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::MachineError;
 use messages::{Compression, Download, StoredMessage, Upload};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::Replica;
@@ -23,28 +21,15 @@ const READS_MAX: usize = 8;
 /// Segments that come back in one go, so that those which are to be archived again in another form
 /// do not fill the disk.
 const RETURNS_MAX: usize = 16;
-/// Direct gets of one stream that may be answered beside its other work: long ones, and those that wait for the archive.
-const LONG_GETS_MAX: usize = 1000;
 
 /// Who works with the archive now.
+#[derive(Default)]
 pub struct Archiving {
     /// Held while objects are stored or deleted.
     storing: tokio::sync::Mutex<()>,
     /// Held while an object is fetched to be read.
     fetching: tokio::sync::Mutex<()>,
     rests_until: Mutex<Option<Instant>>,
-    long_gets: Arc<Semaphore>,
-}
-
-impl Default for Archiving {
-    fn default() -> Self {
-        Archiving {
-            storing: tokio::sync::Mutex::default(),
-            fetching: tokio::sync::Mutex::default(),
-            rests_until: Mutex::default(),
-            long_gets: Arc::new(Semaphore::new(LONG_GETS_MAX)),
-        }
-    }
 }
 
 impl Replica {
@@ -202,11 +187,6 @@ impl Replica {
         let rests = self.archiving.rests_until.lock();
         rests.is_none_or(|until| until <= Instant::now())
             && self.archiving.fetching.try_lock().is_ok()
-    }
-
-    /// A place among the direct gets that are answered beside everything else, if there is one.
-    pub(crate) fn place_for_long_get(&self) -> Option<OwnedSemaphorePermit> {
-        self.archiving.long_gets.clone().try_acquire_owned().ok()
     }
 
     /// Makes a message readable that is archived, if need be with other replicas' copies.

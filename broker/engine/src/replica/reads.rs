@@ -1,16 +1,34 @@
 //! Reads messages without waiting for the disk under the state's lock, which applying needs.
 
 use jetstream::StreamMachine;
+use jetstream::stream::Restoration;
 use messages::{ColdRead, Error, Loaded, StoredMessage};
 
-use super::Replica;
+use super::{Replica, State};
 use crate::blocking;
 
 /// Disk reads for one call, enough for a binary search. After that it waits under the lock, so that it ends even if
 /// what it looks for keeps moving.
 const COLD_READS_MAX: usize = 64;
 
+impl State {
+    fn servable(&self) -> Option<&StreamMachine> {
+        let is_complete = !self.is_merging && self.machine.restoration() == Restoration::Complete;
+        (is_complete && self.failed.is_none()).then_some(&self.machine)
+    }
+}
+
 impl Replica {
+    /// As [`Replica::read`], unless the replica has failed, or is installing a snapshot or a backup.
+    pub(crate) fn serve<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
+        blocking::read(&self.state).servable().map(read)
+    }
+
+    /// The same, but also `None` while the state is being changed.
+    pub(crate) fn try_serve<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
+        self.state.try_read()?.servable().map(read)
+    }
+
     /// As [`Replica::read`], for calls that read messages. `read` is repeated after each wait for the disk.
     pub(crate) async fn read_messages<T>(
         &self,

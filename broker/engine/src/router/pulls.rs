@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::lookup::stream_leader;
 use super::{Listening, RETRY, Router, offer, reply};
 use crate::bus::{Handler, Incoming, Outgoing};
-use crate::leader::LocalStream;
 use crate::leader::nobody_listens;
+use crate::leader::{LocalStream, Requests};
 use crate::replica::Replica;
 
 use crate::leader::inbox::{Request, RequestKind};
@@ -204,9 +204,10 @@ pub fn take(router: &Router, local: &LocalStream, requests: &[Forwarded]) -> boo
         return false;
     };
     let account = local.replica.account();
+    let pulls: Arc<dyn Handler> =
+        Requests::new(&local.replica.env.bus, &leadership, RequestKind::Pull);
     for request in requests {
-        let message = request.as_incoming(&account);
-        reply::take(router, &leadership, RequestKind::Pull, &message);
+        reply::take(router, &pulls, &request.as_incoming(&account));
     }
     true
 }

@@ -9,9 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::Router;
-use crate::bus::{Bus, Incoming};
-use crate::leader::Leadership;
-use crate::leader::inbox::RequestKind;
+use crate::bus::{Bus, Handler, Incoming};
 use crate::peer::Forwarded;
 
 /// How much longer the interest may take. Whoever has not been heard of then is gone.
@@ -22,28 +20,23 @@ const LOOK_MIN: Duration = Duration::from_millis(1);
 const LOOK_MAX: Duration = Duration::from_millis(50);
 
 /// Has the leader take a request that another replica passed on, once it can be answered.
-pub fn take(
-    router: &Router,
-    leadership: &Arc<Leadership>,
-    kind: RequestKind,
-    message: &Incoming<'_>,
-) {
+pub fn take(router: &Router, handler: &Arc<dyn Handler>, message: &Incoming<'_>) {
     let bus = &router.cluster.env.bus;
     let place = match is_awaited(&**bus, message) {
         true => None,
         false => router.awaiting_interest.clone().try_acquire_owned().ok(),
     };
     let Some(place) = place else {
-        return leadership.inbox.request_or_refuse(&**bus, kind, message);
+        return handler.deliver(message);
     };
     let request = Forwarded::copy(message);
-    let (bus, leadership, account) = (bus.clone(), leadership.clone(), message.account.to_owned());
+    let (bus, handler, account) = (bus.clone(), handler.clone(), message.account.to_owned());
     tokio::spawn(async move {
         let request = request.as_incoming(&account);
         if let Some(reply) = reply(&request) {
             until_awaited(&*bus, &account, reply).await;
         }
-        leadership.inbox.request_or_refuse(&*bus, kind, &request);
+        handler.deliver(&request);
         drop(place);
     });
 }
@@ -74,7 +67,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
-    use crate::bus::{Handler, Outgoing, SubscriptionId};
+    use crate::bus::{Outgoing, SubscriptionId};
 
     /// Hears of a subscriber only after so many looks.
     struct Late {

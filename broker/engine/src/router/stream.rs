@@ -5,19 +5,19 @@ use std::sync::Arc;
 use consensus::NodeId;
 use jetstream::consumer::End;
 
-use super::gets::{Relay, TO_LEADER};
+use super::gets::FollowerGets;
 use super::pulls::{PULL_GROUP, PullBuffer, pull_subject};
 use super::{Listening, Router, publishes, reply, waiting_pulls};
 use crate::bus::{Handler, Incoming};
 use crate::leader::LocalStream;
 use crate::leader::inbox::RequestKind;
-use crate::leader::{Leader, Leadership};
+use crate::leader::{GetHandler, Leader, Leadership, Requests, TO_LEADER};
 
 pub struct StreamRoutes {
     router: Arc<Router>,
     local: Arc<LocalStream>,
     /// Kept while this replica leads: its interest is known to the others already when it follows again.
-    relay: Option<Relay>,
+    gets: Option<FollowerGets>,
     pulls: Option<PullBuffer>,
     to_leader: Option<Listening>,
     /// The server that may have the oldest deferred publishes although it did not answer.
@@ -29,7 +29,7 @@ impl StreamRoutes {
         StreamRoutes {
             router,
             local,
-            relay: None,
+            gets: None,
             pulls: None,
             to_leader: None,
             in_doubt: None,
@@ -40,26 +40,23 @@ impl StreamRoutes {
     pub async fn lead(&mut self, leadership: &Arc<Leadership>) {
         let (bus, (account, stream)) =
             (self.local.replica.env.bus.clone(), self.local.replica.key());
-        let handler = |kind| {
+        let handler = |handler: Arc<dyn Handler>| {
             Arc::new(ToLeader {
-                kind,
                 router: self.router.clone(),
-                leadership: leadership.clone(),
+                handler,
             })
         };
         let mut ids = vec![bus.subscribe_in_group(
             &account,
             &pull_subject(&stream),
             PULL_GROUP,
-            handler(RequestKind::Pull),
+            handler(Requests::new(&bus, leadership, RequestKind::Pull)),
         )];
         if self.local.replica.env.is_clustered() {
             let subjects = ["", ".>"].map(|rest| format!("{TO_LEADER}DIRECT.GET.{stream}{rest}"));
-            ids.extend(
-                subjects.map(|subject| {
-                    bus.subscribe(&account, &subject, handler(RequestKind::DirectGet))
-                }),
-            );
+            ids.extend(subjects.map(|subject| {
+                bus.subscribe(&account, &subject, handler(GetHandler::new(&self.local)))
+            }));
             self.router.cluster.tasks.spawn(waiting_pulls::invite(
                 self.local.clone(),
                 leadership.clone(),
@@ -88,7 +85,8 @@ impl StreamRoutes {
 
     /// Directs everything to the leader on another server, once there is one. Never ends.
     pub async fn follow(&mut self) {
-        self.relay.get_or_insert_with(|| Relay::start(&self.local));
+        self.gets
+            .get_or_insert_with(|| FollowerGets::start(&self.local));
         self.buffer_pulls();
         loop {
             publishes::forward(&self.local, &mut self.in_doubt).await;
@@ -111,21 +109,16 @@ impl StreamRoutes {
 
 /// Takes requests that may have come by way of another server.
 struct ToLeader {
-    kind: RequestKind,
     router: Arc<Router>,
-    leadership: Arc<Leadership>,
+    handler: Arc<dyn Handler>,
 }
 
 impl Handler for ToLeader {
     fn deliver(&self, message: &Incoming<'_>) {
         match message.connection {
-            0 => reply::take(&self.router, &self.leadership, self.kind, message),
+            0 => reply::take(&self.router, &self.handler, message),
             // What clients of this server listen to is known.
-            _ => self.leadership.inbox.request_or_refuse(
-                &*self.router.cluster.env.bus,
-                self.kind,
-                message,
-            ),
+            _ => self.handler.deliver(message),
         }
     }
 }

@@ -137,6 +137,11 @@ impl DirectGet {
         }
     }
 
+    /// Whether the last reply has been returned.
+    pub fn is_done(&self) -> bool {
+        self.done
+    }
+
     fn first(
         &mut self,
         store: &dyn MessageStore,

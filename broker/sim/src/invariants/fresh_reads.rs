@@ -1,4 +1,4 @@
-//! A leader knows of everything that was acknowledged, or does not answer.
+//! A replica knows of everything that was acknowledged, or does not answer.
 
 use super::Evidence;
 

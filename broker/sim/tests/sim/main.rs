@@ -9,6 +9,7 @@ mod dead_letters;
 mod disk_work;
 mod exclusion;
 mod founders;
+mod gets;
 mod handover;
 mod interruptions;
 mod jepsen;

@@ -64,6 +64,7 @@ impl Engine {
             };
             let (account, stream) = local.replica.key();
             let (messages, requests) = leadership.inbox.waiting();
+            let requests = requests + local.gets.waiting();
             for (what, pending) in [("messages", messages), ("requests", requests)] {
                 let name = format!("[ACC:{account}] stream '{stream}' {what}");
                 queues.push(Queue { name, pending });

@@ -22,7 +22,6 @@ impl Consumers {
             RequestKind::Ack => self.ack(replica, request, out),
             RequestKind::FlowControl => self.flow_control(replica, &request),
             RequestKind::Throttled => crate::leader::rate_limit::answer(replica, request, out),
-            RequestKind::DirectGet => crate::leader::direct_get(replica, &request, out),
         }
     }
 

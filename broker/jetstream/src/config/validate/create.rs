@@ -77,6 +77,14 @@ fn check_texts(config: &StreamConfig) -> Result<(), ApiError> {
             ));
         }
     }
+    let key = crate::read::STALE_READS_KEY;
+    if config
+        .metadata
+        .get(key)
+        .is_some_and(|value| value.parse::<bool>().is_err())
+    {
+        return refuse(format_args!("metadata {key} must be true or false"));
+    }
     Ok(())
 }
 

@@ -1,0 +1,176 @@
+//! Reads the replies to one direct get, piece by piece.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use jetstream::StreamMachine;
+use jetstream::api::stream::MsgGetRequest;
+use jetstream::consumer::status;
+use jetstream::read::{self, DirectGet, DirectReply};
+use messages::{Error, without_waiting};
+
+use crate::bus::{Incoming, Outgoing};
+use crate::leader::LocalStream;
+use crate::leader::pacing::Pacer;
+use crate::replica::Replica;
+use crate::replica::repair::repair_if_damaged;
+
+/// Most bytes sent for one request.
+const ANSWER_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// Bytes read under one lock. The client can begin with them while the next ones are read.
+const PIECE_BYTES: usize = 64 * 1024;
+
+const CONGESTION_PAUSE: Duration = Duration::from_millis(2);
+
+/// What follows a piece of an answer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rest {
+    Nothing,
+    Readable,
+    /// It begins with this archived message.
+    Archived(u64),
+    /// The store has failed to read it.
+    Unreadable,
+    /// The replica has failed, or is installing a snapshot.
+    Offline,
+}
+
+pub(super) struct Answer {
+    reply: Bytes,
+    request: MsgGetRequest,
+    /// Present once the request is validated.
+    get: Option<DirectGet>,
+    /// Replies that are read and not sent.
+    pub(super) piece: Vec<Outgoing>,
+}
+
+impl Answer {
+    /// The error is the status for the client.
+    pub(super) fn parse(message: &Incoming<'_>) -> Result<Answer, &'static str> {
+        const MALFORMED: &str = "408 Malformed Request";
+        // It follows `$JS.API.DIRECT.GET.<stream>`.
+        let key = message.subject.splitn(6, |byte| *byte == b'.').nth(5);
+        let key = std::str::from_utf8(key.unwrap_or_default()).map_err(|_| MALFORMED)?;
+        if jetstream::api::demands_higher_level(message.headers) {
+            return Err(status::REQUIRED_API_LEVEL);
+        }
+        if message.payload.is_empty() && key.is_empty() {
+            return Err("408 Empty Request");
+        }
+        Ok(Answer {
+            request: read::parse_request(message.payload, key).map_err(|_| MALFORMED)?,
+            reply: Bytes::copy_from_slice(message.reply.unwrap_or_default()),
+            get: None,
+            piece: Vec::new(),
+        })
+    }
+
+    fn is_batch(&self) -> bool {
+        self.request.batch > 0 || !self.request.multi_last.is_empty()
+    }
+
+    /// Whether validating the request may visit many subjects.
+    fn is_search(&self) -> bool {
+        let mut subjects = self
+            .request
+            .multi_last
+            .iter()
+            .chain([&self.request.next_by_subj]);
+        self.is_batch() && subjects.any(|subject| subject.contains(['*', '>']))
+    }
+
+    /// The reply to a get of one message, unless it has to wait for the stream's lock or the disk.
+    pub(super) fn try_single(mut self, replica: &Replica) -> Option<Outgoing> {
+        if self.is_batch() {
+            return None;
+        }
+        without_waiting(|| replica.try_serve(|machine| self.read(machine)))?.ok()?;
+        self.piece.pop()
+    }
+
+    pub(super) async fn read_piece(&mut self, local: &LocalStream) -> Rest {
+        let replica = &*local.replica;
+        let mut attempt = || {
+            let is_long = self.get.is_none() && self.is_search() && replica.is_large();
+            let read =
+                crate::blocking::run(is_long, || replica.serve(|machine| self.read(machine)));
+            read.unwrap_or(Ok(Rest::Offline))
+        };
+        let mut read = without_waiting(&mut attempt);
+        if matches!(read, Err(Error::Cold(_))) {
+            drop(read);
+            let _slot = local.gets.cold.acquire().await;
+            read = replica.retry_cold(attempt).await;
+        }
+        match read {
+            Ok(rest) => rest,
+            Err(Error::Archived { seq }) => Rest::Archived(seq),
+            Err(error) => {
+                repair_if_damaged(replica, &error);
+                Rest::Unreadable
+            }
+        }
+    }
+
+    /// The next call continues where this one ends, also after an error.
+    fn read(&mut self, machine: &StreamMachine) -> Result<Rest, Error> {
+        let (store, stream) = (machine.store(), &machine.config().name);
+        let outgoing = |message: DirectReply| Outgoing {
+            headers: message.headers,
+            ..Outgoing::new(self.reply.clone(), message.payload)
+        };
+        let get = match &mut self.get {
+            Some(get) => get,
+            None => match DirectGet::start(
+                store,
+                machine.timeline(),
+                stream,
+                &self.request,
+                ANSWER_BYTES_MAX,
+            )? {
+                Ok(get) => self.get.insert(get),
+                Err(refusal) => {
+                    self.piece.push(outgoing(refusal));
+                    return Ok(Rest::Nothing);
+                }
+            },
+        };
+        let mut size_bytes = 0;
+        while size_bytes < PIECE_BYTES || get.is_done() {
+            let message = match get.next(store) {
+                Ok(Some(message)) => outgoing(message),
+                Ok(None) => return Ok(Rest::Nothing),
+                Err(Error::Cold(_)) if !self.piece.is_empty() => break,
+                Err(error) => return Err(error),
+            };
+            size_bytes += message.subject.len() + message.size();
+            self.piece.push(message);
+        }
+        Ok(Rest::Readable)
+    }
+
+    /// Sends the piece and all that follows, at the pace of the receiver.
+    pub(super) async fn finish(mut self, local: &LocalStream, mut rest: Rest) {
+        let (replica, pacer) = (&local.replica, Pacer::default());
+        let (account, stream) = replica.key();
+        let reply = String::from_utf8_lossy(&self.reply).into_owned();
+        loop {
+            while pacer.must_wait(&replica.env, &account, &reply) && !replica.has_ended() {
+                tokio::time::sleep(CONGESTION_PAUSE).await;
+            }
+            replica.env.bus.publish(&account, &self.piece);
+            pacer.sent(self.piece.drain(..).map(|message| message.size()).sum());
+            match rest {
+                Rest::Nothing | Rest::Unreadable | Rest::Offline => return,
+                Rest::Readable => tokio::task::yield_now().await,
+                Rest::Archived(seq) => {
+                    if let Err(error) = replica.bring_back(seq).await {
+                        tracing::warn!(account, stream, seq, %error, "direct get failed: cannot fetch message from the archive");
+                        return;
+                    }
+                }
+            }
+            rest = self.read_piece(local).await;
+        }
+    }
+}

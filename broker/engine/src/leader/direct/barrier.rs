@@ -1,0 +1,140 @@
+//! Holds gets back until this replica has everything that was visible anywhere when they arrived.
+//!
+//! One round at a time obtains a read index and waits until it is applied. A round serves all gets that arrived before
+//! it began.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::remote_leader;
+use crate::leader::{LocalStream, read_index};
+use crate::level::Level;
+use crate::peer::rpc;
+use crate::replica::Replica;
+
+/// How long a round waits for the read index.
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
+/// A follower that takes longer to apply it forwards its gets.
+const CATCH_UP_MAX: Duration = Duration::from_millis(10);
+
+#[derive(Default)]
+pub(super) struct Barrier {
+    rounds: Mutex<Rounds>,
+    finished: Notify,
+}
+
+/// The number of the latest round in each state.
+#[derive(Default)]
+struct Rounds {
+    wanted: u64,
+    started: u64,
+    finished: u64,
+    /// Ended with [`Verdict::Read`].
+    passed: u64,
+    /// Of the round that finished last.
+    verdict: Verdict,
+}
+
+/// The first round that can serve a get.
+#[derive(Clone, Copy)]
+pub(super) struct Ticket(u64);
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Read,
+    Forward,
+    #[default]
+    NoLeader,
+}
+
+impl Barrier {
+    pub(super) fn ticket(&self) -> Ticket {
+        Ticket(self.rounds.lock().started + 1)
+    }
+}
+
+/// Whether a get needs no round: the leader holds its lease and no follower can be ahead, or stale reads are allowed.
+pub(super) fn is_open(replica: &Replica, is_leader: bool) -> bool {
+    let is_current = |group: &consensus::Group| {
+        !group.is_replicated()
+            || group.lease().holds() && group.announced_commit() <= group.applied_index()
+    };
+    is_leader && replica.group().is_none_or(is_current)
+        || replica.assignment.read().config.allows_stale_reads()
+}
+
+pub(super) async fn wait(local: &Arc<LocalStream>, Ticket(round): Ticket) -> Verdict {
+    if is_open(&local.replica, local.leadership().is_some()) {
+        return Verdict::Read;
+    }
+    let barrier = &local.gets.barrier;
+    loop {
+        let finished = barrier.finished.notified();
+        {
+            let mut rounds = barrier.rounds.lock();
+            if rounds.passed >= round {
+                return Verdict::Read;
+            }
+            if rounds.finished >= round {
+                return rounds.verdict;
+            }
+            if rounds.wanted == rounds.finished {
+                tokio::spawn(run_rounds(local.clone()));
+            }
+            rounds.wanted = rounds.wanted.max(round);
+        }
+        finished.await;
+    }
+}
+
+async fn run_rounds(local: Arc<LocalStream>) {
+    let barrier = &local.gets.barrier;
+    loop {
+        barrier.rounds.lock().started += 1;
+        let mut roles = local.replica.role_changes();
+        let verdict = tokio::select! {
+            biased;
+            verdict = round(&local) => verdict.unwrap_or(Verdict::NoLeader),
+            _ = roles.changed() => Verdict::NoLeader,
+            () = local.replica.ended() => Verdict::NoLeader,
+        };
+        let mut rounds = barrier.rounds.lock();
+        (rounds.finished, rounds.verdict) = (rounds.started, verdict);
+        if verdict == Verdict::Read {
+            rounds.passed = rounds.finished;
+        }
+        barrier.finished.notify_waiters();
+        if rounds.wanted == rounds.finished {
+            return;
+        }
+    }
+}
+
+async fn round(local: &LocalStream) -> Option<Verdict> {
+    let (env, group) = (&local.replica.env, local.replica.group()?);
+    if local.replica.is_leader() {
+        let index = timeout(READ_INDEX_TIMEOUT, read_index::at_leader(local))
+            .await
+            .ok()??;
+        return group.until_applied(index).await.then_some(Verdict::Read);
+    }
+    let leader = remote_leader(&local.replica)?;
+    // For a single get right after a write, forwarding is quicker than waiting for the commit notice.
+    if env.level.get() < Level::V3 || local.gets.waiting() == 1 && group.commit_lag() > 0 {
+        return Some(Verdict::Forward);
+    }
+    let request = rpc::StreamReadIndex {
+        group: group.id().0,
+    };
+    let index = rpc::call(&*env.peers, leader, &request, READ_INDEX_TIMEOUT).await??;
+    Some(
+        match timeout(CATCH_UP_MAX, group.until_applied(index)).await {
+            Ok(true) => Verdict::Read,
+            Ok(false) | Err(_) => Verdict::Forward,
+        },
+    )
+}

@@ -1,0 +1,214 @@
+//! Gets that have to wait. Those of one connection share a task, wait concurrently, and are answered in order.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use budget::Holding;
+use futures::stream::FuturesOrdered;
+use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use tokio::time::Instant;
+
+use super::answer::{Answer, Rest};
+use super::barrier::{self, Ticket, Verdict};
+use super::{forward, refusal};
+use crate::bus::{Incoming, Outgoing};
+use crate::leader::LocalStream;
+use crate::leader::inbox::{Overflow, Settlement};
+use crate::peer::Forwarded;
+
+/// Limits of a stream's waiting gets.
+const WAITING_MAX: usize = 200_000;
+const WAITING_BYTES_MAX: u64 = 64 << 20;
+/// This much is accepted even while publishes hold all of the budget.
+const FREE_BYTES: u64 = 256 << 10;
+/// Gets of one lane that are in progress at once.
+const CONCURRENT_MAX: usize = 64;
+/// How long a get waits for a leader, and the pause between attempts.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
+const RETRY: Duration = Duration::from_millis(20);
+/// Gets from other servers share this connection number.
+const REMOTE: u64 = 0;
+
+const UNAVAILABLE: &str = "503 No Leader";
+
+pub(super) struct Lanes {
+    /// By connection. [`Lanes::usage`] bounds the channels.
+    open: Mutex<BTreeMap<u64, UnboundedSender<Get>>>,
+    usage: Arc<Usage>,
+}
+
+struct Usage {
+    gets: AtomicUsize,
+    memory: Holding,
+}
+
+/// Counts a get until its reply is sent.
+struct Charge {
+    usage: Arc<Usage>,
+    bytes: u64,
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.usage.memory.release(self.bytes);
+        self.usage.gets.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+struct Get {
+    request: Forwarded,
+    ticket: Ticket,
+    unsettled: Option<Settlement>,
+    arrived: Instant,
+    charge: Charge,
+}
+
+impl Lanes {
+    pub(super) fn new(memory: Holding) -> Lanes {
+        let gets = AtomicUsize::new(0);
+        Lanes {
+            open: Mutex::default(),
+            usage: Arc::new(Usage { gets, memory }),
+        }
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.usage.gets.load(Ordering::Acquire)
+    }
+
+    /// Whether a client of this server has gets that a new one must not overtake.
+    pub(super) fn is_open(&self, connection: u64) -> bool {
+        connection != REMOTE && self.waiting() > 0 && self.open.lock().contains_key(&connection)
+    }
+
+    fn charge(&self, message: &Incoming<'_>) -> Result<Charge, Overflow> {
+        let parts = [
+            message.subject,
+            message.reply.unwrap_or_default(),
+            message.headers,
+            message.payload,
+        ];
+        let bytes = (size_of::<Get>() + parts.map(<[u8]>::len).iter().sum::<usize>()) as u64;
+        let (memory, held) = (&self.usage.memory, self.usage.memory.amount());
+        if held < FREE_BYTES {
+            memory.add(bytes);
+        } else if self.waiting() >= WAITING_MAX
+            || held + bytes > WAITING_BYTES_MAX
+            || !memory.try_add(bytes)
+        {
+            return Err(Overflow);
+        }
+        self.usage.gets.fetch_add(1, Ordering::AcqRel);
+        let usage = self.usage.clone();
+        Ok(Charge { usage, bytes })
+    }
+}
+
+pub(super) fn enqueue(
+    local: &Arc<LocalStream>,
+    message: &Incoming<'_>,
+    unsettled: Option<Settlement>,
+) -> Result<(), Overflow> {
+    let get = Get {
+        charge: local.gets.lanes.charge(message)?,
+        request: Forwarded::copy(message),
+        ticket: local.gets.barrier.ticket(),
+        unsettled,
+        arrived: Instant::now(),
+    };
+    let mut open = local.gets.lanes.open.lock();
+    let lane = open.entry(message.connection).or_insert_with(|| {
+        let (lane, gets) = mpsc::unbounded_channel();
+        tokio::spawn(run(local.clone(), message.connection, gets));
+        lane
+    });
+    lane.send(get).map_err(|_| {
+        // Its task has panicked. The next get starts another.
+        open.remove(&message.connection);
+        Overflow
+    })
+}
+
+/// Ends when the lane is empty.
+async fn run(local: Arc<LocalStream>, connection: u64, mut gets: UnboundedReceiver<Get>) {
+    let (account, mut running) = (local.replica.account(), FuturesOrdered::new());
+    loop {
+        let (mut replies, charge) = tokio::select! {
+            biased;
+            Some(get) = gets.recv(), if running.len() < CONCURRENT_MAX => {
+                running.push_back(serve(&local, &account, get));
+                continue;
+            }
+            Some(served) = running.next() => served,
+        };
+        let mut charges = vec![charge];
+        while let Some(Some((more, charge))) = running.next().now_or_never() {
+            replies.extend(more);
+            charges.push(charge);
+        }
+        local.replica.env.bus.publish(&account, &replies);
+        drop(charges);
+        let mut open = local.gets.lanes.open.lock();
+        if running.is_empty() && gets.is_empty() {
+            open.remove(&connection);
+            return;
+        }
+    }
+}
+
+async fn serve(local: &Arc<LocalStream>, account: &str, mut get: Get) -> (Vec<Outgoing>, Charge) {
+    let message = get.request.as_incoming(account);
+    let replies = replies(local, &get, &message).await;
+    let replies =
+        replies.unwrap_or_else(|status| vec![refusal(message.reply.unwrap_or_default(), status)]);
+    // They may wait behind an earlier get.
+    let bytes = replies.iter().map(Outgoing::size).sum::<usize>() as u64;
+    get.charge.usage.memory.add(bytes);
+    get.charge.bytes += bytes;
+    (replies, get.charge)
+}
+
+/// None if the leader or another task sends them. The error is the status for the client.
+async fn replies(
+    local: &Arc<LocalStream>,
+    get: &Get,
+    message: &Incoming<'_>,
+) -> Result<Vec<Outgoing>, &'static str> {
+    let (replica, mut answer, mut ticket) = (&local.replica, Answer::parse(message)?, get.ticket);
+    if let Some(unsettled) = &get.unsettled {
+        unsettled.wait().await;
+    }
+    loop {
+        match barrier::wait(local, ticket).await {
+            Verdict::Read => break,
+            Verdict::Forward if forward(replica, message) => return Ok(Vec::new()),
+            _ if get.arrived.elapsed() >= LEADER_WAIT_MAX || replica.has_ended() => {
+                return Err(UNAVAILABLE);
+            }
+            _ => tokio::time::sleep(RETRY).await,
+        }
+        ticket = local.gets.barrier.ticket();
+    }
+    match answer.read_piece(local).await {
+        Rest::Unreadable | Rest::Offline if forward(replica, message) => {}
+        Rest::Offline => return Err(UNAVAILABLE),
+        Rest::Nothing | Rest::Unreadable => return Ok(answer.piece),
+        rest @ (Rest::Readable | Rest::Archived(_)) => {
+            match local.gets.long.clone().try_acquire_owned() {
+                Ok(slot) => {
+                    let local = local.clone();
+                    tokio::spawn(async move {
+                        answer.finish(&local, rest).await;
+                        drop(slot);
+                    });
+                }
+                Err(_) => Box::pin(answer.finish(local, rest)).await,
+            }
+        }
+    }
+    Ok(Vec::new())
+}

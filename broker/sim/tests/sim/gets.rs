@@ -1,0 +1,153 @@
+//! Which replica answers a direct get, and how fresh the answer is.
+
+use std::time::Duration;
+
+use consensus::NodeId;
+use engine::bus::Outgoing;
+use engine::level::Level;
+use serde_json::{Value, json};
+use sim::client::Client;
+use sim::cluster::Cluster;
+use sim::run::Plan;
+use sim::scenario::{
+    PATIENCE, ask, client, perform, play, play_plan, store, until, until_ready, until_serving,
+};
+use tokio::time::{Instant, sleep};
+
+const NO_LEADER: &str = "NATS/1.0 503 No Leader\r\n\r\n";
+const VALUE_BYTES: usize = 40_000;
+
+/// Creates a stream of three replicas with one value. Returns its leader and a follower.
+async fn prepare(
+    cluster: &Cluster,
+    client: &mut Client,
+    metadata: Value,
+    value: &str,
+) -> (NodeId, NodeId) {
+    let config = json!({
+        "name": "S", "subjects": ["s"], "num_replicas": 3, "allow_direct": true, "metadata": metadata,
+    });
+    perform(client, "STREAM.CREATE.S", &config).await;
+    store(client, Outgoing::new("s", value.to_owned())).await;
+    // Simulated time, in which the followers subscribe.
+    sleep(Duration::from_secs(1)).await;
+    let leader = cluster.leader_of("S").expect("it has stored a message");
+    let follower = cluster.nodes().into_iter().find(|node| *node != leader);
+    (leader, follower.expect("there are three"))
+}
+
+/// Sends a request `count` times at once. Returns each payload, or the status in its place.
+async fn request(
+    client: &mut Client,
+    broker: NodeId,
+    mut message: Outgoing,
+    count: usize,
+) -> Vec<String> {
+    let (mut inbox, mut replies) = (client.inbox(broker), Vec::new());
+    message.reply = Some(inbox.subject.clone().into());
+    (0..count).for_each(|_| client.publish(broker, &message));
+    while replies.len() < count {
+        let reply = inbox
+            .next(Instant::now() + PATIENCE)
+            .await
+            .expect("a reply");
+        let text = if reply.payload.is_empty() {
+            reply.headers
+        } else {
+            reply.payload
+        };
+        replies.push(String::from_utf8_lossy(&text).into_owned());
+    }
+    replies
+}
+
+async fn get(client: &mut Client, broker: NodeId, count: usize) -> Vec<String> {
+    request(
+        client,
+        broker,
+        Outgoing::new("$JS.API.DIRECT.GET.S.s", ""),
+        count,
+    )
+    .await
+}
+
+async fn put(client: &mut Client, broker: NodeId, value: &str) {
+    let acks = request(client, broker, Outgoing::new("s", value.to_owned()), 1).await;
+    assert!(
+        acks[0].contains("seq") && !acks[0].contains("error"),
+        "{acks:?}"
+    );
+}
+
+#[test]
+fn a_follower_answers_from_its_own_store_from_level_3() {
+    for level in [Level::V2, Level::V3] {
+        play_plan(&Plan::new(1), async |cluster| {
+            for node in cluster.nodes() {
+                cluster.broker(node).expect("it exists").max_feature_level = level;
+                cluster.start(node);
+            }
+            until_ready(cluster).await;
+            let (mut client, value) = (client(cluster, "one"), "x".repeat(VALUE_BYTES));
+            let (_, follower) = prepare(cluster, &mut client, json!({}), &value).await;
+            let before = cluster.world.network.sent_bytes();
+            assert!(
+                get(&mut client, follower, 10)
+                    .await
+                    .iter()
+                    .all(|it| *it == value)
+            );
+            let values_sent = (cluster.world.network.sent_bytes() - before) / VALUE_BYTES as u64;
+            assert_eq!(values_sent, if level == Level::V3 { 0 } else { 10 });
+        });
+    }
+}
+
+#[test]
+fn a_lagging_follower_returns_the_latest_acknowledged_value() {
+    play(async |cluster| {
+        let mut client = client(cluster, "one");
+        let (leader, follower) = prepare(cluster, &mut client, json!({}), "first").await;
+        cluster
+            .world
+            .network
+            .slow_down(leader, follower, Duration::from_millis(40));
+        for number in 0..60 {
+            let (value, count) = (number.to_string(), 1 + number % 3);
+            put(&mut client, leader, &value).await;
+            assert_eq!(get(&mut client, follower, count).await, vec![value; count]);
+        }
+    });
+}
+
+#[test]
+fn a_replica_that_is_cut_off_refuses_unless_stale_reads_are_allowed() {
+    for (stale_reads, expected) in [("false", NO_LEADER), ("true", "old")] {
+        for was_leader in [false, true] {
+            play(async |cluster| {
+                let mut client = client(cluster, "one");
+                let metadata = json!({ "weir.dev/stale-reads": stale_reads });
+                let (leader, follower) = prepare(cluster, &mut client, metadata, "old").await;
+                let cut_off = if was_leader { leader } else { follower };
+                cluster.world.network.isolate(cut_off, &cluster.nodes());
+                let other_leader = || cluster.leader_of("S").filter(|node| *node != cut_off);
+                let leader = until("the majority has a leader", other_leader).await;
+                until_serving(cluster, "S").await;
+                put(&mut client, leader, "new").await;
+                assert_eq!(get(&mut client, cut_off, 2).await, [expected; 2]);
+            });
+        }
+    }
+}
+
+#[test]
+fn a_mistyped_stale_reads_setting_is_refused() {
+    play(async |cluster| {
+        let config = json!({ "name": "S", "metadata": { "weir.dev/stale-reads": "yes" } });
+        let reply = ask(&mut client(cluster, "one"), "STREAM.CREATE.S", &config).await;
+        assert!(
+            reply.to_string().contains("must be true or false"),
+            "{reply}"
+        );
+    });
+}
