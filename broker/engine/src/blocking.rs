@@ -1,5 +1,7 @@
 //! Keeps one stream's long work, and waits for its locks, from holding up the runtime's other tasks.
 
+pub mod parallel;
+
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};

@@ -2,7 +2,8 @@
 //!
 //! One task per led stream does all of it in rounds, so that its parts need no coordination:
 //! changes the log made, then publishes, then requests of consumers, then deliveries that are due.
-//! A round is bounded and yields to other streams.
+//! A round is bounded and yields to other streams. It never waits for a segment read, and shares many deliveries with
+//! other workers. Direct gets bypass the task.
 
 mod atomic;
 mod consumer_lock;
@@ -19,6 +20,8 @@ pub(crate) mod read_index;
 mod remote_pulls;
 mod stream;
 mod subscriptions;
+#[cfg(test)]
+mod tests;
 mod updates;
 
 use std::collections::BTreeSet;

@@ -55,7 +55,11 @@ pub fn archiving_server() -> (Engine, Start) {
     server(Arc::new(Nobody), SimFs::new(1), Some(Arc::new(archive)))
 }
 
-fn server(bus: Arc<dyn Bus>, disk: SimFs, archive: Option<Arc<Archive>>) -> (Engine, Start) {
+pub(crate) fn server(
+    bus: Arc<dyn Bus>,
+    disk: SimFs,
+    archive: Option<Arc<Archive>>,
+) -> (Engine, Start) {
     let fs = Arc::new(disk);
     let options = wal::Options::new(wal::monotonic_clock());
     let wal = Wal::open(fs.clone(), Path::new("/store/wal"), options).expect("the log opens");

@@ -70,6 +70,15 @@ impl<K: Ord + Clone, V> Registry<K, V> {
         id
     }
 
+    /// Moves a value out. Its name and id stay reserved until [`Registry::restore`].
+    pub fn lend(&mut self, id: u32) -> Option<Box<(K, V)>> {
+        self.slots.get_mut(id as usize)?.take()
+    }
+
+    pub fn restore(&mut self, id: u32, entry: Box<(K, V)>) {
+        self.slots[id as usize] = Some(entry);
+    }
+
     pub fn remove(&mut self, id: u32) -> Option<(K, V)> {
         let (name, value) = *self.slots.get_mut(id as usize)?.take()?;
         self.ids.remove(&name);

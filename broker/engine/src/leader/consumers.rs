@@ -3,8 +3,10 @@
 mod actions;
 mod dead_letters;
 mod inactivity;
+mod loads;
 mod pauses;
 mod requests;
+mod round;
 mod source;
 mod upkeep;
 
@@ -16,7 +18,6 @@ use std::sync::Arc;
 use jetstream::ApiError;
 use jetstream::command::ConsumerProgress;
 use jetstream::config::Retention;
-use jetstream::consumer::delivery::Step;
 use jetstream::consumer::feed::{Feed, Subscription};
 use jetstream::consumer::{
     AckPolicy, Action, ConsumerConfig, Delivery, End, State, validate_reset,
@@ -32,11 +33,6 @@ use crate::replica::Replica;
 use crate::replica::events::{ChangeEvent, Mailbox};
 use budget::Holding;
 
-/// Pause before a message that could not be read is tried again, in nanoseconds.
-const READ_RETRY_NS: i64 = 100_000_000;
-/// Deliveries that run in one round, and the bytes after which no other begins.
-const MAX_RUNS_PER_ROUND: usize = 256;
-const MAX_ROUND_BYTES: usize = 256 * 1024;
 /// Distant deadlines of push consumers are rounded up to this, so that their heartbeats share wake-ups.
 const TIMER_SLACK_NS: i64 = 20_000_000;
 const DISTANT_NS: i64 = 1_000_000_000;
@@ -51,6 +47,7 @@ pub struct Consumers {
     feed: Feed,
     mailbox: Arc<Mailbox>,
     ready: Queue,
+    loads: loads::Loads,
     /// Consumers that may have progress to be collected.
     touched: Queue,
     /// Ordered consumers among them, which are collected together at `deferred_until_ns`.
@@ -88,13 +85,24 @@ struct Queue {
 
 impl Queue {
     fn push(&mut self, id: u32) {
+        if self.mark(id) {
+            self.order.push_back(id);
+        }
+    }
+
+    fn push_front(&mut self, id: u32) {
+        if self.mark(id) {
+            self.order.push_front(id);
+        }
+    }
+
+    /// False if it is queued already.
+    fn mark(&mut self, id: u32) -> bool {
         let at = id as usize;
         if self.is_queued.len() <= at {
             self.is_queued.resize(at + 1, false);
         }
-        if !std::mem::replace(&mut self.is_queued[at], true) {
-            self.order.push_back(id);
-        }
+        !std::mem::replace(&mut self.is_queued[at], true)
     }
 
     fn pop(&mut self) -> Option<u32> {
@@ -119,6 +127,9 @@ struct Consumer {
     filters: Filters,
     subscription: Subscription,
     pacer: Pacer,
+    load: Option<loads::Load>,
+    /// The work of its last run, in small messages.
+    last_cost: usize,
     /// What the delivery holds of the server's budget for state.
     memory: Holding,
     deadline_ns: Option<i64>,
@@ -375,82 +386,6 @@ impl Consumers {
     /// Sends a message once all that happened so far is committed.
     pub fn confirm(&mut self, message: Outgoing) {
         self.confirmations.push(message);
-    }
-
-    /// Runs the deliveries that have something to do.
-    pub fn run(&mut self, replica: &Replica, out: &mut Vec<Outgoing>) -> Rest {
-        let now_ns = replica.now_ns();
-        self.check_time(replica, now_ns);
-        if self.ready.order.is_empty() {
-            return Rest::Nothing;
-        }
-        let (lease, mut bytes) = (replica.lease(), 0);
-        for _ in 0..MAX_RUNS_PER_ROUND {
-            if !lease.holds() {
-                return Rest::Unconfirmed;
-            }
-            let Some(id) = self.ready.pop() else {
-                return Rest::Nothing;
-            };
-            if self
-                .all
-                .get(id)
-                .is_some_and(|(name, _)| !self.held.contains(name))
-            {
-                bytes += self.run_one(replica, id, now_ns, out);
-            }
-            if bytes >= MAX_ROUND_BYTES {
-                break;
-            }
-        }
-        Rest::More
-    }
-
-    /// Returns the bytes that it added to `out`.
-    fn run_one(
-        &mut self,
-        replica: &Replica,
-        id: u32,
-        now_ns: i64,
-        out: &mut Vec<Outgoing>,
-    ) -> usize {
-        let (mut actions, mut retry_ns, first) = (Vec::new(), None, out.len());
-        match self.with_source(replica, id, |delivery, source| {
-            delivery.run(now_ns, source, &mut actions)
-        }) {
-            Some(Ok(Step::More)) => self.ready.push(id),
-            Some(Err(error)) => {
-                match error {
-                    messages::Error::Damaged { seq } => {
-                        crate::replica::repair::request(replica, seq)
-                    }
-                    messages::Error::Archived { seq } => {
-                        crate::replica::archive::request(replica, seq)
-                    }
-                    _ => {}
-                }
-                retry_ns = Some(now_ns + READ_RETRY_NS);
-            }
-            Some(Ok(Step::Idle)) | None => {}
-        }
-        self.perform(replica, id, actions, out);
-        self.tell_end_of_pause(replica, id, now_ns, out);
-        let Some((_, consumer)) = self.all.get_mut(id) else {
-            return 0;
-        };
-        let bytes = out[first..].iter().map(Outgoing::size).sum();
-        consumer.pacer.sent(bytes);
-        let due_ns = retry_ns.or_else(|| consumer.next_deadline(now_ns));
-        if due_ns != consumer.deadline_ns {
-            if let Some(old_ns) = std::mem::replace(&mut consumer.deadline_ns, due_ns) {
-                self.deadlines.remove(&(old_ns, id));
-            }
-            self.deadlines.extend(due_ns.map(|due_ns| (due_ns, id)));
-        }
-        if let Some(due_ns) = consumer.earlier_inactivity_check(now_ns) {
-            self.schedule_inactivity_check(id, due_ns);
-        }
-        bytes
     }
 
     /// Moves progress out, for the log.

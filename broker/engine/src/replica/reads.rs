@@ -29,6 +29,11 @@ impl Replica {
         self.state.try_read()?.servable().map(read)
     }
 
+    /// Reads on behalf of a task that is inside [`Replica::read`], and so does not queue behind a waiting writer.
+    pub(crate) fn read_while_locked<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> T {
+        read(&self.state.read_recursive().machine)
+    }
+
     /// As [`Replica::read`], for calls that read messages. `read` is repeated after each wait for the disk.
     pub(crate) async fn read_messages<T>(
         &self,

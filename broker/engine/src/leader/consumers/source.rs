@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use jetstream::StreamMachine;
+use jetstream::consumer::feed::Feed;
 use jetstream::consumer::source::{Gaps, Reach, StoreSource};
 use jetstream::consumer::{Action, Delivery, Setup};
 use messages::Filters;
@@ -47,57 +48,16 @@ impl Consumers {
         work: impl FnOnce(&mut Delivery, &StoreSource<'_>) -> T,
     ) -> Option<T> {
         self.with_machine(replica, |this, machine| {
-            let (
-                _,
-                Consumer {
-                    delivery,
-                    filters,
-                    subscription,
-                    pacer,
-                    memory,
-                    ..
-                },
-            ) = this.all.get_mut(id)?;
-            // Most runs send everything to one subject.
-            let latest = RefCell::new((Vec::new(), Reach::Nobody));
-            let reach = |subject: &[u8]| {
-                let mut latest = latest.borrow_mut();
-                if latest.0 != subject {
-                    subject.clone_into(&mut latest.0);
-                    latest.1 = reach(replica, &this.account, pacer, subject);
-                }
-                latest.1
-            };
-            let (news, gaps) = this.feed.read(subscription);
-            let source = StoreSource {
-                store: machine.store(),
-                timeline: machine.timeline(),
-                filters,
-                gaps,
-                reach: &reach,
-            };
-            if let Some(news) = news {
-                // It causes no actions: removals that concern unacknowledged messages were read when they were drained.
-                delivery.catch_up(&news, &source, &mut Vec::new());
-            }
-            delivery.set_clock_offset(machine.timeline().offset_ns());
-            delivery.set_short_of_memory(replica.memory_share().is_short());
-            if delivery.has_dead_letter_stream() {
-                delivery.allow_dead_letters(replica.env.level.get() >= Level::V2);
-            }
-            let result = work(delivery, &source);
-            memory.set(delivery.memory_bytes());
-            this.feed.set_interest(
-                subscription,
-                delivery.is_wanted(),
-                delivery.has_unacknowledged(),
-            );
+            let (_, consumer) = this.all.get_mut(id)?;
+            let gaps = consumer.catch_up(&mut this.feed, replica, machine);
+            let result = consumer.with_source(replica, &this.account, machine, gaps, work);
+            consumer.report(&mut this.feed);
             this.touched.push(id);
             Some(result)
         })
     }
 
-    fn drain(&mut self, machine: &StreamMachine, caused: &mut Vec<(u32, Vec<Action>)>) {
+    pub(super) fn drain(&mut self, machine: &StreamMachine, caused: &mut Vec<(u32, Vec<Action>)>) {
         let purges = std::mem::take(&mut *self.mailbox.purges.lock());
         if self.all.is_empty() {
             return;
@@ -213,6 +173,8 @@ impl Consumers {
                     filters,
                     paused_until,
                     pacer: Pacer::default(),
+                    load: None,
+                    last_cost: 0,
                     memory: Holding::new(replica.memory_share()),
                     deadline_ns: None,
                     inactivity_check_ns: None,
@@ -229,6 +191,70 @@ impl Consumers {
             consumer.delivery.has_unacknowledged(),
         );
         Some(self.all.insert(name.to_owned(), consumer))
+    }
+}
+
+impl Consumer {
+    /// Brings the delivery up to date with the stream. Returns where it need not search.
+    pub(super) fn catch_up(
+        &mut self,
+        feed: &mut Feed,
+        replica: &Replica,
+        machine: &StreamMachine,
+    ) -> Gaps {
+        let (delivery, (news, gaps)) = (&mut self.delivery, feed.read(&mut self.subscription));
+        if let Some(news) = news {
+            let source = StoreSource {
+                gaps,
+                ..unattended(machine, &self.filters)
+            };
+            // It causes no actions: removals that concern unacknowledged messages were read when they were drained.
+            delivery.catch_up(&news, &source, &mut Vec::new());
+        }
+        delivery.set_clock_offset(machine.timeline().offset_ns());
+        delivery.set_short_of_memory(replica.memory_share().is_short());
+        if delivery.has_dead_letter_stream() {
+            delivery.allow_dead_letters(replica.env.level.get() >= Level::V2);
+        }
+        gaps
+    }
+
+    /// The stream must have stayed locked since [`Consumer::catch_up`].
+    pub(super) fn with_source<T>(
+        &mut self,
+        replica: &Replica,
+        account: &str,
+        machine: &StreamMachine,
+        gaps: Gaps,
+        work: impl FnOnce(&mut Delivery, &StoreSource<'_>) -> T,
+    ) -> T {
+        // Most runs send everything to one subject.
+        let latest = RefCell::new((Vec::new(), Reach::Nobody));
+        let reach = |subject: &[u8]| {
+            let mut latest = latest.borrow_mut();
+            if latest.0 != subject {
+                subject.clone_into(&mut latest.0);
+                latest.1 = reach(replica, account, &self.pacer, subject);
+            }
+            latest.1
+        };
+        let source = StoreSource {
+            gaps,
+            reach: &reach,
+            ..unattended(machine, &self.filters)
+        };
+        work(&mut self.delivery, &source)
+    }
+
+    /// Reports the delivery's memory, and the changes that are to wake it. Due before the next drain.
+    pub(super) fn report(&mut self, feed: &mut Feed) {
+        let delivery = &self.delivery;
+        self.memory.set(delivery.memory_bytes());
+        feed.set_interest(
+            &mut self.subscription,
+            delivery.is_wanted(),
+            delivery.has_unacknowledged(),
+        );
     }
 }
 

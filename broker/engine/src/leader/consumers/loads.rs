@@ -1,0 +1,102 @@
+//! Consumers that wait for the disk, while the stream and its other consumers continue.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use messages::{ColdRead, Loaded};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::{Consumers, Queue};
+use crate::replica::Replica;
+
+/// Consumers of one stream that wait for the disk, or hold what it has returned, at once.
+const LOADS_MAX: usize = 64;
+
+pub(super) struct Loads {
+    slots: Arc<Semaphore>,
+    running: BTreeSet<u32>,
+    /// Consumers that found no free slot.
+    deferred: Queue,
+    finished: Arc<Mutex<Vec<(u32, Load)>>>,
+}
+
+/// What the disk has returned for a consumer.
+pub(super) struct Load {
+    _loaded: Loaded,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl Default for Loads {
+    fn default() -> Self {
+        Loads {
+            slots: Arc::new(Semaphore::new(LOADS_MAX)),
+            running: BTreeSet::new(),
+            deferred: Queue::default(),
+            finished: Arc::default(),
+        }
+    }
+}
+
+impl Loads {
+    pub(super) fn is_contended(&self) -> bool {
+        !self.deferred.order.is_empty()
+    }
+
+    /// Whether a deferred consumer could have a slot.
+    pub(super) fn can_resume(&self) -> bool {
+        self.is_contended() && self.slots.available_permits() > 0
+    }
+}
+
+impl Consumers {
+    /// Runs a consumer again once the disk has returned its message.
+    pub(super) fn begin_load(
+        &mut self,
+        replica: &Arc<Replica>,
+        id: u32,
+        read: ColdRead,
+        had_turn: bool,
+    ) {
+        let loads = &mut self.loads;
+        if loads.running.contains(&id) {
+            return;
+        }
+        let yields = had_turn && loads.is_contended();
+        let Some(_slot) = loads
+            .slots
+            .clone()
+            .try_acquire_owned()
+            .ok()
+            .filter(|_| !yields)
+        else {
+            return loads.deferred.push(id);
+        };
+        loads.running.insert(id);
+        let (replica, finished, wake) = (
+            replica.clone(),
+            loads.finished.clone(),
+            self.mailbox.wake.clone(),
+        );
+        tokio::spawn(async move {
+            let _loaded = replica.load(read).await;
+            finished.lock().push((id, Load { _loaded, _slot }));
+            wake.notify_one();
+        });
+    }
+
+    /// Wakes the consumers whose load has finished, and those that can begin one now.
+    pub(super) fn finish_loads(&mut self) {
+        for (id, load) in std::mem::take(&mut *self.loads.finished.lock()) {
+            self.loads.running.remove(&id);
+            if let Some((_, consumer)) = self.all.get_mut(id) {
+                consumer.load = Some(load);
+                self.ready.push(id);
+            }
+        }
+        let free = self.loads.slots.available_permits();
+        for id in std::iter::from_fn(|| self.loads.deferred.pop()).take(free) {
+            self.ready.push(id);
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! Runs the consumers that have something to do, on several workers if that pays.
+//!
+//! A round divides them into jobs. The jobs first choose and read their messages, under the stream's lock, and then encode
+//! and send them without it. All end within the round, so nothing overtakes a consumer's messages.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use consensus::Lease;
+use jetstream::StreamMachine;
+use jetstream::consumer::Action;
+use jetstream::consumer::delivery::Step;
+use jetstream::consumer::source::Gaps;
+use messages::Error;
+
+use super::{Consumer, Consumers, Rest, actions};
+use crate::blocking::parallel;
+use crate::bus::Outgoing;
+use crate::replica::Replica;
+
+/// Pause before a message that could not be read is tried again, in nanoseconds.
+const READ_RETRY_NS: i64 = 100_000_000;
+const JOBS_MAX: usize = 16;
+/// So many ready consumers always stay on the leader's task.
+const FEW_CONSUMERS: usize = 4;
+/// The work that is worth waking another worker for, in small messages.
+const JOB_COST: usize = 512;
+/// The cost of a run besides its messages, and the bytes that cost as much as a message.
+const RUN_COST: usize = 4;
+const BYTES_PER_COST: usize = 512;
+/// No run begins after its job, or all jobs together, have read this much. Congestion shows only once it is sent.
+const JOB_BYTES_MAX: usize = 256 << 10;
+const ROUND_BYTES_MAX: usize = 2 << 20;
+
+/// What the jobs of a round share.
+struct Round {
+    replica: Arc<Replica>,
+    account: String,
+    lease: Lease,
+    now_ns: i64,
+    bytes: AtomicUsize,
+}
+
+#[derive(Default)]
+struct Job {
+    runs: Vec<Run>,
+    /// Messages that reached nobody.
+    missed: Vec<Outgoing>,
+    confirmations: Vec<Outgoing>,
+}
+
+/// A consumer, which is out of the registry for the round.
+struct Run {
+    id: u32,
+    entry: Box<(String, Consumer)>,
+    gaps: Gaps,
+    actions: Vec<Action>,
+    /// `None` if the round had no room for it.
+    outcome: Option<Result<Step, Error>>,
+}
+
+impl Consumers {
+    /// Runs the deliveries that have something to do. The caller sends what is left in `out`.
+    pub fn run(&mut self, replica: &Arc<Replica>, out: &mut Vec<Outgoing>) -> Rest {
+        let now_ns = replica.now_ns();
+        self.check_time(replica, now_ns);
+        self.finish_loads();
+        if self.ready.order.is_empty() {
+            return Rest::Nothing;
+        }
+        let lease = replica.lease();
+        if !lease.holds() {
+            return Rest::Unconfirmed;
+        }
+        let round = Arc::new(Round {
+            replica: replica.clone(),
+            account: self.account.clone(),
+            lease,
+            now_ns,
+            bytes: AtomicUsize::new(0),
+        });
+        let mut caused = Vec::new();
+        let mut jobs = replica.read(|machine| {
+            self.drain(machine, &mut caused);
+            let round = round.clone();
+            parallel::map(self.plan(replica, machine), move |job| round.read(job))
+        });
+        if let [only] = &mut jobs[..] {
+            only.encode(replica, out);
+        } else {
+            // Replies to this round's requests go first.
+            replica.env.bus.publish(&self.account, &std::mem::take(out));
+            jobs = parallel::map(jobs, move |job| round.send(job));
+        }
+        let mut missed = Vec::new();
+        for mut job in jobs {
+            self.confirmations.append(&mut job.confirmations);
+            missed.append(&mut job.missed);
+            for run in job.runs {
+                self.finish(replica, run, now_ns, out);
+            }
+        }
+        // These need all consumers back in the registry.
+        for (id, actions) in caused {
+            self.perform(replica, id, actions, out);
+        }
+        for message in &missed {
+            self.undelivered(replica, message);
+        }
+        match self.ready.order.is_empty() && !self.loads.can_resume() {
+            true => Rest::Nothing,
+            false => Rest::More,
+        }
+    }
+
+    /// Divides the first ready consumers into jobs, by what their last runs cost.
+    fn plan(&mut self, replica: &Replica, machine: &StreamMachine) -> Vec<Job> {
+        let jobs_max = self.jobs_max(machine);
+        let (mut jobs, mut job, mut cost) = (Vec::new(), Job::default(), 0);
+        while jobs.len() < jobs_max
+            && let Some(id) = self.ready.pop()
+        {
+            if self
+                .all
+                .get(id)
+                .is_some_and(|(name, _)| !self.held.contains(name))
+                && let Some(mut entry) = self.all.lend(id)
+            {
+                cost += RUN_COST + entry.1.last_cost;
+                job.runs.push(Run {
+                    id,
+                    gaps: entry.1.catch_up(&mut self.feed, replica, machine),
+                    entry,
+                    actions: Vec::new(),
+                    outcome: None,
+                });
+            }
+            if cost >= JOB_COST {
+                jobs.push(std::mem::take(&mut job));
+                cost = 0;
+            }
+        }
+        match jobs.last_mut() {
+            Some(last) if cost < JOB_COST / 2 => last.runs.append(&mut job.runs),
+            _ => jobs.push(job),
+        }
+        jobs
+    }
+
+    fn jobs_max(&self, machine: &StreamMachine) -> usize {
+        if self.ready.order.len() <= FEW_CONSUMERS {
+            return 1;
+        }
+        // Each job may exceed the round's bytes by a message.
+        let state = machine.store().state();
+        let by_size = ROUND_BYTES_MAX as u64 * state.messages / state.bytes.max(1);
+        // Two even on one worker, so that the simulation covers this.
+        (by_size as usize).clamp(1, parallel::workers().clamp(2, JOBS_MAX))
+    }
+
+    /// Takes a consumer back, and schedules its next run.
+    fn finish(
+        &mut self,
+        replica: &Arc<Replica>,
+        mut run: Run,
+        now_ns: i64,
+        out: &mut Vec<Outgoing>,
+    ) {
+        let (id, consumer) = (run.id, &mut run.entry.1);
+        consumer.report(&mut self.feed);
+        self.touched.push(id);
+        let mut due_ns = consumer.next_deadline(now_ns);
+        let inactivity_check_ns = consumer.earlier_inactivity_check(now_ns);
+        let old_ns = consumer.deadline_ns;
+        let keeps_load = match run.outcome {
+            None => true,
+            Some(Ok(Step::More)) => !self.loads.is_contended(),
+            Some(_) => false,
+        };
+        let had_turn = consumer.load.take_if(|_| !keeps_load).is_some();
+        match run.outcome {
+            None => self.ready.push_front(id),
+            Some(Ok(Step::More)) => self.ready.push(id),
+            Some(Ok(Step::Idle)) => {}
+            Some(Err(Error::Cold(read))) => self.begin_load(replica, id, *read, had_turn),
+            Some(Err(error)) => {
+                match error {
+                    Error::Damaged { seq } => crate::replica::repair::request(replica, seq),
+                    Error::Archived { seq } => crate::replica::archive::request(replica, seq),
+                    _ => {}
+                }
+                due_ns = Some(now_ns + READ_RETRY_NS);
+            }
+        }
+        if due_ns != old_ns {
+            consumer.deadline_ns = due_ns;
+            if let Some(old_ns) = old_ns {
+                self.deadlines.remove(&(old_ns, id));
+            }
+            self.deadlines.extend(due_ns.map(|due_ns| (due_ns, id)));
+        }
+        self.all.restore(id, run.entry);
+        self.tell_end_of_pause(replica, id, now_ns, out);
+        if let Some(due_ns) = inactivity_check_ns {
+            self.schedule_inactivity_check(id, due_ns);
+        }
+    }
+}
+
+impl Round {
+    /// The leader's task holds the stream's lock meanwhile.
+    fn read(&self, mut job: Job) -> Job {
+        let mut job_bytes = 0;
+        for run in &mut job.runs {
+            let has_room =
+                job_bytes < JOB_BYTES_MAX && self.bytes.load(Ordering::Relaxed) < ROUND_BYTES_MAX;
+            if !has_room || !self.lease.holds() {
+                break;
+            }
+            let bytes = self
+                .replica
+                .read_while_locked(|machine| run.read(self, machine));
+            self.bytes.fetch_add(bytes, Ordering::Relaxed);
+            job_bytes += bytes;
+        }
+        job
+    }
+
+    fn send(&self, mut job: Job) -> Job {
+        let mut out = Vec::new();
+        job.encode(&self.replica, &mut out);
+        let missed = self.replica.env.bus.deliver(&self.account, &out);
+        job.missed
+            .extend(missed.into_iter().filter_map(|at| out.get(at).cloned()));
+        job
+    }
+}
+
+impl Job {
+    fn encode(&mut self, replica: &Replica, out: &mut Vec<Outgoing>) {
+        out.reserve(self.runs.iter().map(|run| run.actions.len()).sum());
+        for run in self.runs.iter_mut().filter(|run| !run.actions.is_empty()) {
+            let ((name, consumer), first) = (&*run.entry, out.len());
+            let actions = std::mem::take(&mut run.actions);
+            actions::perform(
+                replica,
+                &consumer.delivery,
+                name,
+                actions,
+                out,
+                &mut self.confirmations,
+            );
+            consumer
+                .pacer
+                .sent(out[first..].iter().map(Outgoing::size).sum());
+        }
+    }
+}
+
+impl Run {
+    /// Returns the bytes of the messages that it has read.
+    fn read(&mut self, round: &Round, machine: &StreamMachine) -> usize {
+        let consumer = &mut self.entry.1;
+        let outcome = consumer.with_source(
+            &round.replica,
+            &round.account,
+            machine,
+            self.gaps,
+            |delivery, source| {
+                messages::without_waiting(|| delivery.run(round.now_ns, source, &mut self.actions))
+            },
+        );
+        let sizes = self.actions.iter().map(|action| match action {
+            Action::Deliver { message, .. } => message.headers.len() + message.payload.len(),
+            _ => 0,
+        });
+        let bytes: usize = sizes.sum();
+        consumer.last_cost = self.actions.len() + bytes / BYTES_PER_COST;
+        self.outcome = Some(outcome);
+        bytes
+    }
+}
