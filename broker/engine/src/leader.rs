@@ -143,9 +143,7 @@ impl Leadership {
     ) -> T {
         let mut messages = Vec::new();
         let outcome = self.with_consumers(replica, |consumers| {
-            for request in self.inbox.take_requests() {
-                consumers.request(replica, request, &mut messages);
-            }
+            consumers.requests(replica, self.inbox.take_requests(), &mut messages);
             work(consumers)
         });
         if !messages.is_empty() {
@@ -360,9 +358,7 @@ fn round(replica: &Arc<Replica>, leadership: &Arc<Leadership>, outbox: &mut Outb
         traces::rehearse(replica, rehearsal, &mut messages);
     }
     let rest = leadership.with_consumers(replica, |consumers| {
-        for request in leadership.inbox.take_requests() {
-            consumers.request(replica, request, &mut messages);
-        }
+        consumers.requests(replica, leadership.inbox.take_requests(), &mut messages);
         let rest = match outbox.has_room() {
             true => consumers.run(replica, &mut messages),
             false => Rest::Nothing,

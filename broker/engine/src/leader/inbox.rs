@@ -61,7 +61,10 @@ impl Request {
             subject: Bytes::copy_from_slice(message.subject),
             reply: message.reply.map(Bytes::copy_from_slice),
             headers: Bytes::copy_from_slice(message.headers),
-            payload: Bytes::copy_from_slice(message.payload),
+            payload: match message.payload {
+                b"+ACK" => Bytes::from_static(b"+ACK"),
+                payload => Bytes::copy_from_slice(payload),
+            },
         }
     }
 }

@@ -65,17 +65,19 @@ fn digits(number: u64) -> usize {
     number.checked_ilog10().unwrap_or(0) as usize + 1
 }
 
-fn push_number(out: &mut Vec<u8>, mut number: u64) {
-    let mut text = [0; 20];
-    let mut start = text.len();
-    loop {
-        start -= 1;
-        text[start] = b'0' + (number % 10) as u8;
-        number /= 10;
-        if number == 0 {
-            return out.extend_from_slice(&text[start..]);
+/// Four digits at a time: an ack subject has about forty, and the divisions of one number depend on each other.
+fn push_number(out: &mut Vec<u8>, number: u64) {
+    let (mut text, mut rest) = ([0; 20], number);
+    for group in text.rchunks_exact_mut(4) {
+        let low = (rest % 10_000) as u16;
+        let values = [low / 1000, low / 100 % 10, low / 10 % 10, low % 10];
+        group.copy_from_slice(&values.map(|digit| b'0' + digit as u8));
+        rest /= 10_000;
+        if rest == 0 {
+            break;
         }
     }
+    out.extend_from_slice(&text[text.len() - digits(number)..]);
 }
 
 /// Names the consumer an ack subject belongs to.

@@ -552,7 +552,10 @@ impl Delivery {
             let wait_ns = self.config.ack_wait_of_ns(deliveries);
             self.redelivery
                 .schedule(stream_seq, now_ns.saturating_add(wait_ns));
-            self.redelivery.tidy(&self.config, &self.state);
+            // A first delivery outdates no deadline.
+            if deliveries > 1 {
+                self.redelivery.tidy(&self.config, &self.state);
+            }
         }
     }
 

@@ -62,14 +62,13 @@ pub fn last_stream_seq(headers: &[u8]) -> u64 {
         .unwrap_or(0)
 }
 
-/// Replaces `out` by the header block of a message whose payload is left out: the message's own
+/// Appends the header block of a message whose payload is left out: the message's own
 /// headers plus `Nats-Msg-Size`.
 pub fn headers_only_block(headers: &[u8], payload_size: usize, out: &mut Vec<u8>) {
-    use std::io::Write;
-    out.clear();
     out.extend_from_slice(own_lines(headers));
-    // Writing to a vector cannot fail.
-    let _ = write!(out, "Nats-Msg-Size: {payload_size}\r\n\r\n");
+    out.extend_from_slice(b"Nats-Msg-Size: ");
+    wire::encode::number(out, payload_size as u64);
+    out.extend_from_slice(b"\r\n\r\n");
 }
 
 /// Length of the header block that [`headers_only_block`] makes.
@@ -114,8 +113,8 @@ mod tests {
                 b"NATS/1.0\r\nA: b\r\nNats-Msg-Size: 12\r\n\r\n",
             ),
         ];
-        let mut out = Vec::new();
         for (headers, size, expected) in cases {
+            let mut out = Vec::new();
             headers_only_block(headers, size, &mut out);
             assert_eq!(out, expected);
             assert_eq!(headers_only_length(headers, size), expected.len());

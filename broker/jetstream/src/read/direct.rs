@@ -1,5 +1,6 @@
 //! Direct gets: messages sent as they are, without an API response around them.
 
+use std::fmt::Write;
 use std::vec;
 
 use bytes::Bytes;
@@ -58,6 +59,8 @@ pub struct DirectGet {
     last_seq: u64,
     up_to_seq: Option<u64>,
     sent: u64,
+    /// The time of the last reply, and its text. Messages that were stored together share it.
+    time: (Option<i64>, String),
     done: bool,
 }
 
@@ -105,6 +108,7 @@ impl DirectGet {
             last_seq: 0,
             up_to_seq: None,
             sent: 0,
+            time: (None, String::new()),
             done: false,
         };
         if !request.multi_last.is_empty() {
@@ -128,7 +132,7 @@ impl DirectGet {
             return Ok(self.end());
         }
         match self.message(store)? {
-            Some(message) => Ok(Some(self.reply(&message))),
+            Some(message) => Ok(Some(self.reply(message))),
             None if self.sent == 0 => {
                 self.done = true;
                 Ok(Some(status(404, "Message Not Found")))
@@ -226,7 +230,7 @@ impl DirectGet {
         }
     }
 
-    fn reply(&mut self, message: &StoredMessage) -> DirectReply {
+    fn reply(&mut self, message: StoredMessage) -> DirectReply {
         self.num_pending = self.num_pending.saturating_sub(1);
         let size = message.subject.len() + message.headers.len() + message.payload.len();
         self.remaining_bytes = self.remaining_bytes.saturating_sub(size as u64);
@@ -235,7 +239,7 @@ impl DirectGet {
         let headers = if self.no_headers {
             Bytes::new()
         } else {
-            self.headers(message)
+            self.headers(&message)
         };
         self.last_seq = message.seq;
         if !self.batch {
@@ -243,17 +247,22 @@ impl DirectGet {
         }
         DirectReply {
             headers,
-            payload: message.payload.clone(),
+            payload: message.payload,
         }
     }
 
-    fn headers(&self, message: &StoredMessage) -> Bytes {
+    fn headers(&mut self, message: &StoredMessage) -> Bytes {
+        let (time_ns, time) = &mut self.time;
+        if time_ns.replace(message.time_ns) != Some(message.time_ns) {
+            time.clear();
+            write!(time, "{}", Timestamp(message.time_ns)).ok();
+        }
         let added_bytes = HEADERS_BYTES + self.stream.len() + message.subject.len();
         let headers = Builder::extending_by(&message.headers, added_bytes)
             .add("Nats-Stream", &self.stream)
             .add("Nats-Subject", wire::Escaped::new(&message.subject))
             .add_number("Nats-Sequence", message.seq)
-            .add("Nats-Time-Stamp", Timestamp(message.time_ns).to_string());
+            .add("Nats-Time-Stamp", time);
         match self.batch {
             true => self.add_progress(headers).build().into(),
             false => headers.build().into(),

@@ -1,11 +1,14 @@
 //! What deliveries want to be done becomes messages.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use jetstream::consumer::{Action, Delivery, status};
 use wire::headers::Builder;
 
 use crate::bus::Outgoing;
 use crate::replica::Replica;
+
+/// The usual length of the numbers in an ack subject.
+const ACK_NUMBERS_BYTES: usize = 48;
 
 /// Turns a delivery's actions into messages.
 pub fn perform(
@@ -16,9 +19,10 @@ pub fn perform(
     out: &mut Vec<Outgoing>,
     confirmations: &mut Vec<Outgoing>,
 ) {
-    let mut ack_subjects = Vec::new();
-    let first = out.len();
-    let mut ends = Vec::new();
+    // The run's ack subjects and rewritten header blocks share one buffer.
+    let ack_bytes = delivery.ack_prefix().as_bytes().len() + ACK_NUMBERS_BYTES;
+    let mut text = Vec::with_capacity(actions.len() * ack_bytes);
+    let mut lengths = Vec::with_capacity(actions.len());
     for action in actions {
         match action {
             Action::Deliver {
@@ -28,22 +32,27 @@ pub fn perform(
                 headers_only,
                 pin_id,
             } => {
-                delivery.ack_prefix().write(&ack, &mut ack_subjects);
-                ends.push((out.len() - first, ack_subjects.len()));
-                let (headers, payload) = if headers_only {
-                    let mut block = Vec::new();
-                    status::headers_only_block(&message.headers, message.payload.len(), &mut block);
-                    (Bytes::from(block), Bytes::new())
-                } else {
-                    (message.headers, message.payload)
-                };
-                let headers = match pin_id {
-                    Some(id) => Builder::extending(&headers)
+                let start = text.len();
+                delivery.ack_prefix().write(&ack, &mut text);
+                let ack_end = text.len();
+                let (mut headers, mut payload) = (message.headers, message.payload);
+                if headers_only {
+                    status::headers_only_block(&headers, payload.len(), &mut text);
+                    payload = Bytes::new();
+                }
+                if let Some(id) = pin_id {
+                    let block = if headers_only {
+                        &text[ack_end..]
+                    } else {
+                        &headers[..]
+                    };
+                    headers = Builder::extending(block)
                         .add("Nats-Pin-Id", id)
                         .build()
-                        .into(),
-                    None => headers,
-                };
+                        .into();
+                    text.truncate(ack_end);
+                }
+                lengths.push((out.len(), ack_end - start, text.len() - ack_end));
                 let shown = Some(message.subject);
                 out.push(Outgoing {
                     subject: to,
@@ -69,11 +78,11 @@ pub fn perform(
             }
         }
     }
-    // All ack subjects of the run share one buffer.
-    let mut ack_subjects = BytesMut::from(&ack_subjects[..]).freeze();
-    let mut start = 0;
-    for (position, end) in ends {
-        out[first + position].reply = Some(ack_subjects.split_to(end - start));
-        start = end;
+    let mut text = Bytes::from(text);
+    for (position, ack_bytes, header_bytes) in lengths {
+        out[position].reply = Some(text.split_to(ack_bytes));
+        if header_bytes > 0 {
+            out[position].headers = text.split_to(header_bytes);
+        }
     }
 }

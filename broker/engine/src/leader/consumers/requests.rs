@@ -1,5 +1,7 @@
 //! What clients send to consumers, and what does not reach them.
 
+use std::vec;
+
 use bytes::Bytes;
 use jetstream::consumer::ack::AckSubject;
 use jetstream::consumer::{AckPolicy, status};
@@ -11,17 +13,23 @@ use crate::leader::inbox::{Request, RequestKind};
 use crate::peer::Reader;
 use crate::replica::Replica;
 
+/// Acknowledgements handled under one lock of the stream.
+const ACKS_PER_LOCK_MAX: usize = 256;
+
 impl Consumers {
-    /// Hands a client's request to its consumer.
-    pub fn request(&mut self, replica: &Replica, request: Request, out: &mut Vec<Outgoing>) {
+    /// Hands clients' requests to their consumers.
+    pub fn requests(&mut self, replica: &Replica, requests: Vec<Request>, out: &mut Vec<Outgoing>) {
         if self.has_ended {
             return;
         }
-        match request.kind {
-            RequestKind::Pull => self.pull(replica, request, out),
-            RequestKind::Ack => self.ack(replica, request, out),
-            RequestKind::FlowControl => self.flow_control(replica, &request),
-            RequestKind::Throttled => crate::leader::rate_limit::answer(replica, request, out),
+        let mut requests = requests.into_iter();
+        while let Some(request) = requests.next() {
+            match request.kind {
+                RequestKind::Pull => self.pull(replica, request, out),
+                RequestKind::Ack => self.ack(replica, request, &mut requests, out),
+                RequestKind::FlowControl => self.flow_control(replica, &request),
+                RequestKind::Throttled => crate::leader::rate_limit::answer(replica, request, out),
+            }
         }
     }
 
@@ -49,7 +57,14 @@ impl Consumers {
         }
     }
 
-    fn ack(&mut self, replica: &Replica, request: Request, out: &mut Vec<Outgoing>) {
+    /// Also takes the acknowledgements for the same consumer that directly follow.
+    fn ack(
+        &mut self,
+        replica: &Replica,
+        request: Request,
+        following: &mut vec::IntoIter<Request>,
+        out: &mut Vec<Outgoing>,
+    ) {
         let Some(ack) = AckSubject::parse(&request.subject) else {
             return;
         };
@@ -70,15 +85,32 @@ impl Consumers {
         };
         let (now_ns, mut actions) = (replica.now_ns(), Vec::new());
         self.with_source(replica, id, |delivery, source| {
-            let reply = request.reply.unwrap_or_default();
-            delivery.ack(
-                now_ns,
-                &ack.token,
-                &request.payload,
-                reply,
-                source,
-                &mut actions,
-            );
+            let mut handle = |ack: AckSubject<'_>, request: &Request| {
+                let reply = request.reply.clone().unwrap_or_default();
+                delivery.ack(
+                    now_ns,
+                    &ack.token,
+                    &request.payload,
+                    reply,
+                    source,
+                    &mut actions,
+                );
+            };
+            handle(ack, &request);
+            for _ in 1..ACKS_PER_LOCK_MAX {
+                let Some(next) = following.as_slice().first() else {
+                    break;
+                };
+                match AckSubject::parse(&next.subject) {
+                    Some(same)
+                        if next.kind == RequestKind::Ack && same.consumer == ack.consumer =>
+                    {
+                        handle(same, next)
+                    }
+                    _ => break,
+                }
+                following.next();
+            }
         });
         self.perform(replica, id, actions, out);
     }

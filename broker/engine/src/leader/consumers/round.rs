@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use consensus::Lease;
 use jetstream::StreamMachine;
 use jetstream::consumer::Action;
-use jetstream::consumer::delivery::Step;
+use jetstream::consumer::delivery::{MAX_RUN_MESSAGES, Step};
 use jetstream::consumer::source::Gaps;
 use messages::Error;
 
@@ -261,6 +261,8 @@ impl Run {
     /// Returns the bytes of the messages that it has read.
     fn read(&mut self, round: &Round, machine: &StreamMachine) -> usize {
         let consumer = &mut self.entry.1;
+        self.actions
+            .reserve(consumer.last_cost.min(MAX_RUN_MESSAGES));
         let outcome = consumer.with_source(
             &round.replica,
             &round.account,
