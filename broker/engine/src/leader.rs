@@ -2,8 +2,8 @@
 //!
 //! One task per led stream does all of it in rounds, so that its parts need no coordination:
 //! changes the log made, then publishes, then requests of consumers, then deliveries that are due.
-//! A round is bounded and yields to other streams. It never waits for a segment read, and shares many deliveries with
-//! other workers. Direct gets bypass the task.
+//! A round is bounded and yields to other streams. Deliveries do not wait for the disk, and are shared with other
+//! workers when there are many. Direct gets bypass the task.
 
 mod atomic;
 mod consumer_lock;

@@ -235,3 +235,15 @@ async fn busy_consumers_send_in_parallel_and_in_order() {
     stream.clients.gate.open();
     stream.expect_in_order(1000, 8).await;
 }
+
+#[tokio::test]
+async fn only_small_messages_are_read_on_the_task_of_the_connection() {
+    for (payload_bytes, is_immediate) in [(100, true), (65_535, false)] {
+        let mut stream = Stream::new(2, payload_bytes, 0);
+        stream.local.replica.message(1).await.unwrap();
+        stream.lead();
+        stream.get(1, 1);
+        assert_eq!(!stream.received.is_empty(), is_immediate);
+        assert_eq!(stream.next().await.1, "1");
+    }
+}

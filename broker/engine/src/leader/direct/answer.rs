@@ -69,29 +69,32 @@ impl Answer {
         self.request.batch > 0 || !self.request.multi_last.is_empty()
     }
 
-    /// Whether validating the request may visit many subjects.
-    fn is_search(&self) -> bool {
-        let mut subjects = self
-            .request
-            .multi_last
-            .iter()
-            .chain([&self.request.next_by_subj]);
-        self.is_batch() && subjects.any(|subject| subject.contains(['*', '>']))
+    /// Whether the lookup may visit many subjects.
+    fn has_wildcards(&self) -> bool {
+        let single = [&self.request.next_by_subj, &self.request.last_by_subj];
+        let mut subjects = self.request.multi_last.iter().chain(single);
+        subjects.any(|subject| subject.contains(['*', '>']))
     }
 
-    /// The reply to a get of one message, unless it has to wait for the stream's lock or the disk.
+    /// The reply to a cheap get of one message, unless it has to wait for the stream's lock or the disk. The caller
+    /// cannot yield between the gets that a connection has sent at once.
     pub(super) fn try_single(mut self, replica: &Replica) -> Option<Outgoing> {
-        if self.is_batch() {
+        if self.is_batch() || self.has_wildcards() {
             return None;
         }
-        without_waiting(|| replica.try_serve(|machine| self.read(machine)))?.ok()?;
+        replica.try_serve(|machine| {
+            let state = machine.store().state();
+            let has_small_messages = state.bytes <= state.messages * PIECE_BYTES as u64;
+            has_small_messages.then(|| without_waiting(|| self.read(machine)).ok())?
+        })??;
         self.piece.pop()
     }
 
     pub(super) async fn read_piece(&mut self, local: &LocalStream) -> Rest {
         let replica = &*local.replica;
         let mut attempt = || {
-            let is_long = self.get.is_none() && self.is_search() && replica.is_large();
+            let is_long =
+                self.get.is_none() && self.is_batch() && self.has_wildcards() && replica.is_large();
             let read =
                 crate::blocking::run(is_long, || replica.serve(|machine| self.read(machine)));
             read.unwrap_or(Ok(Rest::Offline))

@@ -27,6 +27,8 @@ const WAITING_BYTES_MAX: u64 = 64 << 20;
 const FREE_BYTES: u64 = 256 << 10;
 /// Gets of one lane that are in progress at once.
 const CONCURRENT_MAX: usize = 64;
+/// Bytes of replies after which a lane sends them and yields.
+const SEND_BYTES_MAX: u64 = 256 << 10;
 /// How long a get waits for a leader, and the pause between attempts.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(20);
@@ -145,13 +147,20 @@ async fn run(local: Arc<LocalStream>, connection: u64, mut gets: UnboundedReceiv
             }
             Some(served) = running.next() => served,
         };
+        let mut bytes = charge.bytes;
         let mut charges = vec![charge];
-        while let Some(Some((more, charge))) = running.next().now_or_never() {
+        while bytes < SEND_BYTES_MAX
+            && let Some(Some((more, charge))) = running.next().now_or_never()
+        {
             replies.extend(more);
+            bytes += charge.bytes;
             charges.push(charge);
         }
         local.replica.env.bus.publish(&account, &replies);
-        drop(charges);
+        drop((replies, charges));
+        if bytes >= SEND_BYTES_MAX {
+            tokio::task::yield_now().await;
+        }
         let mut open = local.gets.lanes.open.lock();
         if running.is_empty() && gets.is_empty() {
             open.remove(&connection);
