@@ -143,6 +143,10 @@ pub struct KVBucketSpec {
     /// Republishes new values to another subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub republish: Option<Republish>,
+    /// Let each replica answer gets without asking the leader, even while it is cut off. Answers may then miss
+    /// acknowledged writes. Default: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale_reads: Option<bool>,
     /// Custom metadata stored on the server. Keys starting with `_nats` or `weir.dev/` are reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 256))]

@@ -227,6 +227,10 @@ pub struct StreamSpec {
     /// Republishes stored messages to another subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub republish: Option<Republish>,
+    /// Let each replica answer direct gets without asking the leader, even while it is cut off. Answers may then miss
+    /// acknowledged writes. Default: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale_reads: Option<bool>,
     /// Defaults and upper limits for the stream's consumers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer_limits: Option<ConsumerLimits>,

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 
 use crate::owner::{
     APPLIED_KEY, BYTE_RATE_KEY, DEAD_LETTER_STREAM_KEY, DEAD_LETTERS_FROM_KEY, MESSAGE_RATE_KEY,
-    Mark, OWNER_KEY, SERVER_PREFIX, WEIR_PREFIX,
+    Mark, OWNER_KEY, SERVER_PREFIX, STALE_READS_KEY, WEIR_PREFIX,
 };
 
 pub(crate) use consumer::CONSUMER_FIELDS;
@@ -336,7 +336,13 @@ fn labels_of_people(value: &Value) -> Value {
         .iter()
         .filter(|(key, _)| {
             is_theirs(key)
-                || [DEAD_LETTER_STREAM_KEY, MESSAGE_RATE_KEY, BYTE_RATE_KEY].contains(&key.as_str())
+                || [
+                    DEAD_LETTER_STREAM_KEY,
+                    MESSAGE_RATE_KEY,
+                    BYTE_RATE_KEY,
+                    STALE_READS_KEY,
+                ]
+                .contains(&key.as_str())
         })
         .map(|(key, value)| (key.clone(), value.clone()))
         .collect();

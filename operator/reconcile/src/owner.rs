@@ -13,6 +13,7 @@ pub(crate) const DEAD_LETTER_STREAM_KEY: &str = "weir.dev/dead-letter-stream";
 pub(crate) const DEAD_LETTERS_FROM_KEY: &str = "weir.dev/dead-letters-from";
 pub(crate) const MESSAGE_RATE_KEY: &str = "weir.dev/max-messages-per-second";
 pub(crate) const BYTE_RATE_KEY: &str = "weir.dev/max-bytes-per-second";
+pub(crate) const STALE_READS_KEY: &str = "weir.dev/stale-reads";
 /// Keys that servers write themselves.
 pub(crate) const SERVER_PREFIX: &str = "_nats.";
 /// Keys that this crate writes.

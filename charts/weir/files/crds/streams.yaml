@@ -682,6 +682,11 @@ spec:
                     rule: '!has(self.domain) || !has(self.external)'
                 maxItems: 256
                 type: array
+              staleReads:
+                description: |-
+                  Let each replica answer direct gets without asking the leader, even while it is cut off. Answers may then miss
+                  acknowledged writes. Default: false.
+                type: boolean
               storage:
                 default: file
                 description: 'Storage type: `file` or `memory`. Immutable.'

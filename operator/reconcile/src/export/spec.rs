@@ -5,7 +5,8 @@ use serde_json::{Map, Value, json};
 
 use crate::config::dead_letter_origins;
 use crate::owner::{
-    BYTE_RATE_KEY, DEAD_LETTER_STREAM_KEY, MESSAGE_RATE_KEY, SERVER_PREFIX, WEIR_PREFIX,
+    BYTE_RATE_KEY, DEAD_LETTER_STREAM_KEY, MESSAGE_RATE_KEY, SERVER_PREFIX, STALE_READS_KEY,
+    WEIR_PREFIX,
 };
 
 /// The window of servers that are told none.
@@ -95,6 +96,12 @@ impl<'a> Words<'a> {
         self.set("metadata", of_people);
     }
 
+    fn stale_reads(&mut self) {
+        if self.config["metadata"][STALE_READS_KEY] == "true" {
+            self.set("staleReads", true);
+        }
+    }
+
     fn replicas(&mut self) {
         let replicas = self.number("num_replicas");
         self.set("replicas", replicas.max(1));
@@ -147,6 +154,7 @@ pub(super) fn stream(config: &Value) -> Map<String, Value> {
     let sources = config["sources"].as_array().into_iter().flatten();
     words.set("sources", sources.map(source).collect::<Vec<Value>>());
     words.republish();
+    words.stale_reads();
     words.set("consumerLimits", consumer_limits(config));
     words.set("rateLimits", rate_limits(config));
     words.set(
@@ -194,6 +202,7 @@ pub(super) fn kv_bucket(bucket: &str, config: &Value) -> Map<String, Value> {
         sources.map(bucket_source).collect::<Vec<Value>>(),
     );
     words.republish();
+    words.stale_reads();
     words.labels();
     words.block
 }

@@ -220,3 +220,13 @@ fn the_streams_of_mqtt_sessions_are_left_out() {
     let names: Vec<&str> = found.iter().map(|one| one.found.as_str()).collect();
     assert_eq!(names, ["MQTT"]);
 }
+
+#[test]
+fn stale_reads_survive_an_export() {
+    for mut config in [plain("S", json!({})), bucket("KV_b")] {
+        config["metadata"][crate::owner::STALE_READS_KEY] = "true".into();
+        assert_eq!(spec::stream(&config)["staleReads"], true);
+        let found = exported(vec![config], Vec::new());
+        assert!(found[0].lost.is_empty(), "{:?}", found[0].lost);
+    }
+}

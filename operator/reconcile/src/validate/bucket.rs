@@ -11,6 +11,7 @@ use super::{
 };
 use crate::config::{BUCKET_FIELDS, Config};
 use crate::dereference::{AckCeilings, References};
+use crate::owner::STALE_READS_KEY;
 
 pub(super) fn validate(bucket: &KVBucket, to: References) -> Result<ValidatedAsset, Invalid> {
     let resource = Resource::KVBucket(Box::new(bucket.clone()));
@@ -86,6 +87,9 @@ fn config(bucket: &KVBucket, name: &str) -> Result<Config, Invalid> {
     config.set("sources", sources.collect::<Vec<Value>>());
     config.set("republish", republish(spec.republish.as_ref()));
     config.set("metadata", json!(spec.metadata));
+    if spec.stale_reads == Some(true) {
+        config.set_label(STALE_READS_KEY, "true");
+    }
     Ok(config)
 }
 

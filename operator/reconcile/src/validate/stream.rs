@@ -14,7 +14,7 @@ use super::{
 };
 use crate::config::{Config, STREAM_FIELDS};
 use crate::dereference::{AckCeilings, References};
-use crate::owner::{BYTE_RATE_KEY, DEAD_LETTERS_FROM_KEY, MESSAGE_RATE_KEY};
+use crate::owner::{BYTE_RATE_KEY, DEAD_LETTERS_FROM_KEY, MESSAGE_RATE_KEY, STALE_READS_KEY};
 
 pub(super) fn validate(stream: &Stream, to: References) -> Result<ValidatedAsset, Invalid> {
     if stream.stream_name() == MQTT_STREAM {
@@ -67,6 +67,9 @@ fn config(stream: &Stream) -> Result<Config, Invalid> {
     config.set("deny_delete", spec.deny_delete);
     config.set("deny_purge", spec.deny_purge);
     config.set("metadata", json!(spec.metadata));
+    if spec.stale_reads == Some(true) {
+        config.set_label(STALE_READS_KEY, "true");
+    }
     if !spec.accept_dead_letters_from.is_empty() {
         config.set_label(
             DEAD_LETTERS_FROM_KEY,
