@@ -13,6 +13,8 @@ const CHUNKS_MAX: usize = 32;
 const CHUNKS_BYTES_MAX: usize = 2 << 20;
 /// Writes do not make the recent chunks more than this many.
 const WRITTEN_CHUNKS_MAX: usize = 8;
+/// A single record is dropped after so many later reads, so that random reads do not displace read-ahead.
+const SINGLE_RECORDS_MAX: usize = 6;
 /// A sequential reader gets chunks that grow from the first size to the second.
 const CHUNK_SIZE_BYTES_MIN: u32 = 16 << 10;
 const CHUNK_SIZE_BYTES_MAX: u32 = 256 << 10;
@@ -204,6 +206,14 @@ impl Buffers {
 
     /// Keeps a chunk, in place of the one that it continues.
     pub(super) fn keep_chunk(&mut self, chunk: Chunk) {
+        let is_single = |old: &Chunk| old.bytes.len() < CHUNK_SIZE_BYTES_MIN as usize;
+        if self
+            .chunks
+            .get(SINGLE_RECORDS_MAX - 1)
+            .is_some_and(is_single)
+        {
+            self.chunks.remove(SINGLE_RECORDS_MAX - 1);
+        }
         let mut bytes = chunk.bytes.len();
         self.chunks.truncate(CHUNKS_MAX - 1);
         self.chunks.retain(|old| {

@@ -90,3 +90,17 @@ fn stores_share_a_bounded_cache_of_frames() {
     read_scattered(&other_fs, &other);
     assert!(read_scattered(&fs, &store) > 0);
 }
+
+#[test]
+fn random_reads_do_not_displace_read_ahead() {
+    let mut buffers = Buffers::default();
+    for block_id in 0..100 {
+        let bytes = vec![0; if block_id == 0 { 64 << 10 } else { 100 }].into();
+        buffers.keep_chunk(Chunk {
+            block_id,
+            start: 0,
+            bytes,
+        });
+    }
+    assert!(buffers.find(0, &(0..100)).is_some());
+}
