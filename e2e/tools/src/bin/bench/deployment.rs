@@ -1,139 +1,141 @@
-//! One stream on one or three servers, with a client at its leader.
+//! Sets up streams and consumers.
 
-use std::io::Write;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::client::Client;
-use crate::server::{Access, Server, Setup};
-use crate::{LAZY, Outcome};
+use crate::server::{Server, Setup};
+use crate::target::Target;
+use crate::{Outcome, ensure};
 
-const DEADLINE: Duration = Duration::from_secs(300);
-const PAUSE: Duration = Duration::from_millis(50);
+/// The usual payload.
+pub const VALUE: &[u8] = &[b'x'; 128];
+/// Asynchronous publishes in flight, as in `nats bench`.
+pub const WINDOW: usize = 500;
+/// API requests in flight.
+pub const API_WINDOW: usize = 32;
+pub const SECOND_NS: u64 = 1_000_000_000;
+/// A cluster that has no leader yet may drop a request.
+const FORMING_TIMEOUT: Duration = Duration::from_millis(500);
 
-pub struct Deployment {
-    /// The stream's leader is the first.
-    pub servers: Vec<Server>,
-    pub client: Client,
+/// Servers, of which the first leads the stream `S`, and a client of that one.
+pub type Deployment = (Vec<Server>, Client);
+
+/// Starts a server for each replica, and creates the stream `S` on the subjects `s.>`.
+pub fn deploy(
+    target: &Target,
+    setup: Setup,
+    replicas: usize,
+    config: Value,
+) -> Outcome<Deployment> {
+    let servers = Server::start_all(target, setup, replicas)?;
+    deploy_on(target, servers, replicas, config)
 }
 
-impl Deployment {
-    /// Creates the stream `S` on the subjects `s.>`.
-    pub fn start(program: &str, replicas: usize, mut config: Value) -> Outcome<Deployment> {
-        let mut servers = Server::start_all(program, &Setup::of(Access::Plain, LAZY), replicas)?;
-        (config["name"], config["subjects"]) = (json!("S"), json!(["s.>"]));
-        (config["num_replicas"], config["max_consumers"]) = (json!(replicas), json!(1_000_000));
-        let leader = until(|| {
-            let mut client = servers[0].connect_with(None, Duration::from_secs(2))?;
-            client.send(b"SUB inbox.* 1\r\n")?;
-            let created = api(&mut client, "STREAM.CREATE.S", &config)?;
-            (0..replicas)
-                .find(|at| replicas == 1 || created["cluster"]["leader"] == format!("s{at}"))
-                .ok_or("no leader".into())
-        })?;
-        servers.swap(0, leader);
-        let mut client = servers[0].connect()?;
-        client.send(b"SUB inbox.* 1\r\n")?;
-        Ok(Deployment { servers, client })
-    }
-
-    /// Sends the requests that `write` makes, `window` at a time, and checks each answer.
-    pub fn requests(
-        &mut self,
-        count: usize,
-        window: usize,
-        mut write: impl FnMut(&mut Vec<u8>, usize),
-    ) -> Outcome<()> {
-        let mut out = Vec::new();
-        for first in (0..count).step_by(window) {
-            let numbers = first..count.min(first + window);
-            out.clear();
-            numbers.clone().for_each(|number| write(&mut out, number));
-            self.client.send_packed(&out)?;
-            for _ in numbers {
-                check(self.client.message()?.body)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Creates the consumers `C0`, `C1` and so on.
-    pub fn consumers(&mut self, count: usize, config: impl Fn(usize) -> Value) -> Outcome<()> {
-        self.requests(count, 50, |out, number| {
-            let mut config = config(number);
-            config["name"] = json!(format!("C{number}"));
-            request(
-                out,
-                &format!("$JS.API.CONSUMER.CREATE.S.C{number}"),
-                "",
-                json!({"stream_name": "S", "config": config})
-                    .to_string()
-                    .as_bytes(),
-            );
-        })
-    }
-
-    /// Microseconds of CPU of all servers for each of `count` operations.
-    pub fn cost(
-        &mut self,
-        count: usize,
-        work: impl FnOnce(&mut Self) -> Outcome<()>,
-    ) -> Outcome<f64> {
-        let before = self.cpu_s()?;
-        work(self)?;
-        Ok((self.cpu_s()? - before) * 1e6 / count as f64)
-    }
-
-    fn cpu_s(&self) -> Outcome<f64> {
-        self.servers.iter().map(Server::cpu_s).sum()
-    }
-
-    /// MiB of memory of all servers.
-    pub fn memory(&self) -> Outcome<f64> {
-        self.servers
-            .iter()
-            .map(|server| Ok(server.memory_kib()? / 1024.0))
-            .sum()
-    }
+/// Creates `S` as soon as the servers can.
+pub fn deploy_on(
+    target: &Target,
+    mut servers: Vec<Server>,
+    replicas: usize,
+    mut config: Value,
+) -> Outcome<Deployment> {
+    (config["name"], config["subjects"]) = (json!("S"), json!(["s.>"]));
+    (config["num_replicas"], config["max_consumers"]) = (json!(replicas), json!(1_000_000));
+    let leader = target.until(|| {
+        let mut client = servers[0]
+            .connect_with(json!({}), Some(FORMING_TIMEOUT))?
+            .with_inbox()?;
+        leader(&servers, &client.api("STREAM.CREATE.S", &config)?)
+    })?;
+    servers.swap(0, leader);
+    let client = servers[0].requester()?;
+    Ok((servers, client))
 }
 
-/// Appends a request whose answer goes to the client of a [`Deployment`].
-pub fn request(out: &mut Vec<u8>, subject: &str, headers: &str, body: &[u8]) {
-    let block = headers.len() + "NATS/1.0\r\n\r\n\r\n".len();
-    let written = match headers {
-        "" => write!(out, "PUB {subject} inbox.r {}\r\n", body.len()),
-        _ => write!(
-            out,
-            "HPUB {subject} inbox.r {block} {}\r\nNATS/1.0\r\n{headers}\r\n\r\n",
-            block + body.len()
-        ),
-    };
-    written.expect("a vector takes everything");
-    out.extend_from_slice(body);
-    out.extend_from_slice(b"\r\n");
+/// The index of the server that a stream's info names as its leader.
+pub fn leader(servers: &[Server], info: &Value) -> Outcome<usize> {
+    let leads = |server: &Server| servers.len() == 1 || info["cluster"]["leader"] == server.name;
+    Ok(servers.iter().position(leads).ok_or("no leader")?)
 }
 
-pub fn api(client: &mut Client, call: &str, body: &Value) -> Outcome<Value> {
-    let answer = client.request(&format!("$JS.API.{call}"), &body.to_string())?;
-    check(answer.as_bytes())?;
-    Ok(serde_json::from_str(&answer)?)
+/// The configuration of a key-value bucket's stream.
+pub fn bucket() -> Value {
+    json!({"max_msgs_per_subject": 1, "discard": "new", "allow_direct": true, "allow_rollup_hdrs": true, "deny_delete": true})
 }
 
-fn check(answer: &[u8]) -> Outcome<()> {
-    let text = String::from_utf8_lossy(answer);
-    match text.starts_with("NATS/1.0 ") || text.contains("\"error\"") {
-        true => Err(text.into()),
-        false => Ok(()),
-    }
+/// The configuration of an ordered push consumer, as watchers and readers of objects use it.
+pub fn ordered(deliver_subject: &str, filter: &str, deliver_policy: &str) -> Value {
+    json!({
+        "deliver_subject": deliver_subject, "filter_subject": filter, "deliver_policy": deliver_policy, "ack_policy": "none",
+        "flow_control": true, "idle_heartbeat": 30 * SECOND_NS, "mem_storage": true, "num_replicas": 1,
+    })
 }
 
-pub fn until<T>(mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
-    let started = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if started.elapsed() < DEADLINE => std::thread::sleep(PAUSE),
-            outcome => return outcome,
-        }
-    }
+/// Publishes a message to `S` for each number, to the subjects `s.0`, `s.1` and so on in turn.
+pub fn fill(
+    client: &mut Client,
+    numbers: impl Iterator<Item = usize>,
+    subjects: usize,
+) -> Outcome<usize> {
+    client.pipeline(numbers, WINDOW, |client, number| {
+        client.queue_request(format_args!("s.{}", number % subjects), VALUE)
+    })
+}
+
+pub fn expect_messages(client: &mut Client, expected: usize) -> Outcome<()> {
+    let found = &client.api("STREAM.INFO.S", &json!({}))?["state"]["messages"];
+    ensure(*found == expected, || {
+        format!("the stream has {found} of {expected} messages")
+    })
+}
+
+/// Queues the creation of the stream `T<number>` on the subject `t.<number>`.
+pub fn queue_stream(client: &mut Client, number: usize, replicas: usize) {
+    let name = format!("T{number}");
+    let config = json!({"name": name, "subjects": [format!("t.{number}")], "num_replicas": replicas, "max_consumers": 1_000_000});
+    client.queue_api(format_args!("STREAM.CREATE.{name}"), &config);
+}
+
+/// Creates the streams `T0`, `T1` and so on.
+pub fn create_streams(client: &mut Client, count: usize, replicas: usize) -> Outcome<usize> {
+    client.pipeline(0..count, API_WINDOW, |client, number| {
+        queue_stream(client, number, replicas)
+    })
+}
+
+/// Publishes one message to each of the streams `T0`, `T1` and so on.
+pub fn publish_to_each(client: &mut Client, count: usize) -> Outcome<usize> {
+    client.pipeline(0..count, WINDOW, |client, number| {
+        client.queue_request(format_args!("t.{number}"), VALUE)
+    })
+}
+
+/// Queues the creation of the consumer `C<number>`.
+pub fn queue_consumer(client: &mut Client, stream: &str, number: usize, mut config: Value) {
+    config["name"] = json!(format!("C{number}"));
+    let request = json!({"stream_name": stream, "config": config});
+    client.queue_api(format_args!("CONSUMER.CREATE.{stream}.C{number}"), &request);
+}
+
+/// The configuration of the durable pull consumer `C<number>`.
+pub fn durable(number: usize, filter: &str) -> Value {
+    json!({"durable_name": format!("C{number}"), "filter_subject": filter, "ack_policy": "explicit"})
+}
+
+/// Creates the consumers `C0`, `C1` and so on of `S`.
+pub fn create_consumers(
+    client: &mut Client,
+    count: usize,
+    config: impl Fn(usize) -> Value,
+) -> Outcome<usize> {
+    client.pipeline(0..count, API_WINDOW, |client, number| {
+        queue_consumer(client, "S", number, config(number))
+    })
+}
+
+pub fn delete_consumers(client: &mut Client, count: usize) -> Outcome<usize> {
+    client.pipeline(0..count, API_WINDOW, |client, number| {
+        client.queue_request(format_args!("$JS.API.CONSUMER.DELETE.S.C{number}"), b"")
+    })
 }

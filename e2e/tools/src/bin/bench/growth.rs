@@ -4,11 +4,13 @@ use std::path::Path;
 use std::time::Instant;
 
 use plotters::prelude::*;
+use serde_json::json;
 
 use crate::Outcome;
-use crate::client::Client;
-use crate::server::{Access, Server, Setup};
-use crate::streams::{WINDOW, create, fill, publishes};
+use crate::deployment::{deploy, fill};
+use crate::options::Conditions;
+use crate::server::{DEFAULTS, Setup};
+use crate::target::Target;
 
 /// Between two points there are this many steps of publishing.
 const POINTS: usize = 10;
@@ -33,61 +35,44 @@ pub fn grow(directory: &Path, programs: &[String]) -> Outcome<()> {
         &directory.join("messages.svg"),
         "million messages of one subject",
         programs,
-        &|client, _| fill(client, MESSAGES / POINTS),
+        1,
         MESSAGES,
     )?;
     plot(
         &directory.join("subjects.svg"),
         "million subjects with one message each",
         programs,
-        &|client, from| publish_subjects(client, from, SUBJECTS / POINTS),
+        SUBJECTS,
         SUBJECTS,
     )
 }
 
-/// Adds to a stream that has so many messages as many as lie between two points.
-type Step = dyn Fn(&mut Client, usize) -> Outcome<()>;
-
-fn plot(path: &Path, what: &str, programs: &[String], step: &Step, end: usize) -> Outcome<()> {
+fn plot(path: &Path, what: &str, programs: &[String], subjects: usize, end: usize) -> Outcome<()> {
     let mut curves = Vec::new();
     for program in programs {
         println!("{program}, {what}:");
-        let points = measure(program, step, end)?;
+        let target = Target::new(program, Conditions::default());
+        let points = target.with_timeout(|| measure(&target, subjects, end))?;
         let name = Path::new(program).file_name().unwrap_or_default();
         curves.push((name.to_string_lossy().into_owned(), points));
     }
     draw(path, what, &curves)
 }
 
-fn measure(program: &str, step: &Step, end: usize) -> Outcome<Vec<Point>> {
-    let server = Server::start(program, &Setup::of(Access::Plain, ""))?;
-    let mut client = create(&server, "file")?;
+fn measure(target: &Target, subjects: usize, end: usize) -> Outcome<Vec<Point>> {
+    let (servers, mut client) = deploy(target, Setup::jetstream(DEFAULTS), 1, json!({}))?;
     let count = end / POINTS;
     (0..POINTS)
         .map(|point| {
             let started = Instant::now();
-            step(&mut client, point * count)?;
+            fill(&mut client, point * count..(point + 1) * count, subjects)?;
             let per_s = count as f64 / started.elapsed().as_secs_f64();
             let size = ((point + 1) * count) as f64 / 1e6;
-            let mib = server.memory_kib()? / 1024.0;
+            let mib = servers[0].process.memory_mib()?;
             println!("{size:6.1}  {per_s:8.0} messages/s  {mib:6.1} MiB");
             Ok(Point { size, per_s, mib })
         })
         .collect()
-}
-
-fn publish_subjects(client: &mut Client, from: usize, count: usize) -> Outcome<()> {
-    let half = WINDOW / 2;
-    let mut waiting = 0;
-    for start in (from..from + count).step_by(half) {
-        client.send(&publishes(start..start + half, |n| format!("js.{n}")))?;
-        waiting += half;
-        while waiting > half {
-            client.message()?;
-            waiting -= 1;
-        }
-    }
-    (0..waiting).try_for_each(|_| client.message().map(drop))
 }
 
 fn draw(path: &Path, what: &str, curves: &[(String, Vec<Point>)]) -> Outcome<()> {

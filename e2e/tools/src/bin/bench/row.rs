@@ -1,58 +1,86 @@
-//! What was measured, and how it is shown.
+//! Runs the rounds of one workload on both servers in turn.
 
-use std::fmt;
+use crate::Outcome;
+use crate::figures::{Figures, Metric};
+use crate::options::Options;
+use crate::target::Target;
 
-/// What one run measured, by the name of the figure.
-pub type Figures = Vec<(&'static str, f64)>;
+/// Measures one round. It owns the servers and clients that the rounds share.
+pub type Round = Box<dyn FnMut(&Target) -> Outcome<Figures>>;
+type Prepare = dyn Fn(&Target) -> Outcome<Round>;
 
-/// All runs of one scenario on up to two servers. Shown as medians and their ratio.
 pub struct Row {
-    name: String,
-    runs: [Vec<Figures>; 2],
+    pub name: String,
+    prepare: Box<Prepare>,
+    has_reference: bool,
+}
+
+/// The rounds on one server, up to its first failure.
+#[derive(Default)]
+pub struct Results {
+    pub rounds: Vec<Figures>,
+    pub error: Option<String>,
+}
+
+impl Results {
+    pub fn values(&self, metric: Metric) -> Vec<f64> {
+        let figures = self.rounds.iter().flatten();
+        figures.filter(|it| it.0 == metric).map(|it| it.1).collect()
+    }
+}
+
+/// A row whose rounds share one set-up.
+pub fn shared(
+    name: impl Into<String>,
+    prepare: impl Fn(&Target) -> Outcome<Round> + 'static,
+) -> Row {
+    Row {
+        name: name.into(),
+        prepare: Box::new(prepare),
+        has_reference: true,
+    }
+}
+
+/// A row that starts new servers in each round.
+pub fn fresh(
+    name: impl Into<String>,
+    round: impl Fn(&Target) -> Outcome<Figures> + Copy + 'static,
+) -> Row {
+    shared(name, move |_| Ok(Box::new(round)))
 }
 
 impl Row {
-    pub fn new(name: &str) -> Row {
-        let runs = [Vec::new(), Vec::new()];
-        Row {
-            name: name.to_owned(),
-            runs,
-        }
+    pub fn without_reference(mut self) -> Row {
+        self.has_reference = false;
+        self
     }
 
-    /// Adds what a run on server `at` (0 or 1) measured.
-    pub fn add(&mut self, at: usize, figures: Figures) {
-        self.runs[at].push(figures);
-    }
-
-    fn keys(&self) -> impl Iterator<Item = &'static str> {
-        self.runs
-            .iter()
-            .find_map(|runs| runs.first())
-            .into_iter()
-            .flatten()
-            .map(|(key, _)| *key)
-    }
-}
-
-impl fmt::Display for Row {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:<24}", self.name)?;
-        for (at, key) in self.keys().enumerate() {
-            let [a, b] = &self.runs;
-            match (median(a, at), median(b, at)) {
-                (Some(a), Some(b)) => write!(f, "  {key} {a:.4} -> {b:.4} (x{:.2})", b / a)?,
-                (Some(only), None) | (None, Some(only)) => write!(f, "  {key} {only:.4}")?,
-                (None, None) => {}
+    /// Returns the results of the reference and of Weir.
+    pub fn run(&self, options: &Options) -> [Results; 2] {
+        let mut sides = options.programs.each_ref().map(|program| {
+            (
+                Target::new(program, options.conditions),
+                None,
+                Results::default(),
+            )
+        });
+        for _ in 0..options.rounds {
+            for (target, prepared, results) in &mut sides[usize::from(!self.has_reference)..] {
+                if results.error.is_some() {
+                    continue;
+                }
+                let outcome = target.with_timeout(|| {
+                    let mut round = prepared.take().map_or_else(|| (self.prepare)(target), Ok)?;
+                    let figures = round(target)?;
+                    *prepared = Some(round);
+                    Ok(figures)
+                });
+                match outcome {
+                    Ok(figures) => results.rounds.push(figures),
+                    Err(error) => results.error = Some(error.to_string()),
+                }
             }
         }
-        Ok(())
+        sides.map(|(.., results)| results)
     }
-}
-
-/// The median of the figure at this place.
-fn median(runs: &[Figures], at: usize) -> Option<f64> {
-    let mut values: Vec<f64> = runs.iter().filter_map(|run| Some(run.get(at)?.1)).collect();
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied()
 }

@@ -1,26 +1,43 @@
-//! A server under test.
+//! Configures, starts and stops servers.
 
-use std::net::{TcpListener, TcpStream};
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use crate::client::{Client, Link};
-use crate::tls::Certificate;
+use crate::process::Process;
+use crate::slow_disk::SlowDisk;
+use crate::target::Target;
+use crate::tls::{self, Certificate};
 use crate::websocket::WebSocket;
-use crate::{Outcome, tls};
+use crate::{Outcome, ensure};
 
-const START_DEADLINE: Duration = Duration::from_secs(60);
-const READ_TIMEOUT: Duration = Duration::from_secs(120);
-/// Between two attempts to reach a server that starts.
-const RETRY: Duration = Duration::from_millis(1);
-/// Clock ticks a second, in which Linux counts a process's CPU.
-const TICKS: f64 = 100.0;
+/// Each server's own default: only Weir fsyncs before it acknowledges.
+pub const DEFAULTS: &str = "";
+pub const FSYNC: &str = "sync_interval: always";
+/// nats-server's default.
+pub const LAZY: &str = "sync_interval: 2m";
+
+/// Below the ports of outgoing connections, so that a port stays free during a restart.
+const PORTS: Range<u16> = 10_000..18_000;
+const CONFIG_FILE: &str = "server.conf";
+const LOG_FILE: &str = "log";
+const STORE_DIRECTORY: &str = "store";
 
 /// How clients reach the server.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Default, PartialEq)]
 pub enum Access {
+    #[default]
     Plain,
     Tls,
     WebSocket,
@@ -28,200 +45,226 @@ pub enum Access {
     Deflate,
 }
 
-/// What a scenario needs of its server.
+#[derive(Clone, Default)]
 pub struct Setup {
     pub access: Access,
-    /// More of the configuration block `jetstream`.
-    pub jetstream: &'static str,
-    /// More of the configuration. `$LEAF_PORT` in it becomes [`Server::leaf_port`].
-    pub rest: &'static str,
+    /// Enables JetStream, with these options.
+    pub jetstream: Option<String>,
+    /// Further top-level configuration.
+    pub config: String,
+    /// Worker threads, in place of one for each core.
+    pub workers: Option<usize>,
+    pub slow_disk: Option<SlowDisk>,
 }
 
 impl Setup {
-    pub const fn of(access: Access, jetstream: &'static str) -> Setup {
-        let rest = "";
+    pub fn jetstream(options: &str) -> Setup {
         Setup {
-            access,
-            jetstream,
-            rest,
+            jetstream: Some(options.to_owned()),
+            ..Setup::default()
         }
+    }
+
+    /// Adds top-level configuration.
+    pub fn with(mut self, config: &str) -> Setup {
+        self.config = format!("{}\n{config}", self.config);
+        self
     }
 }
 
-/// A running server with its own directory.
+/// A server with its own directory. Dropping it kills the process and deletes the directory.
 pub struct Server {
-    program: String,
-    child: Child,
+    pub name: String,
+    pub process: Arc<Process>,
+    /// Changes of the disk and the workers take effect at the next start.
+    pub setup: Setup,
     port: u16,
-    pub leaf_port: u16,
-    access: Access,
+    monitor_port: u16,
     certificate: Certificate,
-    dir: PathBuf,
+    pub directory: TempDir,
 }
 
 impl Server {
-    /// Starts a server and waits until it answers.
-    pub fn start(program: &str, setup: &Setup) -> Outcome<Server> {
-        Server::start_with(program, setup, setup.rest)
+    /// Starts a server and waits until it listens.
+    pub fn start(target: &Target, setup: Setup) -> Outcome<Server> {
+        let (port, monitor_port) = (free_port()?, free_port()?);
+        let directory = TempDir::with_prefix("weir-bench-")?;
+        let certificate = Certificate::make(directory.path())?;
+        let name = format!("s{port}");
+        let access = match setup.access {
+            Access::Plain => listen(port),
+            Access::Tls => format!("{}\n{}", listen(port), certificate.block()),
+            Access::WebSocket | Access::Deflate => format!(
+                "{}\nwebsocket {{ {}, no_tls: true, compression: {} }}",
+                listen(free_port()?),
+                listen(port),
+                setup.access == Access::Deflate
+            ),
+        };
+        // Clients answer no PING while it is the other server's turn.
+        let mut config = format!(
+            "server_name: {name}\n{access}\nhttp: \"127.0.0.1:{monitor_port}\"\nping_max: 100\n{}\n",
+            setup.config
+        );
+        if let Some(options) = &setup.jetstream {
+            let store = directory.path().join(STORE_DIRECTORY);
+            config += &format!("jetstream {{\nstore_dir: {store:?}\n{options}\n}}\n");
+        }
+        fs::write(directory.path().join(CONFIG_FILE), config)?;
+        let process = spawn(target, &setup, directory.path())?;
+        let server = Server {
+            name,
+            process,
+            setup,
+            port,
+            monitor_port,
+            certificate,
+            directory,
+        };
+        server.wait(target)?;
+        Ok(server)
     }
 
-    /// Starts a cluster, or a standalone server if `count` is 1. Servers are named by their positions.
-    pub fn start_all(program: &str, setup: &Setup, count: usize) -> Outcome<Vec<Server>> {
+    /// Starts a cluster, or a standalone server if `count` is 1.
+    pub fn start_all(target: &Target, setup: Setup, count: usize) -> Outcome<Vec<Server>> {
         if count == 1 {
-            return Ok(vec![Server::start(program, setup)?]);
+            return Ok(vec![Server::start(target, setup)?]);
         }
         let ports = (0..count)
             .map(|_| free_port())
             .collect::<Outcome<Vec<_>>>()?;
-        let routes: Vec<String> = ports
-            .iter()
-            .map(|port| format!("nats://127.0.0.1:{port}"))
-            .collect();
-        let config = |(at, port)| {
-            format!(
-                "server_name: s{at}\ncluster {{ name: bench, listen: \"127.0.0.1:{port}\", routes: {routes:?} }}"
-            )
+        let routes: Vec<String> = ports.iter().copied().map(url).collect();
+        let start = |port| {
+            let cluster = format!(
+                "cluster {{ name: bench, {}, routes: {routes:?} }}",
+                listen(port)
+            );
+            Server::start(target, setup.clone().with(&cluster))
         };
-        ports
-            .iter()
-            .enumerate()
-            .map(config)
-            .map(|rest| Server::start_with(program, setup, &rest))
-            .collect()
+        ports.into_iter().map(start).collect()
     }
 
-    fn start_with(program: &str, setup: &Setup, rest: &str) -> Outcome<Server> {
-        let port = free_port()?;
-        let dir = std::env::temp_dir().join(format!("weir-bench-{}-{port}", std::process::id()));
-        std::fs::create_dir_all(&dir)?;
-        let certificate = Certificate::make(&dir)?;
-        let access = match setup.access {
-            Access::Plain => format!("listen: \"127.0.0.1:{port}\""),
-            Access::Tls => format!("listen: \"127.0.0.1:{port}\"\n{}", certificate.block()),
-            Access::WebSocket | Access::Deflate => format!(
-                "listen: \"127.0.0.1:{}\"\nwebsocket {{ listen: \"127.0.0.1:{port}\", no_tls: true, compression: {} }}",
-                free_port()?,
-                setup.access == Access::Deflate
-            ),
-        };
-        let leaf_port = free_port()?;
-        let rest = rest.replace("$LEAF_PORT", &leaf_port.to_string());
-        let (store, jetstream) = (dir.display(), setup.jetstream);
-        std::fs::write(
-            dir.join("server.conf"),
-            format!("{access}\njetstream {{ store_dir: \"{store}\"\n{jetstream}\n}}\n{rest}\n"),
-        )?;
-        let server = Server {
-            program: program.to_owned(),
-            child: spawn(program, &dir)?,
-            port,
-            leaf_port,
-            access: setup.access,
-            certificate,
-            dir,
-        };
-        server.wait()?;
-        Ok(server)
+    /// Waits until the server listens, and fails if it exits.
+    fn wait(&self, target: &Target) -> Outcome<()> {
+        let exited = target.until(|| match self.process.exit_status() {
+            None => socket(self.port).map(|_| None),
+            status => Ok(status),
+        })?;
+        let Some(status) = exited else { return Ok(()) };
+        let log = fs::read_to_string(self.directory.path().join(LOG_FILE))?;
+        Err(format!("{status}: {}", log.lines().last().unwrap_or_default()).into())
     }
 
-    pub fn kill(&mut self) -> Outcome<()> {
-        self.child.kill()?;
-        self.child.wait()?;
-        Ok(())
+    /// Replaces a text in the configuration file and asks the server to reload it.
+    pub fn reload(&self, old: &str, new: &str) -> Outcome<()> {
+        let path = self.directory.path().join(CONFIG_FILE);
+        fs::write(&path, fs::read_to_string(&path)?.replace(old, new))?;
+        self.process.signal(Signal::HUP)
     }
 
-    /// Kills the server, starts it again on the same data and returns when that was.
-    pub fn restart(&mut self) -> Outcome<Instant> {
-        self.kill()?;
-        let started = Instant::now();
-        self.child = spawn(&self.program, &self.dir)?;
-        Ok(started)
+    pub fn store(&self) -> PathBuf {
+        self.directory.path().join(STORE_DIRECTORY)
     }
 
-    /// Waits until the server accepts clients.
-    pub fn wait(&self) -> Outcome<Client> {
-        let started = Instant::now();
-        loop {
-            match self.connect() {
-                Ok(client) => return Ok(client),
-                Err(error) if started.elapsed() > START_DEADLINE => {
-                    return Err(format!("{} does not answer: {error}", self.program).into());
-                }
-                Err(_) => thread::sleep(RETRY),
-            }
-        }
-    }
-
+    /// Connects a client without subscriptions.
     pub fn connect(&self) -> Outcome<Client> {
-        self.connect_as(None)
+        self.connect_with(json!({}), None)
     }
 
-    /// Connects as a user whose password is the name.
-    pub fn connect_as(&self, user: Option<&str>) -> Outcome<Client> {
-        self.connect_with(user, READ_TIMEOUT)
+    /// Connects a client that can make requests.
+    pub fn requester(&self) -> Outcome<Client> {
+        self.connect()?.with_inbox()
     }
 
-    /// Connects a client whose reads fail after `timeout`.
-    pub fn connect_with(&self, user: Option<&str>, timeout: Duration) -> Outcome<Client> {
-        let socket = TcpStream::connect(("127.0.0.1", self.port))?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(timeout))?;
-        let link: Box<dyn Link> = match self.access {
+    /// Connects a client that can make requests, as a user whose password is the name.
+    pub fn requester_as(&self, user: &str) -> Outcome<Client> {
+        self.connect_with(json!({"user": user, "pass": user}), None)?
+            .with_inbox()
+    }
+
+    /// Connects with these fields in `CONNECT`. After the handshake, reads fail at `timeout`.
+    pub fn connect_with(&self, login: Value, timeout: Option<Duration>) -> Outcome<Client> {
+        let socket = socket(self.port)?;
+        let handle = socket.try_clone()?;
+        let link: Box<dyn Link> = match self.setup.access {
             Access::Plain => Box::new(socket),
             Access::Tls => Box::new(tls::Link::open(socket, &self.certificate)?),
             Access::WebSocket => Box::new(WebSocket::open(socket, false)?),
             Access::Deflate => Box::new(WebSocket::open(socket, true)?),
         };
-        Client::greet(link, user)
+        let client = Client::greet(link, login)?;
+        handle.set_read_timeout(timeout)?;
+        Ok(client)
     }
 
-    /// Seconds of CPU used so far.
-    pub fn cpu_s(&self) -> Outcome<f64> {
-        cpu_s(&format!("/proc/{}/stat", self.child.id()))
-    }
-
-    /// KiB of memory in use.
-    pub fn memory_kib(&self) -> Outcome<f64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
-        let line = status
-            .lines()
-            .find(|line| line.starts_with("VmRSS"))
-            .ok_or("no memory")?;
-        Ok(line.split_whitespace().nth(1).ok_or("no memory")?.parse()?)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.child.kill().ok();
-        self.child.wait().ok();
-        std::fs::remove_dir_all(&self.dir).ok();
+    /// Gets a page from the monitoring port.
+    pub fn monitor(&self, path: &str) -> Outcome<String> {
+        let (mut socket, mut response) = (socket(self.monitor_port)?, String::new());
+        socket.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())?;
+        socket.read_to_string(&mut response)?;
+        let (head, body) = response.split_once("\r\n\r\n").ok_or("no HTTP response")?;
+        ensure(head.split(' ').nth(1) == Some("200"), || {
+            format!("{path}: {head}")
+        })?;
+        Ok(body.to_owned())
     }
 }
 
-/// Seconds of CPU, user and system, that a `stat` file of `/proc` tells.
-pub fn cpu_s(stat: &str) -> Outcome<f64> {
-    let stat = std::fs::read_to_string(stat)?;
-    let fields = stat.rsplit_once(')').ok_or("no process")?.1;
-    let ticks: Result<Vec<f64>, _> = fields
-        .split_whitespace()
-        .skip(11)
-        .take(2)
-        .map(str::parse)
-        .collect();
-    Ok(ticks?.iter().sum::<f64>() / TICKS)
+/// Stops servers gracefully, all at once.
+pub fn stop(target: &Target, servers: &[Server]) -> Outcome<()> {
+    for server in servers {
+        server.process.signal(Signal::TERM)?;
+    }
+    for server in servers {
+        let status = target.until(|| server.process.exit_status().ok_or("still running".into()))?;
+        ensure(status.success(), || format!("stopped with {status}"))?;
+    }
+    Ok(())
 }
 
-fn spawn(program: &str, dir: &std::path::Path) -> Outcome<Child> {
-    let started = Command::new(program)
-        .arg("-c")
-        .arg(dir.join("server.conf"))
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn();
-    Ok(started.map_err(|error| format!("{program}: {error}"))?)
+/// Starts stopped or killed servers on their data, all at once, and waits until they listen.
+pub fn start_again(target: &Target, servers: &mut [Server]) -> Outcome<()> {
+    for server in &mut *servers {
+        server.process = spawn(target, &server.setup, server.directory.path())?;
+    }
+    servers.iter().try_for_each(|server| server.wait(target))
 }
 
-fn free_port() -> Outcome<u16> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+fn spawn(target: &Target, setup: &Setup, directory: &Path) -> Outcome<Arc<Process>> {
+    let everywhere = target.conditions.has_slow_disk.then(SlowDisk::everywhere);
+    let mut command = match setup.slow_disk.as_ref().or(everywhere.as_ref()) {
+        Some(disk) => disk.command(&target.program, directory),
+        None => Command::new(&target.program),
+    };
+    if let Some(workers) = setup.workers {
+        command
+            .envs(["TOKIO_WORKER_THREADS", "GOMAXPROCS"].map(|name| (name, workers.to_string())));
+    }
+    let log = File::create(directory.join(LOG_FILE))?;
+    command.arg("-c").arg(directory.join(CONFIG_FILE));
+    target.spawn(command.stdout(log.try_clone()?).stderr(log))
+}
+
+pub fn socket(port: u16) -> Outcome<TcpStream> {
+    let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+    socket.set_nodelay(true)?;
+    Ok(socket)
+}
+
+pub fn listen(port: u16) -> String {
+    format!("listen: \"127.0.0.1:{port}\"")
+}
+
+pub fn url(port: u16) -> String {
+    format!("nats://127.0.0.1:{port}")
+}
+
+pub fn free_port() -> Outcome<u16> {
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    // Concurrent runs begin at different ports.
+    let next = || std::process::id() as usize * 997 + NEXT.fetch_add(1, Ordering::Relaxed);
+    PORTS
+        .map(|_| PORTS.start + (next() % PORTS.len()) as u16)
+        .find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok())
+        .ok_or("no free port".into())
 }

@@ -102,10 +102,6 @@ impl Read for Link {
 }
 
 impl client::Link for Link {
-    fn pack(&self, bytes: &[u8]) -> Vec<u8> {
-        bytes.to_vec()
-    }
-
     fn send_packed(&mut self, packed: &[u8]) -> io::Result<()> {
         self.stream.write_all(packed)?;
         self.stream.flush()

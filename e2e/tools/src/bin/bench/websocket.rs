@@ -1,5 +1,6 @@
 //! WebSocket as clients of NATS speak it, with and without permessage-deflate.
 
+use std::borrow::Cow;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
 
@@ -145,7 +146,7 @@ impl Read for WebSocket {
 }
 
 impl client::Link for WebSocket {
-    fn pack(&self, bytes: &[u8]) -> Vec<u8> {
+    fn pack<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
         let mut frames = Vec::new();
         for part in bytes.chunks(FRAME_BYTES) {
             if self.deflate {
@@ -154,7 +155,7 @@ impl client::Link for WebSocket {
                 push_frame(&mut frames, LAST | BINARY, part);
             }
         }
-        frames
+        frames.into()
     }
 
     fn send_packed(&mut self, packed: &[u8]) -> io::Result<()> {

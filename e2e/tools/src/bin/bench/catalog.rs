@@ -1,0 +1,362 @@
+//! Every row of the benchmarks, by section.
+
+use crate::Outcome;
+use crate::figures::{CPU, Figures, IDLE, LONGEST, MEMORY, Metric, P50, P99, RATE, SECONDS};
+use crate::row::{Round, Row, fresh, shared};
+use crate::server::{Access, DEFAULTS, FSYNC, LAZY};
+use crate::table::grouped;
+use crate::target::Target;
+use crate::workloads::applications::{self, SINGLE};
+use crate::workloads::floods::{FLOOD_RATE, Flood, RATE_LIMITS, publish_during};
+use crate::workloads::flow::{self, Flow, LinkKind};
+use crate::workloads::lifecycle::{self, CREATE, FAILOVER, RESTART, STOP};
+use crate::workloads::reads::{self, Encoding, Reader};
+use crate::workloads::{
+    accounts, connections, disk, interest, leaves, mqtt, relay, streams, tasks,
+};
+
+/// One table.
+pub struct Section {
+    /// The prefix of its rows' names in filters.
+    pub name: &'static str,
+    pub title: &'static str,
+    pub columns: &'static [Metric],
+    pub rows: Vec<Row>,
+}
+
+pub fn sections() -> Vec<Section> {
+    let section = |name, title, columns, rows| Section {
+        name,
+        title,
+        columns,
+        rows,
+    };
+    vec![
+        section("core", "Core NATS", &[CPU, RATE, MEMORY], core()),
+        section("links", "Server links", &[CPU, RATE, MEMORY], links()),
+        section(
+            "jetstream",
+            "JetStream, standalone",
+            &[CPU, RATE],
+            jetstream(),
+        ),
+        section(
+            "single",
+            "One request at a time",
+            &[CPU, RATE, P50, P99],
+            single(),
+        ),
+        section(
+            "restart",
+            "Restart after `kill -9`",
+            &[SECONDS, MEMORY],
+            restarts(),
+        ),
+        section("replication", "Replication", &[CPU, RATE], replication()),
+        section(
+            "scale",
+            "Cost at ten times the size",
+            &[CPU, RATE, MEMORY],
+            scale(),
+        ),
+        section(
+            "stalls",
+            "Latency on a slow disk",
+            &[P50, P99, LONGEST],
+            stalls(),
+        ),
+        section("disk", "Disk operations", &[], disk()),
+        section(
+            "tasks",
+            "The busiest task, with 16 workers",
+            &[tasks::SHARE, CPU, RATE],
+            tasks(),
+        ),
+        section(
+            "app",
+            "Applications",
+            &[CPU, SINGLE, MEMORY],
+            applications(),
+        ),
+        section(
+            "many",
+            "Many streams and consumers",
+            &[CREATE, IDLE, MEMORY, STOP, RESTART, FAILOVER],
+            many(),
+        ),
+        section(
+            "flood",
+            "Floods",
+            &[P50, P99, LONGEST, FLOOD_RATE],
+            floods(),
+        ),
+    ]
+}
+
+fn core() -> Vec<Row> {
+    let over = |name, access, flow| fresh(name, move |t| flow::local(t, access, flow));
+    let plain = |name, flow| over(name, Access::Plain, flow);
+    let floor = |name, flow| fresh(name, move |t| relay::relay(t, flow)).without_reference();
+    let (small, large) = (Flow::of(1, 1, 128), Flow::of(1, 1, 4096));
+    vec![
+        plain("core 1:0, 128 B", Flow::of(1, 0, 128)),
+        plain("core 4:0, 128 B", Flow::of(4, 0, 128)),
+        plain("core 1:1, 16 B", Flow::of(1, 1, 16)),
+        plain("core 1:1, 128 B", small),
+        plain("core 1:1, 4096 B", large),
+        plain("core 1:10, 128 B", Flow::of(1, 10, 128)),
+        plain("core 4:4, 128 B", Flow::of(4, 4, 128)),
+        plain(
+            "queue group 4:4, 128 B",
+            Flow {
+                queue_group: "q",
+                ..Flow::of(4, 4, 128)
+            },
+        ),
+        plain(
+            "100,000 subjects 1:1, 128 B",
+            Flow {
+                subjects: 100_000,
+                ..small
+            },
+        ),
+        over("tls 1:1, 128 B", Access::Tls, small),
+        over("tls 1:1, 4096 B", Access::Tls, large),
+        over("websocket 1:1, 128 B", Access::WebSocket, small),
+        over("deflate 1:1, 128 B", Access::Deflate, small),
+        fresh("4,000 idle connections", connections::accept),
+        fresh("1,000,000 subscriptions", interest::many),
+        fresh("10,000 wildcards", interest::wide),
+        floor("floor 1:1, 128 B", small),
+        floor("floor 1:1, 4096 B", large),
+    ]
+}
+
+fn links() -> Vec<Row> {
+    vec![
+        shared("route 1:1, 128 B", |t| flow::linked(t, LinkKind::Route)),
+        shared("leafnode 1:1, 128 B", |t| {
+            flow::linked(t, LinkKind::Leafnode)
+        }),
+        shared("gateway 1:1, 128 B", |t| flow::linked(t, LinkKind::Gateway)),
+        fresh("2,000 leafnodes, isolated", |t| leaves::accept(t, true)),
+        fresh("2,000 leafnodes, shared", |t| leaves::accept(t, false)),
+    ]
+}
+
+fn jetstream() -> Vec<Row> {
+    let publish = |name, options, storage| {
+        fresh(name, move |t| {
+            streams::asynchronous(t, options, 1, storage)?(t)
+        })
+    };
+    let read = |name, reader| shared(name, move |t| reads::sequential(t, reader));
+    vec![
+        publish("stream, fsync", FSYNC, "file"),
+        publish("stream, as it comes", DEFAULTS, "file"),
+        publish("stream, lazy", LAZY, "file"),
+        publish("stream, memory", LAZY, "memory"),
+        read("stream, consume", Reader::Consume),
+        read("stream, fetch", Reader::Fetch),
+        read("stream, ordered", Reader::Ordered),
+        read("stream, batched get", Reader::BatchedGet),
+    ]
+}
+
+fn single() -> Vec<Row> {
+    let publish = |name, options, clients| {
+        shared(name, move |t| streams::synchronous(t, options, 1, clients))
+    };
+    vec![
+        fresh("request and reply", flow::request_reply),
+        publish("publish, fsync", FSYNC, 1),
+        publish("publish, fsync, 16 clients", FSYNC, 16),
+        publish("publish, lazy", LAZY, 1),
+        fresh("KV put", streams::kv_put),
+        shared("KV get", reads::kv_get),
+    ]
+}
+
+fn restarts() -> Vec<Row> {
+    let row =
+        |name, messages, subjects| fresh(name, move |t| lifecycle::recover(t, messages, subjects));
+    vec![
+        row("restart, 100,000 messages", 100_000, 1),
+        row("restart, 1,000,000 messages", 1_000_000, 1),
+        row("restart, 1,000,000 on 100,000 subjects", 1_000_000, 100_000),
+        row("restart, 3,000,000 messages", 3_000_000, 1),
+    ]
+}
+
+fn replication() -> Vec<Row> {
+    vec![
+        shared("R3, fsync, asynchronous", |t| {
+            streams::asynchronous(t, FSYNC, 3, "file")
+        }),
+        shared("R3, fsync, one at a time", |t| {
+            streams::synchronous(t, FSYNC, 3, 1)
+        }),
+        fresh("R3, leader killed", lifecycle::failover),
+    ]
+}
+
+/// The usual size and ten times that, each with a name in which it replaces `#`.
+fn sizes(name: &str, usual: usize) -> [(String, usize); 2] {
+    [(usual, "1x"), (10 * usual, "10x")].map(|(size, label)| {
+        (
+            format!("{} ({label})", name.replace('#', &grouped(size as i64))),
+            size,
+        )
+    })
+}
+
+fn shared_sizes(
+    name: &str,
+    usual: usize,
+    prepare: fn(&Target, usize) -> Outcome<Round>,
+) -> [Row; 2] {
+    sizes(name, usual).map(|(name, size)| shared(name, move |t| prepare(t, t.size(size))))
+}
+
+fn fresh_sizes(
+    name: &str,
+    usual: usize,
+    round: fn(&Target, usize) -> Outcome<Figures>,
+) -> [Row; 2] {
+    sizes(name, usual).map(|(name, size)| fresh(name, move |t| round(t, t.size(size))))
+}
+
+fn scale() -> Vec<Row> {
+    vec![
+        shared_sizes("new inbox, # watchers", 1000, interest::inbox),
+        fresh_sizes(
+            "500 publishers, # queue members",
+            100,
+            interest::queue_group,
+        ),
+        shared_sizes("queue group on # leafnodes", 100, leaves::queue_group),
+        shared_sizes("# clients at rest", 800, connections::at_rest),
+        shared_sizes("account info, # accounts", 100, accounts::info),
+        fresh_sizes("first stream, # accounts", 100, accounts::first_stream),
+        fresh_sizes("reload, # exporters", 100, accounts::reload),
+        shared_sizes("account JWT update, # clients", 500, accounts::jwt_update),
+        fresh_sizes("create # streams at once", 100, lifecycle::create_at_once),
+        shared_sizes("message through # sources", 50, streams::sources),
+        shared_sizes("plain get, # keys", 10_000, |t, keys| {
+            reads::random_gets(t, Encoding::Plain, keys)
+        }),
+        shared_sizes("encrypted get, # keys", 10_000, |t, keys| {
+            reads::random_gets(t, Encoding::Encrypted, keys)
+        }),
+        shared_sizes("compressed get, # keys", 10_000, |t, keys| {
+            reads::random_gets(t, Encoding::Compressed, keys)
+        }),
+        shared_sizes(
+            "encrypted filtered delivery, # keys",
+            10_000,
+            reads::filtered,
+        ),
+        shared_sizes("MQTT wildcard, # retained", 2000, mqtt::retained),
+        shared_sizes(
+            "MQTT shared, # offline members",
+            300,
+            mqtt::shared_subscription,
+        )
+        .map(Row::without_reference),
+    ]
+    .into_flattened()
+}
+
+fn stalls() -> Vec<Row> {
+    vec![
+        shared_sizes("PING beside cold reads of # MiB", 60, disk::cold_reads),
+        fresh_sizes("checkpoints, lazy, # MiB", 144, |t, mib| {
+            disk::checkpoints(t, LAZY, mib)
+        }),
+        fresh_sizes("checkpoints, fsync, # MiB", 144, |t, mib| {
+            disk::checkpoints(t, FSYNC, mib)
+        }),
+    ]
+    .into_flattened()
+}
+
+fn disk() -> Vec<Row> {
+    vec![
+        shared_sizes("16 readers, 1 ms a read, # MiB", 60, disk::parallel_reads),
+        shared_sizes(
+            "start and stop, slow disk, # streams",
+            100,
+            disk::start_and_stop,
+        ),
+        fresh_sizes("bytes written for # MiB", 180, disk::amplification),
+    ]
+    .into_flattened()
+}
+
+fn tasks() -> Vec<Row> {
+    vec![
+        fresh("16 streams", tasks::streams).without_reference(),
+        fresh("gets of one bucket", tasks::gets).without_reference(),
+        fresh("MQTT QoS 1 of one account", tasks::mqtt).without_reference(),
+    ]
+}
+
+fn applications() -> Vec<Row> {
+    /// Takes the replica count and the size.
+    type Prepare = fn(&Target, usize, usize) -> Outcome<Round>;
+    const SIZES: [(&str, usize); 3] = [("small", 1), ("large", 10), ("huge", 100)];
+    let workloads: [(&str, Prepare); 5] = [
+        ("registry", applications::registry),
+        ("events", applications::events),
+        ("queue", applications::queue),
+        ("ingest", applications::ingest),
+        ("objects", |_, replicas, size| {
+            Ok(Box::new(move |t| applications::objects(t, replicas, size)))
+        }),
+    ];
+    let mut rows = Vec::new();
+    for (name, prepare) in workloads {
+        for replicas in [1, 3] {
+            rows.extend(SIZES.map(|(label, size)| {
+                shared(format!("app {name} R{replicas} {label}"), move |t| {
+                    prepare(t, replicas, size)
+                })
+            }));
+        }
+    }
+    rows.extend(SIZES.map(|(label, size)| {
+        fresh(format!("app catch-up R3 {label}"), move |t| {
+            applications::catch_up(t, size)
+        })
+    }));
+    rows
+}
+
+fn many() -> Vec<Row> {
+    let row =
+        |name, streams, consumers| fresh(name, move |t| lifecycle::many(t, streams, consumers));
+    vec![
+        row("200 R3 streams", 200, 0),
+        row("2,000 R3 streams", 2000, 0),
+        row("1,000 consumers of one stream", 1, 1000),
+        row("10,000 consumers of one stream", 1, 10_000).without_reference(),
+        row("10,000 consumers of 1,000 streams", 1000, 10_000).without_reference(),
+        row("100,000 consumers of one stream, huge", 1, 100_000).without_reference(),
+    ]
+}
+
+fn floods() -> Vec<Row> {
+    let floods = [
+        ("publishes", Flood::Publishes),
+        ("pulls", Flood::Pulls),
+        ("consumers", Flood::Consumers),
+        ("streams", Flood::Streams),
+    ];
+    let row = |name, flood, limits| fresh(name, move |t| publish_during(t, flood, limits));
+    let mut rows = vec![row("no flood".to_owned(), Flood::Nothing, "")];
+    rows.extend(floods.map(|(name, flood)| row(format!("flood of {name}"), flood, "")));
+    rows.extend(floods.map(|(name, flood)| {
+        row(format!("limited flood of {name}"), flood, RATE_LIMITS).without_reference()
+    }));
+    rows
+}
