@@ -247,3 +247,13 @@ async fn only_small_messages_are_read_on_the_task_of_the_connection() {
         assert_eq!(stream.next().await.1, "1");
     }
 }
+
+#[tokio::test]
+async fn consumers_that_a_round_has_no_room_for_keep_their_turn() {
+    let mut stream = Stream::new(1, 300_000, 6);
+    stream.local.replica.message(1).await.unwrap();
+    stream.lead();
+    for number in 0..6 {
+        assert_eq!(stream.next().await.0, format!("C{number}"));
+    }
+}

@@ -92,6 +92,11 @@ impl Consumers {
             replica.env.bus.publish(&self.account, &std::mem::take(out));
             jobs = parallel::map(jobs, move |job| round.send(job));
         }
+        // Those without room keep their order at the front, or some might never run.
+        let runs = jobs.iter().flat_map(|job| &job.runs);
+        for run in runs.rev().filter(|run| run.outcome.is_none()) {
+            self.ready.push_front(run.id);
+        }
         let mut missed = Vec::new();
         for mut job in jobs {
             self.confirmations.append(&mut job.confirmations);
@@ -179,9 +184,8 @@ impl Consumers {
         };
         let had_turn = consumer.load.take_if(|_| !keeps_load).is_some();
         match run.outcome {
-            None => self.ready.push_front(id),
             Some(Ok(Step::More)) => self.ready.push(id),
-            Some(Ok(Step::Idle)) => {}
+            Some(Ok(Step::Idle)) | None => {}
             Some(Err(Error::Cold(read))) => self.begin_load(replica, id, *read, had_turn),
             Some(Err(error)) => {
                 match error {
