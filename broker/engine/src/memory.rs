@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use budget::Budget;
 pub use messages::ReadCache;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Segment reads that wait for the disk at once, each with a buffer and a thread.
 const DISK_READS_MAX: usize = 128;
+/// A larger read counts as several.
+const DISK_READ_BYTES: usize = 256 << 10;
 
 pub struct Memory {
     /// Publishes and requests, from their arrival until they are applied or answered.
@@ -16,7 +18,7 @@ pub struct Memory {
     pub state: Arc<Budget>,
     /// Decoded frames of encrypted and compressed streams.
     pub read_cache: Arc<ReadCache>,
-    pub(crate) disk_reads: Arc<Semaphore>,
+    disk_reads: Arc<Semaphore>,
 }
 
 impl Memory {
@@ -27,6 +29,15 @@ impl Memory {
             read_cache: Arc::new(read_cache),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
         }
+    }
+
+    /// Waits until a disk read of this size may begin.
+    pub(crate) async fn admit_disk_read(&self, size_bytes: usize) -> OwnedSemaphorePermit {
+        let slots = size_bytes
+            .div_ceil(DISK_READ_BYTES)
+            .clamp(1, DISK_READS_MAX);
+        let permit = self.disk_reads.clone().acquire_many_owned(slots as u32);
+        permit.await.expect("the semaphore is never closed")
     }
 }
 

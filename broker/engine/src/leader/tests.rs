@@ -257,3 +257,23 @@ async fn consumers_that_a_round_has_no_room_for_keep_their_turn() {
         assert_eq!(stream.next().await.0, format!("C{number}"));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn large_replies_do_not_pile_up_behind_a_cold_get() {
+    let mut stream = Stream::new(3, 1_500_000, 0);
+    stream.local.replica.message(3).await.unwrap();
+    let disk = stream.block_disk();
+    stream.lead();
+    stream.get(1, 1);
+    (0..50).for_each(|_| stream.get(1, 3));
+    disk.until_blocked(1).await;
+    // Those replies would fill the queue.
+    for _ in 0..2 {
+        stream.get(2, 3);
+        assert_eq!(stream.next().await.1, "3");
+    }
+    disk.open();
+    for seq in ["1"].into_iter().chain(["3"; 50]) {
+        assert_eq!(stream.next().await.1, seq);
+    }
+}

@@ -63,7 +63,7 @@ impl Replica {
 
     /// Runs a disk read on another thread.
     pub(crate) async fn load(&self, read: ColdRead) -> Loaded {
-        let slot = self.env.memory.disk_reads.clone().acquire_owned().await;
+        let slot = self.env.memory.admit_disk_read(read.size_bytes()).await;
         blocking::spawn(move || {
             let _slot = slot;
             read.run()

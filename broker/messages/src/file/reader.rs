@@ -257,6 +257,11 @@ impl Extent {
 }
 
 impl ColdRead {
+    /// The size of its result.
+    pub fn size_bytes(&self) -> usize {
+        self.extent.range.len()
+    }
+
     /// Waits for the disk. If the read fails, the repeated call reports why.
     pub fn run(self) -> Loaded {
         let ColdRead {

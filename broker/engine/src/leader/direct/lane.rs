@@ -25,6 +25,10 @@ const WAITING_MAX: usize = 200_000;
 const WAITING_BYTES_MAX: u64 = 64 << 20;
 /// This much is accepted even while publishes hold all of the budget.
 const FREE_BYTES: u64 = 256 << 10;
+/// A larger reply waits behind earlier gets only within the budget, and while the stream's gets hold less than the
+/// second size. Otherwise it is read again when its turn comes.
+const SMALL_REPLY_BYTES: u64 = 4 << 10;
+const HELD_BYTES_MAX: u64 = 16 << 20;
 /// Gets of one lane that are in progress at once.
 const CONCURRENT_MAX: usize = 64;
 /// Bytes of replies after which a lane sends them and yields.
@@ -52,6 +56,21 @@ struct Usage {
 struct Charge {
     usage: Arc<Usage>,
     bytes: u64,
+}
+
+impl Charge {
+    /// False if there is no room to hold these replies.
+    fn add(&mut self, replies: &[Outgoing], is_first: bool) -> bool {
+        let bytes = replies.iter().map(Outgoing::size).sum::<usize>() as u64;
+        let memory = &self.usage.memory;
+        if is_first || bytes <= SMALL_REPLY_BYTES {
+            memory.add(bytes);
+        } else if memory.amount() + bytes > HELD_BYTES_MAX || !memory.try_add(bytes) {
+            return false;
+        }
+        self.bytes += bytes;
+        true
+    }
 }
 
 impl Drop for Charge {
@@ -139,22 +158,25 @@ pub(super) fn enqueue(
 async fn run(local: Arc<LocalStream>, connection: u64, mut gets: UnboundedReceiver<Get>) {
     let (account, mut running) = (local.replica.account(), FuturesOrdered::new());
     loop {
-        let (mut replies, charge) = tokio::select! {
+        let mut first = tokio::select! {
             biased;
             Some(get) = gets.recv(), if running.len() < CONCURRENT_MAX => {
-                running.push_back(serve(&local, &account, get));
+                running.push_back(serve(&local, &account, get, running.is_empty()));
                 continue;
             }
-            Some(served) = running.next() => served,
+            Some(served) = running.next() => Some(served),
         };
-        let mut bytes = charge.bytes;
-        let mut charges = vec![charge];
+        let (mut replies, mut charges, mut bytes) = (Vec::new(), Vec::new(), 0);
         while bytes < SEND_BYTES_MAX
-            && let Some(Some((more, charge))) = running.next().now_or_never()
+            && let Some((get, held)) = first.take().or_else(|| running.next().now_or_never()?)
         {
-            replies.extend(more);
-            bytes += charge.bytes;
-            charges.push(charge);
+            let Some(held) = held else {
+                running.push_front(serve(&local, &account, get, true));
+                continue;
+            };
+            replies.extend(held);
+            bytes += get.charge.bytes;
+            charges.push(get.charge);
         }
         local.replica.env.bus.publish(&account, &replies);
         drop((replies, charges));
@@ -169,19 +191,22 @@ async fn run(local: Arc<LocalStream>, connection: u64, mut gets: UnboundedReceiv
     }
 }
 
-async fn serve(local: &Arc<LocalStream>, account: &str, mut get: Get) -> (Vec<Outgoing>, Charge) {
+/// Returns the get with its replies, or without them if there is no room for them until it `is_first` in its lane.
+async fn serve(
+    local: &Arc<LocalStream>,
+    account: &str,
+    mut get: Get,
+    is_first: bool,
+) -> (Get, Option<Vec<Outgoing>>) {
     let message = get.request.as_incoming(account);
     let replies = replies(local, &get, &message).await;
     let replies =
         replies.unwrap_or_else(|status| vec![refusal(message.reply.unwrap_or_default(), status)]);
-    // They may wait behind an earlier get.
-    let bytes = replies.iter().map(Outgoing::size).sum::<usize>() as u64;
-    get.charge.usage.memory.add(bytes);
-    get.charge.bytes += bytes;
-    (replies, get.charge)
+    let held = get.charge.add(&replies, is_first).then_some(replies);
+    (get, held)
 }
 
-/// None if the leader or another task sends them. The error is the status for the client.
+/// Empty if the leader or another task sends them. The error is the status for the client.
 async fn replies(
     local: &Arc<LocalStream>,
     get: &Get,
