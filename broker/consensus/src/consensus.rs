@@ -89,6 +89,11 @@ impl Consensus {
         &self.shared.options.limits
     }
 
+    /// The heartbeat, election and lease times of each group.
+    pub fn timing(&self) -> &crate::Timing {
+        &self.shared.options.timing
+    }
+
     /// This server.
     pub fn node(&self) -> NodeId {
         self.shared.options.node

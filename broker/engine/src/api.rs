@@ -421,7 +421,7 @@ async fn dispatch_to_stream(
         ),
         StreamSnapshot => backups::snapshot(api, local, job),
         StreamPurge => streams::purge(&local.replica, job).await,
-        StreamMsgGet => messages::get(&local.replica, job).await,
+        StreamMsgGet => messages::get(local, job).await,
         StreamMsgDelete => messages::delete(&local.replica, job).await,
         StreamLeaderStepDown | ConsumerLeaderStepDown => {
             leaders::step_down(&api.cluster, local, job, request).await

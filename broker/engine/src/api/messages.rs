@@ -9,16 +9,18 @@ use serde::de::DeserializeOwned;
 
 use super::{Job, Outcome};
 use crate::archive::ArchiveError;
+use crate::leader::{LocalStream, read_index};
 use crate::replica::Replica;
 use crate::replica::repair::repair_if_damaged;
 
-pub async fn get(replica: &Replica, job: &Job) -> Outcome {
+pub async fn get(local: &LocalStream, job: &Job) -> Outcome {
+    let replica = &*local.replica;
     let request: MsgGetRequest = match stated(job) {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
     // Another server may lead by now and have taken messages that this one has not heard of.
-    if !replica.confirm_leader().await {
+    if !read_index::reach(local).await {
         return Outcome::Leaderless;
     }
     let found = replica.read_archived(|machine| {

@@ -68,7 +68,7 @@ impl Handler for GetHandler {
         let leadership = local.leadership();
         let unsettled = leadership.as_ref().and_then(|it| it.inbox.unsettled());
         let may_answer = unsettled.is_none() && !local.gets.lanes.is_open(message.connection);
-        if may_answer && answer_at_once(&local.replica, leadership.is_some(), message) {
+        if may_answer && answer_at_once(&local, leadership.is_some(), message) {
             return;
         }
         if lane::enqueue(&local, message, unsettled).is_err() {
@@ -79,8 +79,9 @@ impl Handler for GetHandler {
 }
 
 /// Answers or forwards a get, unless that needs a wait or much work.
-fn answer_at_once(replica: &Replica, is_leader: bool, message: &Incoming<'_>) -> bool {
-    if !barrier::is_open(replica, is_leader) {
+fn answer_at_once(local: &LocalStream, is_leader: bool, message: &Incoming<'_>) -> bool {
+    let replica = &*local.replica;
+    if !barrier::is_open(local, is_leader) {
         return replica.env.level.get() < Level::V3 && forward(replica, message);
     }
     let reply = Answer::parse(message)

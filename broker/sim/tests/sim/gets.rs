@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use consensus::NodeId;
+use consensus::{NodeId, Timing};
 use engine::bus::Outgoing;
 use engine::level::Level;
 use serde_json::{Value, json};
@@ -135,6 +135,14 @@ fn a_replica_that_is_cut_off_refuses_unless_stale_reads_are_allowed() {
                 until_serving(cluster, "S").await;
                 put(&mut client, leader, "new").await;
                 assert_eq!(get(&mut client, cut_off, 2).await, [expected; 2]);
+                let (mut inbox, body) = (client.inbox(cut_off), r#"{"last_by_subj":"s"}"#);
+                let mut api_get = Outgoing::new("$JS.API.STREAM.MSG.GET.S", body);
+                api_get.reply = Some(inbox.subject.clone().into());
+                client.publish(cut_off, &api_get);
+                let reply = inbox.next(Instant::now() + PATIENCE).await;
+                assert!(
+                    reply.is_none_or(|it| !String::from_utf8_lossy(&it.payload).contains("seq"))
+                );
             });
         }
     }
@@ -149,5 +157,61 @@ fn a_mistyped_stale_reads_setting_is_refused() {
             reply.to_string().contains("must be true or false"),
             "{reply}"
         );
+    });
+}
+
+fn slow_down_all(cluster: &Cluster, delay_max: Duration) {
+    for from in cluster.nodes() {
+        for to in cluster.nodes().into_iter().filter(|to| *to != from) {
+            cluster.world.network.slow_down(from, to, delay_max);
+        }
+    }
+}
+
+#[test]
+fn steady_reads_at_the_leader_never_wait_for_a_quorum() {
+    for subject in ["$JS.API.DIRECT.GET.S", "$JS.API.STREAM.MSG.GET.S"] {
+        play(async |cluster| {
+            let mut client = client(cluster, "one");
+            let (leader, _) = prepare(cluster, &mut client, json!({}), "first").await;
+            slow_down_all(cluster, Duration::from_millis(100));
+            put(&mut client, leader, "second").await;
+            for _ in 0..100 {
+                // Simulated time, which passes only while something is waited for.
+                let asked = Instant::now();
+                request(
+                    &mut client,
+                    leader,
+                    Outgoing::new(subject, r#"{"seq":2}"#),
+                    1,
+                )
+                .await;
+                assert!(asked.elapsed() < Duration::from_millis(10), "{subject}");
+                sleep(Duration::from_millis(50)).await;
+            }
+        });
+    }
+}
+
+#[test]
+fn a_follower_answers_over_links_as_slow_as_max_rtt() {
+    let rtt = Duration::from_secs(2);
+    let plan = Plan {
+        timing: Timing::for_rtt(rtt),
+        ..Plan::new(1)
+    };
+    play_plan(&plan, async |cluster| {
+        for node in cluster.nodes() {
+            cluster.start(node);
+        }
+        until_ready(cluster).await;
+        let mut client = client(cluster, "one");
+        let (_, follower) = prepare(cluster, &mut client, json!({}), "value").await;
+        slow_down_all(cluster, rtt / 2);
+        for _ in 0..30 {
+            // The lease expires.
+            sleep(3 * rtt).await;
+            assert_eq!(get(&mut client, follower, 1).await, ["value"]);
+        }
     });
 }

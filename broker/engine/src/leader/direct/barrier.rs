@@ -14,11 +14,8 @@ use super::remote_leader;
 use crate::leader::{LocalStream, read_index};
 use crate::level::Level;
 use crate::peer::rpc;
-use crate::replica::Replica;
 
-/// How long a round waits for the read index.
-const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
-/// A follower that takes longer to apply it forwards its gets.
+/// A follower that takes longer to apply the read index forwards its gets.
 const CATCH_UP_MAX: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
@@ -57,18 +54,14 @@ impl Barrier {
     }
 }
 
-/// Whether a get needs no round: the leader holds its lease and no follower can be ahead, or stale reads are allowed.
-pub(super) fn is_open(replica: &Replica, is_leader: bool) -> bool {
-    let is_current = |group: &consensus::Group| {
-        !group.is_replicated()
-            || group.lease().holds() && group.announced_commit() <= group.applied_index()
-    };
-    is_leader && replica.group().is_none_or(is_current)
-        || replica.assignment.read().config.allows_stale_reads()
+/// Whether a get needs no round.
+pub(super) fn is_open(local: &LocalStream, is_leader: bool) -> bool {
+    is_leader && read_index::is_reached(local)
+        || local.replica.assignment.read().config.allows_stale_reads()
 }
 
 pub(super) async fn wait(local: &Arc<LocalStream>, Ticket(round): Ticket) -> Verdict {
-    if is_open(&local.replica, local.leadership().is_some()) {
+    if is_open(local, local.leadership().is_some()) {
         return Verdict::Read;
     }
     let barrier = &local.gets.barrier;
@@ -116,11 +109,10 @@ async fn run_rounds(local: Arc<LocalStream>) {
 
 async fn round(local: &LocalStream) -> Option<Verdict> {
     let (env, group) = (&local.replica.env, local.replica.group()?);
-    if local.replica.is_leader() {
-        let index = timeout(READ_INDEX_TIMEOUT, read_index::at_leader(local))
-            .await
-            .ok()??;
-        return group.until_applied(index).await.then_some(Verdict::Read);
+    let time_limit = read_index::time_limit(env);
+    if local.leadership().is_some() {
+        let is_reached = timeout(time_limit, read_index::reach(local)).await.ok()?;
+        return is_reached.then_some(Verdict::Read);
     }
     let leader = remote_leader(&local.replica)?;
     // For a single get right after a write, forwarding is quicker than waiting for the commit notice.
@@ -130,7 +122,7 @@ async fn round(local: &LocalStream) -> Option<Verdict> {
     let request = rpc::StreamReadIndex {
         group: group.id().0,
     };
-    let index = rpc::call(&*env.peers, leader, &request, READ_INDEX_TIMEOUT).await??;
+    let index = rpc::call(&*env.peers, leader, &request, time_limit).await??;
     Some(
         match timeout(CATCH_UP_MAX, group.until_applied(index)).await {
             Ok(true) => Verdict::Read,
