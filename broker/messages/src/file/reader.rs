@@ -74,6 +74,8 @@ struct Extent {
     frame: Option<Frame>,
     /// The record follows the one read before. Scans bypass the shared cache, which they would flush.
     is_scan: bool,
+    /// Of the buffers, when the read was planned.
+    generation: u64,
 }
 
 /// A disk read that needs no access to its store. Run it, then repeat the call that returned it.
@@ -127,6 +129,7 @@ impl Reader {
             record_bytes: record.len(),
             frame,
             is_scan,
+            generation: buffers.generation,
         };
         let (extent, file) = (
             plan(&buffers, CACHED_SKIP_BYTES_MAX),
@@ -159,7 +162,7 @@ impl Reader {
             })));
         };
         let found = chunk.slice(block.id, &record).ok_or_else(missing)?;
-        self.keep(&extent, file, chunk, None);
+        self.keep(&extent, file, chunk);
         Ok(found)
     }
 
@@ -205,10 +208,10 @@ impl Reader {
         })
     }
 
-    /// Keeps a file and a chunk for later reads, unless their block was forgotten during the load.
-    fn keep(&self, extent: &Extent, file: Arc<dyn File>, chunk: Chunk, load: Option<&Arc<Load>>) {
+    /// Keeps a file and a chunk for later reads, unless their block may have been forgotten meanwhile.
+    fn keep(&self, extent: &Extent, file: Arc<dyn File>, chunk: Chunk) {
         let mut buffers = self.buffers.lock();
-        if load.is_some_and(|load| !buffers.is_current(load)) {
+        if extent.generation != buffers.generation {
             return;
         }
         buffers.keep_file(chunk.block_id, file, || self.cache.file_slot());
@@ -273,7 +276,7 @@ impl ColdRead {
         load.result.get_or_init(|| {
             let file = reader.buffers.lock().file(extent.block_id);
             let (file, chunk) = reader.read_waiting(file, || segment, &extent).ok()?;
-            reader.keep(&extent, file, chunk.clone(), Some(&load));
+            reader.keep(&extent, file, chunk.clone());
             Some(chunk)
         });
         Loaded { _load: load }

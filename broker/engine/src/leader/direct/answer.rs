@@ -31,7 +31,7 @@ pub(super) enum Rest {
     Archived(u64),
     /// The store has failed to read it.
     Unreadable,
-    /// The replica has failed, or is installing a snapshot.
+    /// The replica has failed or closed, or is installing a snapshot.
     Offline,
 }
 
@@ -93,6 +93,10 @@ impl Answer {
     pub(super) async fn read_piece(&mut self, local: &LocalStream) -> Rest {
         let replica = &*local.replica;
         let mut attempt = || {
+            // Its files may be gone, which is no corruption.
+            if replica.has_ended() {
+                return Ok(Rest::Offline);
+            }
             let is_long =
                 self.get.is_none() && self.is_batch() && self.has_wildcards() && replica.is_large();
             let read =

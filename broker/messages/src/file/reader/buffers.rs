@@ -36,6 +36,8 @@ pub(super) struct Buffers {
     files: BTreeMap<u64, Used<OpenFile>>,
     /// The end of the record that was read last; `None` if there was none since [`Buffers::relax`].
     position: Option<Key>,
+    /// Counts the calls of [`Buffers::forget`]. What was read across one may be of a replaced file.
+    pub(super) generation: u64,
 }
 
 struct OpenFile {
@@ -170,11 +172,6 @@ impl Buffers {
             .any(|load| covers(&load.range, record) && load.result.get().is_some_and(lacks))
     }
 
-    /// False if the load's block was forgotten after it began.
-    pub(super) fn is_current(&self, load: &Arc<Load>) -> bool {
-        self.loads.iter().any(|it| it.as_ptr() == Arc::as_ptr(load))
-    }
-
     pub(super) fn file(&mut self, block_id: u64) -> Option<Arc<dyn File>> {
         let open = self.files.get_mut(&block_id)?;
         open.was_used = true;
@@ -266,6 +263,7 @@ impl Buffers {
     pub(super) fn forget(&mut self, block_id: u64) {
         self.drop_content(block_id);
         self.files.remove(&block_id);
+        self.generation += 1;
         self.loads
             .retain(|load| load.upgrade().is_some_and(|it| it.block_id != block_id));
     }

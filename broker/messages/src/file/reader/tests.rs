@@ -104,3 +104,14 @@ fn random_reads_do_not_displace_read_ahead() {
     }
     assert!(buffers.find(0, &(0..100)).is_some());
 }
+
+#[test]
+fn a_file_that_is_replaced_during_a_read_is_not_kept() {
+    let fs = SimFs::new(1);
+    let store = filled(open(&fs));
+    let (reader, block_id) = (&store.records.reader, store.index.blocks[0].id);
+    let buffers = Arc::downgrade(&reader.buffers);
+    fs.before_read(move || buffers.upgrade().unwrap().lock().forget(block_id));
+    store.get(1).unwrap();
+    assert!(reader.buffers.lock().file(block_id).is_none());
+}
