@@ -387,13 +387,9 @@ impl Records for FileRecords {
 
     fn time(&self, block: &Block<Segment>, found: Located) -> Result<i64, Error> {
         match block.data.archived {
-            Some(_) if !self.repaired.contains_key(&found.seq) => self.archived_time(block, found),
-            _ => match self.read(block, found) {
-                Err(Error::Damaged { seq }) => self
-                    .known_time(block, found.at.entry)
-                    .ok_or(Error::Damaged { seq }),
-                read => read.map(|message| message.time_ns),
-            },
+            _ if self.repaired.contains_key(&found.seq) => Ok(self.read(block, found)?.time_ns),
+            Some(_) => self.archived_time(block, found),
+            None => self.local_time(block, found),
         }
     }
 

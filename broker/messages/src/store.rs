@@ -627,6 +627,13 @@ impl<R: Records> MessageStore for Store<R> {
         // The last block that begins before the time, then the first message in it that does not.
         let mut low = 0;
         let mut high = blocks.len();
+        // Expiry looks for a time in the oldest block.
+        if high > 1
+            && let Some((message, time)) = self.readable_from(1, 0)?
+            && is_reached(message.seq, time)
+        {
+            high = 1;
+        }
         while low < high {
             let middle = (low + high) / 2;
             match self.readable_from(middle, 0)? {

@@ -46,6 +46,10 @@ pub(crate) fn waiting<T>(work: impl FnOnce() -> T) -> T {
     with_mode(true, work)
 }
 
+pub(super) fn may_wait() -> bool {
+    MAY_WAIT.get()
+}
+
 fn with_mode<T>(may_wait: bool, work: impl FnOnce() -> T) -> T {
     struct Restore(bool);
     impl Drop for Restore {
@@ -136,7 +140,7 @@ impl Reader {
             buffers.file(block.id),
         );
         // A failed load is repeated with access to the store, so that only a current file is found corrupt.
-        let may_wait = MAY_WAIT.get() || buffers.has_failed(block.id, &record);
+        let may_wait = may_wait() || buffers.has_failed(block.id, &record);
         drop(buffers);
 
         let segment = || SegmentFile::of(dir, block);

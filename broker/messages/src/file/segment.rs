@@ -1,6 +1,7 @@
 //! A segment file, as the store knows it beside its index.
 
 use std::io;
+use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 
@@ -29,13 +30,15 @@ pub struct Segment {
     pub(super) index: IndexPlace,
     /// `None` if they are in the file with the index, or were never written down.
     pub(super) times: Option<Times>,
+    /// Those from the file with the index, once this is the oldest segment and its messages expire.
+    pub(super) loaded_times: OnceLock<Option<Box<Times>>>,
     /// Removed messages that had to be erased.
     pub(super) erasures: u32,
     /// The encoded live runs of a finished block, until a message is removed.
     pub(super) live_runs: Option<Vec<u8>>,
     /// Where the bytes are, if they are not only in the file.
     pub(super) archived: Option<Object>,
-    /// Entry and time of the first message of an archived block, as last asked for.
+    /// Entry and time of the first message, as last asked for.
     pub(super) first_time: Mutex<Option<(usize, i64)>>,
 }
 

@@ -1,14 +1,20 @@
 //! When the messages of a segment were stored, in few bytes.
 //!
-//! Rules decide by the age of messages, so it must be known of those, too, whose records are damaged.
+//! Rules decide by the age of messages, so it must be known of those, too, whose records are damaged. Expiry runs
+//! while the stream is locked, so it should not read records either.
 
-use crate::index::{Block, UNKNOWN_SUBJECT};
+use crate::Error;
+use crate::index::{Block, Located, UNKNOWN_SUBJECT};
+use crate::store::Records;
 
 use super::FileRecords;
 use super::archive::Remains;
 use super::codec::{Decoder, put_varint};
 use super::segment::{Segment, SegmentName};
 use super::sidecar::Sidecar;
+
+/// A lookup decodes about this much.
+const MARK_DISTANCE_BYTES: usize = 256;
 
 /// The time of each entry of a block, in order: steps from one to the next, and behind a step of 0 how many
 /// entries have the same time.
@@ -18,10 +24,41 @@ pub(super) struct Times {
     last_ns: i64,
     /// Entries at the end with the time `last_ns` that are not among the steps yet.
     repeated: u64,
+    entries: u64,
+    marks: Vec<Mark>,
+}
+
+/// A place among the steps from which they can be decoded.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Mark {
+    offset: usize,
+    /// The number of entries before it, and the time of the last of them.
+    entries: u64,
+    time_ns: i64,
+}
+
+impl Mark {
+    /// Moves past the next entries that have one time.
+    fn advance(&mut self, steps: &[u8]) -> Option<()> {
+        let mut from = Decoder {
+            rest: &steps[self.offset..],
+        };
+        let step = from.varint()?;
+        let count = if step == 0 { from.varint()? } else { 1 };
+        *self = Mark {
+            offset: steps.len() - from.rest.len(),
+            entries: self.entries.saturating_add(count),
+            time_ns: self
+                .time_ns
+                .wrapping_add((step >> 1) as i64 ^ -((step & 1) as i64)),
+        };
+        Some(())
+    }
 }
 
 impl Times {
     pub(super) fn push(&mut self, time_ns: i64) {
+        self.entries += 1;
         if time_ns == self.last_ns {
             self.repeated += 1;
             return;
@@ -31,6 +68,17 @@ impl Times {
         // Small steps in either direction take few bytes.
         put_varint(&mut self.steps, ((step << 1) ^ (step >> 63)) as u64);
         self.last_ns = time_ns;
+        self.mark_if_due(Mark {
+            offset: self.steps.len(),
+            entries: self.entries,
+            time_ns,
+        });
+    }
+
+    fn mark_if_due(&mut self, mark: Mark) {
+        if mark.offset / MARK_DISTANCE_BYTES > self.marks.len() {
+            self.marks.push(mark);
+        }
     }
 
     /// The time of the last entry.
@@ -39,14 +87,11 @@ impl Times {
     }
 
     pub(super) fn get(&self, entry: usize) -> Option<i64> {
-        let mut left = entry as u64;
-        for (time_ns, count) in self.runs() {
-            if left < count {
-                return Some(time_ns);
-            }
-            left -= count;
-        }
-        (left < self.repeated).then_some(self.last_ns)
+        let entry = entry as u64;
+        let before = self.marks.partition_point(|mark| mark.entries <= entry);
+        let mut at = self.marks[..before].last().copied().unwrap_or_default();
+        while at.entries <= entry && at.advance(&self.steps).is_some() {}
+        (entry < self.entries).then_some(at.time_ns)
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -61,27 +106,12 @@ impl Times {
             steps: steps.to_vec(),
             ..Times::default()
         };
-        let (last_ns, found) = times
-            .runs()
-            .fold((0, 0u64), |(_, found), (time_ns, count)| {
-                (time_ns, found.saturating_add(count))
-            });
-        times.last_ns = last_ns;
-        (found == count).then_some(times)
-    }
-
-    /// Times that follow each other, with the number of entries that have them.
-    fn runs(&self) -> impl Iterator<Item = (i64, u64)> + '_ {
-        let mut from = Decoder { rest: &self.steps };
-        let mut time_ns = 0i64;
-        std::iter::from_fn(move || {
-            let step = from.varint()?;
-            if step == 0 {
-                return Some((time_ns, from.varint()?));
-            }
-            time_ns = time_ns.wrapping_add((step >> 1) as i64 ^ -((step & 1) as i64));
-            Some((time_ns, 1))
-        })
+        let mut at = Mark::default();
+        while at.advance(steps).is_some() {
+            times.mark_if_due(at);
+        }
+        (times.last_ns, times.entries) = (at.time_ns, at.entries);
+        (at.entries == count).then_some(times)
     }
 }
 
@@ -101,6 +131,41 @@ fn put_repeated(out: &mut Vec<u8>, count: u64) {
 }
 
 impl FileRecords {
+    /// The time of a message in a segment that is not archived. Expiry asks about the oldest segment, whose sidecar is
+    /// read once for that, and about the first message of the next.
+    pub(super) fn local_time(&self, block: &Block<Segment>, found: Located) -> Result<i64, Error> {
+        let (data, entry) = (&block.data, found.at.entry);
+        let known = *data.first_time.lock();
+        if let Some((_, time_ns)) = known.filter(|(first, _)| *first == entry) {
+            return Ok(time_ns);
+        }
+        // One message is not worth the sidecar.
+        let is_expiring = found.at.block == 0 && (known.is_some() || !block.is_first_live(entry));
+        if is_expiring && data.times.is_none() && super::reader::may_wait() {
+            data.loaded_times
+                .get_or_init(|| self.known_times(block).map(Box::new));
+        }
+        let times = data
+            .times
+            .as_ref()
+            .or_else(|| data.loaded_times.get()?.as_deref());
+        if block.entries.at(entry).subject_id() != UNKNOWN_SUBJECT
+            && let Some(time_ns) = times.and_then(|times| times.get(entry))
+        {
+            return Ok(time_ns);
+        }
+        let time_ns = match self.read(block, found) {
+            Err(damaged @ Error::Damaged { .. }) => {
+                return self.known_time(block, entry).ok_or(damaged);
+            }
+            message => message?.time_ns,
+        };
+        if block.is_first_live(entry) {
+            *data.first_time.lock() = Some((entry, time_ns));
+        }
+        Ok(time_ns)
+    }
+
     /// The times of a block's messages, as they are known without reading one.
     pub(super) fn known_times(&self, block: &Block<Segment>) -> Option<Times> {
         let name = SegmentName::of(block);
@@ -154,5 +219,18 @@ mod tests {
             assert_eq!(Times::decode(&times.encode(), count + 1), None);
         }
         assert!(vec![1; 1000].into_iter().collect::<Times>().encode().len() < 8);
+    }
+
+    #[test]
+    fn a_lookup_from_any_mark_finds_the_time() {
+        let all = Vec::from_iter((0..2000).map(|entry: i64| (entry * 2 / 3).pow(3)));
+        let pushed = Times::from_iter(all.iter().copied());
+        for times in [Times::decode(&pushed.encode(), 2000).unwrap(), pushed] {
+            assert!(times.marks.len() > 10);
+            assert_eq!(
+                Vec::from_iter((0..).map_while(|entry| times.get(entry))),
+                all
+            );
+        }
     }
 }

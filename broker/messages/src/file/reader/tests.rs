@@ -115,3 +115,22 @@ fn a_file_that_is_replaced_during_a_read_is_not_kept() {
     store.get(1).unwrap();
     assert!(reader.buffers.lock().file(block_id).is_none());
 }
+
+#[test]
+fn expiry_reads_for_each_segment_and_not_for_each_message() {
+    let fs = SimFs::new(1);
+    let options = crate::FileOptions {
+        segment_size_bytes: 4000,
+        ..crate::tests::TINY
+    };
+    let mut store = filled(FileStore::open(Arc::new(fs.clone()), "/store", options).unwrap());
+    let (before, segments) = (fs.counters().reads, store.index.blocks.len() as u64);
+    for seq in 2..=MESSAGES {
+        let time_ns = seq as i64 * 1_000_000_000;
+        assert_eq!(store.seq_at_time(time_ns).unwrap(), seq);
+        store.compact(seq).unwrap();
+        assert_eq!(store.first_time_ns(), time_ns);
+        (0..2).for_each(|_| store.relax());
+    }
+    assert!(fs.counters().reads - before <= 3 * segments);
+}
