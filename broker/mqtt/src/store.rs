@@ -144,6 +144,9 @@ pub struct Store {
     round: Round,
     /// [`Store::prepare`] has begun this round.
     is_begun: bool,
+    /// This round repeats a delivery. An edge reads a frame's outcomes before its pushes, so with more input a PUBREL could
+    /// overtake that PUBLISH, which the device would then take for a new message.
+    has_repeats: bool,
     /// A tick is due at the end of this round.
     is_tick_due: bool,
 }
@@ -179,6 +182,7 @@ impl Store {
             search_steps: 0,
             round: Round::default(),
             is_begun: false,
+            has_repeats: false,
             is_tick_due: false,
         };
         store.index_edges();
@@ -266,7 +270,7 @@ impl Store {
     /// Takes as much of the input as fits, and ends the round.
     pub fn run(&mut self, inputs: &mut VecDeque<Input>, now_ms: u64) -> Round {
         self.prepare(inputs, now_ms);
-        self.is_begun = false;
+        (self.is_begun, self.has_repeats) = (false, false);
         self.finish_frames();
         self.continue_checkpoint();
         (self.output_bytes, self.search_steps) = (0, 0);
@@ -278,9 +282,11 @@ impl Store {
         }
     }
 
+    /// Whether this round takes no more input.
     pub fn is_round_full(&self) -> bool {
         self.record.0.len() + self.output_bytes >= ROUND_BYTES
             || self.search_steps >= ROUND_SEARCH_STEPS
+            || self.has_repeats
     }
 
     /// Whether nothing more is retained, or queued for a disconnected session.

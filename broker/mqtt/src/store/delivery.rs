@@ -210,6 +210,7 @@ impl Store {
             return self.push(owner.edge, &release);
         }
         let duplicate = cause != Cause::New && !is_once;
+        self.has_repeats |= duplicate;
         let may_repeat = !(duplicate && entry.qos == QoS::ExactlyOnce);
         match self.push_entry(owner, entry, number, packet_id, duplicate) {
             true => {}

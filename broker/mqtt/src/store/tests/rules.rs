@@ -235,6 +235,36 @@ fn full_offline_queues_leave_connected_devices_working() {
 }
 
 #[test]
+fn a_pubrel_does_not_overtake_a_publish_that_was_repeated_during_a_commit() {
+    let mut world = World::new(Limits::default());
+    let impatient = Connect {
+        resend_ms: 1,
+        ..persistent("reader")
+    };
+    let (reader, qos) = (world.connect(0, impatient).0, QoS::ExactlyOnce);
+    world.subscribe(reader, "a", qos);
+    world.publish(
+        reader,
+        Message {
+            qos,
+            ..message("a", "x")
+        },
+    );
+    let packet_id = world.deliveries(reader)[0].packet_id;
+    world.tick();
+    world.store.prepare(&mut world.inputs, world.now_ms);
+    world.send(reader, Request::Received(packet_id));
+    let events = world.take(reader);
+    assert!(
+        matches!(
+            events[..],
+            [Event::Deliver(_), Event::Answer(Outcome::Done)]
+        ),
+        "{events:?}"
+    );
+}
+
+#[test]
 fn only_the_unacknowledged_is_resent_and_packet_ids_wrap() {
     let mut world = World::new(Limits::default());
     let impatient = Connect {
