@@ -96,15 +96,16 @@ impl Router {
 
     /// Reconciles links with the definitions. The caller holds their lock, so that two changes do not interleave.
     fn link(self: &Arc<Self>, pairs: BTreeSet<Pair>, definitions: &Definitions) {
-        let mut updates: BTreeMap<&str, Update> = BTreeMap::new();
+        let mut by_importer: BTreeMap<&str, Vec<&Pair>> = BTreeMap::new();
         for pair in &pairs {
-            self.link_pair(
-                pair,
-                definitions,
-                updates.entry(&pair.importer).or_default(),
-            );
+            by_importer.entry(&pair.importer).or_default().push(pair);
         }
-        for (importer, update) in updates {
+        // One at a time: while an importer has both an old and a new binding, its requests are forwarded twice.
+        for (importer, pairs) in by_importer {
+            let mut update = Update::default();
+            for pair in pairs {
+                self.link_pair(pair, definitions, &mut update);
+            }
             let (account, mut old_streams) = (self.known_account(importer), Vec::new());
             for binding in update.obsolete {
                 match binding {
