@@ -208,7 +208,7 @@ impl<P: Protocol> Driver<P> {
         panics.contain(|| batch::run(|| self.protocol.end()));
         // All output is written. The kernel delivers it even if this process exits now.
         drop(self.open);
-        self.connection.release_socket();
+        self.connection.release();
         let socket = self.socket.and_then(Arc::into_inner).map(|plain| plain.0);
         if !is_peer_unreachable(self.connection.close_reason()) {
             // Boxed, to keep the future of a live connection small.

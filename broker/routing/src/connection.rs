@@ -396,9 +396,10 @@ impl Connection {
         self.waker.register(waker);
     }
 
-    /// Drops the socket, so that its descriptor does not live as long as references to this connection.
-    pub fn release_socket(&self) {
+    /// Drops the socket and the unsent bytes. An idle publisher's match cache may refer to this connection for long.
+    pub fn release(&self) {
         self.socket.write().take();
+        self.out.lock().clear();
     }
 
     /// Writes queued bytes as far as the socket accepts them without blocking. The rest is left to the connection's own

@@ -37,6 +37,17 @@ async fn a_reader_too_far_behind_is_cut_off_without_a_word() {
 }
 
 #[tokio::test]
+async fn the_backlog_of_a_closed_reader_is_freed_although_a_publisher_has_cached_it() {
+    let server = Server::with(options("NFREE"), Users::default()).await;
+    let (_slow, _publisher) = flood(&server).await;
+    let clients = Vec::from_iter(server.hub.router.clients.lock().values().cloned());
+    let slow = clients.iter().min_by_key(|client| client.id).unwrap();
+    assert!(slow.out.lock().pending() > 0);
+    slow.close(wire::CloseReason::SlowConsumerWriteDeadline);
+    eventually("its backlog is freed", || slow.out.lock().pending() == 0).await;
+}
+
+#[tokio::test]
 async fn a_reader_misses_messages_where_nobody_waits_for_it() {
     let mut options = options("NMISS");
     options.limits.max_pending = 512 * KIB;
