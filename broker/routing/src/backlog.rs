@@ -9,7 +9,7 @@ use crate::{
     batch::{self, Lag},
     connection::{Connection, traits},
     delivery::OriginKind,
-    outbound::{Outbound, Pressure, Writer},
+    outbound::{CHUNK_BYTES, Outbound, Pressure, Writer},
     subscription::{Sub, Target},
 };
 
@@ -95,7 +95,7 @@ fn apply_backpressure(out: &mut Outbound, target: &Connection) -> Option<bool> {
     );
     if is_critical(out, target) || is_blocked && pressure > Pressure::None {
         batch::note_lag(Lag::Critical);
-    } else if pending > target.max_pending / BEHIND_SHARE {
+    } else if is_behind(out, target) {
         batch::note_lag(Lag::Behind);
     }
     if is_critical(out, target) && target.has_trait(traits::DROPS_WHEN_SLOW) {
@@ -115,6 +115,12 @@ fn apply_backpressure(out: &mut Outbound, target: &Connection) -> Option<bool> {
         batch::flush_next_at_once();
         true
     })
+}
+
+/// A client with a full socket has enough to read during a publisher's pause, so a longer backlog would only take memory.
+fn is_behind(out: &Outbound, target: &Connection) -> bool {
+    let is_saturated = target.kind == OriginKind::Client && out.writer == Writer::Blocked;
+    out.pending() > target.max_pending / BEHIND_SHARE || is_saturated && out.pending() > CHUNK_BYTES
 }
 
 pub fn is_critical(out: &Outbound, target: &Connection) -> bool {

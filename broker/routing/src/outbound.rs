@@ -12,7 +12,7 @@ pub use pool::{Charge, Pool, Pools, Pressure};
 
 /// A chunk is closed when it has this many bytes; the next message starts another. Somewhat more than
 /// one read brings in, so that what one read sends to one target is one write.
-const CHUNK_BYTES: usize = 288 * 1024;
+pub(crate) const CHUNK_BYTES: usize = 288 * 1024;
 /// Chunks kept by one thread for reuse.
 const POOL_CHUNKS: usize = 8;
 /// Smaller chunks are cheaper to allocate than to keep.
@@ -146,7 +146,7 @@ impl Outbound {
     /// Lets `encode` append about `size` bytes to the queue.
     #[inline]
     pub fn append(&mut self, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
-        if self.tail.len() + size > CHUNK_BYTES || self.tail.capacity() == 0 {
+        if self.tail.len() + size >= self.tail.capacity().min(CHUNK_BYTES) {
             self.make_room(size);
         }
         let before = self.tail.len();
@@ -164,17 +164,23 @@ impl Outbound {
 
     #[cold]
     fn make_room(&mut self, size: usize) {
-        if self.tail.is_empty() {
-            if self.tail.capacity() == 0 {
-                self.tail = take_chunk(size);
-            }
-            return;
+        if self.tail.capacity() == 0 {
+            self.tail = take_chunk(size);
+        } else if !self.tail.is_empty() && self.tail.len() + size > CHUNK_BYTES {
+            // There is a backlog, so the next chunk will be filled too: it starts at its full size,
+            // where growing it would copy what is in it again and again.
+            let next = take_chunk(size.max(CHUNK_BYTES));
+            self.full.push_back(std::mem::replace(&mut self.tail, next));
         }
-        // There is a backlog, so the next chunk will be filled too: it starts at its full size,
-        // where growing it would copy what is in it again and again.
-        let next = take_chunk(size.max(CHUNK_BYTES));
-        let closed = std::mem::replace(&mut self.tail, next);
-        self.full.push_back(closed);
+        let needed = self.tail.len() + size;
+        if needed > self.tail.capacity() {
+            // All large chunks have one size, so that the allocator reuses their memory.
+            let capacity = match needed.next_power_of_two() {
+                small if small <= CHUNK_BYTES / 2 => small,
+                _ => needed.max(CHUNK_BYTES),
+            };
+            self.tail.reserve_exact(capacity - self.tail.len());
+        }
     }
 
     /// Hands the oldest waiting bytes to a writer.
@@ -281,6 +287,7 @@ mod tests {
                 expected.extend_from_slice(&message);
             }
             assert_eq!(out.pending(), expected.len());
+            assert!(out.full.iter().all(|it| it.capacity() == CHUNK_BYTES));
             assert!(drain(&mut out, step) == expected, "step {step}");
             assert_eq!((out.pending(), out.writer), (0, Writer::Idle));
         }
