@@ -32,7 +32,7 @@ use crate::{
     sharing::{Links, RemoteMeasurements, Shadows, responses::Responses},
     subscription::Sub,
     trace::request::MessageTrace,
-    traffic::LinkTraffic,
+    traffic::{LinkTraffic, Tally},
     worklist::{Reminder, Worklist},
 };
 
@@ -98,6 +98,7 @@ pub struct Account {
     /// Clients on this server, without those on reserved connections.
     pub connections: AtomicUsize,
     reserved_connections: AtomicUsize,
+    pub mqtt_connections: AtomicUsize,
     /// The ids of its clients on this server.
     pub(crate) members: Mutex<BTreeSet<u64>>,
     /// The memory charged for its connections and subscriptions.
@@ -114,9 +115,7 @@ pub struct Account {
     pub in_bytes: AtomicU64,
     /// Traffic to and from other servers, by kind of link.
     link_traffic: [LinkTraffic; 3],
-    /// Totals of closed connections.
-    pub past_out_messages: AtomicU64,
-    pub past_out_bytes: AtomicU64,
+    pub sent_to_clients: Arc<Tally>,
     pub slow_consumers: AtomicU64,
     pub caches: Mutex<Caches>,
     /// Lookups by publishers without a match cache.
@@ -160,6 +159,7 @@ impl Account {
             remote_measurements: OnceLock::new(),
             connections: AtomicUsize::new(0),
             reserved_connections: AtomicUsize::new(0),
+            mqtt_connections: AtomicUsize::new(0),
             members: Mutex::default(),
             memory: memory.sessions.holding(name),
             match_memory: memory.matches.share(name),
@@ -171,8 +171,7 @@ impl Account {
             in_messages: AtomicU64::new(0),
             in_bytes: AtomicU64::new(0),
             link_traffic: Default::default(),
-            past_out_messages: AtomicU64::new(0),
-            past_out_bytes: AtomicU64::new(0),
+            sent_to_clients: Arc::default(),
             slow_consumers: AtomicU64::new(0),
             caches: Mutex::default(),
             uncached_matches: AtomicU64::new(0),

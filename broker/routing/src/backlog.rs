@@ -88,6 +88,9 @@ pub fn settle(out: &mut Outbound, target: &Connection) -> bool {
 #[inline(never)]
 fn apply_backpressure(out: &mut Outbound, target: &Connection) -> Option<bool> {
     let pending = out.pending();
+    if !out.charge.covers(pending) {
+        out.report_traffic();
+    }
     out.charge.set(pending);
     let (pressure, is_blocked) = (
         out.charge.pressure(),

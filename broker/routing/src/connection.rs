@@ -229,12 +229,21 @@ impl Connection {
         if facts.account.as_ref().map(Arc::as_ptr) == account.as_ref().map(Arc::as_ptr) {
             return;
         }
-        if let Some(new) = account.as_ref().filter(|_| self.kind == OriginKind::Client) {
+        let old = std::mem::replace(&mut facts.account, account);
+        if self.kind != OriginKind::Client {
+            return;
+        }
+        let devices = usize::from(self.is_mqtt());
+        if let Some(new) = &facts.account {
             new.members.lock().insert(self.id);
+            new.mqtt_connections.fetch_add(devices, Ordering::Relaxed);
         }
-        if let Some(old) = std::mem::replace(&mut facts.account, account) {
+        if let Some(old) = old {
             old.members.lock().remove(&self.id);
+            old.mqtt_connections.fetch_sub(devices, Ordering::Relaxed);
         }
+        let total = facts.account.as_ref().map(|it| it.sent_to_clients.clone());
+        self.out.lock().set_total(total);
     }
 
     /// The certificates that the peer presented, in DER, its own first.

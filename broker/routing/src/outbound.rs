@@ -10,6 +10,8 @@ use std::{cell::RefCell, collections::VecDeque, sync::Arc, time::Instant};
 
 pub use pool::{Charge, Pool, Pools, Pressure};
 
+use crate::traffic::{Tally, Traffic};
+
 /// A chunk is closed when it has this many bytes; the next message starts another. Somewhat more than
 /// one read brings in, so that what one read sends to one target is one write.
 pub(crate) const CHUNK_BYTES: usize = 288 * 1024;
@@ -86,6 +88,9 @@ pub struct Outbound {
     chunk_since: Option<Instant>,
     pub messages: u64,
     pub bytes: u64,
+    /// The total of a client's account, and the part of `messages` and `bytes` that has been added to it.
+    total: Option<Arc<Tally>>,
+    reported: Traffic,
 }
 
 /// A chunk that a writer holds.
@@ -124,6 +129,27 @@ impl Outbound {
             chunk_since: None,
             messages: 0,
             bytes: 0,
+            total: None,
+            reported: Traffic::default(),
+        }
+    }
+
+    pub(crate) fn set_total(&mut self, total: Option<Arc<Tally>>) {
+        self.report_traffic();
+        self.total = total;
+    }
+
+    /// Updates the account's total. Called for each write and each step of a backlog, and not for each message.
+    pub(crate) fn report_traffic(&mut self) {
+        let (messages, bytes) = (self.messages, self.bytes);
+        if let Some(total) = &self.total
+            && messages != self.reported.messages
+        {
+            total.add(
+                messages - self.reported.messages,
+                bytes - self.reported.bytes,
+            );
+            self.reported = Traffic { messages, bytes };
         }
     }
 
@@ -211,6 +237,7 @@ impl Outbound {
 
     /// [`Outbound::take`], recording the writer. An empty queue has no writer.
     pub fn take_for(&mut self, writer: Writer) -> Option<Chunk> {
+        self.report_traffic();
         let chunk = self.take();
         self.writer = if chunk.is_some() {
             writer

@@ -8,6 +8,7 @@ use routing::{
     delivery::{Delivery, OriginKind, Publish, SubscriptionId},
     link::{Dialect, Link, Site},
     mappings::{Destination, Mapping},
+    outbound::Writer,
     policy::LinkKind,
     publisher::Publisher,
     sharing::{Access, Export, Import, ShareKind, Sharing},
@@ -268,5 +269,19 @@ fn link_traffic_is_added_once_for_a_batch() {
         (0..3).for_each(|_| assert!(router.publish(&account, &message("jobs"))));
         assert_eq!(sent(), 0);
     });
+    assert_eq!(sent(), 3);
+}
+
+#[test]
+fn an_account_counts_what_its_clients_are_sent_once() {
+    let router = router();
+    let (account, client) = (router.account("A"), connection(&router, OriginKind::Client));
+    client.set_account(&mut client.facts.lock(), Some(account.clone()));
+    let sent = || account.sent_to_clients.load().messages;
+    client.out.lock().messages += 2;
+    client.out.lock().take_for(Writer::Writing);
+    assert_eq!(sent(), 2);
+    client.out.lock().messages += 1;
+    client.set_account(&mut client.facts.lock(), None);
     assert_eq!(sent(), 3);
 }

@@ -19,7 +19,7 @@ const LAYERS: [(&str, &str); 4] = [
     ),
     (
         "routing",
-        "claimed remote_counts liveness lookups outbound memory permission policy rate rate_limits reserved reply_routes traffic worklist \
+        "claimed remote_counts liveness lookups traffic outbound memory permission policy rate rate_limits reserved reply_routes worklist \
          account + backlog + batch + connection + deliver + delivery + ingress + interest + link + mappings + mesh + \
          protocol_log + publisher + router + sharing + snapshot + subs + subscription + trace lib",
     ),

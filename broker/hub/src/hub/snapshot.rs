@@ -2,15 +2,12 @@
 
 use std::{
     collections::HashMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
 };
 
 use routing::{
-    account::Account, connection::Connection, policy::LinkKind, snapshot::sub_snapshot,
-    subscription::Target, traffic::Traffic,
+    account::Account, policy::LinkKind, snapshot::sub_snapshot, subscription::Target,
+    traffic::Traffic,
 };
 
 use super::Hub;
@@ -96,16 +93,14 @@ impl Hub {
     /// The counters of every account, by name.
     pub fn account_snapshots(&self) -> Vec<AccountSnapshot> {
         let accounts = self.router.accounts();
-        let snapshots = accounts
-            .iter()
-            .map(|account| account_snapshot(account, &self.router.members(account)));
+        let snapshots = accounts.iter().map(|account| account_snapshot(account));
         snapshots.collect()
     }
 
     /// The counters of one account; `None` if it does not exist.
     pub fn account_snapshot(&self, name: &str) -> Option<AccountSnapshot> {
         let account = self.router.existing_account(name)?;
-        Some(account_snapshot(&account, &self.router.members(&account)))
+        Some(account_snapshot(&account))
     }
 
     pub fn totals(&self) -> Totals {
@@ -147,16 +142,9 @@ impl Hub {
     }
 }
 
-fn account_snapshot(account: &Account, members: &[Arc<Connection>]) -> AccountSnapshot {
+fn account_snapshot(account: &Account) -> AccountSnapshot {
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-    let closed = (
-        load(&account.past_out_messages),
-        load(&account.past_out_bytes),
-    );
-    let (out_messages, out_bytes) = members.iter().fold(closed, |(messages, bytes), member| {
-        let out = member.out.lock();
-        (messages + out.messages, bytes + out.bytes)
-    });
+    let sent = account.sent_to_clients.load();
     let links = [LinkKind::Route, LinkKind::Spoke, LinkKind::Gateway]
         .map(|kind| account.link_traffic(kind));
     let (inbound, outbound) = (
@@ -171,12 +159,12 @@ fn account_snapshot(account: &Account, members: &[Arc<Connection>]) -> AccountSn
         name: account.name().to_owned(),
         tag: account.tag(),
         connections: account.connections.load(Ordering::Relaxed),
-        mqtt_connections: members.iter().filter(|member| member.is_mqtt()).count(),
+        mqtt_connections: account.mqtt_connections.load(Ordering::Relaxed),
         subscriptions: account.subscriptions(),
         in_messages: load(&account.in_messages) + messages(&inbound),
         in_bytes: load(&account.in_bytes) + bytes(&inbound),
-        out_messages: out_messages + messages(&outbound),
-        out_bytes: out_bytes + bytes(&outbound),
+        out_messages: sent.messages + messages(&outbound),
+        out_bytes: sent.bytes + bytes(&outbound),
         routed_in,
         routed_out,
         leafnodes: account.leaf_count(),

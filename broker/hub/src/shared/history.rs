@@ -149,14 +149,6 @@ impl Shared {
         add(&totals.in_bytes, load(&connection.in_bytes));
         add(&totals.stalls, load(&connection.stalls));
         let account = connection.facts.lock().account.clone();
-        // A link's outbound traffic is counted in its accounts as it is sent.
-        if let Some(account) = account
-            .as_ref()
-            .filter(|_| connection.kind == OriginKind::Client)
-        {
-            add(&account.past_out_messages, messages);
-            add(&account.past_out_bytes, bytes);
-        }
         match reason {
             CloseReason::SlowConsumerPendingBytes | CloseReason::SlowConsumerWriteDeadline => {
                 totals.slow_consumers.count(connection.kind);
