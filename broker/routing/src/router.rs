@@ -44,6 +44,8 @@ pub struct Router {
     mesh: Arc<Mesh>,
     memory: Memory,
     accounts: RwLock<BTreeMap<String, Arc<Account>>>,
+    /// The same accounts, oldest first.
+    created: Mutex<Vec<Arc<Account>>>,
     /// The names of the accounts that have something to expire.
     pub(crate) expiring: Arc<Worklist<String>>,
     /// The ids of the clients that are new, have closed, or may have an earlier deadline.
@@ -69,6 +71,7 @@ impl Router {
             mesh: options.mesh,
             memory: options.memory,
             accounts: RwLock::default(),
+            created: Mutex::default(),
             expiring: Arc::default(),
             changed_clients: Arc::default(),
             clients: Mutex::default(),
@@ -135,7 +138,11 @@ impl Router {
             return account.clone();
         }
         let mut accounts = self.accounts.write();
-        let new = || Account::new(name, self.mesh.clone(), &self.memory, &self.expiring);
+        let new = || {
+            let account = Account::new(name, self.mesh.clone(), &self.memory, &self.expiring);
+            self.created.lock().push(account.clone());
+            account
+        };
         accounts.entry(name.to_owned()).or_insert_with(new).clone()
     }
 
@@ -157,6 +164,15 @@ impl Router {
             .filter(|account| !account.is_removed())
             .cloned()
             .collect()
+    }
+
+    /// The accounts that were created after the first `count`, even if they were removed.
+    pub fn accounts_after(&self, count: usize) -> Vec<Arc<Account>> {
+        self.created
+            .lock()
+            .get(count..)
+            .unwrap_or_default()
+            .to_vec()
     }
 
     /// Registers a new client. Returns the number of the others.

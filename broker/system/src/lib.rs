@@ -35,7 +35,7 @@ use request::{AccountEndpoint, RequestKind, ServerEndpoint};
 const MAX_QUEUED_REQUESTS: usize = 1024;
 /// Maximum number of concurrent slow requests. Further ones are dropped and must be retried.
 const MAX_SLOW_REQUESTS: usize = 16;
-/// Interval between scans for accounts that have no services yet.
+/// Interval between checks for accounts that have no services yet.
 const ACCOUNTS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Answers `$SYS.REQ.…` and sends `$SYS.SERVER.…` events until it is dropped.
@@ -56,6 +56,8 @@ struct Shared {
     /// Held from numbering a heartbeat or connection count until it is published: nats-server logs an error for one that
     /// arrives out of order.
     sequence_order: Mutex<()>,
+    /// How many of the router's accounts have their services.
+    served_accounts: Mutex<usize>,
     /// Subscriptions by account.
     subscriptions: Mutex<BTreeMap<String, Vec<SubscriptionId>>>,
 }
@@ -100,6 +102,7 @@ pub fn start(
         user_queue,
         reload,
         sequence_order: Mutex::default(),
+        served_accounts: Mutex::default(),
         subscriptions: Mutex::default(),
     });
     shared.serve_system();
@@ -198,15 +201,12 @@ impl Shared {
     /// Subscribes the services of every other account, which cover only the requester and its
     /// account.
     fn serve_accounts(self: &Arc<Self>) {
-        for account in self.hub.router.accounts() {
+        let mut served = self.served_accounts.lock();
+        for account in self.hub.router.accounts_after(*served) {
+            *served += 1;
             let name = account.name();
-            {
-                let mut served = self.subscriptions.lock();
-                if served.contains_key(name) {
-                    continue;
-                }
-                // Reserves the entry, so that a concurrent call skips this account.
-                served.insert(name.to_owned(), Vec::new());
+            if name == self.system.name() {
+                continue;
             }
             let own = |endpoint| RequestKind::OwnAccount(endpoint);
             let ids = vec![

@@ -78,11 +78,14 @@ fn update_subscriptions(
     sender: &mpsc::Sender<Update>,
     subscriptions: &mut BTreeMap<String, SubscriptionGuard>,
 ) {
-    let mut accounts = shared.hub.router.accounts();
     let has_peers = shared.hub.routes.options().is_some() || shared.may_have_links();
+    let mut accounts = match has_peers {
+        true => shared.hub.router.accounts(),
+        false => Vec::new(),
+    };
     accounts.retain(|account| {
         let limits = account.limits();
-        has_peers && (limits.max_connections >= 0 || limits.max_leafnodes >= 0)
+        limits.max_connections >= 0 || limits.max_leafnodes >= 0
     });
     let names: BTreeSet<&str> = accounts.iter().map(|account| account.name()).collect();
     subscriptions.retain(|account, _| names.contains(account.as_str()));
