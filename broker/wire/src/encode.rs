@@ -116,13 +116,20 @@ pub fn info(out: &mut Vec<u8>, info: &ServerInfo) {
 
 /// Appends a number in decimal.
 #[inline]
-pub fn number(out: &mut Vec<u8>, mut value: u64) {
-    // Twenty digits hold every u64. Written from the last digit, two at a time.
-    const DIGITS_MAX: usize = 20;
-    if value < 10 {
-        out.push(b'0' + value as u8);
-        return;
+pub fn number(out: &mut Vec<u8>, value: u64) {
+    let digit = |unit: u32| b'0' + (value as u32 / unit % 10) as u8;
+    // A copy of a fixed length needs no call.
+    match value {
+        0..10 => out.push(digit(1)),
+        10..100 => out.extend_from_slice(&[digit(10), digit(1)]),
+        100..1000 => out.extend_from_slice(&[digit(100), digit(10), digit(1)]),
+        _ => long_number(out, value),
     }
+}
+
+fn long_number(out: &mut Vec<u8>, mut value: u64) {
+    // Twenty digits hold every u64.
+    const DIGITS_MAX: usize = 20;
     let mut digits = [0u8; DIGITS_MAX];
     let mut start = DIGITS_MAX;
     for slot in digits.iter_mut().rev() {

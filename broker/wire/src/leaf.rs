@@ -7,13 +7,17 @@ use crate::route::{self, Interest, Limits, Parsed};
 use crate::{Error, Field};
 
 /// Parses the first operation of `buf`. Nothing in it has an account or an origin.
+#[inline]
 pub fn parse(buf: &[u8], max_control_line: usize, max_payload: usize) -> Result<Parsed<'_>, Error> {
     let limits = Limits {
         max_control_line,
         max_payload,
         dedicated: true,
     };
-    route::parse_words(buf, &route::LEAF_WORDS, &limits)
+    match route::plain_message(buf, *b"LMSG", &limits) {
+        Some(parsed) => Ok(parsed),
+        None => route::parse_words(buf, &route::LEAF_WORDS, &limits),
+    }
 }
 
 /// `LS+`.
@@ -39,6 +43,7 @@ pub fn unsub(out: &mut Vec<u8>, interest: &Interest<'_>) {
 }
 
 /// `LMSG`, or `HMSG` when there are headers.
+#[inline]
 pub fn msg<'a, Q>(out: &mut Vec<u8>, to: Address<'a, Q>, header_len: usize, message: &[u8])
 where
     Q: IntoIterator<Item = Field<'a>>,

@@ -119,16 +119,22 @@ pub(crate) fn subject_and_size(
     rest: &[u8],
     max_control_line: usize,
 ) -> Option<(&[u8], usize, usize)> {
-    let args = rest.strip_prefix(b" ")?;
-    let (subject, rest) = args.split_at_checked(word_len(args)?)?;
+    let (subject, rest) = field(rest)?;
     let rest = rest.strip_prefix(b" ")?;
     let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
     let (number, rest) = rest.split_at_checked(digits)?;
     let args_len = subject.len() + 1 + digits;
-    if subject.is_empty() || args_len > max_control_line || !rest.starts_with(CRLF) {
+    if args_len > max_control_line || !rest.starts_with(CRLF) {
         return None;
     }
     Some((subject, size(number)?, 1 + args_len + CRLF.len()))
+}
+
+/// The argument after exactly one space, and what follows it. May be `None` within eight bytes of the buffer's end.
+#[inline]
+pub(crate) fn field(rest: &[u8]) -> Option<(&[u8], &[u8])> {
+    let args = rest.strip_prefix(b" ")?;
+    args.split_at_checked(word_len(args).filter(|len| *len > 0)?)
 }
 
 /// How many bytes there are before the first blank or control character, looked for in eight bytes at a time: subjects

@@ -189,8 +189,68 @@ const WORDS: [Word<Verb>; 15] = [
 
 /// Parses the first operation of `buf`. Copies nothing and allocates nothing. An error ends the
 /// route.
+#[inline]
 pub fn parse<'a>(buf: &'a [u8], limits: &Limits) -> Result<Parsed<'a>, Error> {
-    parse_words(buf, &WORDS, limits)
+    match plain_message(buf, *b"RMSG", limits) {
+        Some(parsed) => Ok(parsed),
+        None => parse_words(buf, &WORDS, limits),
+    }
+}
+
+/// Reads a complete `verb` or `HMSG` without queue groups in one pass. `None` for whatever else [`parse_words`] may
+/// understand or refuse.
+#[inline]
+pub(crate) fn plain_message<'a>(
+    buf: &'a [u8],
+    verb: [u8; 4],
+    limits: &Limits,
+) -> Option<Parsed<'a>> {
+    let (typed, mut rest) = buf.split_first_chunk()?;
+    let with_headers = typed == b"HMSG";
+    if *typed != verb && !with_headers {
+        return None;
+    }
+    let next = |rest: &mut &'a [u8]| {
+        let (field, after) = lexer::field(rest)?;
+        *rest = after;
+        Some(field)
+    };
+    let account = match limits.dedicated {
+        true => None,
+        false => Some(next(&mut rest)?),
+    };
+    let (subject, first) = (next(&mut rest)?, next(&mut rest)?);
+    let second = if with_headers {
+        next(&mut rest)?
+    } else {
+        first
+    };
+    let (reply, header_len, total) = match rest.starts_with(lexer::CRLF) {
+        true => (None, first, second),
+        false => (Some(first), second, next(&mut rest)?),
+    };
+    let header_len = if with_headers {
+        lexer::size(header_len)?
+    } else {
+        0
+    };
+    let total = lexer::size(total).filter(|it| (header_len..=limits.max_payload).contains(it))?;
+    if buf.len() - rest.len() > limits.max_control_line {
+        return None;
+    }
+    let (message, rest) = rest.strip_prefix(lexer::CRLF)?.split_at_checked(total)?;
+    Some(Parsed::Complete {
+        consumed: buf.len() - rest.strip_prefix(lexer::CRLF)?.len(),
+        op: Op::Msg(Message {
+            origin: None,
+            account: account.map(Field::lexed),
+            subject: Field::lexed(subject),
+            reply: reply.map(Field::lexed),
+            queues: Queues::default(),
+            header_len,
+            message,
+        }),
+    })
 }
 
 /// On a leafnode link, `LMSG`, `LS+` and `LS-` are what the `R` verbs are on a dedicated route. nats-server also

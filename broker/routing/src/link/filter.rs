@@ -26,7 +26,7 @@ impl Filter {
         if self.is_blocked(subject) || covers(&self.inbound_only, subject) {
             return false;
         }
-        self.permissions.can_subscribe(subject, queue)
+        self.permissions.rules().is_none() || self.permissions.can_subscribe(subject, queue)
     }
 
     /// Whether this subject, or all that this filter matches, stays on its side whatever the permissions are.

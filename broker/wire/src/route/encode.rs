@@ -56,6 +56,7 @@ pub struct Address<'a, Q> {
 }
 
 /// `RMSG`, `HMSG` when there are headers, or `LMSG` when there is an origin.
+#[inline]
 pub fn msg<'a, Q>(out: &mut Vec<u8>, to: Address<'a, Q>, header_len: usize, message: &[u8])
 where
     Q: IntoIterator<Item = Field<'a>>,
@@ -66,6 +67,7 @@ where
 }
 
 /// The control line of [`msg`] alone. The message of `total_len` bytes and a line end must follow.
+#[inline]
 pub fn msg_line<'a, Q>(out: &mut Vec<u8>, to: Address<'a, Q>, header_len: usize, total_len: usize)
 where
     Q: IntoIterator<Item = Field<'a>>,
@@ -78,6 +80,7 @@ where
     msg_arguments(out, to, header_len, total_len);
 }
 
+#[inline]
 pub(crate) fn msg_arguments<'a, Q>(
     out: &mut Vec<u8>,
     to: Address<'a, Q>,
@@ -118,6 +121,7 @@ pub fn forward(out: &mut Vec<u8>, message: &Message<'_>) {
     msg(out, to, message.header_len, message.message);
 }
 
+#[inline]
 fn address(
     out: &mut Vec<u8>,
     origin: Option<Field<'_>>,
@@ -133,6 +137,7 @@ fn address(
     word(out, subject);
 }
 
+#[inline]
 pub(crate) fn word(out: &mut Vec<u8>, word: Field<'_>) {
     out.push(b' ');
     out.extend_from_slice(&word);

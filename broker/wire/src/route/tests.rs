@@ -282,3 +282,34 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_single_pass_agrees_with_the_general_parser() {
+    const PARTS: [&str; 8] = ["", " a", " 2", " 3", " |", " ", "\tb", "\r"];
+    let mut taken = 0;
+    for choice in 0..PARTS.len().pow(5) {
+        let part = |at| PARTS[choice / PARTS.len().pow(at) % PARTS.len()];
+        let arguments: String = (0..5).map(part).collect();
+        for verb in ["RMSG", "HMSG"] {
+            let text = format!("{verb}{arguments}\r\nhi\r\nPING\r\n");
+            for (dedicated, max_control_line, max_payload) in
+                [(false, 20, 2), (true, 20, 3), (false, 8, 2), (true, 20, 1)]
+            {
+                let limits = Limits {
+                    max_control_line,
+                    max_payload,
+                    dedicated,
+                };
+                if let Some(parsed) = plain_message(text.as_bytes(), *b"RMSG", &limits) {
+                    assert_eq!(
+                        parse_words(text.as_bytes(), &WORDS, &limits),
+                        Ok(parsed),
+                        "{text:?}"
+                    );
+                    taken += 1;
+                }
+            }
+        }
+    }
+    assert!(taken > 0);
+}
