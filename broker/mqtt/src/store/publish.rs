@@ -134,7 +134,7 @@ impl Store {
         &mut self,
         message: &Message<&[u8]>,
         from: Option<SessionKey>,
-        recipients: Vec<Recipient>,
+        mut recipients: Vec<Recipient>,
     ) -> usize {
         let mut is_kept = false;
         if is_retained(message, from) {
@@ -170,8 +170,7 @@ impl Store {
             self.set_retained(message.subject, Some(id));
         }
         // Before any queue grows, so that only a journaled message is queued.
-        let (direct, queued): (Vec<_>, Vec<_>) =
-            (recipients.into_iter()).partition(|it| self.bypasses_queue(it));
+        let direct = Vec::from_iter(recipients.extract_if(.., |it| self.bypasses_queue(it)));
         let mut sessions = direct.len();
         for recipient in direct {
             let key = recipient.session;
@@ -179,7 +178,7 @@ impl Store {
                 self.send_unqueued(key, &entry);
             }
         }
-        for recipient in queued {
+        for recipient in recipients {
             sessions += usize::from(self.enqueue(id, recipient));
         }
         self.dereference(id);

@@ -383,6 +383,10 @@ impl Session {
     }
 
     fn position(&self, number: u64) -> Option<usize> {
+        // Most devices acknowledge in order.
+        if self.flights.front()?.number == number {
+            return Some(0);
+        }
         (self.flights.binary_search_by_key(&number, |it| it.number)).ok()
     }
 }
