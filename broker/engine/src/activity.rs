@@ -18,6 +18,8 @@ pub(crate) enum Duty {
     CountUsage,
     CountMemory,
     ReportFull,
+    RetryFull,
+    Sweep,
     FollowClock,
     Repack,
     CheckCopies,

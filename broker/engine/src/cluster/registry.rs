@@ -10,6 +10,7 @@ use crate::activity::{Duty, Queues};
 use crate::leader::LocalStream;
 use crate::meta::StreamKey;
 use crate::meta::allowance::{self, TierUsage};
+use crate::replica::Replica;
 
 #[derive(Default)]
 pub struct Registry {
@@ -82,7 +83,21 @@ impl Registry {
             .collect()
     }
 
-    /// The same by group, with `None` for the replicas that have been closed.
+    /// Those of them that have work, which stay due until they have none.
+    pub(crate) fn due_while(
+        &self,
+        duty: Duty,
+        has_work: impl Fn(&Replica) -> bool,
+    ) -> Vec<Arc<LocalStream>> {
+        let mut due = self.due(duty);
+        due.retain(|local| has_work(&local.replica));
+        for local in &due {
+            local.replica.activity.revisit(duty);
+        }
+        due
+    }
+
+    /// [`Registry::due`] by group, with `None` for the replicas that have been closed.
     pub(crate) fn changes(&self, duty: Duty) -> Vec<(u64, Option<Arc<LocalStream>>)> {
         let open = self.open.read();
         let groups = self

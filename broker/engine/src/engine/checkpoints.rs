@@ -10,6 +10,7 @@ use consensus::{GroupId, MachineError};
 use futures::StreamExt;
 use tokio::time::Instant;
 
+use crate::activity::Duty;
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
 use crate::env::Env;
@@ -92,11 +93,11 @@ async fn bound_log(cluster: &Arc<Cluster>) {
         if Instant::now() >= next_retry {
             next_retry = Instant::now() + RETRY_INTERVAL;
             // Publishes are refused for their sake, so nothing else would make them write.
+            let is_full = |replica: &Replica| replica.read(|machine| machine.store().is_full());
             let full = cluster
                 .registry
-                .all()
-                .into_iter()
-                .filter(|local| local.replica.read(|machine| machine.store().is_full()));
+                .due_while(Duty::RetryFull, is_full)
+                .into_iter();
             due.extend(full.map(|local| local.replica.assignment.read().group_id()));
         }
         let firsts: BTreeMap<GroupId, u64> = due
@@ -169,7 +170,9 @@ async fn sweep(cluster: &Arc<Cluster>) {
         if is_worth_it {
             checkpoint_all(cluster, groups).await;
         }
-        for local in cluster.registry.all() {
+        let has_work =
+            |replica: &Replica| replica.may_have_staging() || garbage_bytes(replica).is_some();
+        for local in cluster.registry.due_while(Duty::Sweep, has_work) {
             local.replica.expire_staging();
             collect_garbage(&local.replica).await;
         }
@@ -177,13 +180,17 @@ async fn sweep(cluster: &Arc<Cluster>) {
     }
 }
 
+/// What checkpoints would free, if that is worth their cost.
+fn garbage_bytes(replica: &Replica) -> Option<u64> {
+    let bytes = replica.reclaimable_bytes();
+    (bytes > IDLE_BYTES_MAX.max(replica.checkpoint_bytes())).then_some(bytes)
+}
+
 /// Each checkpoint rewrites a bounded amount, and the one after it deletes what was replaced.
 async fn collect_garbage(replica: &Replica) {
     let (mut before, deadline) = ([u64::MAX; 2], Instant::now() + SWEEP_INTERVAL);
-    loop {
-        let bytes = replica.reclaimable_bytes();
-        if bytes <= IDLE_BYTES_MAX.max(replica.checkpoint_bytes())
-            || before.iter().all(|earlier| bytes >= *earlier)
+    while let Some(bytes) = garbage_bytes(replica) {
+        if before.iter().all(|earlier| bytes >= *earlier)
             || Instant::now() >= deadline
             || replica.stop_reason().is_some()
             || !replica.checkpoint().await

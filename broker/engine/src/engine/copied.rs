@@ -55,17 +55,9 @@ pub(super) async fn run(
 /// The streams that are led here and have consumers of mirrors or sources. They stay due, because it is a change of
 /// another stream that ends such a consumer.
 fn origins(registry: &Registry) -> Vec<Arc<LocalStream>> {
-    let mut origins = registry.due(Duty::CheckCopies);
-    origins.retain(|local| {
-        local.replica.is_leader()
-            && local
-                .replica
-                .read(|it| it.consumers().copying().next().is_some())
-    });
-    for local in &origins {
-        local.replica.activity.revisit(Duty::CheckCopies);
-    }
-    origins
+    registry.due_while(Duty::CheckCopies, |replica| {
+        replica.is_leader() && replica.read(|it| it.consumers().copying().next().is_some())
+    })
 }
 
 /// Keeps what mirrors and sources have not stored, if they read this stream with consumers that end by themselves.

@@ -7,6 +7,7 @@ use consensus::NodeId;
 
 use crate::activity::Duty;
 use crate::cluster::Cluster;
+use crate::replica::Replica;
 
 /// Time between two reports of a stream that stays without a quorum.
 const REPORT_AGAIN_NS: i64 = 10_000_000_000;
@@ -58,11 +59,9 @@ impl Stalls {
     }
 
     fn look_for_room(&mut self, cluster: &Arc<Cluster>) {
-        let mut full = cluster.registry.due(Duty::ReportFull);
-        full.retain(|local| local.replica.is_full());
-        for local in &full {
-            local.replica.activity.revisit(Duty::ReportFull);
-        }
+        let full = cluster
+            .registry
+            .due_while(Duty::ReportFull, Replica::is_full);
         let is_full = cluster.env.wal.is_full() || !full.is_empty();
         if is_full && !self.is_full {
             let full = cluster

@@ -35,14 +35,14 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 
 /// Fetches known corrupt messages from other replicas, before a client needs them.
 fn repair_messages(cluster: &Arc<Cluster>) {
-    for local in cluster.registry.due(Duty::Repair) {
-        let has_others = local.replica.assignment.read().replicas.len() > 1;
-        if has_others && !repair::known(&local.replica).is_empty() {
-            local.replica.activity.revisit(Duty::Repair);
-            cluster
-                .tasks
-                .spawn(repair::repair_known(Arc::clone(&local.replica)));
-        }
+    let is_repairable = |replica: &Replica| {
+        let has_others = replica.assignment.read().replicas.len() > 1;
+        has_others && !repair::known(replica).is_empty()
+    };
+    for local in cluster.registry.due_while(Duty::Repair, is_repairable) {
+        cluster
+            .tasks
+            .spawn(repair::repair_known(Arc::clone(&local.replica)));
     }
 }
 

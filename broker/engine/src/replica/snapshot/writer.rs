@@ -14,6 +14,7 @@ use messages::{
 use tokio::time::Instant;
 
 use super::record::{self, End, RECORD_BYTES_MAX, Summary};
+use crate::activity::Duty;
 use crate::replica::directory::Sealed;
 use crate::replica::error::store_error;
 use crate::replica::{Replica, State};
@@ -113,6 +114,13 @@ pub(in crate::replica) fn resume_point(replica: &Replica) -> Bytes {
 }
 
 impl Replica {
+    /// Whether a transfer is running or has left files.
+    pub fn may_have_staging(&self) -> bool {
+        self.staging
+            .try_lock()
+            .is_none_or(|staging| staging.staged.is_some())
+    }
+
     /// Deletes what a transfer has left that nobody resumed.
     pub fn expire_staging(&self) {
         if let Some(mut staging) = self.staging.try_lock()
@@ -455,6 +463,8 @@ impl SnapshotWriter for Writer {
         if staging.writer != self.number {
             return Err(MachineError::new("superseded by a newer snapshot transfer"));
         }
+        // Staged files are not part of the tracked state.
+        replica.activity.revisit(Duty::Sweep);
         self.input.extend_from_slice(&chunk);
         while let Some(head) = self.input.first_chunk::<4>() {
             let length = u32::from_le_bytes(*head) as usize;
