@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use engine::bus::Outgoing;
+use engine::peer::{Rpc, rpc};
 use jetstream::api::account::AccountLimits;
 use serde_json::json;
 use sim::broker::ACCOUNT;
@@ -131,6 +132,19 @@ fn a_quota_follows_the_usage_on_other_brokers() {
             sleep(ALL_DUTIES).await;
             store(&mut client, Outgoing::new("S", vec![0; 1000])).await;
             until("the quota is used", || (!fits()).then_some(())).await;
+            // A report from before the publish arrives late.
+            let late = rpc::ReportUsage {
+                accounts: Default::default(),
+            };
+            let sender = cluster.brokers[&cluster.leader_of("S").unwrap()]
+                .engine()
+                .unwrap();
+            engine
+                .handle_peer(sender.env().node(), late.encode())
+                .await
+                .unwrap();
+            sleep(ALL_DUTIES).await;
+            assert!(!fits());
             perform(&mut client, request, &json!({})).await;
             until("the quota is free", || fits().then_some(())).await;
         }

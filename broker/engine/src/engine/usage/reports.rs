@@ -15,11 +15,13 @@ use super::ledger::Ledger;
 use crate::cluster::Cluster;
 use crate::level::Level;
 use crate::meta::allowance::UsageByAccount;
-use crate::peer::rpc;
+use crate::peer::{Rpc, rpc};
 
 /// Intervals of the report, after a change and without one.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
 const INTERVAL_MAX: Duration = Duration::from_secs(15);
+/// Interval of full reports. They correct a peer at which a report that timed out has replaced a newer one.
+const FULL_INTERVAL: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What has been received from one peer.
@@ -50,6 +52,7 @@ impl Report {
 #[derive(Default)]
 pub(super) struct Reporter {
     sent_at: Option<Instant>,
+    full_sent_at: Option<Instant>,
     /// The peers that were sent a full report.
     sessions: BTreeMap<NodeId, Session>,
 }
@@ -74,7 +77,11 @@ impl Reporter {
             return;
         }
         self.sent_at = Some(Instant::now());
-        if cluster.env.level.get() < Level::V3 {
+        let is_full_due = self
+            .full_sent_at
+            .is_none_or(|at| at.elapsed() >= FULL_INTERVAL);
+        if is_full_due || cluster.env.level.get() < Level::V3 {
+            self.full_sent_at = self.sent_at;
             self.sessions.clear();
         }
         let transport = &*cluster.env.peers;
@@ -87,7 +94,9 @@ impl Reporter {
             let is_accepted = match session.serial {
                 0 => {
                     let accounts = ledger.led().clone();
-                    let call = rpc::call(transport, peer, &rpc::ReportUsage { accounts }, TIMEOUT);
+                    // The reply is not decoded, because that of an older release is empty.
+                    let call =
+                        transport.call(peer, rpc::ReportUsage { accounts }.encode(), TIMEOUT);
                     call.map(|reply| reply.is_some()).boxed()
                 }
                 serial => {
