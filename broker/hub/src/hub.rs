@@ -238,7 +238,7 @@ fn spawn_flushes(flush: &Arc<SharedFlush>, threads: usize) {
     let tasks = threads.min(runtime.metrics().num_workers());
     if tasks > 1 {
         for flush in std::iter::repeat_n(flush.clone(), tasks) {
-            runtime.spawn(async move { flush.run() });
+            runtime.spawn(task_cpu::measure("fan_out", async move { flush.run() }));
         }
     }
 }

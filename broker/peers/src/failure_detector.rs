@@ -55,12 +55,10 @@ impl FailureDetector {
     /// Starts probing a server that has just connected.
     pub fn watch(&self, node: NodeId, probe: Probe, on_change: OnChange) {
         let is_suspected = Arc::new(AtomicBool::new(false));
-        let task = tokio::spawn(probe_loop(
-            probe,
-            on_change,
-            is_suspected.clone(),
-            self.max_rtt,
-        ))
+        let task = task_cpu::spawn(
+            "peer",
+            probe_loop(probe, on_change, is_suspected.clone(), self.max_rtt),
+        )
         .abort_handle();
         self.by_server
             .lock()

@@ -180,7 +180,7 @@ impl Staples {
         let tasks = self.0.into_iter().map(|(target, staple, responders)| {
             tracing::info!("OCSP Stapling enabled for {} connections", target.kind);
             let revoked = revoked.clone();
-            tokio::spawn(async move {
+            task_cpu::spawn("ocsp", async move {
                 refresh_staple(&target, &staple, &responders).await;
                 if target.stops_server {
                     revoked.notify_one();

@@ -140,16 +140,16 @@ impl ClaimsService {
                 Arc::new(handler),
             ));
         }
-        tokio::spawn(handle_requests(service.clone(), requests));
+        task_cpu::spawn("resolver", handle_requests(service.clone(), requests));
         if !matches!(service.backend.source, Source::Memory) {
             let inbox = format!(
                 "$SYS._INBOX.CLAIMS.{}",
                 hub.shared.options().server.server_id
             );
             subscriptions.push(service.subscribe_sync_replies(hub, &format!("{inbox}.*"), sender));
-            tokio::spawn(service.clone().sync(inbox));
-            tokio::spawn(service.clone().expire());
-            tokio::spawn(service.clone().bootstrap());
+            task_cpu::spawn("resolver", service.clone().sync(inbox));
+            task_cpu::spawn("resolver", service.clone().expire());
+            task_cpu::spawn("resolver", service.clone().bootstrap());
         }
         *service.resolver.subscriptions.lock() = subscriptions;
     }

@@ -25,7 +25,10 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow
     tracing::info!("Gateway name is {}", routes::cluster_name(options));
     tracing::info!("Listening for gateways connections on {address}");
     let hub = hub.clone();
-    tokio::spawn(async move { hub.gateways.serve(listener).await });
+    task_cpu::spawn(
+        "listener",
+        async move { hub.gateways.serve(listener).await },
+    );
     Ok(())
 }
 

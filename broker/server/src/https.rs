@@ -46,7 +46,7 @@ impl HttpsListener {
     pub fn new(listener: TcpListener, certificates: Certificates) -> io::Result<HttpsListener> {
         let address = listener.local_addr()?;
         let (sender, ready) = mpsc::channel(MAX_HANDSHAKES);
-        tokio::spawn(accept_handshakes(listener, certificates, sender));
+        task_cpu::spawn("monitor", accept_handshakes(listener, certificates, sender));
         Ok(HttpsListener { address, ready })
     }
 }
@@ -67,7 +67,7 @@ async fn accept_handshakes(
         };
         let acceptor = TlsAcceptor::from(certificates.load_full());
         let ready = ready.clone();
-        tokio::spawn(async move {
+        task_cpu::spawn("monitor", async move {
             match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
                 // The receiver is gone once the service has stopped.
                 Ok(Ok(stream)) => drop(ready.send((stream, peer)).await),

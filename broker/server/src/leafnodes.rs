@@ -24,7 +24,7 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow
     let address = host_and_port(host(options), listener.local_addr()?.port());
     tracing::info!("Listening for leafnode connections on {address}");
     let hub = hub.clone();
-    tokio::spawn(async move { hub.leaves.serve(listener).await });
+    task_cpu::spawn("listener", async move { hub.leaves.serve(listener).await });
     Ok(())
 }
 

@@ -354,8 +354,14 @@ impl PeerServices {
             }));
         hub.routes.set_info_extra(links.hello());
         let mut tasks = JoinSet::new();
-        tasks.spawn(links.clone().announce(engine.clone(), peers.clone()));
-        tasks.spawn(foreign::run(links.clone(), engine.clone()));
+        tasks.spawn(task_cpu::measure(
+            "peer",
+            links.clone().announce(engine.clone(), peers.clone()),
+        ));
+        tasks.spawn(task_cpu::measure(
+            "peer",
+            foreign::run(links.clone(), engine.clone()),
+        ));
         let (watcher, callers) = (links.clone(), peers.clone());
         let watch = hub.routes.on_change(Arc::new(move |event: &RouteEvent| {
             watcher.on_route_event(event, &engine, &callers);

@@ -96,7 +96,10 @@ impl Listeners<TcpListener> {
                 host_and_port(routes::host(options), port_of(&listener)?)
             );
             let serving = hub.clone();
-            tokio::spawn(async move { serving.routes.serve(listener).await });
+            task_cpu::spawn(
+                "listener",
+                async move { serving.routes.serve(listener).await },
+            );
             hub.routes.set_routes(&routes::urls(options)?);
         }
         if let Some(listener) = self.websockets {
@@ -113,7 +116,7 @@ impl Listeners<TcpListener> {
             tracing::info!("PROXY protocol enabled for client connections");
         }
         let (hub, clients) = (hub.clone(), self.clients);
-        tokio::spawn(async move { hub.clients.serve(clients).await });
+        task_cpu::spawn("listener", async move { hub.clients.serve(clients).await });
         Ok(())
     }
 }

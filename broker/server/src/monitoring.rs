@@ -260,7 +260,7 @@ fn spawn(
     hub: &Arc<Hub>,
 ) {
     let stopped = stopped(hub);
-    tokio::spawn(async move {
+    task_cpu::spawn("monitor", async move {
         if let Err(error) = monitor::serve(listener, sources, &base_path, stopped).await {
             tracing::error!(%error, "monitoring server failed");
         }
@@ -280,7 +280,7 @@ pub async fn profile(
     let address = listener.local_addr()?;
     tracing::info!("profiling port: {}", address.port());
     let (sources, stopped) = (sources.clone(), stopped(hub));
-    tokio::spawn(async move {
+    task_cpu::spawn("monitor", async move {
         if let Err(error) = monitor::serve_profiles(listener, sources, stopped).await {
             tracing::error!(%error, "profiling server failed");
         }

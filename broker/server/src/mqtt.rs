@@ -38,7 +38,7 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow
         scheme(options)
     );
     let hub = hub.clone();
-    tokio::spawn(async move { hub.mqtt.serve(listener).await });
+    task_cpu::spawn("listener", async move { hub.mqtt.serve(listener).await });
     Ok(())
 }
 

@@ -47,7 +47,7 @@ impl Trust {
         let stapling = Staples::get(options).await?.install(&revoked);
         let ocsp_registry = Registry::new(options);
         let saving = ocsp_registry.clone();
-        tokio::spawn(async move { saving.save_periodically().await });
+        task_cpu::spawn("resolver", async move { saving.save_periodically().await });
         let callouts = Callouts::new(server_key);
         callouts.set_tags(&options.server_tags);
         Ok(Trust {

@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub fn watch(hub: &Arc<Hub>, jetstream: &Running) {
     let mut changes = hub.shared.link_changes();
     let (hub, jetstream) = (Arc::downgrade(hub), jetstream.clone());
-    tokio::spawn(async move {
+    task_cpu::spawn("leafnode", async move {
         let mut outages = Outages::default();
         while let Some(remotes) = hub.upgrade().map(|hub| hub.leaves.remotes()) {
             let accounts = outages.update(remotes, Instant::now());

@@ -37,7 +37,10 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) {
         tracing::warn!("Websocket not configured with TLS. DO NOT USE IN PRODUCTION!");
     }
     let hub = hub.clone();
-    tokio::spawn(async move { hub.websockets.serve(listener).await });
+    task_cpu::spawn(
+        "listener",
+        async move { hub.websockets.serve(listener).await },
+    );
 }
 
 /// The hub's options for this listener.

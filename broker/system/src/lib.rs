@@ -108,15 +108,15 @@ pub fn start(
     shared.serve_system();
     shared.serve_accounts();
     let tasks = vec![
-        tokio::spawn(handle_requests(shared.clone(), requests)),
-        tokio::spawn(handle_requests(shared.clone(), user_requests)),
-        tokio::spawn(serve_new_accounts(shared.clone())),
-        tokio::spawn(events::publish_heartbeats(shared.clone())),
-        tokio::spawn(events::publish_client_events(shared.clone())),
-        tokio::spawn(events::publish_traces(shared.clone())),
-        tokio::spawn(events::publish_connection_counts(shared.clone())),
-        tokio::spawn(remote_connections::track(shared.clone())),
-        tokio::spawn(servers::track(shared.clone())),
+        task_cpu::spawn("system", handle_requests(shared.clone(), requests)),
+        task_cpu::spawn("system", handle_requests(shared.clone(), user_requests)),
+        task_cpu::spawn("system", serve_new_accounts(shared.clone())),
+        task_cpu::spawn("system", events::publish_heartbeats(shared.clone())),
+        task_cpu::spawn("system", events::publish_client_events(shared.clone())),
+        task_cpu::spawn("system", events::publish_traces(shared.clone())),
+        task_cpu::spawn("system", events::publish_connection_counts(shared.clone())),
+        task_cpu::spawn("system", remote_connections::track(shared.clone())),
+        task_cpu::spawn("system", servers::track(shared.clone())),
     ];
     SystemServices { shared, tasks }
 }
@@ -307,12 +307,16 @@ async fn handle_requests(shared: Arc<Shared>, mut requests: mpsc::Receiver<Reque
     while let Some(request) = requests.recv().await {
         if !request.kind.is_slow() {
             let shared = shared.clone();
-            let handling = tokio::spawn(async move { handle_request(&shared, &request).await });
+            let handling =
+                task_cpu::spawn(
+                    "system",
+                    async move { handle_request(&shared, &request).await },
+                );
             // A panic is logged and loses only this response.
             handling.await.ok();
         } else if let Ok(slot) = slow.clone().try_acquire_owned() {
             let shared = shared.clone();
-            tokio::spawn(async move {
+            task_cpu::spawn("system", async move {
                 handle_request(&shared, &request).await;
                 drop(slot);
             });

@@ -32,7 +32,7 @@ pub fn map<T: Send + 'static, R: Send + 'static>(
     // One more than needed: tokio reserves the task that was spawned last for this worker.
     for _ in 0..count.min(workers()) {
         let drain = drain.clone();
-        tokio::spawn(async move { drain() });
+        task_cpu::spawn("fork_join", async move { drain() });
     }
     drain();
     let next = |_| {

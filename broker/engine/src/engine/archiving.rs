@@ -48,7 +48,9 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
             if working.len() >= AT_ONCE {
                 note(working.join_next().await, &mut resting);
             }
-            working.spawn(async move { (group, tend(&local.replica).await) });
+            working.spawn(task_cpu::measure("jetstream", async move {
+                (group, tend(&local.replica).await)
+            }));
         }
         while !working.is_empty() {
             note(working.join_next().await, &mut resting);

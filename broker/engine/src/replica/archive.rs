@@ -202,7 +202,9 @@ impl Replica {
         tracing::error!(account, stream, seq, %error, "archived segment is missing or corrupt; recovering it from other replicas");
         let lost = self.read(|machine| machine.store().object_lost(seq));
         if let Some(replica) = self.this() {
-            tokio::spawn(async move { crate::replica::repair::repair_all(&replica, lost).await });
+            task_cpu::spawn("jetstream", async move {
+                crate::replica::repair::repair_all(&replica, lost).await
+            });
         }
         match crate::replica::repair::repair(self, seq).await {
             true => Ok(()),
@@ -312,7 +314,7 @@ pub fn request(replica: &Replica, seq: u64) {
     let Some(replica) = replica.this().filter(|replica| replica.may_fetch()) else {
         return;
     };
-    tokio::spawn(async move {
+    task_cpu::spawn("jetstream", async move {
         if let Err(error) = replica.bring_back(seq).await {
             let (account, stream) = replica.key();
             tracing::warn!(account, stream, seq, %error, "cannot fetch segment from the archive");

@@ -20,7 +20,7 @@ const REPAIRS_AT_A_TIME: usize = 64;
 /// Starts the repair of one message; it is asked for again as long as somebody wants to read it.
 pub fn request(replica: &Replica, seq: u64) {
     if let Some(replica) = replica.this() {
-        tokio::spawn(async move {
+        task_cpu::spawn("jetstream", async move {
             let (account, stream) = replica.key();
             if repair(&replica, seq).await {
                 tracing::warn!(

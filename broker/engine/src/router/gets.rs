@@ -25,7 +25,7 @@ impl Drop for FollowerGets {
 
 impl FollowerGets {
     pub fn start(replica: &Arc<LocalStream>) -> FollowerGets {
-        FollowerGets(tokio::spawn(run(replica.clone())).abort_handle())
+        FollowerGets(task_cpu::spawn("follower", run(replica.clone())).abort_handle())
     }
 }
 

@@ -67,7 +67,10 @@ impl PullBuffer {
         let bus = local.replica.env.bus.clone();
         let id = bus.subscribe_in_group(&account, &pull_subject(&stream), PULL_GROUP, handler);
         let listening = Listening { bus, ids: vec![id] };
-        let task = tokio::spawn(run(router.clone(), local.clone(), listening, requests));
+        let task = task_cpu::spawn(
+            "follower",
+            run(router.clone(), local.clone(), listening, requests),
+        );
         PullBuffer {
             waiting,
             task,

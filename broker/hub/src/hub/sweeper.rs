@@ -47,7 +47,7 @@ const RTT_STALE: Duration = Duration::from_secs(3600);
 const DRAIN_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) fn start(hub: &Arc<Hub>) {
-    tokio::spawn(run(Arc::downgrade(hub)));
+    task_cpu::spawn("sweeper", run(Arc::downgrade(hub)));
 }
 
 async fn run(hub: Weak<Hub>) {

@@ -76,7 +76,7 @@ pub(super) async fn wait(local: &Arc<LocalStream>, Ticket(round): Ticket) -> Ver
                 return rounds.verdict;
             }
             if rounds.wanted == rounds.finished {
-                tokio::spawn(run_rounds(local.clone()));
+                task_cpu::spawn("read_index", run_rounds(local.clone()));
             }
             rounds.wanted = rounds.wanted.max(round);
         }

@@ -144,7 +144,7 @@ pub(super) fn enqueue(
     let mut open = local.gets.lanes.open.lock();
     let lane = open.entry(message.connection).or_insert_with(|| {
         let (lane, gets) = mpsc::unbounded_channel();
-        tokio::spawn(run(local.clone(), message.connection, gets));
+        task_cpu::spawn("gets", run(local.clone(), message.connection, gets));
         lane
     });
     lane.send(get).map_err(|_| {
@@ -235,7 +235,7 @@ async fn replies(
             match local.gets.long.clone().try_acquire_owned() {
                 Ok(slot) => {
                     let local = local.clone();
-                    tokio::spawn(async move {
+                    task_cpu::spawn("gets", async move {
                         answer.finish(&local, rest).await;
                         drop(slot);
                     });
