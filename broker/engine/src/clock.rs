@@ -268,7 +268,7 @@ impl SteadyClock {
             doubt_ns: state.doubt_ns(),
             is_outvoted: state.is_outvoted,
         };
-        if reading.doubt_ns == 0 && reading.wall_ns.abs_diff(own_ns) <= ANCHOR_ERROR_MAX_NS / 2 {
+        if reading.doubt_ns == 0 && reading.wall_ns == own_ns {
             self.anchor.store(Some(Arc::new(Anchor {
                 reading,
                 monotonic_ns,
