@@ -246,6 +246,8 @@ async fn a_full_disk_stops_one_replica_and_not_the_group() {
 async fn many_idle_groups_are_quiet() {
     let cluster = Cluster::start(3, 17).await;
     cluster.leader().await;
+    // The group is idle once the leader's first entry and its commit have reached the followers.
+    tokio::time::sleep(Duration::from_secs(1)).await;
     let before = cluster.network.requests();
     let seconds = 10;
     tokio::time::sleep(Duration::from_secs(seconds)).await;

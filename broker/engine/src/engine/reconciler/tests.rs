@@ -138,7 +138,14 @@ async fn a_slow_deletion_delays_only_its_own_stream() {
     reconciler.operations.next().await;
     let is_open = |name| engine.replica(testing::ACCOUNT, name).is_some();
     assert!(is_open("OTHER") && !is_open("S"));
-    assert_eq!(reconciler.removals.len(), 1, "its response waits");
+    let waiting = reconciler.operations.waiting(&old.replica.key()).unwrap();
+    assert!(
+        matches!(
+            waiting[..],
+            [.., MetaEvent::Removed { .. }, MetaEvent::Added { .. }]
+        ),
+        "the responses wait in order"
+    );
     drop(blocks_deletion);
     reconciler.settle().await;
     assert!(is_open("S") && reconciler.removals.is_empty());
