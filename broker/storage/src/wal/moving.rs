@@ -65,6 +65,10 @@ impl Shared {
         body: Bytes,
     ) -> Result<(), Error> {
         self.check_open()?;
+        // Truncated while it was read: at a restart the copy would replace the entry that has its index now.
+        if self.groups.get(&id).and_then(|group| group.place(index)) != Some(from) {
+            return Ok(());
+        }
         let need = self.check_sizes([body.len()].into_iter())?;
         self.check_room(need)?;
         let record = Pending::new(Kind::Entry, id, index);
@@ -95,5 +99,35 @@ impl Shared {
     /// There is nothing to copy of a damaged entry. What a read noted of the damage keeps the segment.
     fn lose_entry(&mut self, id: GroupId, index: u64, from: Place) {
         self.entry_moved(id, index, from, Place::lost());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::fs::SimFs;
+    use crate::wal::{Options, Wal, monotonic_clock};
+
+    #[test]
+    fn an_entry_that_is_truncated_while_it_is_moved_stays_gone() {
+        let (fs, id) = (SimFs::new(1), GroupId(1));
+        let options = || Options::new(monotonic_clock());
+        let open = || Wal::open(Arc::new(fs.clone()), Path::new("/wal"), options()).unwrap();
+        let wal = open();
+        wal.log(id).append(0, vec!["old".into()], drop).unwrap();
+        while wal.commit_pending() {}
+        let (index, from) = wal.core.shared.lock().entries_to_move(id)[0];
+        wal.log(id).truncate_from(0, drop).unwrap();
+        wal.log(id).append(0, vec!["new".into()], drop).unwrap();
+        let queued = wal
+            .core
+            .shared
+            .lock()
+            .queue_moved(id, index, from, "old".into());
+        queued.and_then(|()| wal.close()).unwrap();
+        assert_eq!(open().log(id).read(0..1, 0).unwrap(), ["new"]);
     }
 }

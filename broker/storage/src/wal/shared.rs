@@ -366,6 +366,8 @@ impl Shared {
             Kind::Value if group.value_written(record.key, record.ticket, place) => {
                 self.segments.add_value(segment);
             }
+            // Superseded in the queue. It releases the one before it, so it is the only one until its successor is durable.
+            Kind::First | Kind::Value => self.keep_segment_until_synced(segment),
             _ => {}
         }
     }
@@ -403,7 +405,9 @@ impl Shared {
                 POSSIBLE
             };
             self.set_value(id, LOSS, Bytes::from_static(text), None)?;
-            self.keep_segments_until_synced();
+            if let Some(oldest) = self.segments.0.keys().next() {
+                self.keep_segment_until_synced(*oldest);
+            }
         }
         let value = self
             .groups
@@ -412,10 +416,9 @@ impl Shared {
         Ok(value.is_none_or(|value| !value.place.is_queued()))
     }
 
-    /// No segment is reclaimed before the record queued last is durable.
-    fn keep_segments_until_synced(&mut self) {
-        let oldest = self.segments.0.keys().next().copied();
-        if let (Some(segment), Some(record)) = (oldest, self.queue.last_mut()) {
+    /// Neither this segment nor a later one is reclaimed before the record queued last is durable.
+    fn keep_segment_until_synced(&mut self, segment: u32) {
+        if let Some(record) = self.queue.last_mut() {
             self.segments.add_entry(segment);
             record.releases.0.push(Release {
                 segment,

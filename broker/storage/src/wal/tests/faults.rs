@@ -484,3 +484,20 @@ fn a_foreign_segment_is_refused() {
     let error = Wal::open(Arc::new(fs), &dir(), small_options()).err();
     assert!(matches!(error, Some(Error::Unusable { .. })), "{error:?}");
 }
+
+#[test]
+fn a_value_that_is_superseded_in_the_queue_stays_until_its_successor_is_durable() {
+    let fs = SimFs::new(1);
+    let wal = open(&fs);
+    let (log, answers) = (wal.log(GroupId(1)), Answers::default());
+    log.set_state(0, "first".into(), answers.expect(1)).unwrap();
+    // Three segments of records that keep none of them.
+    append(&wal.log(GroupId(2)), 0, 6, 5000);
+    wal.remove(GroupId(2)).unwrap();
+    log.set_state(0, "second".into(), answers.expect(2))
+        .unwrap();
+    wal.commit_pending();
+    assert_eq!(answers.take(), [(1, Ok(()))]);
+    fs.crash();
+    assert_eq!(open(&fs).log(GroupId(1)).state(0).unwrap(), "first");
+}
