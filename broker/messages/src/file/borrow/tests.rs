@@ -222,6 +222,19 @@ fn a_lost_file_costs_only_its_own_segment() {
     }
 }
 
+#[test]
+fn the_log_starts_on_a_full_disk_although_its_last_segment_is_lent() {
+    let fs = SimFs::new(1);
+    let mut server = Server::start(&fs, SyncPolicy::Always);
+    server.put(0, LARGE);
+    server.checkpoint(0);
+    assert!(server.wal.give_up_spare().unwrap());
+    let space = fs.space(Path::new("/")).unwrap();
+    fs.set_capacity_bytes(Some(space.total - space.free));
+    fs.kill();
+    assert!(Server::start(&fs, SyncPolicy::Always).has(0, 1));
+}
+
 /// The commands that a group was given, and how many of them must survive.
 #[derive(Default)]
 struct History {
