@@ -19,7 +19,7 @@ pub use blocking::{BlockingHook, blocking, set_blocking_hook};
 pub use disk::DiskFs;
 pub use encrypted::EncryptedFs;
 pub use sim::{SimCounters, SimFs, SimOp, SimOptions};
-pub use twice::{read_either_copy, write_file_twice};
+pub use twice::{read_either_copy, replace_file_twice, write_file_twice};
 
 /// How [`FileSystem::open`] treats a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -256,17 +256,17 @@ fn write_plain(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::Result<
 
 /// As [`write_file_atomic`], but without encrypting anything.
 pub(crate) fn write_plain_atomic(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    replace_file(fs, path, &[bytes])
+    replace_file(fs, path, &[bytes])?;
+    fs.sync_dir(parent(path))
 }
 
-/// Puts a file with these parts in the place of another, durably and in one step.
+/// Puts a file with these parts in the place of another, in one step. Durable once the directory is synced.
 fn replace_file(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let tmp = temporary_path(path);
     let file = write_plain(fs, &tmp, parts)?;
     blocking(|| file.sync_data())?;
     drop(file);
-    fs.rename(&tmp, path)?;
-    fs.sync_dir(parent(path))
+    fs.rename(&tmp, path)
 }
 
 fn temporary_path(path: &Path) -> PathBuf {

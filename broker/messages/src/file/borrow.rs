@@ -214,7 +214,7 @@ impl FileRecords {
             self.reader.forget(block.id);
         }
         let Borrowed { map, claim } = block.data.borrowed.as_ref()?;
-        claim.as_ref()?.add(in_wal.clone());
+        claim.as_ref()?.add(loan, in_wal.clone());
         map.as_ref()?
             .write()
             .push(block.end_offset - message.payload.len() as u32, in_wal);

@@ -62,6 +62,8 @@ pub struct SimCounters {
     pub dir_syncs: u64,
     pub bytes_read: u64,
     pub bytes_written: u64,
+    pub links: u64,
+    pub holes: u64,
     pub crashes: u64,
     /// The time a real disk might have taken for all of it; nothing ever waits.
     pub busy: Duration,
@@ -240,6 +242,7 @@ impl FileSystem for SimFs {
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut disk = self.disk.lock();
         disk.check(SimOp::Link)?;
+        disk.counters.links += 1;
         disk.names.link(from, to)
     }
 

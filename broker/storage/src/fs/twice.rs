@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::{
-    FileSystem, decrypted, encrypted, encryption_room, read_plain, replace_file, too_long,
+    FileSystem, decrypted, encrypted, encryption_room, parent, read_plain, replace_file, too_long,
 };
 use crate::format::Format;
 
@@ -25,6 +25,12 @@ pub(super) const HEAD_BYTES: usize = MAGIC.len() + 4 + 8;
 /// As [`write_file_atomic`](super::write_file_atomic), but with two copies of the content in the file, for
 /// [`read_either_copy`]. It takes no more syncs.
 pub fn write_file_twice(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_file_twice(fs, path, bytes)?;
+    fs.sync_dir(parent(path))
+}
+
+/// As [`write_file_twice`], but leaves the sync of the directory to a caller that writes several files.
+pub fn replace_file_twice(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let content = encrypted(fs, bytes);
     let mut head = MAGIC.to_vec();
     head.extend_from_slice(&crc32fast::hash(&content).to_le_bytes());

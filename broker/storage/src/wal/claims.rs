@@ -3,7 +3,7 @@
 //! A file is trimmed only when every one of its links has a [`Claim`]. A link of the log, of a store that is not open or
 //! of anything unknown keeps the whole file.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,11 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use super::lending::{BLOCK_BYTES, Loan};
 use crate::fs::{File, FileSystem, OpenMode, read_exact_at};
+
+/// How many of the files with unclaimed links one trim looks at again.
+const RETRIES_PER_TRIM: usize = 256;
 
 /// The ranges that are needed of one link to a segment.
 #[derive(Debug)]
@@ -19,7 +23,16 @@ pub struct Claim {
     registry: Weak<Mutex<Registry>>,
     path: PathBuf,
     pub(super) inode: u64,
-    ranges: Mutex<Vec<Range<u32>>>,
+    ranges: Mutex<Ranges>,
+}
+
+#[derive(Debug, Default)]
+struct Ranges {
+    needed: Vec<Range<u32>>,
+    /// Gaps between those that are too short to free a block, and have only the borrower's own bytes.
+    own_gaps: Vec<Range<u32>>,
+    /// The record of the range that was added last.
+    last_record: Range<u32>,
 }
 
 #[derive(Default)]
@@ -30,11 +43,22 @@ struct Registry {
     by_inode: BTreeMap<u64, BTreeMap<PathBuf, Weak<Claim>>>,
     /// Files whose claims have changed since they were trimmed.
     untrimmed: BTreeSet<u64>,
+    /// Files that could not be trimmed, in the order of their next attempts.
+    waiting: VecDeque<u64>,
 }
 
 impl Claim {
-    pub fn add(&self, range: Range<u32>) {
-        self.ranges.lock().push(range);
+    /// Adds a range of a loan. What the borrower's entries have between two ranges may stay on disk as long as the link.
+    pub fn add(&self, loan: &Loan, range: Range<u32>) {
+        let mut ranges = self.ranges.lock();
+        let before = std::mem::replace(&mut ranges.last_record, loan.record.clone());
+        let is_own = before == loan.record || before.end == loan.record.start;
+        let gap = ranges.needed.last().map(|last| last.end..range.start);
+        let is_short = |gap: &Range<u32>| (1..BLOCK_BYTES as usize).contains(&gap.len());
+        ranges
+            .own_gaps
+            .extend(gap.filter(|gap| is_own && is_short(gap)));
+        ranges.needed.push(range);
     }
 
     /// False once the link was deleted.
@@ -67,7 +91,10 @@ impl Claims {
             registry: Arc::downgrade(&self.0),
             path: path.to_owned(),
             inode: inode_at(fs, path)?,
-            ranges: Mutex::new(ranges),
+            ranges: Mutex::new(Ranges {
+                needed: ranges,
+                ..Ranges::default()
+            }),
         });
         let mut registry = self.0.lock();
         let links = registry.by_inode.entry(claim.inode).or_default();
@@ -77,7 +104,8 @@ impl Claims {
     }
 
     pub(super) fn has_untrimmed(&self) -> bool {
-        !self.0.lock().untrimmed.is_empty()
+        let registry = self.0.lock();
+        !registry.untrimmed.is_empty() || !registry.waiting.is_empty()
     }
 
     /// Trims what can be. `in_log` lists the inodes that the log has; the others get no new links or ranges.
@@ -91,12 +119,13 @@ impl Claims {
         let in_log = in_log();
         let mut outcome = Ok(());
         for (inode, claims) in untrimmed {
-            let is_trimmed = match &in_log {
-                Ok(in_log) if !in_log.contains(&inode) => trim_if_all_claimed(fs, &claims),
-                _ => Ok(false),
-            };
-            if !matches!(is_trimmed, Ok(true)) {
+            if !in_log.as_ref().is_ok_and(|in_log| !in_log.contains(&inode)) {
                 self.0.lock().untrimmed.insert(inode);
+                continue;
+            }
+            let is_trimmed = trim_if_all_claimed(fs, &claims);
+            if !matches!(is_trimmed, Ok(true)) {
+                self.0.lock().waiting.push_back(inode);
             }
             outcome = outcome.and(is_trimmed.map(drop));
         }
@@ -108,7 +137,10 @@ impl Claims {
         let Registry {
             by_inode,
             untrimmed,
+            waiting,
         } = &mut *self.0.lock();
+        waiting.retain(|inode| !untrimmed.contains(inode));
+        untrimmed.extend(waiting.drain(..waiting.len().min(RETRIES_PER_TRIM)));
         let with_claims = |inode: u64| {
             let mut links = by_inode.remove(&inode)?;
             links.retain(|_, claim| claim.strong_count() > 0);
@@ -137,13 +169,19 @@ fn trim_if_all_claimed(fs: &dyn FileSystem, claims: &[Arc<Claim>]) -> io::Result
     if linked.is_empty() || linked.len() as u64 != inode.links {
         return Ok(false);
     }
-    let ranges = linked.iter().flat_map(|claim| claim.ranges.lock().clone());
-    keep_only(&*file, ranges.collect()).map(|()| true)
+    keep_only(&*file, &linked).map(|()| true)
 }
 
-/// The number of bytes kept, which only falls, replaces the segment's header, so that a restart repeats no work.
-fn keep_only(file: &dyn File, mut ranges: Vec<Range<u32>>) -> io::Result<()> {
-    let kept_bytes: u64 = ranges.iter().map(|range| range.len() as u64).sum();
+/// The number of bytes needed, which only falls, replaces the segment's header, so that a restart repeats no work.
+fn keep_only(file: &dyn File, claims: &[&Arc<Claim>]) -> io::Result<()> {
+    let (mut ranges, mut kept_bytes) = (Vec::new(), 0u64);
+    for claim in claims {
+        let Ranges {
+            needed, own_gaps, ..
+        } = &*claim.ranges.lock();
+        kept_bytes += needed.iter().map(|range| range.len() as u64).sum::<u64>();
+        ranges.extend(needed.iter().chain(own_gaps).cloned());
+    }
     let mut stamp = [0; 8];
     read_exact_at(file, &mut stamp, 0)?;
     if stamp == kept_bytes.to_le_bytes() {

@@ -18,7 +18,7 @@ use super::{Log, Wal};
 use crate::fs::{File, read_exact_at};
 
 /// The log gives its segments lengths that are multiples of this.
-const BLOCK_BYTES: u64 = 4096;
+pub(super) const BLOCK_BYTES: u64 = 4096;
 
 /// Bytes in a segment, which the log keeps until this is dropped.
 pub struct Loan {
@@ -27,6 +27,8 @@ pub struct Loan {
     file: Arc<dyn File>,
     inode: u64,
     offset: u32,
+    /// The whole record of the entry.
+    pub(super) record: Range<u32>,
 }
 
 impl Log {
@@ -34,12 +36,14 @@ impl Log {
     /// yet, or the volume is nearly full: then reclaiming a segment has to free its space at once.
     pub fn lend(&self, index: u64, suffix: &[u8]) -> Option<Loan> {
         let mut shared = self.core.shared.lock();
-        let place = shared.groups.get(&self.group)?.place(index)?;
+        let group = shared.groups.get(&self.group)?;
+        let (place, cached) = (group.place(index)?, group.recent(index).cloned());
         let (segment, prefix_len) = (
             place.segment()?,
             place.body_len().checked_sub(suffix.len())?,
         );
-        let file = shared.segments.file(segment)?;
+        let lendable = shared.segments.0.get(&segment).filter(|it| it.may_lend)?;
+        let file = lendable.file.clone();
         let is_unnamed =
             matches!(shared.spare, Spare::Taken) && shared.segments.file(segment + 1).is_none();
         if shared.is_encrypted || shared.is_tight() || is_unnamed || shared.check_open().is_err() {
@@ -47,20 +51,20 @@ impl Log {
         }
         shared.segments.add_entry(segment);
         drop(shared);
-        let mut start = vec![0; HEADER_LEN + prefix_len];
         let mut loan = Loan {
             core: self.core.clone(),
             segment,
             file,
             inode: 0,
-            offset: place.offset() + start.len() as u32,
+            offset: place.offset() + (HEADER_LEN + prefix_len) as u32,
+            record: place.offset()..place.offset() + record::record_len(place.body_len()) as u32,
         };
         loan.inode = loan.file.inode().ok()?.number;
-        read_exact_at(&*loan.file, &mut start, place.offset().into()).ok()?;
-        let seed = self.core.store.seed(segment);
-        let mut checksum = crc32fast::Hasher::new_with_initial(seed.checksum(&start[HEADER_LEN..]));
-        checksum.update(suffix);
-        (record::decode(seed, &start)?.body_crc == checksum.finalize()).then_some(loan)
+        let is_same = match cached.as_deref().and_then(|entry| entry.get(prefix_len..)) {
+            Some(logged) => std::ptr::eq(logged, suffix) || logged == suffix,
+            None => loan.has_checksum_of(suffix)?,
+        };
+        is_same.then_some(loan)
     }
 
     /// Registers a link of an earlier run, with all the ranges that are needed of it.
@@ -85,18 +89,36 @@ impl Loan {
     /// Gives the file a name of the borrower's, who has to sync both before relying on them, and to
     /// [add](Claim::add) each range while it has a loan of it.
     pub fn link(&self, to: &Path) -> io::Result<Arc<Claim>> {
+        self.try_link(to).inspect_err(|error| {
+            tracing::debug!(%error, "cannot link a WAL segment; its payloads are copied");
+            if let Some(segment) = self.core.shared.lock().segments.0.get_mut(&self.segment) {
+                segment.may_lend = false;
+            }
+        })
+    }
+
+    fn try_link(&self, to: &Path) -> io::Result<Arc<Claim>> {
         let fs = &*self.core.store.fs;
-        self.mark_as_lent()?;
         fs.hard_link(&self.core.store.path(self.segment), to)?;
         let register = || {
             let claim = self.core.claims.register(fs, to, Vec::new())?;
             // Some FUSE file systems show each link as a file of its own.
             match self.is_in(&claim) && self.file.inode()?.links > 1 {
-                true => Ok(claim),
+                true => self.mark_as_lent().map(|()| claim),
                 false => Err(io::ErrorKind::Unsupported.into()),
             }
         };
         register().inspect_err(|_| drop(fs.remove_file(to)))
+    }
+
+    /// Whether the record's checksum is that of an entry that ends with these bytes; `None` if it is unreadable.
+    fn has_checksum_of(&self, suffix: &[u8]) -> Option<bool> {
+        let mut start = vec![0; (self.offset - self.record.start) as usize];
+        read_exact_at(&*self.file, &mut start, self.record.start.into()).ok()?;
+        let seed = self.core.store.seed(self.segment);
+        let mut checksum = crc32fast::Hasher::new_with_initial(seed.checksum(&start[HEADER_LEN..]));
+        checksum.update(suffix);
+        Some(record::decode(seed, &start)?.body_crc == checksum.finalize())
     }
 
     /// No release reuses a segment of an unusual length, also none that knows nothing of links.

@@ -62,6 +62,8 @@ pub(super) struct Segment {
     pub values: u64,
     /// Whether its values were queued again to be written elsewhere.
     pub moving: bool,
+    /// False once a link to it has failed.
+    pub may_lend: bool,
 }
 
 /// The segment files by number.
@@ -293,6 +295,7 @@ impl Segment {
             entries: 0,
             values: 0,
             moving: false,
+            may_lend: true,
         }
     }
 }

@@ -235,6 +235,46 @@ fn the_log_starts_on_a_full_disk_although_its_last_segment_is_lent() {
     assert!(Server::start(&fs, SyncPolicy::Always).has(0, 1));
 }
 
+#[test]
+fn the_disk_work_of_one_store_follows_its_segments_and_not_its_payloads() {
+    let fs = SimFs::new(1);
+    let mut server = Server::start(&fs, SyncPolicy::Always);
+    let before = fs.counters();
+    (0..50).for_each(|_| server.put(0, LARGE));
+    let filled = fs.counters();
+    assert_eq!(filled.reads, before.reads);
+    server.stores[0].checkpoint(&50u64.to_le_bytes()).unwrap();
+    assert_eq!(fs.counters().dir_syncs, filled.dir_syncs + 2);
+    server.checkpoint(0);
+    assert!((1..=2 * filled.links).contains(&fs.counters().holes));
+}
+
+#[test]
+fn a_small_message_between_borrowed_payloads_is_erased() {
+    for group in 0..2 {
+        let mut server = Server::start(&SimFs::new(1), SyncPolicy::Always);
+        server.put(0, LARGE);
+        let seq = server.log(group).next_index();
+        server.put(group, 20);
+        (0..20).for_each(|_| server.put(0, LARGE));
+        (0..2).for_each(|group| server.checkpoint(group));
+        server.commit(group, ERASE, &seq.to_le_bytes());
+        (0..2).for_each(|_| server.checkpoint(group));
+        assert!(!server.is_on_disk(group, seq) && server.has(0, 1));
+    }
+}
+
+#[test]
+fn a_segment_that_cannot_be_linked_is_tried_once_and_stays_reusable() {
+    let fs = SimFs::new(1);
+    let mut server = Server::start(&fs, SyncPolicy::Always);
+    fs.fail_next(SimOp::Link);
+    (0..3).for_each(|_| server.put(0, LARGE));
+    assert!(fs.counters().links == 0 && server.has(0, 1));
+    let segment = fs.open(&server.files("/wal", ".log")[0], OpenMode::Read);
+    assert_eq!(segment.unwrap().len().unwrap(), 32 << 10);
+}
+
 /// The commands that a group was given, and how many of them must survive.
 #[derive(Default)]
 struct History {

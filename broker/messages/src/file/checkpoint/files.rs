@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use storage::fs::{File, FileSystem, OpenMode, write_file_twice};
+use storage::fs::{File, FileSystem, OpenMode, replace_file_twice};
 
 use crate::Error;
 use crate::file::manifest::Manifest;
@@ -59,10 +59,9 @@ impl Files {
             }
         }
         for (name, map) in &self.maps {
-            write_file_twice(&*self.fs, &self.dir.join(name.map_file()), map)?;
+            replace_file_twice(&*self.fs, &self.dir.join(name.map_file()), map)?;
         }
-        // Writing a map has synced the directory.
-        if self.names_changed && self.maps.is_empty() {
+        if self.names_changed || !self.maps.is_empty() {
             self.fs.sync_dir(&self.dir)?;
         }
         self.manifest.write(&*self.fs, &self.dir)

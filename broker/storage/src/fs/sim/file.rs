@@ -136,6 +136,7 @@ impl File for SimFile {
     fn punch_hole(&self, range: Range<u64>) -> io::Result<()> {
         self.with_disk(SimOp::Write, |disk, content| {
             disk.check(SimOp::Write)?;
+            disk.counters.holes += u64::from(range.start < content.len());
             content.punch_hole(range);
             Ok(())
         })
