@@ -70,7 +70,10 @@ pub(super) async fn before_stop(cluster: &Cluster) {
     logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
     // The first few take no longer than one.
     let long = logs.partition_point(|(bytes, _)| *bytes > SHORT_LOG_BYTES);
-    logs.truncate(long.max(CONCURRENCY));
+    // Below the newest level an older release may start next, whose rules need not replay the log to the same result.
+    if cluster.env.level.get() == Level::NEWEST {
+        logs.truncate(long.max(CONCURRENCY));
+    }
     let all =
         futures::stream::iter(logs).for_each_concurrent(CONCURRENCY, |(_, local)| async move {
             local.replica.checkpoint().await;

@@ -15,6 +15,18 @@ fn total(cluster: &Cluster, of: impl Fn(SimCounters) -> u64) -> u64 {
         .sum()
 }
 
+async fn until_newest_level(cluster: &Cluster) {
+    for engine in cluster.brokers.values().filter_map(|it| it.engine()) {
+        assert!(
+            engine
+                .env()
+                .level
+                .allows(engine::level::Level::NEWEST)
+                .await
+        );
+    }
+}
+
 #[test]
 fn a_stop_does_not_sync_the_files_of_every_stream() {
     const STREAMS: u64 = 40;
@@ -25,6 +37,7 @@ fn a_stop_does_not_sync_the_files_of_every_stream() {
             let config = json!({"name": name, "num_replicas": 3});
             perform(&mut client, &format!("STREAM.CREATE.{name}"), &config).await;
         }
+        until_newest_level(cluster).await;
         let (node, before) = (cluster.nodes()[0], total(cluster, |disk| disk.dir_syncs));
         cluster.brokers[&node].engine().unwrap().shutdown().await;
         let syncs = total(cluster, |disk| disk.dir_syncs) - before;
@@ -43,13 +56,7 @@ fn each_replica_writes_a_large_payload_once() {
         let mut client = client(cluster, "app");
         let config = json!({"name": "S", "num_replicas": 3});
         perform(&mut client, "STREAM.CREATE.S", &config).await;
-        for engine in cluster
-            .brokers
-            .values()
-            .filter_map(|broker| broker.engine())
-        {
-            assert!(engine.env().level.allows(engine::level::Level::V3).await);
-        }
+        until_newest_level(cluster).await;
         let before = total(cluster, |disk| disk.bytes_written);
         for _ in 0..MESSAGES {
             store(&mut client, Outgoing::new("S", vec![b'x'; BYTES as usize])).await;
