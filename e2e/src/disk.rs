@@ -24,6 +24,9 @@ const REMEMBERED: Duration = Duration::from_secs(3600);
 const BLOCK_BYTES: u32 = 4096;
 /// What `fallocate` is asked for if the file shall keep its length.
 const KEEP_SIZE: i32 = 1;
+const PUNCH_HOLE: i32 = 2 | KEEP_SIZE;
+/// Files have the numbers of their inodes plus this, directories smaller ones.
+const FIRST_FILE: u64 = 1 << 32;
 
 /// A mounted disk. Who drops it while a process uses it makes that process fail.
 pub struct Disk {
@@ -88,6 +91,7 @@ struct Mounted {
 /// The numbers by which the kernel knows files and directories.
 struct Nodes {
     known: BTreeMap<u64, Node>,
+    /// Of directories.
     numbers: BTreeMap<PathBuf, u64>,
     /// What open directories held when they were opened, so that they can be emptied while they are
     /// read.
@@ -96,7 +100,7 @@ struct Nodes {
 }
 
 struct Node {
-    /// The last one, if it was removed since.
+    /// The last one, if it was removed since. Of a file with several links, the first that was seen.
     path: PathBuf,
     /// `None`: a directory.
     file: Option<Arc<dyn File>>,
@@ -134,18 +138,19 @@ impl Nodes {
     }
 
     /// Numbers a file or directory if it has none, and counts that the kernel is told.
-    fn tell(&mut self, path: PathBuf, open: impl FnOnce() -> io::Result<Node>) -> io::Result<u64> {
-        if let Some(number) = self.numbers.get(&path) {
-            if let Some(node) = self.known.get_mut(number) {
-                node.told += 1;
-            }
-            return Ok(*number);
-        }
-        let number = self.next;
-        self.known.insert(number, open()?);
-        self.numbers.insert(path, number);
+    fn tell(&mut self, path: PathBuf, file: Option<Arc<dyn File>>) -> io::Result<INodeNo> {
         self.next += 1;
-        Ok(number)
+        let number = match &file {
+            Some(file) => FIRST_FILE + file.inode()?.number,
+            None => *self.numbers.entry(path.clone()).or_insert(self.next),
+        };
+        let node = Node {
+            path,
+            file,
+            told: 0,
+        };
+        self.known.entry(number).or_insert(node).told += 1;
+        Ok(INodeNo(number))
     }
 
     fn forget(&mut self, number: INodeNo, times: u64) {
@@ -164,29 +169,29 @@ impl Nodes {
     fn renamed(&mut self, from: &Path, to: &Path) {
         self.numbers.remove(to);
         // With everything below, if it is a directory.
-        let moving = self
-            .numbers
-            .extract_if(.., |path, _| path.starts_with(from));
-        for (path, number) in moving.collect::<Vec<_>>() {
-            let below = path.strip_prefix(from).expect("it starts with that");
+        for (number, node) in &mut self.known {
+            let Ok(below) = node.path.strip_prefix(from) else {
+                continue;
+            };
             let new: PathBuf = to.components().chain(below.components()).collect();
-            if let Some(node) = self.known.get_mut(&number) {
-                node.path.clone_from(&new);
+            if self.numbers.get(&node.path) == Some(number) {
+                self.numbers.remove(&node.path);
+                self.numbers.insert(new.clone(), *number);
             }
-            self.numbers.insert(new, number);
+            node.path = new;
         }
     }
 
     fn attributes(&self, number: INodeNo) -> io::Result<FileAttr> {
-        let size = match &self.get(number)?.file {
-            Some(file) => Some(file.len()?),
-            None => None,
+        let (kind, perm, size, links) = match &self.get(number)?.file {
+            Some(file) => (
+                FileType::RegularFile,
+                0o644,
+                file.len()?,
+                file.inode()?.links,
+            ),
+            None => (FileType::Directory, 0o755, 0, 1),
         };
-        let (kind, perm) = match size {
-            Some(_) => (FileType::RegularFile, 0o644),
-            None => (FileType::Directory, 0o755),
-        };
-        let size = size.unwrap_or(0);
         Ok(FileAttr {
             ino: number,
             size,
@@ -197,7 +202,7 @@ impl Nodes {
             crtime: UNIX_EPOCH,
             kind,
             perm,
-            nlink: 1,
+            nlink: links as u32,
             uid: 0,
             gid: 0,
             rdev: 0,
@@ -211,19 +216,21 @@ impl Mounted {
     fn lookup(&self, parent: INodeNo, name: &OsStr, mode: OpenMode) -> io::Result<FileAttr> {
         let mut nodes = self.nodes.lock();
         let path = nodes.child(parent, name)?;
-        let number = nodes.tell(path.clone(), || {
-            let file = match self.fs.open(&path, mode) {
-                Ok(file) => Some(file),
-                Err(error) if error.kind() == io::ErrorKind::IsADirectory => None,
-                Err(error) => return Err(error),
-            };
-            Ok(Node {
-                path,
-                file,
-                told: 1,
-            })
-        });
-        nodes.attributes(INodeNo(number?))
+        let file = match self.fs.open(&path, mode) {
+            Ok(file) => Some(file),
+            Err(error) if error.kind() == io::ErrorKind::IsADirectory => None,
+            Err(error) => return Err(error),
+        };
+        let number = nodes.tell(path, file)?;
+        nodes.attributes(number)
+    }
+
+    fn link_file(&self, number: INodeNo, parent: INodeNo, name: &OsStr) -> io::Result<FileAttr> {
+        let nodes = self.nodes.lock();
+        self.fs
+            .hard_link(&nodes.get(number)?.path, &nodes.child(parent, name)?)?;
+        drop(nodes);
+        self.look(parent, name)
     }
 
     fn look(&self, parent: INodeNo, name: &OsStr) -> io::Result<FileAttr> {
@@ -244,11 +251,7 @@ impl Mounted {
     }
 
     fn remove(&self, parent: INodeNo, name: &OsStr) -> io::Result<()> {
-        let mut nodes = self.nodes.lock();
-        let path = nodes.child(parent, name)?;
-        self.fs.remove_file(&path)?;
-        nodes.numbers.remove(&path);
-        Ok(())
+        self.fs.remove_file(&self.nodes.lock().child(parent, name)?)
     }
 
     fn remove_dir(&self, parent: INodeNo, name: &OsStr) -> io::Result<()> {
@@ -368,6 +371,10 @@ impl Filesystem for Mounted {
         answer!(reply, self.make_dir(parent, name), made => reply.entry(&REMEMBERED, &made, Generation(0)));
     }
 
+    fn link(&self, _: &Request, number: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        answer!(reply, self.link_file(number, parent, name), made => reply.entry(&REMEMBERED, &made, Generation(0)));
+    }
+
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         answer!(reply, self.remove(parent, name), () => reply.ok());
     }
@@ -463,6 +470,7 @@ impl Filesystem for Mounted {
         let allocated = match mode {
             0 => self.with_file(number, |file| file.allocate(offset + length)),
             KEEP_SIZE => Ok(()),
+            PUNCH_HOLE => self.with_file(number, |file| file.punch_hole(offset..offset + length)),
             _ => return reply.error(Errno::EOPNOTSUPP),
         };
         answer!(reply, allocated, () => reply.ok());

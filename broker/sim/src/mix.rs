@@ -56,6 +56,7 @@ impl Summary {
             ("runs", 1),
             ("messages acknowledged", report.acked as u64),
             ("segments archived", report.archived as u64),
+            ("holes punched", report.holes),
         ];
         for (what, count) in report.counts.clone().into_iter().chain(totals) {
             *self.counts.entry(what).or_default() += count;

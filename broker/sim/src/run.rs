@@ -169,6 +169,8 @@ pub struct Report {
     pub visits: usize,
     /// Objects that were stored in the archives.
     pub archived: usize,
+    /// Holes punched into WAL segments that streams have borrowed from.
+    pub holes: u64,
     pub counts: Counts,
     /// Promises that were broken.
     pub violations: Vec<String>,
@@ -250,6 +252,11 @@ async fn play(plan: &Plan) -> Report {
             .brokers
             .values()
             .map(|broker| broker.archive.stored())
+            .sum(),
+        holes: cluster
+            .brokers
+            .values()
+            .map(|broker| broker.fs.counters().holes)
             .sum(),
         counts: cluster.world.trace.counts(),
         violations,

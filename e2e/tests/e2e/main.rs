@@ -20,6 +20,7 @@ mod hangs;
 mod histories;
 mod isolation;
 mod kills;
+mod large_payloads;
 mod leaving;
 mod limits;
 mod link_config;

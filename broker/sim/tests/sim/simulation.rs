@@ -73,6 +73,7 @@ fn promises_are_kept_whatever_breaks() {
     let summary = play_all(seeds(), Plan::new);
     assert!(summary.count("messages acknowledged") > 50 * seeds());
     assert!(summary.count("segments archived") > seeds());
+    assert!(summary.count("holes punched") > seeds());
 }
 
 #[test]

@@ -15,7 +15,8 @@ use crate::catalog::{OBJECTS, subject};
 /// Objects that exist at the same time.
 const NAMES: u64 = 4;
 const CHUNKS: u64 = 3;
-const CHUNK_BYTES: usize = 10_000;
+/// Large enough to stay in the files of the WAL.
+const CHUNK_BYTES: usize = 33_000;
 const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]

@@ -1,0 +1,73 @@
+//! Payloads that stay in the files of the WAL, on a real file system.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use e2e::upgrade::files;
+use e2e::{Broker, Setup, create_stream, stream_config, until};
+
+const STREAMS: [&str; 2] = ["A", "B"];
+/// Of each stream. Together they fill more than a WAL segment.
+const MESSAGES: u64 = 20;
+
+fn payload(stream: &str, seq: u64) -> String {
+    format!("<{stream}{seq:02}>").repeat(100_000)
+}
+
+async fn assert_complete(broker: &Broker, name: &str) {
+    let context = broker.jetstream().await;
+    let stream = context.get_stream(name).await.unwrap();
+    for seq in 1..=MESSAGES {
+        let message = stream.get_raw_message(seq).await.unwrap();
+        assert!(message.payload == payload(name, seq), "{name} {seq}");
+    }
+}
+
+/// Waits for a link whose other names are gone, and of which a third is freed.
+async fn until_trimmed(store_dir: &Path) {
+    until("a shared file is trimmed", async || {
+        let mut links = files(store_dir, ".wal")
+            .into_iter()
+            .flat_map(std::fs::metadata);
+        links
+            .find(|it| it.nlink() == 1 && it.blocks() * 512 < it.len() / 3 * 2)
+            .ok_or("none is")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
+async fn they_survive_a_kill_a_copy_and_the_deletion_of_another_stream() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(Setup::alone("solo", dir.path())).await;
+    let context = broker.jetstream().await;
+    for name in STREAMS {
+        create_stream(&context, &stream_config(name, 1)).await;
+    }
+    for seq in 1..=MESSAGES {
+        for name in STREAMS {
+            let ack = context.publish(name.to_lowercase(), payload(name, seq).into());
+            ack.await.unwrap().await.unwrap();
+        }
+    }
+    let setup = Broker::start(broker.kill().await).await.stop().await;
+    // With and without the hard links.
+    for flag in ["-a", "-r"] {
+        let mut copy = setup.clone();
+        copy.store_dir = dir.path().join(format!("copy{flag}"));
+        let copied = Command::new("cp")
+            .arg(flag)
+            .args([&setup.store_dir, &copy.store_dir])
+            .status();
+        assert!(copied.unwrap().success());
+        let broker = Broker::start(copy).await;
+        assert_complete(&broker, "B").await;
+        broker.jetstream().await.delete_stream("B").await.unwrap();
+        until_trimmed(&broker.setup.store_dir).await;
+        let broker = Broker::start(broker.kill().await).await;
+        assert_complete(&broker, "A").await;
+        broker.kill().await;
+    }
+}
