@@ -8,7 +8,7 @@ use consensus::{Machine, MachineError, Role, SnapshotReader, SnapshotWriter, Wri
 use jetstream::api::publish::PubAckWriter;
 use jetstream::codec::Damaged;
 use jetstream::command::Action;
-use jetstream::config::Retention;
+use jetstream::config::{Compression, Retention};
 use jetstream::consumer::config::DeliverPolicy;
 use jetstream::stream::{Answer, ApplyError};
 use jetstream::{ApiError, Command, Effect, StreamMachine};
@@ -223,6 +223,9 @@ impl Replica {
                 let is_long = may_visit_many(&command.action, &state.machine);
                 if let Err(error) = crate::blocking::run(is_long, || {
                     let machine = &mut state.machine;
+                    // Only finished segments are compressed, and one that borrows can stay open for three times as long.
+                    let logged =
+                        logged.filter(|_| machine.config().compression == Compression::None);
                     machine
                         .store_mut()
                         .set_command(logged.map(|bytes| (index, bytes)));
