@@ -252,7 +252,8 @@ impl DiskFile {
             self.file.write_all_at(&zeros[..n], offset)?;
             offset += n as u64;
         }
-        Ok(())
+        // A network file system reports a lack of space only now.
+        self.file.sync_data()
     }
 }
 

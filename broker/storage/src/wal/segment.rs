@@ -172,8 +172,8 @@ impl Store {
                 if self.free_bytes() < u64::from(size) {
                     return Err(std::io::ErrorKind::StorageFull.into());
                 }
+                // The sync before it gets its name makes the length durable.
                 file.allocate(u64::from(size))?;
-                file.sync_data()?;
             }
             Ok(file)
         };

@@ -114,16 +114,21 @@ impl Core {
         let is_reused = number > shared.retire_to
             && matches!(shared.spare, Spare::Missing)
             && segment.size == u64::from(self.store.segment_size);
+        let is_tight = shared.is_tight();
         self.publish_limits(&shared);
         drop(shared);
-        // There may be space for a spare now.
-        upkeep.next_try = Duration::ZERO;
         if is_reused && !segment.is_lent() {
             self.store.recycle(number)?;
             self.set_spare(Spare::Ready(segment.file, self.store.segment_size));
         } else {
+            if !is_tight {
+                // Appends may be waiting for it, and a deletion takes a sync.
+                self.provide_spare(upkeep)?;
+            }
             self.store.remove(number)?;
         }
+        // There may be space for a spare now.
+        upkeep.next_try = Duration::ZERO;
         Ok(true)
     }
 
@@ -151,7 +156,14 @@ impl Core {
 
     /// Syncs what only helps to tell corruption from a torn write, and which no commit waits for.
     fn sync_marks(&self) -> Result<(), Error> {
-        let endings = std::mem::take(&mut self.shared.lock().unsynced_endings);
+        let endings = {
+            let mut shared = self.shared.lock();
+            // A roll has ended during this round; the next one provides its spare first.
+            if shared.needs_spare() && !shared.full {
+                return Ok(());
+            }
+            std::mem::take(&mut shared.unsynced_endings)
+        };
         for number in endings {
             let file = self.shared.lock().segments.file(number);
             let synced = file.map_or(Ok(()), |file| file.sync_data());

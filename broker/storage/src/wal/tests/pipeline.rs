@@ -125,9 +125,10 @@ fn a_roll_takes_two_syncs() {
 fn commits_go_on_while_segments_are_allocated_and_deleted() {
     let rig = Rig::start(SyncPolicy::Always, "wal-upkeep");
     assert!((0..4).all(|_| is_durable(&rig.append(LARGE))));
-    // The next spare, the first segment's end mark, and its deletion.
-    for _ in 0..3 {
+    // The first segment's end mark, and its deletion. The next spare waits for neither.
+    for _ in 0..2 {
         let _sync = rig.next_sync();
+        assert!(rig.wal.core.shared.lock().spare.room() > 0);
         rig.log.purge_to(3).unwrap();
         assert!(is_durable(&rig.append(10)));
     }
