@@ -1,6 +1,7 @@
 //! `weir backup` and `weir restore` against a broker and a directory.
 
 mod guards;
+mod jobs;
 mod managed;
 mod races;
 
@@ -271,40 +272,6 @@ async fn a_restored_stream_does_not_source_again_what_it_had_removed() {
     }
     let rewind = site.restore("--replace --stream JOBS --until-sequence 5 --accept-loss");
     assert_says(&rewind.await.unwrap(), "can be copied again");
-}
-
-#[tokio::test]
-async fn an_application_can_declare_a_stream_that_a_job_has_restored() {
-    use backups::{Account, Existing, Login, Repository, Restore, RestoreOptions, Selector};
-
-    let site = Site::start().await;
-    site.stream(json!({})).await;
-    site.publish(1..=5).await;
-    site.back_up("").await;
-    let url = format!("file://{}", site.path("repo").display());
-    let repository = Repository::open(&objects::Options::new(url)).unwrap();
-    let login = Login {
-        urls: vec![site.broker.setup.url()],
-        ..Login::default()
-    };
-    let account = Account::connect("default", &login, async_nats::ConnectOptions::new());
-    let accounts = [account.await.unwrap()];
-    let options = RestoreOptions {
-        existing: Existing::Replace,
-        run_id: Some("job".to_owned()),
-        ..RestoreOptions::default()
-    };
-    let chosen = repository
-        .choose(&Selector::default(), &options.wanted)
-        .await
-        .unwrap();
-    let restore = Restore::prepare(&repository, &chosen, &accounts, &options).await;
-    let restored = restore.unwrap().run(|_| {}).await.unwrap();
-    assert_eq!((restored.messages, restored.warnings), (5, Vec::new()));
-    let config = json!({"name": "S", "subjects": ["s.*"]});
-    try_api(&site.client, "STREAM.CREATE.S", &config)
-        .await
-        .unwrap();
 }
 
 #[tokio::test]

@@ -6,13 +6,15 @@ mod moment;
 mod plan;
 mod probes;
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, Result, bail, ensure};
 use client::progress::say;
 use client::{code, codes};
 use serde_json::Value;
 
 use crate::account::StreamInfo;
-use crate::format::{Index, Stream};
+use crate::format::Index;
 use crate::replay::replay;
 use crate::safety::Safety;
 use crate::{Account, Repository, Wanted, listed};
@@ -21,7 +23,7 @@ use plan::Step;
 
 pub use plan::{Plan, Planned};
 
-/// Stream metadata with [`RestoreOptions::run_id`].
+/// Stream metadata with [`RestoreOptions::run_id`] and, after a space, the safety backup of the stream that it replaced.
 const RUN_KEY: &str = "weir.dev/restore";
 /// Failed streams after which no others are tried.
 const FAILURES_MAX: usize = 10;
@@ -67,13 +69,14 @@ pub struct Conflict {
     pub messages: u64,
 }
 
+/// Includes the work of earlier attempts.
 #[derive(Clone, Debug, Default)]
 pub struct Restored {
     pub streams: u64,
     /// After the streams' limits were applied.
     pub messages: u64,
-    /// The backup of the streams that were replaced.
-    pub safety_backup_id: Option<String>,
+    /// The backups of the streams that were deleted and not put back. Each attempt makes its own, of the streams that are left.
+    pub safety_backup_ids: BTreeSet<String>,
     pub warnings: Vec<String>,
 }
 
@@ -93,10 +96,34 @@ impl<'a> Restore<'a> {
         &self.plan
     }
 
+    /// What has been done so far, also after a failure.
+    pub fn restored(&self) -> &Restored {
+        &self.done
+    }
+
+    /// Fails if the restore cannot finish.
+    pub fn check(&self) -> Result<()> {
+        ensure!(
+            self.plan.obstacles.is_empty(),
+            "{}, because it could not finish: {}. Correct that, or skip these streams",
+            self.unchanged(),
+            self.plan.obstacles.join("; ")
+        );
+        Ok(())
+    }
+
+    /// The outcome of an attempt that ends before its first stream.
+    fn unchanged(&self) -> String {
+        match self.done.streams {
+            0 => "nothing was restored".to_owned(),
+            count => format!("an earlier attempt restored {count} streams, but this one none"),
+        }
+    }
+
     /// Carries out the plan, whose losses the caller has accepted. `adapt` may change each stream's and each consumer's
     /// metadata. After a failure it goes on with the streams that replace nothing; after a signal, with none.
-    pub async fn run(mut self, adapt: impl Fn(&mut Value)) -> Result<Restored> {
-        self.plan.check()?;
+    pub async fn run(&mut self, adapt: impl Fn(&mut Value)) -> Result<Restored> {
+        self.check()?;
         if let (Existing::Refuse, Some(conflict)) =
             (self.options.existing, self.plan.conflicts().next())
         {
@@ -113,7 +140,7 @@ impl<'a> Restore<'a> {
         });
         let unsaved: Vec<_> = unsaved.map(|step| (step.account, &step.stream)).collect();
         let saved = self.safety.save(self.repository, &unsaved).await;
-        saved.context("nothing was restored")?;
+        saved.with_context(|| self.unchanged())?;
         let (mut errors, mut left_out) = (Vec::new(), Vec::new());
         let interruption = &self.repository.interruption;
         let _deferral = interruption.defer().await;
@@ -131,6 +158,7 @@ impl<'a> Restore<'a> {
                         format_args!("{} messages restored", info.state.messages),
                     );
                     self.add_done(step.account, &info);
+                    self.add_deleted(step);
                 }
                 Err(error) => {
                     errors.push(format!("stream {label}: {error:#}"));
@@ -138,7 +166,6 @@ impl<'a> Restore<'a> {
                 }
             }
         }
-        self.done.safety_backup_id = self.safety.id().map(str::to_owned);
         if errors.is_empty() {
             for (account, name) in &self.marked {
                 if let Err(error) = unmark(account, name).await {
@@ -148,11 +175,11 @@ impl<'a> Restore<'a> {
                     ));
                 }
             }
-            return Ok(self.done);
+            return Ok(self.done.clone());
         }
-        let undo = self
-            .safety
-            .id()
+        let undo = self.done.safety_backup_ids.first().map(String::as_str);
+        let undo = undo
+            .or(self.safety.id())
             .map(|id| format!("; backup {id} has the former streams"));
         bail!(
             "{} streams were restored, but not {}{}: {}",
@@ -169,6 +196,17 @@ impl<'a> Restore<'a> {
         if info.config["metadata"][RUN_KEY].is_string() && !info.has("sealed") {
             self.marked.push((account, info.name().to_owned()));
         }
+    }
+
+    /// The live stream of this step is gone.
+    fn add_deleted(&mut self, step: &Step<'_>) {
+        let id = self.safety_backup_of(step).map(str::to_owned);
+        self.done.safety_backup_ids.extend(id);
+    }
+
+    fn safety_backup_of(&self, step: &Step<'_>) -> Option<&str> {
+        self.safety.stream(step.account, &step.stream.name)?;
+        self.safety.id()
     }
 
     fn needs_saving(&self, step: &Step<'_>) -> bool {
@@ -214,7 +252,7 @@ impl<'a> Restore<'a> {
         let (account, name, label) = (step.account, &step.stream.name, step.label());
         let interruption = &self.repository.interruption;
         let preparation = async {
-            let index = self.adapted_index(&step.stream, adapt).await?;
+            let index = self.adapted_index(step, adapt).await?;
             Ok((index, self.save_live(step).await?))
         };
         let (index, (live, former)) = interruption.cancels(preparation).await?;
@@ -243,9 +281,12 @@ impl<'a> Restore<'a> {
         say(&label, "putting the former stream back");
         Err(match former.put_back(self.repository, step).await {
             Ok(()) => error.context("the former stream was put back"),
-            Err(cause) => error.context(format!(
-                "the former stream was deleted and cannot be put back ({cause:#})"
-            )),
+            Err(cause) => {
+                self.add_deleted(step);
+                error.context(format!(
+                    "the former stream was deleted and cannot be put back ({cause:#})"
+                ))
+            }
         })
     }
 
@@ -262,7 +303,8 @@ impl<'a> Restore<'a> {
             }
             if let Some(refusal) = probes::refusal_to_place(step.account, &key.1).await {
                 bail!(
-                    "nothing was restored, because stream {} cannot be placed: {refusal}",
+                    "{}, because stream {} cannot be placed: {refusal}",
+                    self.unchanged(),
                     step.label()
                 );
             }
@@ -271,7 +313,8 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
-    async fn adapted_index(&self, stream: &Stream, adapt: impl Fn(&mut Value)) -> Result<Index> {
+    async fn adapted_index(&self, step: &Step<'_>, adapt: impl Fn(&mut Value)) -> Result<Index> {
+        let stream = &step.stream;
         let mut index = self.repository.index(stream).await?;
         ensure!(
             index.config.is_object(),
@@ -282,7 +325,10 @@ impl<'a> Restore<'a> {
             adapt(metadata);
         }
         if let Some(run_id) = &self.options.run_id {
-            index.config["metadata"][RUN_KEY] = run_id.as_str().into();
+            index.config["metadata"][RUN_KEY] = match self.safety_backup_of(step) {
+                Some(id) => format!("{run_id} {id}").into(),
+                None => run_id.as_str().into(),
+            };
         }
         if let Some(replicas) = self.options.replicas {
             index.config["num_replicas"] = replicas.into();

@@ -18,7 +18,7 @@ use crate::safety::{self, Safety};
 use crate::{Account, Repository, listed, order};
 
 /// What a restore's request holds beside the backup's configuration: the state, and added metadata.
-const REQUEST_EXTRA_BYTES: usize = 256;
+const REQUEST_EXTRA_BYTES: usize = 320;
 /// An estimate for one consumer in a snapshot.
 const CONSUMER_BYTES: u64 = 4096;
 
@@ -78,16 +78,6 @@ impl Plan {
 
     pub fn messages(&self) -> u64 {
         self.streams.iter().map(Planned::remaining).sum()
-    }
-
-    /// Fails if the restore cannot finish.
-    pub fn check(&self) -> Result<()> {
-        ensure!(
-            self.obstacles.is_empty(),
-            "nothing was restored, because it could not finish: {}. Correct that, or skip these streams",
-            self.obstacles.join("; ")
-        );
-        Ok(())
     }
 }
 
@@ -240,10 +230,13 @@ impl<'a> Restore<'a> {
                     .min(step.stream.origin_seq.unwrap_or(u64::MAX));
             }
             if let (Some(found), Some(run_id)) = (&step.existing, &options.run_id)
-                && found.config["metadata"][RUN_KEY] == **run_id
+                && let Some(mark) = found.config["metadata"][RUN_KEY].as_str()
+                && mark.split(' ').next() == Some(run_id)
                 && found.state.last_seq >= step.last_seq
             {
                 self.add_done(step.account, found);
+                let safety_backup_id = mark.split(' ').nth(1).map(str::to_owned);
+                self.done.safety_backup_ids.extend(safety_backup_id);
                 continue;
             }
             let index = repository.index(&step.stream).await?;
@@ -265,6 +258,10 @@ impl<'a> Restore<'a> {
                 config.insert("num_replicas".to_owned(), replicas.into());
             }
             self.steps.push(step);
+        }
+        if self.done.streams > 0 {
+            let note = format!("an earlier attempt restored {} streams", self.done.streams);
+            self.plan.notes.push(note);
         }
         let expiring = self.steps.iter().filter(|step| step.expired > 0);
         let expiring = listed(expiring.map(|it| format!("{} of {}", it.expired, it.label())));

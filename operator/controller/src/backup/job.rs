@@ -119,6 +119,13 @@ impl<'a, K: Kind> Stage<'a, K> {
         })
     }
 
+    /// The reports of the attempts that failed, the oldest first.
+    pub async fn failures(&self) -> kube::Result<Vec<Report>> {
+        let pods = self.pods().await?;
+        let reports = pods.iter().filter_map(report_of);
+        Ok(reports.filter(|report| report.error.is_some()).collect())
+    }
+
     fn running(&self, problem: Option<String>) -> Halt {
         let job = self.name.clone();
         Halt::Running { job, problem }

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 pub const FILES_PATH: &str = "/etc/weir/backup";
 pub const VOLUME_PATH: &str = "/backups";
 pub const REPORT_PATH: &str = "/dev/termination-log";
+/// Kubernetes keeps 4 KiB of a termination message, and divides 12 KiB among a pod's containers. This allows for six.
+const REPORT_BYTES_MAX: usize = 2048;
+const SHORTENED: &str = "... (the Job's log has the rest)";
 
 /// The plan is the files `plan-0`, `plan-1` and so on, each from a Secret of its own.
 pub const PLAN_FILE: &str = "plan";
@@ -70,10 +73,59 @@ pub struct Report {
     pub written_bytes: Option<u64>,
     /// The backup was written, but lacks what `error` says.
     pub is_incomplete: bool,
-    /// Nothing was restored, and this value approves what `note` says.
+    /// This attempt restored nothing, and this value approves what `note` says.
     pub approval: Option<String>,
     pub safety_backup_id: Option<String>,
     /// The backup is good, but retention failed as `note` says.
     pub retention_failed: bool,
     pub note: String,
+}
+
+impl Report {
+    /// As a termination message. The longer text is shortened until it fits.
+    pub fn encode(mut self) -> serde_json::Result<Vec<u8>> {
+        loop {
+            let bytes = serde_json::to_vec(&self)?;
+            let text = match &mut self.error {
+                Some(error) if error.len() > self.note.len() => error,
+                _ => &mut self.note,
+            };
+            if bytes.len() <= REPORT_BYTES_MAX || text.len() <= SHORTENED.len() {
+                return Ok(bytes);
+            }
+            let kept = (text.len() - SHORTENED.len()).min(REPORT_BYTES_MAX) * 15 / 16;
+            text.truncate(text.floor_char_boundary(kept));
+            text.push_str(SHORTENED);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sent(error: &str, note: &str) -> (String, String) {
+        let report = Report {
+            error: Some(error.to_owned()),
+            note: note.to_owned(),
+            ..Report::default()
+        };
+        let bytes = report.encode().unwrap();
+        assert!(bytes.len() <= REPORT_BYTES_MAX);
+        let report: Report = serde_json::from_slice(&bytes).unwrap();
+        (report.error.unwrap(), report.note)
+    }
+
+    #[test]
+    fn a_report_is_whole_or_says_where_the_rest_is() {
+        let fitting = "e".repeat(1800);
+        assert_eq!(sent(&fitting, "").0, fitting);
+        for letter in ["e", "€", "\u{1}"] {
+            let long = letter.repeat(5000);
+            assert_eq!(sent(&long, "short").1, "short");
+            for text in <[String; 2]>::from(sent(&long, &long)) {
+                assert!(text.starts_with(&letter.repeat(100)) && text.ends_with(SHORTENED));
+            }
+        }
+    }
 }

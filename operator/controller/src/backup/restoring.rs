@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::job::{self, Files, Stage};
 use super::keys;
-use super::plan::{self, Plan, Work};
+use super::plan::{self, Plan, Report, Work};
 use super::run::{self, Halt, beside};
 use super::target::{Target, clusters, not_found};
 use crate::context::Context;
@@ -173,7 +173,16 @@ async fn restore_streams(
         approval.as_deref().unwrap_or("streams"),
     );
     status.job = Some(stage.name.clone());
-    let Some(report) = stage.outcome().await? else {
+    let outcome = stage.outcome().await;
+    let failures = stage.failures().await?;
+    record_failures(status, &failures);
+    let outcome = outcome.map_err(|halt| match halt {
+        Halt::At(phase, reason, message) => {
+            Halt::At(phase, reason, with_first_error(message, &failures))
+        }
+        halt => halt,
+    });
+    let Some(report) = outcome? else {
         let namespace = restore.namespace().unwrap_or_default();
         let target = find_target(restore, context).await?;
         await_brokers(context, &target).await?;
@@ -200,8 +209,25 @@ async fn restore_streams(
     Err(Halt::At(
         Phase::AwaitingApproval,
         "ApprovalRequired",
-        message,
+        with_first_error(message, &failures),
     ))
+}
+
+/// An attempt that fails may have replaced streams. One that fails before it has a plan knows nothing of them.
+fn record_failures(status: &mut RunStatus, failures: &[Report]) {
+    for report in failures.iter().filter(|it| it.streams.is_some()) {
+        run::record(status, report);
+    }
+}
+
+/// Later attempts often stop only at what the first one left behind.
+fn with_first_error(message: String, failures: &[Report]) -> String {
+    match failures.first().and_then(|report| report.error.as_ref()) {
+        Some(error) if !message.contains(error) => {
+            format!("{message}. An earlier attempt failed: {error}")
+        }
+        _ => message,
+    }
 }
 
 async fn await_brokers(context: &Context, target: &Target) -> Result<(), Halt> {
@@ -314,6 +340,23 @@ mod tests {
             progress(&restore(&[], "Running"), "main"),
             Progress::Awaited
         );
+    }
+
+    #[test]
+    fn a_failed_restore_reports_what_all_its_attempts_did() {
+        let failures: Vec<Report> = serde_json::from_value(json!([
+            {"error": "disk full", "streams": 1, "safety_backup_id": "first"},
+            {"error": "timeout", "streams": 2, "safety_backup_id": "second"},
+            {"error": "no repository"},
+        ]))
+        .unwrap();
+        let mut status = RunStatus::default();
+        record_failures(&mut status, &failures);
+        assert_eq!(status.streams, Some(2));
+        assert_eq!(status.safety_backup_id.as_deref(), Some("first"));
+        let message = |last: &str| with_first_error(last.to_owned(), &failures);
+        assert!(message("no repository").ends_with("failed: disk full"));
+        assert_eq!(message("disk full"), "disk full");
     }
 
     #[test]

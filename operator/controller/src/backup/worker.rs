@@ -9,7 +9,7 @@ use api::backup::{BackupSettings, RestoreSpec};
 use backups::format::{Manifest, Missing, Selection};
 use backups::{
     Account, Chosen, Existing, Expiry, Login, Repository, Request, Restore, RestoreOptions,
-    Retention, Selector, Until, Wanted, keys, listed,
+    Restored, Retention, Selector, Until, Wanted, keys, listed,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -18,22 +18,22 @@ use serde_json::Value;
 use super::approval;
 use super::plan::{self, Plan, Report, Work};
 
-/// Kubernetes keeps 4096 bytes of a termination message, and JSON may need six for a character.
-const TEXT_CHARS_MAX: usize = 600;
 /// A multiple of 3, so that the lines join to one Base64 text.
 const KEYS_LINE_BYTES: usize = 3072;
 
 pub async fn run() -> Result<()> {
     let mut report = Report::default();
     let outcome = start(&mut report).await;
-    let shortened = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect();
-    report.error = outcome
-        .as_ref()
-        .err()
-        .map(|error| shortened(&format!("{error:#}")));
-    report.note = shortened(&report.note);
-    std::fs::write(plan::REPORT_PATH, serde_json::to_vec(&report)?)
-        .context("cannot write the report")?;
+    report.error = outcome.as_ref().err().map(|error| format!("{error:#}"));
+    if !report.note.is_empty() {
+        writeln!(
+            std::io::stdout(),
+            "{}",
+            report.note.trim_start_matches("; ")
+        )
+        .ok();
+    }
+    std::fs::write(plan::REPORT_PATH, report.encode()?).context("cannot write the report")?;
     outcome
 }
 
@@ -124,7 +124,8 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
             let disabled = plan.without_jetstream.iter();
             refused.extend(disabled.map(|name| Missing::account(name, "JetStream is not enabled")));
             // Only those that the backup has streams for matter.
-            let restore = match Restore::prepare(repository, &chosen, &accounts, &options).await {
+            let mut restore = match Restore::prepare(repository, &chosen, &accounts, &options).await
+            {
                 Err(error) if !refused.is_empty() => {
                     bail!("{error:#}; cannot use {}", listed(&refused))
                 }
@@ -136,7 +137,8 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
                 "{}",
                 approval::details(&planned).join("\n")
             )?;
-            planned.check()?;
+            record_progress(report, restore.restored());
+            restore.check()?;
             let needed = approval::value(&manifest.id, &planned);
             if needed.is_some() && needed != approval {
                 report.streams = Some(planned.streams.len() as u64);
@@ -148,9 +150,15 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
             let former = manifest.source.split('/').next().unwrap_or_default();
             let adapt =
                 |metadata: &mut Value| move_owner(metadata, former, &namespace, &installation);
-            let restored = restore.run(adapt).await?;
-            (report.streams, report.messages) = (Some(restored.streams), Some(restored.messages));
-            report.safety_backup_id = restored.safety_backup_id;
+            let outcome = restore.run(adapt).await;
+            record_progress(report, restore.restored());
+            let mut restored = outcome?;
+            let later = restored.safety_backup_ids.iter().skip(1);
+            restored
+                .warnings
+                .extend(later.map(|id| {
+                    format!("backup {id} has the streams that a later attempt replaced")
+                }));
             let remarks = restored
                 .warnings
                 .iter()
@@ -196,6 +204,11 @@ fn open(repository: &api::backup::Repository) -> Result<Repository> {
 fn identify(report: &mut Report, manifest: &Manifest) {
     report.backup_id = Some(manifest.id.clone());
     report.backup_time_s = Some(manifest.started_ns / 1_000_000_000);
+}
+
+fn record_progress(report: &mut Report, restored: &Restored) {
+    (report.streams, report.messages) = (Some(restored.streams), Some(restored.messages));
+    report.safety_backup_id = restored.safety_backup_ids.first().cloned();
 }
 
 async fn expire(

@@ -131,10 +131,10 @@ async fn restore_streams(
         replicas: options.replicas,
         run_id: None,
     };
-    let restore = Restore::prepare(repository, chosen, &accounts, &settings).await?;
+    let mut restore = Restore::prepare(repository, chosen, &accounts, &settings).await?;
     let plan = restore.plan();
     show(plan)?;
-    plan.check()?;
+    restore.check()?;
     ensure!(
         options.replace || plan.conflicts().next().is_none(),
         "nothing was restored, because these streams exist: {}; use --replace to replace them, or --skip-existing",
@@ -156,7 +156,7 @@ async fn restore_streams(
     ids.sort();
     ids.dedup();
     let restored = restore.run(|_| {}).await?;
-    if let Some(id) = &restored.safety_backup_id {
+    for id in &restored.safety_backup_ids {
         print(format!("The replaced streams are in backup {id}.\n"))?;
     }
     print(format!(

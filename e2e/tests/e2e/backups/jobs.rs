@@ -1,0 +1,98 @@
+//! Restores as a Job runs them: in attempts that share an ID.
+
+use backups::{Account, Existing, Login, Repository, Restore, RestoreOptions, Restored, Selector};
+use e2e::Broker;
+use e2e::upgrade::try_api;
+use serde_json::{Value, json};
+
+use super::{Site, assert_says};
+
+/// What is restored afterwards, and the error.
+async fn attempt(site: &Site) -> (Restored, Option<String>) {
+    let url = format!("file://{}", site.path("repo").display());
+    let repository = Repository::open(&objects::Options::new(url)).unwrap();
+    let login = Login {
+        urls: vec![site.broker.setup.url()],
+        ..Login::default()
+    };
+    let account = Account::connect("default", &login, async_nats::ConnectOptions::new());
+    let accounts = [account.await.unwrap()];
+    let options = RestoreOptions {
+        existing: Existing::Replace,
+        run_id: Some("job".to_owned()),
+        ..RestoreOptions::default()
+    };
+    let chosen = repository
+        .choose(&Selector::default(), &options.wanted)
+        .await
+        .unwrap();
+    let restore = Restore::prepare(&repository, &chosen, &accounts, &options).await;
+    let mut restore = restore.unwrap();
+    let error = restore.run(|_| {}).await.err();
+    (
+        restore.restored().clone(),
+        error.map(|it| format!("{it:#}")),
+    )
+}
+
+async fn restarted(mut site: Site, jetstream_options: &str) -> Site {
+    let mut setup = site.broker.stop().await;
+    setup.set_jetstream_options(jetstream_options);
+    site.broker = Broker::start(setup).await;
+    site.client = site.broker.client().await;
+    site
+}
+
+#[tokio::test]
+async fn an_application_can_declare_a_stream_that_a_job_has_restored() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    site.publish(1..=5).await;
+    site.back_up("").await;
+    let (restored, error) = attempt(&site).await;
+    assert_eq!(error, None);
+    assert_eq!((restored.messages, restored.warnings), (5, Vec::new()));
+    let config = json!({"name": "S", "subjects": ["s.*"]});
+    try_api(&site.client, "STREAM.CREATE.S", &config)
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_retry_reports_what_earlier_attempts_replaced() {
+    let site = Site::start().await;
+    site.stream(json!({})).await;
+    site.publish(1..=5).await;
+    site.call("STREAM.CREATE.T", json!({"name": "T"})).await;
+    let greedy = json!({"durable_name": "c", "ack_policy": "explicit", "max_ack_pending": 5000});
+    let greedy = json!({"stream_name": "T", "config": greedy});
+    site.call("CONSUMER.CREATE.T.c", greedy).await;
+    site.back_up("").await;
+    site.call("STREAM.DELETE.T", Value::Null).await;
+    site.publish(6..=8).await;
+    let contents = site.contents().await;
+
+    // The plan cannot foresee this limit.
+    let site = restarted(site, "limits { max_ack_pending: 2000 }").await;
+    let (first, error) = attempt(&site).await;
+    assert_says(
+        &error.unwrap(),
+        "1 streams were restored, but not default/T",
+    );
+
+    let obstacle = json!({"name": "U", "subjects": ["T"]});
+    site.call("STREAM.CREATE.U", obstacle).await;
+    let (second, error) = attempt(&site).await;
+    assert_says(&error.unwrap(), "an earlier attempt restored 1 streams");
+    assert_eq!(second.safety_backup_ids, first.safety_backup_ids);
+
+    site.call("STREAM.DELETE.U", Value::Null).await;
+    let site = restarted(site, "").await;
+    let (last, error) = attempt(&site).await;
+    assert_eq!((last.streams, error), (2, None));
+    let id = last.safety_backup_ids.first().unwrap();
+    site.restore(&format!("--replace --backup {id}"))
+        .await
+        .unwrap();
+    assert_eq!(site.contents().await, contents);
+}
