@@ -9,13 +9,13 @@ use stream_snapshot::{Entry, Item};
 use wire::{Escaped, Field};
 
 use super::consumer::{ConsumerFile, Delivered};
-use super::{CONSUMERS, STATE_FILE, SourcePosition, position_keys};
+use super::{CONSUMERS, STATE_FILE, SourcePosition};
 use crate::ApiError;
 use crate::command::{CopiedMessage, Publish, Restore};
 use crate::config::{Retention, StreamConfig};
 use crate::consumer::{ConsumerConfig, CreateLimits, StreamFacts, validate_create};
 use crate::lineage::{Lineage, TEXT_BYTES_MAX};
-use crate::stream::lineages::{OWN_KEY, history_keys};
+use crate::stream::lineages::{OWN_KEY, history_keys, origin_key};
 
 /// Highest sequence a stream can have, so that counting on never overflows.
 const SEQ_MAX: u64 = i64::MAX as u64;
@@ -137,10 +137,12 @@ impl Restoring {
     /// The positions of the sources that the stream still has. They follow the messages, whose headers have earlier ones.
     pub fn positions(&self) -> Vec<Restore> {
         let saved = self.held.iter().flat_map(|held| &held.weir_positions);
-        restored_entries(saved, position_keys(&self.config))
+        let keys = self.config.sources.iter().map(|source| source.key());
+        restored_entries(saved, keys.collect())
     }
 
-    /// Which history the restored messages belong to. Later ones belong to the epoch with this ID.
+    /// Which history the restored messages and positions belong to. Later messages belong to the epoch with this ID.
+    /// Needs feature level 3, below which a position moves on without its lineage.
     pub fn lineage(&self, epoch_id: u64) -> Vec<Restore> {
         let Some(held) = &self.held else {
             return Vec::new();
@@ -157,6 +159,8 @@ impl Restoring {
                 *identity = lineage.to_string();
             }
         }
+        let keys = self.config.sources.iter().map(|it| origin_key(&it.key()));
+        parts.extend(restored_entries(held.weir_positions.iter(), keys.collect()));
         parts
     }
 

@@ -239,3 +239,24 @@ fn messages_of_another_end_are_kept_within_the_sequences_that_exist() {
     assert_eq!(begin, Restore::Begin { first_seq: 0 });
     assert_eq!(restoring.end().unwrap(), Restore::End { last_seq: 0 });
 }
+
+#[test]
+fn the_lineage_of_a_source_is_restored_apart_from_its_position() {
+    let mut config = config();
+    config.sources = serde_json::from_value(json!([{"name": "O"}])).unwrap();
+    let key = config.sources[0].key();
+    let entries = [(key.clone(), 7, "a"), (origin_key(&key), 0, "a 1:0")];
+    let saved = entries
+        .clone()
+        .map(|(source, seq, identity)| json!({"source": source, "seq": seq, "identity": identity}));
+    let mut restoring = Restoring::new(config, CreateLimits::default());
+    let file = json!({"weir_positions": saved}).to_string();
+    restoring.entry(state(&file)).unwrap();
+    let [position, lineage] = entries.map(|(source, seq, identity)| Restore::Position {
+        source,
+        seq,
+        identity: identity.to_owned(),
+    });
+    assert_eq!(restoring.positions(), [position]);
+    assert_eq!(restoring.lineage(2), [lineage]);
+}
