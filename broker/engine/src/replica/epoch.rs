@@ -50,7 +50,11 @@ impl Replica {
             Some(lineage) if !lineage.is_in_epoch(id) => {
                 let begun = self.decide(None, Action::BeginEpoch(id)).await?;
                 begun.map_err(|_| Undecided::Unknown)?;
-                Ok(self.read(StreamMachine::lineage))
+                // After another election, the caller's consumer would deliver an epoch that this lineage lacks.
+                match self.epoch_id() == id {
+                    true => Ok(self.read(StreamMachine::lineage)),
+                    false => Err(Undecided::Refused),
+                }
             }
             lineage => Ok(lineage),
         }

@@ -349,3 +349,52 @@ fn a_sourced_message_costs_the_same_beside_more_sources() {
     });
     assert!(few > 0 && many * 2 <= few * 3, "{few} steps grew to {many}");
 }
+
+#[test]
+fn copies_take_no_leader_change_for_a_rewind() {
+    // More than a stream remembers epochs.
+    const TRANSFERS: u64 = 70;
+    for retention in ["limits", "interest"] {
+        play(async |cluster| {
+            let mut client = client(cluster, "one");
+            create_streams(&mut client, retention).await;
+            until(&mut client, "STREAM.INFO.M", |it| {
+                it["mirror"]["active"].as_i64() >= Some(0)
+            })
+            .await;
+            let all = json!({ "name": "ALL", "sources": [{ "name": "O" }], "num_replicas": 3 });
+            perform(&mut client, "STREAM.CREATE.ALL", &all).await;
+            until(&mut client, "STREAM.INFO.ALL", |it| {
+                it["sources"][0]["active"].as_i64() >= Some(0)
+            })
+            .await;
+            for transfer in 0..TRANSFERS {
+                let names = ["O"]
+                    .into_iter()
+                    .chain((transfer % 8 == 0).then_some("ALL"));
+                for name in names {
+                    perform(
+                        &mut client,
+                        &format!("STREAM.LEADER.STEPDOWN.{name}"),
+                        &json!({}),
+                    )
+                    .await;
+                    until_serving(cluster, name).await;
+                }
+                publish(&mut client, 2).await;
+            }
+            let count = 2 * TRANSFERS;
+            until(&mut client, "STREAM.INFO.M", |it| {
+                it["state"]["messages"] == count && it["mirror"]["error"].is_null()
+            })
+            .await;
+            until(&mut client, "STREAM.INFO.ALL", |it| {
+                let source = &it["sources"][0];
+                source["seq"] == count
+                    && it["state"]["messages"] == count
+                    && source["gap"].is_null()
+            })
+            .await;
+        });
+    }
+}

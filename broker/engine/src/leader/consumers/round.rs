@@ -68,23 +68,25 @@ impl Consumers {
         if self.ready.order.is_empty() {
             return Rest::Nothing;
         }
-        let lease = replica.lease();
-        if !lease.holds() {
-            return Rest::Unconfirmed;
-        }
-        let round = Arc::new(Round {
-            replica: replica.clone(),
-            account: self.account.clone(),
-            lease,
-            now_ns,
-            bytes: AtomicUsize::new(0),
-        });
         let mut caused = Vec::new();
-        let mut jobs = replica.read(|machine| {
+        let read = replica.read(|machine| {
+            // Under the lock: a transfer ends the lease early, and a mirror must not get the successor's messages from here.
+            let lease = Some(replica.lease()).filter(Lease::holds)?;
+            let round = Arc::new(Round {
+                replica: replica.clone(),
+                account: self.account.clone(),
+                lease,
+                now_ns,
+                bytes: AtomicUsize::new(0),
+            });
             self.drain(machine, &mut caused);
-            let round = round.clone();
-            parallel::map(self.plan(replica, machine), move |job| round.read(job))
+            let shared = round.clone();
+            let jobs = parallel::map(self.plan(replica, machine), move |job| shared.read(job));
+            Some((round, jobs))
         });
+        let Some((round, mut jobs)) = read else {
+            return Rest::Unconfirmed;
+        };
         if let [only] = &mut jobs[..] {
             only.encode(replica, out);
         } else {

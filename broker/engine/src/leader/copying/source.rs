@@ -67,14 +67,14 @@ enum Expected {
 impl Source {
     pub fn new(replica: &Replica, setup: Setup) -> Source {
         let key = setup.source.key();
-        let (position, is_watching) =
-            replica.read(|machine| (machine.position(&key), machine.is_watching(&key)));
-        let mark = replica.read(|machine| machine.origin_mark(&key));
+        let copier = replica.read(|machine| {
+            Copier::new(setup, machine.position(&key))
+                .watching(machine.is_watching(&key))
+                .marked(machine.origin_mark(&key))
+                .with_lineage(machine.origin_lineage(&key))
+        });
         Source {
-            copier: Copier::new(setup, position)
-                .watching(is_watching)
-                .marked(mark)
-                .with_lineage(replica.read(|machine| machine.origin_lineage(&key))),
+            copier,
             arrived: Arc::default(),
             answers: None,
             deliveries: None,
