@@ -104,7 +104,7 @@ impl Stream {
         replica.attach_volatile();
         let publishes = (1..=messages).map(|seq| Publish {
             subject: "a".into(),
-            payload: format!("{seq:payload_bytes$}").into(),
+            payload: format!("{seq}{}", " ".repeat(payload_bytes - 1)).into(),
             ..Publish::default()
         });
         replica

@@ -63,7 +63,7 @@ fn old_messages_make_room_without_being_read() {
     }
     assert_eq!(fs.counters().reads, before);
     assert_eq!(store.first_time_ns(), 11_000_000_000);
-    assert_eq!(fs.counters().reads, before + 1);
+    assert_eq!(fs.counters().reads, before, "the index has the time");
 }
 
 #[test]
