@@ -28,11 +28,15 @@ pub struct Consensus {
     shared: Arc<Shared>,
 }
 
+/// Elections that a server runs at once after a start or a failover.
+const ELECTIONS_MAX: usize = 32;
+
 pub(crate) struct Shared {
-    options: Options,
+    pub(crate) options: Options,
     groups: RwLock<BTreeMap<GroupId, Slot>>,
-    reachable: Reachable,
-    snapshot_window: Arc<Semaphore>,
+    pub(crate) reachable: Reachable,
+    pub(crate) snapshot_window: Arc<Semaphore>,
+    pub(crate) election_slots: Arc<Semaphore>,
     /// Aligns the heartbeats of all groups.
     epoch: Instant,
 }
@@ -79,6 +83,7 @@ impl Consensus {
                 options,
                 groups,
                 reachable: Reachable::default(),
+                election_slots: Arc::new(Semaphore::new(ELECTIONS_MAX)),
                 epoch: Instant::now(),
             }),
         }
@@ -198,15 +203,7 @@ impl Consensus {
         let shared = &self.shared;
         Box::pin(async move {
             let opening = shared.begin(group)?;
-            let replica = Replica::open(
-                &shared.options,
-                &shared.reachable,
-                shared.snapshot_window.clone(),
-                group,
-                start,
-                machine,
-                opening.stop.clone(),
-            );
+            let replica = Replica::open(shared, group, start, machine, opening.stop.clone());
             let replica = opening.run(replica).await??;
             replica.stop().spawn(replica.clone().pace(shared.epoch));
             Ok(opening.finish(Driver::Replicated(replica)))

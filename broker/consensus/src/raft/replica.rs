@@ -30,6 +30,7 @@ use crate::{
     ProposeError, Release, ReplicaStatus, Role, StorageError, Support,
 };
 
+mod campaigns;
 mod change;
 mod config;
 mod lease;
@@ -73,6 +74,8 @@ pub(crate) struct Replica {
     heard: Notify,
     /// Whether an append or a heartbeat has succeeded in this interval; see [`pacing`].
     is_led: AtomicBool,
+    /// Shared by all groups; see [`campaigns`].
+    election_slots: Arc<tokio::sync::Semaphore>,
     /// Told when a rival candidate of the same term should yield to this one.
     split_vote: Notify,
     /// Counts what leaders have sent to be stored here.

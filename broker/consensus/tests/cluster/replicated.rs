@@ -387,3 +387,43 @@ async fn followers_that_answer_heartbeats_but_receive_no_entries_are_not_current
     cluster.network.lose_entries(false);
     until("both are current again", || current() == 2).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn many_groups_fail_over_a_few_at_a_time() {
+    let mut cluster = Cluster::start(3, 19).await;
+    let mut groups = Vec::new();
+    for group in (1000..1300).map(GroupId) {
+        for id in 1..=3 {
+            let (start, ledger) = (
+                Start::Founding(nodes(&[1, 2, 3])),
+                Ledger::open(Arc::default()),
+            );
+            let opened = cluster
+                .server(id)
+                .consensus()
+                .replicated(group, start, ledger)
+                .await;
+            groups.extend((id == 1).then_some(opened.expect("opens")));
+        }
+    }
+    until("all are led", || {
+        groups.iter().all(|it| it.applied_index() > 0)
+    })
+    .await;
+    cluster.crash(3).await;
+    for id in [1, 2] {
+        cluster.server(id).consensus().set_ended(node(3));
+    }
+    cluster.server(1).consensus().take_over_from(node(3));
+    until("all have failed over", || {
+        let candidates = groups
+            .iter()
+            .filter(|it| it.progress().is_candidate)
+            .count();
+        assert!(candidates <= 32, "{candidates} elections at once");
+        groups
+            .iter()
+            .all(|it| it.leader().is_some_and(|leader| leader != node(3)))
+    })
+    .await;
+}

@@ -111,7 +111,7 @@ impl Replica {
 }
 
 /// A replica's term and leader at one moment.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Followed {
     pub(super) term: u64,
     pub(super) leader: Option<NodeId>,

@@ -1,7 +1,5 @@
 //! Puts a replica together out of what is stored, and has it take part.
 
-use tokio::sync::Semaphore;
-
 use super::super::invariants::Invariants;
 use super::super::log_store::LogStore;
 use super::super::network::Network;
@@ -10,20 +8,20 @@ use super::super::sole_voter;
 use super::super::tombstone;
 use super::super::types::Runtime;
 use super::*;
+use crate::consensus::Shared;
 use crate::kind::Kind;
 use crate::{OpenError, Start};
 
 impl Replica {
     /// Opens what is stored and takes part.
     pub(crate) async fn open(
-        options: &Options,
-        reachable: &Reachable,
-        snapshot_window: Arc<Semaphore>,
+        shared: &Shared,
         group: GroupId,
         start: Start,
         machine: Arc<dyn Machine>,
         stop: Stop,
     ) -> Result<Arc<Self>, OpenError> {
+        let options = &shared.options;
         let invariants = Invariants::new(stop.clone());
         let mut state = State::open(group, machine.clone(), options.blocking, invariants.clone())
             .map_err(|error| StorageError::Machine {
@@ -76,7 +74,7 @@ impl Replica {
             unanswered: unanswered.clone(),
             announced_commit: announced_commit.clone(),
             coalesces_commits: state.may_lag_on_followers(),
-            snapshot_window,
+            snapshot_window: shared.snapshot_window.clone(),
             transfers: Arc::new(AtomicU64::new(0)),
         };
         let raft = run_raft(options, network, store, state).await?;
@@ -94,7 +92,8 @@ impl Replica {
             requests: InFlight::new(config::REQUESTS_MAX, config::REQUEST_BYTES_MAX),
             former_end,
             log,
-            reachable: reachable.clone(),
+            reachable: shared.reachable.clone(),
+            election_slots: shared.election_slots.clone(),
             follower_lease,
             unanswered,
             announced_commit,
@@ -126,8 +125,7 @@ impl Replica {
         if voters == BTreeSet::from([self.options.node]) {
             // Nobody else could be elected, so there is nothing to wait for.
             let _ = self.raft.trigger().elect(false).await;
-        }
-        if !is_new {
+        } else if !is_new {
             self.stop.spawn(self.clone().wake());
         } else if voters.len() > 1 {
             self.stop.spawn(self.clone().campaign_as_founder(voters));

@@ -88,6 +88,7 @@ impl Replica {
         let Some(turn) = turn(self.group, self.options.node, &voters) else {
             return;
         };
+        let term = self.term();
         let heartbeat = Duration::from_millis(self.options.timing.heartbeat_ms);
         tokio::select! {
             biased;
@@ -101,7 +102,16 @@ impl Replica {
         if timeout(ANSWER_MAX, self.heard.notified()).await.is_err() {
             // It votes for itself.
             tokio::time::sleep_until(self.votes_from).await;
-            self.campaign_after_start().await;
+            let campaign = async {
+                // Another member may have begun an election meanwhile.
+                let is_needed =
+                    self.term() == term && self.heard.notified().now_or_never().is_none();
+                if is_needed {
+                    self.campaign_after_start().await;
+                }
+                is_needed
+            };
+            self.in_election_slot(campaign).await;
         }
     }
 
@@ -171,23 +181,32 @@ impl Replica {
             };
             tokio::time::sleep((TAKE_OVER_TURN + self.options.timing.slow_link_delay()) * turn)
                 .await;
-            let turn = self.electing.lock().await;
-            // Once openraft answers, it has told whom this replica voted for.
-            self.raft.is_initialized().await.ok();
-            turn
         };
-        let _turn = tokio::select! {
+        tokio::select! {
             biased;
-            () = self.stop.stopped() => return,
-            turn = ready => turn,
-        };
-        if self.leader() != Some(lost) {
-            return;
+            () = self.stop.stopped() => {}
+            () = ready => self.in_election_slot(self.campaign_against(followed)).await,
+        }
+    }
+
+    /// False if another member has begun an election already.
+    async fn campaign_against(&self, lost: lease::Followed) -> bool {
+        let _turn = self.electing.lock().await;
+        if self.followed() == lost {
+            // After a long wait, the leader may have been answered again.
+            self.expire_lease(lost).await;
+        }
+        // Once openraft answers, it has told whom this replica voted for.
+        self.raft.is_initialized().await.ok();
+        // In a later term, even the same leader has a new lease.
+        if self.followed() != lost {
+            return false;
         }
         let request = TransferLeaderRequest::new(self.vote(), self.options.node, None);
         if let Ok(Err(error)) = self.raft.handle_transfer_leader(request).await {
             tracing::debug!(group = %self.group, %error, "cannot start failover election");
         }
+        true
     }
 
     /// Whether one of these voters has entries that this replica misses, and so does not vote for it.
