@@ -17,6 +17,8 @@ use tokio::time::{Instant, sleep};
 
 /// Longer than the interval of every periodic duty.
 const ALL_DUTIES: Duration = Duration::from_secs(20);
+/// Long enough for leaderships to be balanced, and for a full usage report.
+const SETTLED: Duration = Duration::from_secs(150);
 
 async fn create(client: &mut Client, name: &str) {
     let config = json!({"name": name, "subjects": [name], "num_replicas": 3});
@@ -35,7 +37,7 @@ fn assert_independent(workload: impl AsyncFn(&Cluster)) {
             for n in 0..count {
                 create(&mut client, &format!("S{n}")).await;
             }
-            sleep(ALL_DUTIES).await;
+            sleep(SETTLED).await;
             let before = work::steps();
             workload(cluster).await;
             steps = work::steps() - before;
@@ -143,7 +145,7 @@ fn a_quota_follows_the_usage_on_other_brokers() {
                 .handle_peer(sender.env().node(), late.encode())
                 .await
                 .unwrap();
-            sleep(ALL_DUTIES).await;
+            sleep(SETTLED).await;
             assert!(!fits());
             perform(&mut client, request, &json!({})).await;
             until("the quota is free", || fits().then_some(())).await;
