@@ -118,7 +118,9 @@ mod tests {
         let open = || Wal::open(Arc::new(fs.clone()), Path::new("/wal"), options()).unwrap();
         let wal = open();
         wal.log(id).append(0, vec!["old".into()], drop).unwrap();
-        while wal.commit_pending() {}
+        // Nothing is moved out of the only segment, and each start begins a new one.
+        wal.close().unwrap();
+        let wal = open();
         let (index, from) = wal.core.shared.lock().entries_to_move(id)[0];
         wal.log(id).truncate_from(0, drop).unwrap();
         wal.log(id).append(0, vec!["new".into()], drop).unwrap();
