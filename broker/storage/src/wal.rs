@@ -383,6 +383,17 @@ impl Log {
         Ok(())
     }
 
+    /// As [`Wal::remove`] followed by [`Log::set_state`] for each value, but a crash keeps all of that or none.
+    pub fn replace_with_state(
+        &self,
+        values: [(u8, Bytes); 2],
+        done: impl FnOnce(Result<(), Error>) + Send + 'static,
+    ) -> Result<(), Error> {
+        let shared = self.queue(|shared| shared.replace(self.group, values, Box::new(done)))?;
+        self.core.wake_writer(shared);
+        Ok(())
+    }
+
     /// As [`Log::set_state`], but starts no commit of its own: the value goes along with the next.
     pub fn set_state_lazy(&self, key: u8, value: Bytes) -> Result<(), Error> {
         let mut shared = self.core.shared.lock();

@@ -7,7 +7,7 @@
 //! machine has stored was committed, and stays.
 
 use bytes::{Bytes, BytesMut};
-use storage::wal::{Log, Loss, Wal};
+use storage::wal::{Log, Loss};
 use tokio::sync::oneshot;
 
 use super::log_store::key;
@@ -26,7 +26,7 @@ pub(super) async fn settle(
 ) -> Result<Start, OpenError> {
     let log = options.wal.log(group);
     if let Start::Rejoin(release) = &start {
-        begin_anew(&options.wal, &log, release, state.next_index()).await?;
+        begin_anew(&log, release, state.next_index()).await?;
     } else {
         refuse_if_damaged(options, &log, &start, state)?;
     }
@@ -42,12 +42,7 @@ pub(super) async fn settle(
     Ok(Start::Join)
 }
 
-async fn begin_anew(
-    wal: &Wal,
-    log: &Log,
-    release: &Release,
-    next_index: u64,
-) -> Result<(), StorageError> {
+async fn begin_anew(log: &Log, release: &Release, next_index: u64) -> Result<(), StorageError> {
     let group = log.group();
     let failed = |error: storage::wal::Error| StorageError::Log {
         group,
@@ -63,10 +58,11 @@ async fn begin_anew(
         committed: true,
     };
     let (done, durable) = oneshot::channel();
-    wal.remove(group).map_err(failed)?;
-    log.set_state_lazy(key::VOTE, encode_vote(&vote))
-        .map_err(failed)?;
-    log.set_state(key::JOINED, position.freeze(), move |result| {
+    let values = [
+        (key::VOTE, encode_vote(&vote)),
+        (key::JOINED, position.freeze()),
+    ];
+    log.replace_with_state(values, move |result| {
         let _ = done.send(result);
     })
     .map_err(failed)?;

@@ -15,16 +15,14 @@ use crate::GroupId;
 /// Replaces the log of a closed group with its tombstone.
 pub(crate) fn write(wal: &Wal, group: GroupId) -> Result<(), wal::Error> {
     let log = wal.log(group);
-    let vote = log.state(key::VOTE);
+    let Some(vote) = log.state(key::VOTE) else {
+        return wal.remove(group);
+    };
     // A damaged log yields what can still be read.
     let ends = [key::FORMER_END, key::PURGED, key::COMMITTED].map(|key| position(&log, key));
     let end = ends.into_iter().fold(last_entry(&log), Ord::max);
-    wal.remove(group)?;
-    if let Some(vote) = vote {
-        log.set_state_lazy(key::VOTE, vote)?;
-        log.set_state(key::FORMER_END, encode_log_id_option(end.as_ref()), |_| {})?;
-    }
-    Ok(())
+    let end = encode_log_id_option(end.as_ref());
+    log.replace_with_state([(key::VOTE, vote), (key::FORMER_END, end)], drop)
 }
 
 pub(crate) fn exists(log: &Log) -> bool {
@@ -54,4 +52,37 @@ fn last_entry(log: &Log) -> Option<LogId> {
         .checked_sub(1)
         .filter(|last| *last >= log.first_index())?;
     decode_log_id(log.read(last..next, u64::MAX).ok()?.first()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use storage::fs::SimFs;
+
+    use super::*;
+
+    /// The entry's length moves the tombstone across the boundary of a disk block.
+    #[test]
+    fn a_power_cut_leaves_the_vote_with_either_the_log_or_the_tombstone() {
+        for len in 0..512 {
+            let (fs, group) = (SimFs::new(len), GroupId(1));
+            let mut options = wal::Options::new(wal::monotonic_clock());
+            options.segment_size_bytes = 16 << 10;
+            let open = || Wal::open(Arc::new(fs.clone()), Path::new("/wal"), options.clone());
+            let wal = open().unwrap();
+            let (log, entry) = (wal.log(group), vec![1u8; len as usize]);
+            log.set_state(key::VOTE, "vote".into(), drop).unwrap();
+            log.append(0, vec![entry.into()], drop).unwrap();
+            wal.commit_pending();
+            write(&wal, group).unwrap();
+            fs.fail_next_sync();
+            wal.commit_pending();
+            fs.crash();
+            let log = open().unwrap().log(group);
+            assert_eq!(log.state(key::VOTE), Some("vote".into()), "len={len}");
+            assert_ne!(exists(&log), log.next_index() == 1, "len={len}");
+        }
+    }
 }

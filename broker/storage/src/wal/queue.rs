@@ -115,9 +115,17 @@ impl Queue {
         self.records.is_empty()
     }
 
-    /// The size of the next record.
+    /// The size of the next record with its companions.
     pub(super) fn front_bytes(&self) -> u64 {
-        self.records.front().map_or(0, Pending::encoded_len)
+        self.unit_at(0).map_or(0, |(_, bytes)| bytes)
+    }
+
+    /// The count and size of a record and its companions.
+    fn unit_at(&self, at: usize) -> Option<(usize, u64)> {
+        let first = self.records.get(at)?;
+        let count = 1 + first.kind.companions(first.key);
+        let unit = self.records.range(at..at + count);
+        Some((count, unit.map(Pending::encoded_len).sum()))
     }
 
     pub(super) fn last_mut(&mut self) -> Option<&mut Pending> {
@@ -156,13 +164,13 @@ impl Queue {
     pub(super) fn take(&mut self, limit: u64, room: u64, now: Duration) -> Option<Batch> {
         let mut bytes = 0;
         let mut count = 0;
-        for record in &self.records {
-            let total = bytes + record.encoded_len();
+        while let Some((unit_count, unit_bytes)) = self.unit_at(count) {
+            let total = bytes + unit_bytes;
             if total > room || (count > 0 && total > limit) {
                 break;
             }
             bytes = total;
-            count += 1;
+            count += unit_count;
         }
         if count == 0 {
             self.urgent = !self.records.is_empty();

@@ -51,7 +51,7 @@ pub(super) enum Kind {
     First = 3,
     /// The value of `key`; the body is its bytes.
     Value = 4,
-    /// The group is gone.
+    /// The group is gone. `key` is the number of its [companions](Kind::companions).
     Remove = 5,
     /// Nothing but `synced_to`; the next record is written over it. `key` is an [`Ending`].
     Mark = 6,
@@ -103,6 +103,14 @@ impl Body {
 }
 
 impl Kind {
+    /// How many of the records after one with this key are atomic with it. They are written in the same batch.
+    pub(super) fn companions(self, key: u8) -> usize {
+        match self {
+            Kind::Remove => key.into(),
+            _ => 0,
+        }
+    }
+
     fn from_byte(byte: u8) -> Option<Kind> {
         let kinds = [
             Kind::Entry,

@@ -111,6 +111,7 @@ pub(super) fn scan(file: &dyn File, size: u32, seed: Seed, known: Known) -> io::
         if let Some(first_torn) = items.iter().position(torn) {
             cut(&mut items, first_torn, synced_to);
         }
+        cut_incomplete_unit(&mut items, synced_to);
         let end = items.last().map_or(FIRST_RECORD, Item::end);
         if end < synced_to {
             items.push(Item::Bad {
@@ -141,6 +142,17 @@ fn cut(items: &mut Vec<Item>, first_torn: usize, synced_to: u32) {
             offset,
             len: synced_to - offset,
         });
+    }
+}
+
+/// A record that was never known to be durable is torn if one of its companions is.
+fn cut_incomplete_unit(items: &mut Vec<Item>, synced_to: u32) {
+    let is_incomplete = |(at, item): (usize, &Item)| {
+        matches!(item, Item::Record { offset, header }
+            if *offset >= synced_to && at + header.kind.companions(header.key) >= items.len())
+    };
+    if let Some(at) = items.iter().enumerate().position(is_incomplete) {
+        items.truncate(at);
     }
 }
 

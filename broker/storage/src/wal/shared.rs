@@ -247,24 +247,45 @@ impl Shared {
 
     pub(super) fn remove(&mut self, id: GroupId) -> Result<(), Error> {
         self.check_open()?;
-        let Some(mut group) = self.groups.remove(&id) else {
-            // Perhaps all of it was lost.
-            if self.damage.iter().any(|damage| damage.affects(id)) {
-                self.queue_removal(id, Releases::default());
-            }
-            return Ok(());
-        };
-        let mut releases = Releases::default();
-        self.cache.forget(group.clear(&mut releases));
-        self.queue_removal(id, releases);
+        // Perhaps all of it was lost.
+        if self.groups.contains_key(&id) || self.damage.iter().any(|damage| damage.affects(id)) {
+            self.queue_removal(id, 0);
+        }
         Ok(())
     }
 
-    fn queue_removal(&mut self, id: GroupId, releases: Releases) {
+    pub(super) fn replace(
+        &mut self,
+        id: GroupId,
+        values: [(u8, Bytes); 2],
+        done: Done,
+    ) -> Result<(), Error> {
+        self.check_open()?;
+        self.check_sizes(values.iter().map(|(_, bytes)| bytes.len()))?;
+        self.queue_removal(id, values.len() as u8);
+        for ((key, bytes), done) in values.into_iter().zip([None, Some(done)]) {
+            self.queue_value(id, key, bytes, done);
+        }
+        Ok(())
+    }
+
+    /// The removal is atomic with the next `companions` records.
+    fn queue_removal(&mut self, id: GroupId, companions: u8) {
+        let mut releases = Releases::default();
+        if let Some(mut group) = self.groups.remove(&id) {
+            self.cache.forget(group.clear(&mut releases));
+        }
         self.push(Pending {
+            key: companions,
             releases,
             ..Pending::new(Kind::Remove, id, 0)
         });
+        // If a crash undoes the removal, the damage must be found again.
+        if !self.damage.is_empty()
+            && let Some(oldest) = self.segments.0.keys().next()
+        {
+            self.keep_segment_until_synced(*oldest);
+        }
         for damage in &mut self.damage {
             damage.repaired.insert(id);
         }

@@ -39,6 +39,10 @@ enum Op {
     Remove {
         group: u64,
     },
+    Replace {
+        group: u64,
+        len: usize,
+    },
     /// Copies entries to the end of the log, which nobody must notice.
     Move {
         group: u64,
@@ -58,7 +62,9 @@ enum Op {
     Reopen,
 }
 
-/// One record, as the model sees it.
+type Values = [(u8, Bytes); 2];
+
+/// One atomic change, as the model sees it.
 #[derive(Clone, Debug)]
 enum Step {
     Start { group: u64, index: u64 },
@@ -67,6 +73,7 @@ enum Step {
     Purge { group: u64, first: u64 },
     Value { group: u64, key: u8, bytes: Bytes },
     Remove { group: u64 },
+    Replace { group: u64, with: Values },
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -101,6 +108,10 @@ impl Model {
             }
             Step::Remove { group } => {
                 self.groups.remove(group);
+            }
+            Step::Replace { group, with } => {
+                self.groups.remove(group);
+                self.group(*group).values.extend(with.clone());
             }
         }
     }
@@ -234,6 +245,13 @@ impl Run {
             Op::Remove { group } => {
                 if self.wal.remove(GroupId(group)).is_ok() {
                     self.note(Step::Remove { group });
+                }
+            }
+            Op::Replace { group, len } => {
+                let with = [0, 1].map(|key| (key, self.bytes(len)));
+                let log = self.wal.log(GroupId(group));
+                if log.replace_with_state(with.clone(), self.done(1)).is_ok() {
+                    self.note(Step::Replace { group, with });
                 }
             }
             // It may have no room, or be broken.
@@ -452,6 +470,7 @@ fn op() -> impl Strategy<Value = Op> {
         4 => (group(), 0u8..3, 0usize..100, any::<bool>())
             .prop_map(|(group, key, len, lazy)| Op::Value { group, key, len, lazy }),
         1 => group().prop_map(|group| Op::Remove { group }),
+        1 => (group(), 0usize..600).prop_map(|(group, len)| Op::Replace { group, len }),
         3 => group().prop_map(|group| Op::Move { group }),
         6 => Just(Op::Commit),
         4 => Just(Op::CommitAll),
