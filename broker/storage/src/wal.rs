@@ -32,6 +32,7 @@ mod lending;
 mod moving;
 mod open;
 mod options;
+mod provisional;
 mod queue;
 mod read;
 mod record;
@@ -130,6 +131,12 @@ impl Wal {
         Ok(Wal {
             core: Arc::new(open::open(fs, dir, options)?),
         })
+    }
+
+    /// Lets appends be answered while their segment is provisional, so that a roll delays none. After a crash, a release
+    /// that knows no provisional segments would miss them.
+    pub fn allow_provisional_segments(&self) {
+        self.core.shared.lock().allows_provisional = true;
     }
 
     /// The log of one group; a new and empty one if nothing was stored under this number.

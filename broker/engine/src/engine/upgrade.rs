@@ -37,6 +37,9 @@ pub(super) fn activate(cluster: &Arc<Cluster>) {
         true => stored,
         false => stored.max(accepted(env).min(UNRECORDED_MAX)),
     });
+    if env.level.get() >= Level::V3 {
+        env.wal.allow_provisional_segments();
+    }
 }
 
 /// Runs until this server is at the newest level that it supports.

@@ -242,8 +242,9 @@ impl FileSystem for SimFs {
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut disk = self.disk.lock();
         disk.check(SimOp::Link)?;
+        disk.names.link(from, to)?;
         disk.counters.links += 1;
-        disk.names.link(from, to)
+        Ok(())
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {

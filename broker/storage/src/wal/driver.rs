@@ -79,7 +79,7 @@ impl Core {
         self.maintain_all(&mut upkeep) || has_committed
     }
 
-    fn maintain_all(&self, upkeep: &mut Upkeep) -> bool {
+    pub(super) fn maintain_all(&self, upkeep: &mut Upkeep) -> bool {
         let mut has_changed = false;
         while self.maintain_or_fail(upkeep) {
             has_changed = true;

@@ -12,10 +12,9 @@ use std::sync::Arc;
 use super::claims::Claim;
 use super::record::{self, ALIGN, HEADER_LEN};
 use super::segment::{Release, Segment};
-use super::upkeep::Spare;
 use super::writer::Core;
 use super::{Log, Wal};
-use crate::fs::{File, read_exact_at};
+use crate::fs::{File, blocking, read_exact_at};
 
 /// The log gives its segments lengths that are multiples of this.
 pub(super) const BLOCK_BYTES: u64 = 4096;
@@ -44,9 +43,7 @@ impl Log {
         );
         let lendable = shared.segments.0.get(&segment).filter(|it| it.may_lend)?;
         let file = lendable.file.clone();
-        let is_unnamed =
-            matches!(shared.spare, Spare::Taken) && shared.segments.file(segment + 1).is_none();
-        if shared.is_encrypted || shared.is_tight() || is_unnamed || shared.check_open().is_err() {
+        if shared.is_encrypted || shared.is_tight() || shared.check_open().is_err() {
             return None;
         }
         shared.segments.add_entry(segment);
@@ -89,7 +86,7 @@ impl Loan {
     /// Gives the file a name of the borrower's, who has to sync both before relying on them, and to
     /// [add](Claim::add) each range while it has a loan of it.
     pub fn link(&self, to: &Path) -> io::Result<Arc<Claim>> {
-        self.try_link(to).inspect_err(|error| {
+        blocking(|| self.try_link(to)).inspect_err(|error| {
             tracing::debug!(%error, "cannot link a WAL segment; its payloads are copied");
             if let Some(segment) = self.core.shared.lock().segments.0.get_mut(&self.segment) {
                 segment.may_lend = false;
@@ -99,7 +96,7 @@ impl Loan {
 
     fn try_link(&self, to: &Path) -> io::Result<Arc<Claim>> {
         let fs = &*self.core.store.fs;
-        fs.hard_link(&self.core.store.path(self.segment), to)?;
+        self.core.store.link(self.segment, to)?;
         let register = || {
             let claim = self.core.claims.register(fs, to, Vec::new())?;
             // Some FUSE file systems show each link as a file of its own.

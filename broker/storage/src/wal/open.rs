@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +19,7 @@ use super::segment::{Segment, Store, io as at};
 use super::shared::Shared;
 use super::sync_mark::SyncMark;
 use super::upkeep::Spare;
-use super::window::{PIECE_BYTES, Window};
+use super::window::rewrite;
 use super::writer::{Active, Core, Writer};
 use super::{Error, Options, Stats};
 use crate::fs::{File, FileSystem, LockGuard};
@@ -61,7 +60,7 @@ pub(super) fn open(
     Ok(core)
 }
 
-/// An interrupted roll leaves records in the spare, which would pass for those of the next segment.
+/// An interrupted roll leaves records in the spare, which would pass for those of the next segment, and may be lent.
 fn is_spare_unused(store: &Store, next: u32) -> io::Result<bool> {
     let file = store.open_spare()?;
     let found = scan(
@@ -70,10 +69,8 @@ fn is_spare_unused(store: &Store, next: u32) -> io::Result<bool> {
         store.seed(next),
         Known::default(),
     )?;
-    Ok(found
-        .items
-        .iter()
-        .all(|item| matches!(item, Item::Bad { .. })))
+    let is_no_record = |item: &Item| matches!(item, Item::Bad { .. });
+    Ok(file.inode()?.links <= 1 && found.items.iter().all(is_no_record))
 }
 
 fn take_lock(fs: &dyn FileSystem, dir: &Path) -> Result<LockGuard, Error> {
@@ -116,16 +113,6 @@ fn settle_last_segment(store: &Store, recovered: &mut Recovered) -> Result<(), E
     Ok(())
 }
 
-/// Writes a stretch of a file once more.
-fn rewrite(file: &dyn File, stretch: Range<u32>) -> io::Result<()> {
-    let end = stretch.end as usize;
-    let mut bytes = Window::new(file, end);
-    for start in (stretch.start as usize..end).step_by(PIECE_BYTES) {
-        file.write_all_at(bytes.get(start, PIECE_BYTES)?, start as u64)?;
-    }
-    Ok(())
-}
-
 /// Has the segment before the new one say that there is one behind it.
 fn continue_last_segment(store: &Store, recovered: &Recovered) -> Result<(), Error> {
     let before = recovered.segments.0.range(..recovered.last + 1).next_back();
@@ -151,7 +138,7 @@ fn start_writer(store: &Store, recovered: &mut Recovered, now: Duration) -> Resu
     recovered.segments.0.insert(number, segment);
     Ok(Writer {
         active: Active::new(file, number, size),
-        previous: None,
+        previous: Vec::new(),
         unanswered: VecDeque::new(),
         last_sync: now,
         usual_sync: UNKNOWN_SYNC,
@@ -204,6 +191,8 @@ fn assemble(
         releases_at_sync: Vec::new(),
         room: writer.active.room(),
         spare: Spare::Missing,
+        provisional: 0,
+        allows_provisional: false,
         full: false,
         free_bytes: store.free_bytes(),
         closed: false,

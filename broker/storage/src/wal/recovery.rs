@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,9 +10,9 @@ use bytes::Bytes;
 use super::group::{Group, MAX_SEGMENT, Place, Releases, Value};
 use super::record::{Ending, Header, Kind, MOVED, Seed};
 use super::scan::{Item, Known, Scan, scan};
-use super::segment::{FIRST_RECORD, Segment, SegmentHeader, Segments, Store, io};
+use super::segment::{CONFIRMED, FIRST_RECORD, Segment, SegmentHeader, Segments, Store, io};
 use super::window::Window;
-use super::{Damage, Error, GroupId, record, sync_mark};
+use super::{Damage, Error, GroupId, provisional, record, sync_mark};
 use crate::encryption::Keys;
 use crate::fs::{File, OpenMode, read_exact_at};
 
@@ -40,18 +41,19 @@ pub(super) struct Recovered {
 }
 
 /// A segment file that was opened but not scanned.
-struct Found {
-    number: u32,
-    file: Arc<dyn File>,
-    size: u64,
-    header: Option<SegmentHeader>,
+pub(super) struct Found {
+    pub number: u32,
+    pub file: Arc<dyn File>,
+    pub size: u64,
+    pub header: Option<SegmentHeader>,
 }
 
 /// Reads all segments of `store`, whose `store_id` becomes that of the files if there are any.
 pub(super) fn recover(store: &mut Store) -> Result<Recovered, Error> {
-    let found = find(store)?;
+    let mut found = find(store)?;
     adopt_store_id(store, &found)?;
     let note = sync_mark::read(store).unwrap_or_default();
+    provisional::settle(store, &mut found, note)?;
     let mut recovered = Recovered::default();
     for (i, segment) in found.iter().enumerate() {
         recovered.note_gap(segment.number);
@@ -63,11 +65,7 @@ pub(super) fn recover(store: &mut Store) -> Result<Recovered, Error> {
         let known = Known {
             end: known_end,
             is_last: next.is_none(),
-            synced_to: if note.segment == segment.number {
-                note.offset
-            } else {
-                0
-            },
+            synced_to: note.offset_in(segment.number),
         };
         recovered.read_segment(store, segment, known)?;
         let is_plain = segment.header.is_some_and(|header| header.keys.is_none());
@@ -93,9 +91,12 @@ pub(super) fn recover(store: &mut Store) -> Result<Recovered, Error> {
 }
 
 fn find(store: &Store) -> Result<Vec<Found>, Error> {
-    let mut found = Vec::new();
-    for number in store.list()? {
-        let path = store.path(number);
+    let open = |number| Found::open(store, number, store.path(number));
+    store.list(CONFIRMED)?.into_iter().map(open).collect()
+}
+
+impl Found {
+    pub(super) fn open(store: &Store, number: u32, path: PathBuf) -> Result<Found, Error> {
         if number == 0 || number > MAX_SEGMENT {
             return Err(Error::Unusable {
                 path,
@@ -123,14 +124,13 @@ fn find(store: &Store) -> Result<Vec<Found>, Error> {
                 reason: "encrypted with keys that this store does not have".into(),
             });
         }
-        found.push(Found {
+        Ok(Found {
             number,
             file,
             size,
             header,
-        });
+        })
     }
-    Ok(found)
 }
 
 fn adopt_store_id(store: &mut Store, found: &[Found]) -> Result<(), Error> {

@@ -3,7 +3,8 @@
 //! A segment is a file of fixed size, `<16 hex digits>.log`, whose space is reserved before its
 //! first record. One more is always kept ready as `spare.tmp`; a segment nobody needs any more
 //! becomes the next spare, because writing over old blocks makes a sync cheaper than filling new
-//! ones.
+//! ones. From its first record until its first sync a segment is [provisional](super::provisional),
+//! and its name ends in `.next`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,8 +29,11 @@ const VERSION_WITH_KEYS: u32 = 3;
 /// The format before segments knew their own size.
 const VERSION_WITHOUT_SIZE: u32 = 1;
 const FORMAT: Format = Format::new("WAL segment", VERSION_WITH_KEYS);
-const HEADER_LEN: usize = 48;
+pub(super) const HEADER_LEN: usize = 48;
 const SPARE_NAME: &str = "spare.tmp";
+/// The suffixes of segment files.
+pub(super) const CONFIRMED: &str = ".log";
+pub(super) const PROVISIONAL: &str = ".next";
 
 /// The directory of a log, and who it belongs to.
 pub(super) struct Store {
@@ -153,7 +157,11 @@ impl Store {
     }
 
     pub(super) fn path(&self, number: u32) -> PathBuf {
-        self.dir.join(format!("{number:016x}.log"))
+        self.dir.join(format!("{number:016x}{CONFIRMED}"))
+    }
+
+    pub(super) fn provisional_path(&self, number: u32) -> PathBuf {
+        self.dir.join(format!("{number:016x}{PROVISIONAL}"))
     }
 
     /// For `map_err`: names what was tried on which segment.
@@ -226,6 +234,33 @@ impl Store {
         self.sync_dir()
     }
 
+    /// Makes the spare a provisional segment.
+    pub(super) fn begin(&self, number: u32) -> Result<(), Error> {
+        let (from, to) = (self.dir.join(SPARE_NAME), self.provisional_path(number));
+        self.fs.rename(&from, &to).map_err(io("rename", &from))
+    }
+
+    /// Gives a provisional segment its final name. Its header and all earlier segments must be durable.
+    pub(super) fn confirm(&self, number: u32) -> Result<(), Error> {
+        let (from, to) = (self.provisional_path(number), self.path(number));
+        self.fs.rename(&from, &to).map_err(io("rename", &from))
+    }
+
+    pub(super) fn remove_provisional(&self, number: u32) -> Result<(), Error> {
+        let path = self.provisional_path(number);
+        self.fs.remove_file(&path).map_err(io("remove", &path))
+    }
+
+    /// Makes a hard link to a segment, which may be confirmed meanwhile.
+    pub(super) fn link(&self, number: u32, to: &Path) -> io::Result<()> {
+        match self.fs.hard_link(&self.provisional_path(number), to) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.fs.hard_link(&self.path(number), to)
+            }
+            linked => linked,
+        }
+    }
+
     /// Writes durably behind the last record of a segment how it ends.
     pub(super) fn end_segment(
         &self,
@@ -258,12 +293,12 @@ impl Store {
         self.sync_dir()
     }
 
-    /// The numbers of the segment files present, in order.
-    pub(super) fn list(&self) -> Result<Vec<u32>, Error> {
+    /// The numbers of the segment files with this suffix, in order.
+    pub(super) fn list(&self, suffix: &str) -> Result<Vec<u32>, Error> {
         let entries = self.fs.read_dir(&self.dir).map_err(io("list", &self.dir))?;
         let number = |name: &str| {
             let digits = name
-                .strip_suffix(".log")
+                .strip_suffix(suffix)
                 .filter(|digits| digits.len() == 16)?;
             u64::from_str_radix(digits, 16).ok()
         };
@@ -282,7 +317,7 @@ impl Store {
         Ok(numbers)
     }
 
-    fn sync_dir(&self) -> Result<(), Error> {
+    pub(super) fn sync_dir(&self) -> Result<(), Error> {
         self.fs.sync_dir(&self.dir).map_err(io("sync", &self.dir))
     }
 }

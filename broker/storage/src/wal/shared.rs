@@ -42,10 +42,10 @@ pub(super) struct Shared {
     pub wakeup: Option<Arc<dyn Fn() + Send + Sync>>,
     /// Whether the commit thread wakes by itself for the next periodic sync or end mark.
     pub has_commit_timer: bool,
-    /// Whether a callback waits for a sync that has not begun.
+    /// Whether a callback or a provisional segment waits for a sync that has not begun.
     pub needs_sync: bool,
     pub is_syncing: bool,
-    /// Segments whose mark that the log continues is not synced.
+    /// Segments whose mark that the log continues, and whose successor's final name, are not synced.
     pub unsynced_endings: Vec<u32>,
     /// The sync mark file, when it is due for a sync.
     pub unsynced_notes: Option<Arc<dyn File>>,
@@ -58,6 +58,10 @@ pub(super) struct Shared {
     /// Bytes left in the segment being written.
     pub room: u64,
     pub spare: Spare,
+    /// How many of the last segments are provisional.
+    pub provisional: usize,
+    /// See [`Wal::allow_provisional_segments`](super::Wal::allow_provisional_segments).
+    pub allows_provisional: bool,
     /// Whether the disk has no space for a spare.
     pub full: bool,
     /// Free space of the volume when a segment was last begun or the log was last reviewed.

@@ -5,7 +5,6 @@ use std::time::Duration;
 use parking_lot::MutexGuard;
 
 use super::record::Ending;
-use super::upkeep::Spare;
 use super::writer::{Active, Core, Writer};
 use super::{Error, SyncPolicy};
 
@@ -15,10 +14,18 @@ const SYNCS_REMEMBERED: u32 = 8;
 /// The guard of [`Core::sync_turn`].
 pub(super) type SyncTurn<'a> = MutexGuard<'a, ()>;
 
+/// What a roll has to sync.
+enum Target<'a> {
+    Segment(&'a Active),
+    Directory,
+}
+
 impl Core {
-    /// Whether a callback waits for a sync, or the interval is over.
+    /// Whether a callback or a provisional segment waits for a sync, or the interval is over.
     pub(super) fn is_sync_due(&self, writer: &Writer) -> bool {
-        !writer.unanswered.is_empty() || !writer.active.is_synced() && self.is_interval_over(writer)
+        !writer.unanswered.is_empty()
+            || !writer.previous.is_empty()
+            || !writer.active.is_synced() && self.is_interval_over(writer)
     }
 
     pub(super) fn is_interval_over(&self, writer: &Writer) -> bool {
@@ -46,9 +53,9 @@ impl Core {
         let (start, may_spawn) = ((self.options.now)(), writer.may_spawn);
         writer.last_sync = start;
         let took = MutexGuard::unlocked(writer, || {
-            let synced = match &previous {
-                None => self.sync_segment(&active),
-                Some(previous) => self.finish_roll(previous, &active, may_spawn),
+            let synced = match previous.is_empty() {
+                true => self.sync_segment(&active),
+                false => self.finish_rolls(&previous, &active, may_spawn),
             };
             let took = (self.options.now)().saturating_sub(start);
             self.shared.lock().is_syncing = false;
@@ -58,11 +65,10 @@ impl Core {
             let mut shared = self.shared.lock();
             shared.check_intact()?;
             writer.note_synced(&active, took);
-            if let Some(previous) = previous {
-                writer.previous = None;
-                shared.spare = Spare::Missing;
-                shared.unsynced_endings.push(previous.number);
-            }
+            let ended = writer.previous.drain(..previous.len());
+            shared.unsynced_endings.extend(ended.map(|it| it.number));
+            shared.provisional -= previous.len();
+            shared.request_next_spare();
             shared.segments.release(releases);
             shared.unsynced = !writer.active.is_synced();
             shared.unmarked = !shared.unsynced;
@@ -81,24 +87,48 @@ impl Core {
         synced.map_err(self.store.io("sync", segment.number))
     }
 
-    /// Makes a new segment part of the log, in the time of two fsyncs. Its header says where the previous one ends, so
-    /// both are durable before it gets its name. Only then may the previous one say that the log continues.
-    fn finish_roll(&self, previous: &Active, next: &Active, may_spawn: bool) -> Result<(), Error> {
+    /// Syncs and confirms the provisional segments, in the time of one fsync if their provisional names will do, and
+    /// otherwise of two. Only once a name is durable may the previous segment say that the log continues.
+    fn finish_rolls(
+        &self,
+        previous: &[Active],
+        active: &Active,
+        may_spawn: bool,
+    ) -> Result<(), Error> {
+        let allows_provisional = self.shared.lock().allows_provisional;
+        let unsynced = previous.iter().filter(|segment| !segment.is_synced());
+        let mut targets: Vec<_> = unsynced.map(Target::Segment).collect();
+        targets.extend(allows_provisional.then_some(Target::Directory));
+        targets.push(Target::Segment(active));
+        self.sync_together(&targets, may_spawn)?;
+        for segment in previous {
+            self.store.confirm(segment.number + 1)?;
+            if !allows_provisional {
+                self.store.sync_dir()?;
+            }
+            self.write_ending(segment, Ending::Continued)?;
+        }
+        Ok(())
+    }
+
+    /// Syncs the last target on this thread, and each other on its own if it can have one.
+    fn sync_together(&self, targets: &[Target<'_>], may_spawn: bool) -> Result<(), Error> {
+        let Some((first, rest)) = targets.split_first() else {
+            return Ok(());
+        };
+        let sync_first = || match first {
+            Target::Segment(segment) => self.sync_segment(segment),
+            Target::Directory => self.store.sync_dir(),
+        };
         std::thread::scope(|scope| {
-            let sync_previous = || match previous.is_synced() {
-                true => Ok(()),
-                false => self.sync_segment(previous),
-            };
-            let parallel = (may_spawn && !previous.is_synced())
-                .then(|| std::thread::Builder::new().spawn_scoped(scope, sync_previous));
-            self.sync_segment(next)?;
+            let parallel = (may_spawn && !rest.is_empty())
+                .then(|| std::thread::Builder::new().spawn_scoped(scope, sync_first));
+            self.sync_together(rest, may_spawn)?;
             match parallel {
                 Some(Ok(thread)) => thread.join().expect("an fsync does not panic"),
-                _ => sync_previous(),
+                _ => sync_first(),
             }
-        })?;
-        self.store.name_spare(next.number)?;
-        self.write_ending(previous, Ending::Continued)
+        })
     }
 }
 

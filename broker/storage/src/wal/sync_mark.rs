@@ -89,6 +89,15 @@ pub(super) fn read(store: &Store) -> Option<Note> {
 }
 
 impl Note {
+    /// Up to where it says that this segment was durable.
+    pub(super) fn offset_in(self, segment: u32) -> u32 {
+        if self.segment == segment {
+            self.offset
+        } else {
+            0
+        }
+    }
+
     fn encode(self, store_id: u64) -> [u8; NOTE_LEN] {
         let mut bytes = [0; NOTE_LEN];
         bytes[..8].copy_from_slice(&store_id.to_le_bytes());

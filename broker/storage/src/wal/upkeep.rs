@@ -13,6 +13,8 @@ use crate::fs::File;
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the space of a spare that was given up is left to others.
 const SPARE_GIVEN_UP: Duration = Duration::from_secs(2);
+/// By how many segments the writes may be ahead of the syncs.
+const PROVISIONAL_MAX: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Upkeep {
@@ -20,12 +22,12 @@ pub(super) struct Upkeep {
     next_try: Duration,
 }
 
-/// The file that becomes the next segment. Upkeep provides it, a write takes it, and a sync renames it.
+/// The file that becomes the next segment. Upkeep provides it, and a write takes it.
 pub(super) enum Spare {
     Missing,
     /// With its length.
     Ready(Arc<dyn File>, u32),
-    /// It is the active segment, but still has the spare's name.
+    /// It is the active segment, and no other may be provided yet.
     Taken,
 }
 
@@ -51,7 +53,19 @@ impl Shared {
         }
         let spare = (file.clone(), *size);
         self.spare = Spare::Taken;
+        self.provisional += 1;
         Some(spare)
+    }
+
+    /// Has a spare that was taken and renamed replaced, unless the syncs have to catch up first.
+    pub(super) fn request_next_spare(&mut self) {
+        let limit = match self.allows_provisional && !self.is_tight() {
+            true => PROVISIONAL_MAX,
+            false => 1,
+        };
+        if matches!(self.spare, Spare::Taken) && self.provisional < limit {
+            self.spare = Spare::Missing;
+        }
     }
 
     pub(super) fn wants_upkeep(&self) -> bool {
@@ -72,8 +86,8 @@ impl Shared {
     /// The oldest segment, if it can go or its values can be moved.
     fn reclaimable(&self) -> Option<u32> {
         let (&number, segment) = self.segments.0.first_key_value()?;
-        // The last segment that a restart would find always stays.
-        let kept = 1 + usize::from(matches!(self.spare, Spare::Taken));
+        // The last confirmed segment always stays.
+        let kept = 1 + self.provisional;
         // A missing segment is noticed by the one before it.
         let is_evidence = |damage: &Damage| {
             let here = damage.segment == u64::from(number);
@@ -93,7 +107,7 @@ impl Core {
     /// not wait for a long series of deletions.
     pub(super) fn maintain(&self, upkeep: &mut Upkeep) -> Result<bool, Error> {
         let has_changed = self.reclaim_oldest(upkeep)? | self.provide_spare(upkeep)?;
-        self.sync_marks()?;
+        self.sync_marks(upkeep)?;
         Ok(has_changed)
     }
 
@@ -115,8 +129,13 @@ impl Core {
             && matches!(shared.spare, Spare::Missing)
             && segment.size == u64::from(self.store.segment_size);
         let is_tight = shared.is_tight();
+        let is_needed_by_next = shared.unsynced_endings.contains(&number);
         self.publish_limits(&shared);
         drop(shared);
+        if is_needed_by_next {
+            // A restart adopts a provisional segment only behind its predecessor.
+            self.store.sync_dir()?;
+        }
         if is_reused && !segment.is_lent() {
             self.store.recycle(number)?;
             self.set_spare(Spare::Ready(segment.file, self.store.segment_size));
@@ -155,16 +174,19 @@ impl Core {
     }
 
     /// Syncs what only helps to tell corruption from a torn write, and which no commit waits for.
-    fn sync_marks(&self) -> Result<(), Error> {
+    fn sync_marks(&self, upkeep: &mut Upkeep) -> Result<(), Error> {
         let endings = {
             let mut shared = self.shared.lock();
-            // A roll has ended during this round; the next one provides its spare first.
-            if shared.needs_spare() && !shared.full {
+            // The next round has more urgent work.
+            if shared.needs_spare() && !shared.full || shared.reclaimable().is_some() {
                 return Ok(());
             }
             std::mem::take(&mut shared.unsynced_endings)
         };
-        for number in endings {
+        // The loss of any segment but the last shows as a gap.
+        if let Some(&number) = endings.last() {
+            self.store.sync_dir()?;
+            self.provide_spare(upkeep)?;
             let file = self.shared.lock().segments.file(number);
             let synced = file.map_or(Ok(()), |file| file.sync_data());
             synced.map_err(self.store.io("sync", number))?;

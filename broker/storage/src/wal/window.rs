@@ -2,6 +2,7 @@
 //! was touched once may stay with the process.
 
 use std::io;
+use std::ops::Range;
 
 use crate::fs::{File, read_exact_at};
 
@@ -43,4 +44,14 @@ impl<'a> Window<'a> {
         }
         Ok(&self.bytes[at - self.start..][..len])
     }
+}
+
+/// Writes a stretch of a file once more.
+pub(super) fn rewrite(file: &dyn File, stretch: Range<u32>) -> io::Result<()> {
+    let end = stretch.end as usize;
+    let mut bytes = Window::new(file, end);
+    for start in (stretch.start as usize..end).step_by(PIECE_BYTES) {
+        file.write_all_at(bytes.get(start, PIECE_BYTES)?, start as u64)?;
+    }
+    Ok(())
 }

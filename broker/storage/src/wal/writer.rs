@@ -44,8 +44,8 @@ pub(super) struct Core {
 
 pub(super) struct Writer {
     pub active: Active,
-    /// The segment before the active one, until a sync has given that its name.
-    pub previous: Option<Active>,
+    /// The predecessor of each provisional segment, oldest first.
+    pub previous: Vec<Active>,
     /// Batches whose callbacks have not fired, oldest first.
     pub unanswered: VecDeque<Written>,
     /// When the last sync began.
@@ -92,7 +92,7 @@ impl Core {
         self.write_batch(writer, batch).map(|()| true)
     }
 
-    /// Writes one batch to the spare if the next record needs that. The spare keeps its name until the next sync.
+    /// Writes one batch to the spare if the next record needs that. It is provisional until the next sync.
     pub(super) fn write_to_next(&self, writer: &mut Writer) -> Result<bool, Error> {
         let number = writer.active.number + 1;
         let next = {
@@ -115,9 +115,16 @@ impl Core {
         }
         self.store
             .write_header(&*next.file, number, next.size, writer.active.head)?;
-        writer.previous = Some(std::mem::replace(&mut writer.active, next));
+        self.store.begin(number)?;
+        let previous = std::mem::replace(&mut writer.active, next);
+        writer.previous.push(previous);
         let free_bytes = self.store.free_bytes();
-        self.shared.lock().free_bytes = free_bytes;
+        {
+            let mut shared = self.shared.lock();
+            (shared.free_bytes, shared.needs_sync) = (free_bytes, true);
+            shared.request_next_spare();
+            self.wake_helpers(&shared);
+        }
         self.write_to_active(writer)
     }
 
@@ -128,9 +135,9 @@ impl Core {
             since,
         } = batch;
         writer.is_crowded = records.len() > 1;
-        // A restart does not read the spare, so under any policy its records wait for the sync that renames it.
+        let is_roll = writer.active.head == FIRST_RECORD && !writer.previous.is_empty();
         let needs_sync = self.options.sync == SyncPolicy::Always
-            || writer.active.head == FIRST_RECORD && writer.previous.is_some()
+            || is_roll && !self.shared.lock().allows_provisional
             || records.iter().any(Pending::forces_sync);
         let callbacks = records.iter_mut().filter_map(|record| record.done.take());
         writer.unanswered.push_back(Written {

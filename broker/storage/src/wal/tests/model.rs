@@ -51,6 +51,10 @@ enum Op {
     CommitAll,
     /// A commit during whose syncs further batches are written.
     CommitAndWriteAhead,
+    /// Writes and rolls as during a long sync.
+    WriteAhead,
+    /// A sync that upkeep has not followed yet.
+    Sync,
     /// Move the clock, sync if that is due.
     Pass,
     Fail(SimOp),
@@ -178,8 +182,11 @@ fn disk(fs: &SimFs, encrypted_from: EncryptedFrom, start: u8) -> Arc<dyn FileSys
     }
 }
 
-/// As if many syncs had been quick.
-fn know_disk(wal: &Wal) {
+/// As if many syncs had been quick. Most starts are at the newest feature level.
+fn prepare(wal: &Wal, start: u8) {
+    if start % 3 != 1 {
+        wal.allow_provisional_segments();
+    }
     wal.core.writer.lock().usual_sync = Duration::ZERO;
 }
 
@@ -196,7 +203,7 @@ impl Run {
         let encrypted_from = [None, Some(0), Some(1)][seed as usize % 3];
         let disk = disk(&fs, encrypted_from, 0);
         let wal = Wal::open(disk, &dir(), options.clone()).unwrap();
-        know_disk(&wal);
+        prepare(&wal, 0);
         let (base, now) = (Model::default(), Model::default());
         let acked = Arc::default();
         Run {
@@ -266,6 +273,19 @@ impl Run {
                 self.wal.commit_pending();
                 self.fs.during_sync(|_| {});
             }
+            Op::WriteAhead => {
+                let core = &self.wal.core;
+                for _ in 0..20 {
+                    core.write_ahead();
+                    core.maintain_all(&mut core.upkeep.lock());
+                }
+            }
+            Op::Sync => {
+                let (core, acked) = (&self.wal.core, self.acked.load(Ordering::Relaxed));
+                if core.flush(&core.sync_turn.lock(), |_| true) {
+                    self.flushed = acked;
+                }
+            }
             Op::Pass => {
                 self.clock.advance(Duration::from_millis(400));
                 let acked = self.acked.load(Ordering::Relaxed);
@@ -284,6 +304,7 @@ impl Run {
             }
             Op::Kill => {
                 self.fs.kill();
+                self.flushed = self.acked.load(Ordering::Relaxed);
                 return self.reopen(false);
             }
             Op::Reopen => {
@@ -397,7 +418,7 @@ impl Run {
     fn open(&mut self) -> Result<Wal, Error> {
         self.starts = self.starts.wrapping_add(1);
         let disk = disk(&self.fs, self.encrypted_from, self.starts);
-        Wal::open(disk, &dir(), self.options.clone()).inspect(know_disk)
+        Wal::open(disk, &dir(), self.options.clone()).inspect(|wal| prepare(wal, self.starts))
     }
 
     /// Opens the log again and finds out how many steps it kept.
@@ -475,6 +496,8 @@ fn op() -> impl Strategy<Value = Op> {
         6 => Just(Op::Commit),
         4 => Just(Op::CommitAll),
         5 => Just(Op::CommitAndWriteAhead),
+        5 => Just(Op::WriteAhead),
+        2 => Just(Op::Sync),
         2 => Just(Op::Pass),
         1 => failing.prop_map(Op::Fail),
         1 => prop::option::of(2u64..5).prop_map(|segments| Op::Capacity { segments }),

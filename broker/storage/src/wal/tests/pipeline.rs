@@ -109,7 +109,7 @@ fn a_batch_is_written_during_a_sync_and_answered_by_the_next() {
 }
 
 #[test]
-fn a_roll_takes_two_syncs() {
+fn a_roll_that_earlier_releases_can_follow_takes_two_syncs() {
     let rig = Rig::start(SyncPolicy::Interval(WAIT), "wal");
     assert!((0..3).all(|_| is_durable(&rig.append(LARGE))));
     let rolled = rig.append(LARGE);
@@ -122,11 +122,52 @@ fn a_roll_takes_two_syncs() {
 }
 
 #[test]
+fn a_roll_takes_one_sync() {
+    let rig = Rig::start(SyncPolicy::Always, "wal");
+    rig.wal.allow_provisional_segments();
+    for _ in 0..4 {
+        let answer = rig.append(LARGE);
+        let sync = rig.next_sync();
+        assert!(answer.try_recv().is_err());
+        drop(sync);
+        assert!(is_durable(&answer));
+    }
+    assert_eq!(rig.wal.stats().segments, 2);
+    rig.stop().unwrap();
+}
+
+#[test]
+fn with_an_interval_rolls_wait_for_no_sync_and_survive_a_kill() {
+    for is_power_cut in [false, true] {
+        let rig = Rig::start(SyncPolicy::Interval(WAIT), "wal");
+        rig.wal.allow_provisional_segments();
+        assert!((0..4).all(|_| is_durable(&rig.append(LARGE))));
+        let (sync, fs) = (rig.next_sync(), rig.fs.clone());
+        assert!((4..10).all(|_| is_durable(&rig.append(LARGE))));
+        fs.fail_next(SimOp::Rename);
+        drop(sync);
+        rig.stop().unwrap_err();
+        match is_power_cut {
+            true => fs.crash(),
+            false => fs.kill(),
+        }
+        for _ in 0..2 {
+            let wal = open(&fs);
+            let log = wal.log(GroupId(1));
+            assert_eq!(log.next_index(), if is_power_cut { 4 } else { 10 });
+            assert_entries(&log, 0..log.next_index(), LARGE);
+            assert_eq!(wal.damaged(), []);
+            fs.crash();
+        }
+    }
+}
+
+#[test]
 fn commits_go_on_while_segments_are_allocated_and_deleted() {
     let rig = Rig::start(SyncPolicy::Always, "wal-upkeep");
     assert!((0..4).all(|_| is_durable(&rig.append(LARGE))));
-    // The first segment's end mark, and its deletion. The next spare waits for neither.
-    for _ in 0..2 {
+    // The new name, the first segment's end mark, and its deletion. The next spare waits for none.
+    for _ in 0..3 {
         let _sync = rig.next_sync();
         assert!(rig.wal.core.shared.lock().spare.room() > 0);
         rig.log.purge_to(3).unwrap();
@@ -167,8 +208,12 @@ fn the_records_of_an_interrupted_roll_never_come_back() {
     append(&wal.log(GroupId(1)), 0, 2, 5000);
     commit_all(&wal);
     append(&wal.log(GroupId(1)), 2, 2, 5000);
-    fs.fail_next(SimOp::Rename);
+    fs.fail_next(SimOp::SyncDir);
     commit_all(&wal);
+    // As if the records had reached the disk, but neither rename.
+    fs.rename(&wal.core.store.path(2), &dir().join("spare.tmp"))
+        .unwrap();
+    fs.sync_dir(&dir()).unwrap();
     for _ in 0..2 {
         fs.crash();
         let wal = open(&fs);
