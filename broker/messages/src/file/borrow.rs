@@ -1,6 +1,6 @@
 //! Leaves large payloads where the WAL wrote them, instead of writing them again.
 //!
-//! A segment borrows from one WAL segment at most, through a hard link beside it. Its own file has the records without
+//! A segment borrows from a few WAL segments, through hard links beside it. Its own file has the records without
 //! those payloads, and its map says where they are. Everything that reads a segment opens it through
 //! [`SegmentFile`], and sees plain records. Whatever cannot be borrowed is copied.
 
@@ -28,13 +28,16 @@ mod map;
 #[cfg(test)]
 mod tests;
 
+/// How many WAL segments one segment borrows from. Each costs its readers an open file.
+pub(super) const LINKS_MAX: usize = 8;
+
 /// What a segment has borrowed.
 #[derive(Debug, Clone)]
 pub(super) struct Borrowed {
     /// `None` if it is corrupt, and with it the segment.
     map: Option<Arc<RwLock<Map>>>,
-    /// Without it the WAL segment is kept whole.
-    claim: Option<Arc<Claim>>,
+    /// Of its links, in order. A WAL segment with an unclaimed link is kept whole.
+    claims: Vec<Arc<Claim>>,
 }
 
 /// The log whose commands a store applies.
@@ -72,8 +75,10 @@ impl SegmentFile {
             return Ok(own);
         };
         let map = borrowed.map.clone().ok_or(io::ErrorKind::NotFound)?;
-        let wal = fs.open(&self.dir.join(self.name.link_file()), OpenMode::Read)?;
-        Ok(Arc::new(Joined { own, wal, map }))
+        let open = |link| fs.open(&self.dir.join(self.name.link_file(link)), OpenMode::Read);
+        let count = map.read().links();
+        let links = (0..count).map(open).collect::<io::Result<_>>()?;
+        Ok(Arc::new(Joined { own, links, map }))
     }
 }
 
@@ -89,12 +94,12 @@ impl Borrowed {
         }
         Ok(Borrowed {
             map: map.map(|map| Arc::new(RwLock::new(map))),
-            claim: None,
+            claims: Vec::new(),
         })
     }
 
-    fn can_take(&self, loan: &Loan) -> bool {
-        self.claim.as_ref().is_some_and(|claim| loan.is_in(claim))
+    fn is_linked_to(&self, loan: &Loan) -> bool {
+        self.claims.last().is_some_and(|claim| loan.is_in(claim))
     }
 }
 
@@ -106,6 +111,10 @@ impl Segment {
     /// Bytes of its records that are not in its own file.
     pub(super) fn borrowed_bytes(&self) -> u32 {
         self.map().map_or(0, |map| map.read().bytes())
+    }
+
+    pub(super) fn links(&self) -> usize {
+        self.map().map_or(0, |map| map.read().links())
     }
 
     pub(super) fn encode_map(&self) -> Option<Vec<u8>> {
@@ -146,11 +155,16 @@ impl FileStore {
             let name = SegmentName::of(block);
             if let Some(Borrowed {
                 map: Some(map),
-                claim,
+                claims,
             }) = &mut block.data.borrowed
             {
-                let link = self.records.dir.join(name.link_file());
-                *claim = log.claim(&link, map.read().wal_ranges()).ok();
+                let map = map.read();
+                let claim = |link| {
+                    let path = self.records.dir.join(name.link_file(link));
+                    log.claim(&path, map.wal_ranges(link)).ok()
+                };
+                // A crash may have left further links, of which nothing is needed.
+                *claims = (0..LINKS_MAX).map_while(claim).collect();
             }
         }
         self.records.lender = Some(Lender {
@@ -169,14 +183,14 @@ impl FileRecords {
         self.lender.as_mut()?.locate(payload)
     }
 
-    /// Finishes a segment that has borrowed from another WAL segment than this payload is in. A small one takes copies
-    /// instead, since compaction would copy all of it.
+    /// Finishes a segment that has borrowed from another WAL segment than this payload is in. A small one takes another
+    /// link instead, or at last copies, since compaction would copy all of it.
     pub(super) fn finish_for_loan(&mut self, block: &mut Block<Segment>, payload: &[u8]) {
         if let Some(borrowed) = &block.data.borrowed
             && !self.is_small(block)
             && self
                 .locate_in_wal(payload)
-                .is_some_and(|(loan, _)| !borrowed.can_take(loan))
+                .is_some_and(|(loan, _)| !borrowed.is_linked_to(loan))
         {
             self.finish(block).ok();
         }
@@ -189,12 +203,10 @@ impl FileRecords {
         message: NewMessage<'_>,
     ) -> Option<()> {
         let (loan, _) = self.locate_in_wal(message.payload)?;
-        if block
-            .data
-            .borrowed
-            .as_ref()
-            .is_some_and(|it| !it.can_take(loan))
-        {
+        let borrowed = block.data.borrowed.as_ref();
+        let is_linked = borrowed.is_some_and(|it| it.is_linked_to(loan));
+        let link = block.data.links() - usize::from(is_linked);
+        if link == LINKS_MAX {
             return None;
         }
         // If anything fails, the tail is written over this.
@@ -203,21 +215,24 @@ impl FileRecords {
         block.data.checkpointed_bytes.get_or_insert(end);
         self.writer(block).ok()?.write_all_at(&own, end).ok()?;
         let (loan, in_wal) = self.lender.as_mut()?.locate(message.payload)?;
-        if block.data.borrowed.is_none() {
-            let link = self.dir.join(SegmentName::of(block).link_file());
-            let claim = Some(loan.link(&link).ok()?);
-            block.data.borrowed = Some(Borrowed {
+        if !is_linked {
+            let path = self.dir.join(SegmentName::of(block).link_file(link));
+            let claim = loan.link(&path).ok()?;
+            let borrowed = block.data.borrowed.get_or_insert_with(|| Borrowed {
                 map: Some(Arc::default()),
-                claim,
+                claims: Vec::new(),
             });
+            borrowed.claims.push(claim);
             self.names_changed = true;
             self.reader.forget(block.id);
         }
-        let Borrowed { map, claim } = block.data.borrowed.as_ref()?;
-        claim.as_ref()?.add(loan, in_wal.clone());
-        map.as_ref()?
-            .write()
-            .push(block.end_offset - message.payload.len() as u32, in_wal);
+        let Borrowed { map, claims } = block.data.borrowed.as_ref()?;
+        claims.last()?.add(loan, in_wal.clone());
+        map.as_ref()?.write().push(
+            block.end_offset - message.payload.len() as u32,
+            link,
+            in_wal,
+        );
         (block.data.written, block.data.is_synced) = (block.end_offset, false);
         self.tail.clear(block.entries.len());
         Some(())

@@ -231,9 +231,13 @@ impl FileRecords {
             path: self.dir.join(SegmentName::of(block).sidecar_file()),
             file: None,
         });
-        let links = blocks().filter(|block| block.data.borrowed.is_some() && !block.data.is_synced);
-        let links = links.map(|block| Unsynced {
-            path: self.dir.join(SegmentName::of(block).link_file()),
+        let links = blocks()
+            .filter(|block| !block.data.is_synced)
+            .flat_map(|block| {
+                (0..block.data.links()).map(move |link| SegmentName::of(block).link_file(link))
+            });
+        let links = links.map(|link| Unsynced {
+            path: self.dir.join(link),
             file: None,
         });
         segments.chain(links).chain(sidecars).collect()

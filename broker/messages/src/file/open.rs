@@ -97,7 +97,7 @@ fn files(manifest: &Manifest) -> impl Iterator<Item = String> + '_ {
     let segments = manifest.segments.iter();
     segments.flat_map(|segment| match segment.object() {
         Some(object) => vec![remains_file(&object)],
-        None if segment.has_borrowed => segment.name.files().into(),
+        None if segment.has_borrowed => segment.name.files().collect(),
         None => vec![segment.name.segment_file(), segment.name.sidecar_file()],
     })
 }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use crate::index::Block;
 
 use super::archive::Object;
-use super::borrow::Borrowed;
+use super::borrow::{Borrowed, LINKS_MAX};
 use super::frames::Frames;
 use super::times::Times;
 
@@ -19,7 +19,7 @@ pub struct Segment {
     pub(super) written: u32,
     /// `None` if the records lie in the file one behind the other.
     pub(super) frames: Option<Frames>,
-    /// Present if the file lacks payloads that are in a WAL segment. Never together with frames.
+    /// Present if the file lacks payloads that are in WAL segments. Never together with frames.
     pub(super) borrowed: Option<Borrowed>,
     pub(super) is_created: bool,
     pub(super) is_synced: bool,
@@ -80,8 +80,8 @@ impl SegmentName {
         format!("{:020}-{:08x}.seg", self.base_seq, self.block_id)
     }
 
-    pub(super) fn link_file(self) -> String {
-        format!("{:020}-{:08x}.wal", self.base_seq, self.block_id)
+    pub(super) fn link_file(self, link: usize) -> String {
+        format!("{:020}-{:08x}-{link}.wal", self.base_seq, self.block_id)
     }
 
     pub(super) fn map_file(self) -> String {
@@ -89,13 +89,9 @@ impl SegmentName {
     }
 
     /// Every file that it may have while it is not archived.
-    pub(super) fn files(self) -> [String; 4] {
-        [
-            self.segment_file(),
-            self.sidecar_file(),
-            self.link_file(),
-            self.map_file(),
-        ]
+    pub(super) fn files(self) -> impl Iterator<Item = String> {
+        let links = (0..LINKS_MAX).map(move |link| self.link_file(link));
+        links.chain([self.segment_file(), self.sidecar_file(), self.map_file()])
     }
 
     pub(super) fn sidecar_file(self) -> String {

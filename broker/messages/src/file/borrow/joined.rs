@@ -12,27 +12,26 @@ use super::map::Map;
 /// Read-only and endless: what a truncated file lacks reads as zeros, which fail their record's checksum.
 pub(super) struct Joined {
     pub own: Arc<dyn File>,
-    pub wal: Arc<dyn File>,
+    /// The links that it had when it was opened, which cover every record written until then.
+    pub links: Vec<Arc<dyn File>>,
     pub map: Arc<RwLock<Map>>,
 }
 
 impl Joined {
-    /// Splits a read into those of the two files.
+    /// Splits a read into those of its files.
     fn pieces<'a>(
         &self,
         mut buf: &'a mut [u8],
         mut offset: u64,
-    ) -> impl Iterator<Item = (&Arc<dyn File>, &'a mut [u8], u64)> {
+    ) -> impl Iterator<Item = (Option<&Arc<dyn File>>, &'a mut [u8], u64)> {
         std::iter::from_fn(move || {
             let piece = self.map.read().piece_at(offset);
             let len = piece.len.min(buf.len() as u64);
             let part = buf.split_off_mut(..len as usize).filter(|_| len > 0)?;
             offset += len;
-            let file = if piece.is_borrowed {
-                &self.wal
-            } else {
-                &self.own
-            };
+            let file = piece
+                .link
+                .map_or(Some(&self.own), |link| self.links.get(link));
             Some((file, part, piece.offset))
         })
     }
@@ -45,7 +44,7 @@ fn unsupported<T>() -> io::Result<T> {
 impl File for Joined {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         for (file, part, offset) in self.pieces(buf, offset) {
-            let len = file.read_at(part, offset)?;
+            let len = file.map_or(Ok(0), |file| file.read_at(part, offset))?;
             part[len..].fill(0);
         }
         Ok(buf.len())
@@ -53,7 +52,7 @@ impl File for Joined {
 
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool {
         self.pieces(buf, offset)
-            .all(|(file, part, offset)| file.read_cached_at(part, offset))
+            .all(|(file, part, offset)| file.is_some_and(|file| file.read_cached_at(part, offset)))
     }
 
     fn len(&self) -> io::Result<u64> {

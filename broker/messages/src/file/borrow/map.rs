@@ -1,7 +1,7 @@
 //! Where the borrowed payloads of a segment are.
 //!
 //! ```text
-//! "weirmap1" | for each payload, as varints: offset among the records, length, offset in the WAL segment | crc u32
+//! "weirmap1" | for each payload, as varints: offset among the records, length, link, offset in the WAL segment | crc u32
 //! ```
 
 use std::io;
@@ -10,6 +10,7 @@ use std::path::Path;
 
 use storage::fs::{FileSystem, read_either_copy};
 
+use super::LINKS_MAX;
 use crate::Error;
 use crate::file::codec::{Decoder, checked, put_checksum, put_varint, refuse_newer};
 
@@ -24,6 +25,8 @@ pub(in crate::file) struct Map(Vec<Payload>);
 struct Payload {
     start: u32,
     len: u32,
+    /// Which of the segment's links has it. They are used in order.
+    link: u32,
     wal_offset: u32,
     /// Borrowed bytes up to its end.
     total: u32,
@@ -31,17 +34,19 @@ struct Payload {
 
 /// Where some bytes of a segment are stored.
 pub(super) struct Piece {
-    pub is_borrowed: bool,
+    /// `None` for the segment's own file.
+    pub link: Option<usize>,
     pub offset: u64,
     pub len: u64,
 }
 
 impl Map {
-    pub(super) fn push(&mut self, start: u32, in_wal: Range<u32>) {
+    pub(super) fn push(&mut self, start: u32, link: usize, in_wal: Range<u32>) {
         let len = in_wal.end - in_wal.start;
         self.0.push(Payload {
             start,
             len,
+            link: link as u32,
             wal_offset: in_wal.start,
             total: self.bytes() + len,
         });
@@ -51,9 +56,14 @@ impl Map {
         self.0.last().map_or(0, |last| last.total)
     }
 
-    pub(super) fn wal_ranges(&self) -> Vec<Range<u32>> {
+    pub(super) fn links(&self) -> usize {
+        self.0.last().map_or(0, |last| last.link as usize + 1)
+    }
+
+    pub(super) fn wal_ranges(&self, link: usize) -> Vec<Range<u32>> {
         self.0
             .iter()
+            .filter(|it| it.link as usize == link)
             .map(|it| it.wal_offset..it.wal_offset + it.len)
             .collect()
     }
@@ -68,13 +78,13 @@ impl Map {
             Some(payload) if u64::from(payload.start) <= offset => {
                 let within = offset - u64::from(payload.start);
                 Piece {
-                    is_borrowed: true,
+                    link: Some(payload.link as usize),
                     offset: u64::from(payload.wal_offset) + within,
                     len: u64::from(payload.len) - within,
                 }
             }
             next => Piece {
-                is_borrowed: false,
+                link: None,
                 offset: offset - before.last().map_or(0, |last| u64::from(last.total)),
                 len: next.map_or(u64::MAX, |next| u64::from(next.start) - offset),
             },
@@ -86,7 +96,7 @@ impl Map {
         for number in self
             .0
             .iter()
-            .flat_map(|it| [it.start, it.len, it.wal_offset])
+            .flat_map(|it| [it.start, it.len, it.link, it.wal_offset])
         {
             put_varint(&mut out, number.into());
         }
@@ -116,10 +126,14 @@ impl Map {
         };
         let (mut map, mut end) = (Map::default(), 0);
         while !from.rest.is_empty() {
-            let (start, len, at) = (from.varint_u32()?, from.varint_u32()?, from.varint_u32()?);
+            let (start, len) = (from.varint_u32()?, from.varint_u32()?);
+            let (link, at) = (from.varint_u32()? as usize, from.varint_u32()?);
+            if link >= LINKS_MAX || link + 1 < map.links() {
+                return None;
+            }
             end = start.checked_add(len).filter(|_| start >= end)?;
             if end <= size_bytes {
-                map.push(start, at..at.checked_add(len)?);
+                map.push(start, link, at..at.checked_add(len)?);
             }
         }
         Some(map)

@@ -168,6 +168,29 @@ fn large_payloads_are_written_once() {
 }
 
 #[test]
+fn a_store_with_a_small_share_of_the_wal_borrows_every_payload() {
+    let mut server = Server::start(&SimFs::new(1), SyncPolicy::Always);
+    let len = OPTIONS.borrow_bytes_min;
+    let check = |server: &Server, seq| {
+        let found = server.stores[0].get(seq).unwrap().unwrap();
+        assert_eq!(found.payload, payload(0, seq, len));
+    };
+    for seq in 1..=6 {
+        server.put(0, len);
+        check(&server, seq);
+        (0..10).for_each(|_| server.put(1, LARGE));
+    }
+    (0..2).for_each(|group| server.checkpoint(group));
+    assert_eq!(
+        [".seg", ".wal"].map(|end| server.files("/0", end).len()),
+        [3, 6]
+    );
+    server.fs.crash();
+    let server = Server::start(&server.fs, SyncPolicy::Always);
+    (1..=6).for_each(|seq| check(&server, seq));
+}
+
+#[test]
 fn no_link_keeps_what_was_erased_or_deleted() {
     let mut server = Server::filled();
     server.commit(1, ERASE, &2u64.to_le_bytes());
