@@ -288,7 +288,12 @@ fn disk() -> Vec<Row> {
             100,
             disk::start_and_stop,
         ),
-        fresh_sizes("bytes written for # MiB", 180, disk::amplification),
+        fresh_sizes("bytes written for # MiB", 180, |t, mib| {
+            disk::amplification(t, 1, mib)
+        }),
+        fresh_sizes("bytes written for # MiB in 32 streams", 180, |t, mib| {
+            disk::amplification(t, 32, mib)
+        }),
     ]
     .into_flattened()
 }

@@ -197,11 +197,14 @@ pub fn start_and_stop(target: &Target, streams: usize) -> Outcome<Round> {
     }))
 }
 
-/// The bytes that a standalone server writes for chunks of objects, until it has settled.
-pub fn amplification(target: &Target, mib: usize) -> Outcome<Figures> {
+/// The bytes that a standalone server writes for chunks of objects, spread evenly over the streams, until it has settled.
+pub fn amplification(target: &Target, streams: usize, mib: usize) -> Outcome<Figures> {
     let (servers, mut client) = deploy(target, Setup::jetstream(LAZY), 1, json!({}))?;
-    let before = servers[0].process.written_bytes()?;
-    upload(&mut client, "s.0", mib, MIB / 8, 32)?;
+    create_streams(&mut client, streams, 1)?;
+    let (before, chunk) = (servers[0].process.written_bytes()?, payload(0, MIB / 8));
+    client.pipeline(0..mib * MIB / chunk.len(), 32, |client, number| {
+        client.queue_request(format_args!("t.{}", number % streams), &chunk)
+    })?;
     settle(&servers)?;
     let written = servers[0].process.written_bytes()? - before;
     ensure(written > 0.0, || {
