@@ -17,7 +17,7 @@ use super::{Error, SyncPolicy};
 /// Above this, copying to the operating system is worth waking another thread for.
 const WRITE_AT_ONCE_BYTES: u64 = 32 << 10;
 /// Less than this is written faster in one piece after the running sync.
-pub(super) const WRITE_AHEAD_BYTES: u64 = 256 << 10;
+pub(super) const WRITE_AHEAD_BYTES: u64 = 32 << 10;
 /// How long the end may be without its mark after an appender wrote there; often more follows.
 const MARK_DELAY: Duration = Duration::from_millis(20);
 /// While syncs take longer, no appender does one itself.
