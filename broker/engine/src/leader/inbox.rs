@@ -31,6 +31,8 @@ const MAX_REQUEST_BYTES: usize = 64 * 1024 * 1024;
 const FREE_REQUEST_BYTES: usize = 256 * 1024;
 /// Memory that a publish takes besides its text until it is answered: its command, outcome and acknowledgement.
 const PUBLISH_OVERHEAD_BYTES: usize = 512;
+/// Two such publishes share no batch: another command costs less than moving the first to a larger buffer.
+const LARGE_PUBLISH_BYTES: usize = 96 * 1024;
 /// Longest time that [`Inbox::settle`] waits.
 pub const SETTLE_MAX: Duration = Duration::from_secs(2);
 
@@ -410,8 +412,12 @@ impl Queues {
 
     /// Counts a publish into the open batch, or into a new one. A backlog thus grows without being copied.
     fn make_space(&mut self, size: usize) {
+        let limit_bytes = match size < LARGE_PUBLISH_BYTES {
+            true => MAX_BATCH_BYTES,
+            false => LARGE_PUBLISH_BYTES + size,
+        };
         if self.in_arena >= MAX_BATCH_MESSAGES
-            || self.in_arena > 0 && self.arena.len() + size > MAX_BATCH_BYTES
+            || self.in_arena > 0 && self.arena.len() + size > limit_bytes.min(MAX_BATCH_BYTES)
         {
             let batch = self.close_batch();
             self.arena.reserve(batch.1.len().min(MAX_BATCH_BYTES));
