@@ -16,7 +16,8 @@ pub enum Error {
     /// bring back to read it; all but its content is known meanwhile.
     #[error("message {seq} is archived and must be fetched first; retry the request")]
     Archived { seq: u64 },
-    /// The read would wait for the disk. Occurs only within [`without_waiting`](crate::without_waiting).
+    /// The read would wait for the disk. Occurs only within [`without_waiting`](crate::without_waiting) and
+    /// [`collect_cold`](crate::collect_cold).
     #[error("message must be read from disk first; retry the request")]
     Cold(Box<crate::ColdRead>),
     /// The sequence to append is not above the last one.

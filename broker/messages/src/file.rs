@@ -39,6 +39,7 @@ mod archive;
 mod borrow;
 mod checkpoint;
 mod codec;
+mod cold;
 mod frames;
 mod live_runs;
 mod manifest;
@@ -58,9 +59,10 @@ mod tests;
 
 pub use archive::{Download, Downloaded, SegmentCopy, Upload, Uploaded, Uploading};
 pub use checkpoint::{Checkpoint, Checkpointed};
+pub(crate) use cold::waiting;
+pub use cold::{ColdRead, Loaded, collect_cold, without_waiting};
 pub use open::Orphans;
-pub(crate) use reader::waiting;
-pub use reader::{ColdRead, Loaded, ReadCache, without_waiting};
+pub use reader::ReadCache;
 pub use repack::{Repack, Repacked};
 pub use rewrite::{Rewrite, Rewritten};
 
@@ -147,7 +149,7 @@ pub struct FileRecords {
     left_objects: Vec<(u64, String)>,
     /// Objects that no manifest names any more.
     unused_objects: Vec<String>,
-    times: Mutex<archive::Times>,
+    times: Arc<Mutex<archive::Times>>,
     /// Those of a segment with damaged messages, by its block's id, as its sidecar has them.
     sidecar_times: Mutex<Option<(u64, Option<Times>)>>,
     /// Files were created since the directory was last synced.
@@ -190,7 +192,7 @@ impl FileRecords {
             archived_files: Vec::new(),
             left_objects: Vec::new(),
             unused_objects: Vec::new(),
-            times: Mutex::default(),
+            times: Arc::default(),
             sidecar_times: Mutex::default(),
             names_changed: false,
             doomed_bytes: [0; 2],
@@ -490,7 +492,7 @@ impl Records for FileRecords {
 
     fn relax(&mut self) {
         self.reader.relax();
-        *self.times.get_mut() = archive::Times::default();
+        *self.times.lock() = archive::Times::default();
         *self.sidecar_times.get_mut() = None;
         if self.tail.is_empty() {
             self.writer = None;

@@ -30,7 +30,7 @@ pub use error::Error;
 pub use file::{
     Checkpoint, Checkpointed, ColdRead, Download, Downloaded, FileOptions, FileStore, Loaded,
     Orphans, ReadCache, Repack, Repacked, Rewrite, Rewritten, SegmentCopy, Upload, Uploaded,
-    Uploading, is_repacked, without_waiting,
+    Uploading, collect_cold, is_repacked, without_waiting,
 };
 pub use filters::Filters;
 pub use index::SeqList;

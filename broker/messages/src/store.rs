@@ -536,8 +536,15 @@ impl<R: Records> MessageStore for Store<R> {
         if known_seq == first_seq {
             return known_ns;
         }
-        let mut live = self.index.live_from(first_seq);
-        let time_ns = waiting(|| live.find_map(|found| self.time(found).ok())).unwrap_or(0);
+        let mut times = self
+            .index
+            .live_from(first_seq)
+            .map(|found| self.time(found));
+        let time = waiting(|| times.find(|time| matches!(time, Ok(_) | Err(Error::Cold(_)))));
+        let Ok(time_ns) = time.unwrap_or(Ok(0)) else {
+            // `collect_cold` discards the result.
+            return 0;
+        };
         *self.first_time.lock() = (first_seq, time_ns);
         time_ns
     }

@@ -7,12 +7,14 @@
 //! a copy that was brought back to be read, and may go at any time.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::index::{Block, Index, Located, Position};
 use crate::store::Records;
 use crate::{Compression, Error, StoredMessage};
 
 use super::FileRecords;
+use super::cold::{Miss, may_wait};
 use super::frames::Form;
 use super::segment::{IndexPlace, Segment, SegmentName};
 use super::sidecar;
@@ -296,6 +298,15 @@ impl FileRecords {
             && known == entry
         {
             return Ok(time_ns);
+        }
+        if !may_wait() && !self.times.lock().has(block.id) {
+            let (fs, dir, cache) = (self.fs.clone(), self.dir.clone(), self.times.clone());
+            let (block_id, name) = (block.id, object.name(SegmentName::of(block)));
+            let load = move || {
+                let remains = Remains::read(&*fs, &dir, &name).ok().flatten();
+                cache.lock().insert(block_id, remains.map(|it| it.times));
+            };
+            return Err(Miss::Times(Arc::new(load)).report());
         }
         let time_ns = self.times.lock().get(block.id, entry, || {
             let name = object.name(SegmentName::of(block));

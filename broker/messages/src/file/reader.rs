@@ -1,9 +1,8 @@
 //! Reads records from segment files. No lock of the reader is held during a read.
 //!
-//! A record comes from the store's [`Buffers`], else from the page cache, else from the disk. Within
-//! [`without_waiting`] the last is left to the caller, as a [`ColdRead`].
+//! A record comes from the store's [`Buffers`], else from the page cache, else from the disk. The last may be
+//! [left to the caller](super::cold).
 
-use std::cell::Cell;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,6 +13,7 @@ use parking_lot::Mutex;
 use storage::fs::{File, FileSystem};
 
 use super::borrow::SegmentFile;
+use super::cold::{Miss, may_wait};
 use super::frames::Frame;
 use super::segment::Segment;
 use crate::Error;
@@ -31,35 +31,13 @@ mod tests;
 const CACHED_SKIP_BYTES_MAX: u32 = 8 << 10;
 /// The same for reads that wait for the disk.
 const COLD_SKIP_BYTES_MAX: u32 = 64 << 10;
-
-thread_local! {
-    static MAY_WAIT: Cell<bool> = const { Cell::new(true) };
-}
-
-/// Runs `work`, in which a read that would wait for the disk fails with [`Error::Cold`] instead.
-pub fn without_waiting<T>(work: impl FnOnce() -> T) -> T {
-    with_mode(false, work)
-}
-
-/// Suspends [`without_waiting`], for reads that cannot report an error.
-pub(crate) fn waiting<T>(work: impl FnOnce() -> T) -> T {
-    with_mode(true, work)
-}
-
-pub(super) fn may_wait() -> bool {
-    MAY_WAIT.get()
-}
-
-fn with_mode<T>(may_wait: bool, work: impl FnOnce() -> T) -> T {
-    struct Restore(bool);
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            MAY_WAIT.set(self.0);
-        }
-    }
-    let _restore = Restore(MAY_WAIT.replace(may_wait));
-    work()
-}
+/// The second slow read in a region of a plain segment reads all of it, which is one operation of a cloud volume.
+const REGION_BYTES: u32 = 256 << 10;
+/// Regions overlap by this much. Larger records are always read alone.
+const REGION_RECORD_BYTES_MAX: u32 = 4 << 10;
+const REGION_DISTANCE_BYTES: u32 = REGION_BYTES - REGION_RECORD_BYTES_MAX;
+/// Slow reads that a store remembers. Reads that are scattered over far more regions than these seldom grow.
+const SLOW_REGIONS_MAX: usize = 256;
 
 /// The read side of one store.
 #[derive(Clone)]
@@ -78,21 +56,17 @@ struct Extent {
     frame: Option<Frame>,
     /// The record follows the one read before. Scans bypass the shared cache, which they would flush.
     is_scan: bool,
+    is_region: bool,
     /// Of the buffers, when the read was planned.
     generation: u64,
 }
 
-/// A disk read that needs no access to its store. Run it, then repeat the call that returned it.
-pub struct ColdRead {
+/// A cold read of records.
+pub(super) struct RecordRead {
     reader: Reader,
     segment: SegmentFile,
     extent: Extent,
     load: Arc<Load>,
-}
-
-/// Keeps the result of a [`ColdRead`] available to its store, whatever else is read meanwhile.
-pub struct Loaded {
-    _load: Arc<Load>,
 }
 
 impl Reader {
@@ -133,6 +107,7 @@ impl Reader {
             record_bytes: record.len(),
             frame,
             is_scan,
+            is_region: false,
             generation: buffers.generation,
         };
         let (extent, file) = (
@@ -145,25 +120,37 @@ impl Reader {
 
         let segment = || SegmentFile::of(dir, block);
         let (file, chunk) = if may_wait {
-            self.read_waiting(file, segment, &extent)?
+            self.read_waiting(file, || segment().open(&*self.fs), &extent)?
         } else if let Some(file) = file
             && let Some(chunk) = self.read_cached(&*file, &extent)
         {
             (file, chunk)
         } else {
             let mut buffers = self.buffers.lock();
-            let extent = plan(&buffers, COLD_SKIP_BYTES_MAX);
+            let mut extent = plan(&buffers, COLD_SKIP_BYTES_MAX);
+            let start = region_start(record.start);
+            let region = start
+                ..(start + REGION_BYTES)
+                    .min(block.data.written)
+                    .max(record.end);
+            let fits_region = block.data.is_plain()
+                && !is_scan
+                && record.len() <= REGION_RECORD_BYTES_MAX as usize;
+            if fits_region && buffers.was_slow((block.id, start)) {
+                extent.range = region.clone();
+            }
             let load = buffers.begin_load(block.id, &record, &extent.range);
-            return Err(Error::Cold(Box::new(ColdRead {
+            // It may have joined the load of another reader.
+            extent.range = load.range.clone();
+            extent.is_region = fits_region && extent.range == region;
+            let read = RecordRead {
                 reader: self.clone(),
                 segment: segment(),
-                // It may have joined the load of another reader.
-                extent: Extent {
-                    range: load.range.clone(),
-                    ..extent
-                },
+                extent,
                 load,
-            })));
+            };
+            drop(buffers);
+            return Err(Miss::Records(Arc::new(read)).report());
         };
         let found = chunk.slice(block.id, &record).ok_or_else(missing)?;
         self.keep(&extent, file, chunk);
@@ -179,10 +166,10 @@ impl Reader {
     fn read_waiting(
         &self,
         file: Option<Arc<dyn File>>,
-        segment: impl FnOnce() -> SegmentFile,
+        open: impl FnOnce() -> io::Result<Arc<dyn File>>,
         extent: &Extent,
     ) -> io::Result<(Arc<dyn File>, Chunk)> {
-        let file = file.map_or_else(|| segment().open(&*self.fs), Ok)?;
+        let file = file.map_or_else(open, Ok)?;
         let (offset, mut stored) = extent.buffer();
         let len = match file.read_at(&mut stored, offset) {
             // The bad sector may be in the read-ahead.
@@ -219,8 +206,13 @@ impl Reader {
             return;
         }
         buffers.keep_file(chunk.block_id, file, || self.cache.file_slot());
-        let (key, size_bytes) = (chunk.key(), chunk.bytes.len());
-        if extent.frame.is_none() || extent.is_scan {
+        let key = chunk.key();
+        // The last region of a segment may be replaced by a longer one.
+        let size_bytes = match extent.is_region {
+            true => REGION_BYTES as usize,
+            false => chunk.bytes.len(),
+        };
+        if extent.is_scan || (extent.frame.is_none() && !extent.is_region) {
             buffers.keep_chunk(chunk);
         } else if buffers.keep_frame(chunk) {
             drop(buffers);
@@ -263,31 +255,42 @@ impl Extent {
     }
 }
 
-impl ColdRead {
-    /// The size of its result.
-    pub fn size_bytes(&self) -> usize {
+fn region_start(offset: u32) -> u32 {
+    offset - offset % REGION_DISTANCE_BYTES
+}
+
+impl RecordRead {
+    pub(super) fn size_bytes(&self) -> usize {
         self.extent.range.len()
     }
 
-    /// Waits for the disk. If the read fails, the repeated call reports why.
-    pub fn run(self) -> Loaded {
-        let ColdRead {
-            reader,
-            segment,
-            extent,
-            load,
-        } = self;
-        load.result.get_or_init(|| {
+    pub(super) fn shares_load(&self, other: &RecordRead) -> bool {
+        Arc::ptr_eq(&self.load, &other.load)
+    }
+
+    pub(super) fn run(&self) {
+        let (reader, extent) = (&self.reader, &self.extent);
+        self.load.result.get_or_init(|| {
             let file = reader.buffers.lock().file(extent.block_id);
-            let (file, chunk) = reader.read_waiting(file, || segment, &extent).ok()?;
-            reader.keep(&extent, file, chunk.clone());
+            let open = || self.segment.open(&*reader.fs);
+            let (file, chunk) = reader.read_waiting(file, open, extent).ok()?;
+            reader.keep(extent, file, chunk.clone());
             Some(chunk)
         });
-        Loaded { _load: load }
+    }
+
+    pub(super) fn note_slow(&self) {
+        // Sequential readers have their read-ahead.
+        if self.size_bytes() <= REGION_RECORD_BYTES_MAX as usize {
+            let region = (self.extent.block_id, region_start(self.extent.range.start));
+            let regions_max =
+                SLOW_REGIONS_MAX.min(self.reader.cache.limit_bytes / REGION_BYTES as usize);
+            self.reader.buffers.lock().note_slow(region, regions_max);
+        }
     }
 }
 
-impl fmt::Debug for ColdRead {
+impl fmt::Debug for RecordRead {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

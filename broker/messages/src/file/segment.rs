@@ -1,7 +1,7 @@
 //! A segment file, as the store knows it beside its index.
 
 use std::io;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
@@ -31,7 +31,7 @@ pub struct Segment {
     /// `None` if they are in the file with the index, or were never written down.
     pub(super) times: Option<Times>,
     /// Those from the file with the index, once this is the oldest segment and its messages expire.
-    pub(super) loaded_times: OnceLock<Option<Box<Times>>>,
+    pub(super) loaded_times: Arc<OnceLock<Option<Box<Times>>>>,
     /// Removed messages that had to be erased.
     pub(super) erasures: u32,
     /// The encoded live runs of a finished block, until a message is removed.

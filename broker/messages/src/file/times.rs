@@ -3,6 +3,11 @@
 //! Rules decide by the age of messages, so it must be known of those, too, whose records are damaged. Expiry runs
 //! while the stream is locked, so it should not read records either.
 
+use std::path::Path;
+use std::sync::Arc;
+
+use storage::fs::FileSystem;
+
 use crate::Error;
 use crate::index::{Block, Located, UNKNOWN_SUBJECT};
 use crate::store::Records;
@@ -10,6 +15,7 @@ use crate::store::Records;
 use super::FileRecords;
 use super::archive::Remains;
 use super::codec::{Decoder, put_varint};
+use super::cold::{Miss, may_wait};
 use super::segment::{Segment, SegmentName};
 use super::sidecar::Sidecar;
 
@@ -130,6 +136,11 @@ fn put_repeated(out: &mut Vec<u8>, count: u64) {
     }
 }
 
+fn read_sidecar(fs: &dyn FileSystem, dir: &Path, name: SegmentName, written: u32) -> Option<Times> {
+    let sidecar = Sidecar::read(fs, dir, name).ok()??;
+    sidecar.decode(name, written)?.times
+}
+
 impl FileRecords {
     /// The time of a message in a segment that is not archived. Expiry asks about the oldest segment, whose sidecar is
     /// read once for that, and about the first message of the next.
@@ -141,9 +152,16 @@ impl FileRecords {
         }
         // One message is not worth the sidecar.
         let is_expiring = found.at.block == 0 && (known.is_some() || !block.is_first_live(entry));
-        if is_expiring && data.times.is_none() && super::reader::may_wait() {
-            data.loaded_times
-                .get_or_init(|| self.known_times(block).map(Box::new));
+        if is_expiring && data.times.is_none() && data.loaded_times.get().is_none() {
+            let (fs, dir, times) = (self.fs.clone(), self.dir.clone(), data.loaded_times.clone());
+            let (name, written) = (SegmentName::of(block), data.written);
+            let load = move || {
+                times.get_or_init(|| read_sidecar(&*fs, &dir, name, written).map(Box::new));
+            };
+            if !may_wait() {
+                return Err(Miss::Times(Arc::new(load)).report());
+            }
+            load();
         }
         let times = data
             .times
@@ -177,10 +195,7 @@ impl FileRecords {
                     .ok()?
                     .map(|remains| remains.times.into_iter().collect())
             }
-            (None, None) => {
-                let sidecar = Sidecar::read(&*self.fs, &self.dir, name).ok()??;
-                sidecar.decode(name, block.data.written)?.times
-            }
+            (None, None) => read_sidecar(&*self.fs, &self.dir, name, block.data.written),
         }
     }
 

@@ -27,8 +27,8 @@ pub(in super::super) struct Remains {
 /// Times of messages in archived segments, as they were last asked for.
 #[derive(Default)]
 pub(in super::super) struct Times {
-    /// By block.
-    whole: VecDeque<(u64, Vec<i64>)>,
+    /// By block. `None` if a cold read failed, which is then repeated with access to the store.
+    whole: VecDeque<(u64, Option<Vec<i64>>)>,
 }
 
 pub(super) fn encode_remains(index: &[u8], times: &[i64]) -> Vec<u8> {
@@ -93,17 +93,26 @@ impl Times {
         entry: usize,
         read: impl FnOnce() -> io::Result<Option<Vec<i64>>>,
     ) -> Result<Option<i64>, Error> {
-        if let Some((_, times)) = self.whole.iter().find(|(id, _)| *id == block_id) {
+        if let Some((_, Some(times))) = self.whole.iter().find(|(id, _)| *id == block_id) {
             return Ok(times.get(entry).copied());
         }
         let Some(times) = read()? else {
             return Ok(None);
         };
         let time_ns = times.get(entry).copied();
+        self.insert(block_id, Some(times));
+        Ok(time_ns)
+    }
+
+    pub(super) fn has(&self, block_id: u64) -> bool {
+        self.whole.iter().any(|(id, _)| *id == block_id)
+    }
+
+    pub(super) fn insert(&mut self, block_id: u64, times: Option<Vec<i64>>) {
+        self.whole.retain(|(id, _)| *id != block_id);
         if self.whole.len() == TIMES_MAX {
             self.whole.pop_front();
         }
         self.whole.push_back((block_id, times));
-        Ok(time_ns)
     }
 }

@@ -33,6 +33,8 @@ pub(super) struct Buffers {
     /// This store's part of the broker's cache.
     frames: BTreeMap<Key, Used<Chunk>>,
     loads: Vec<Weak<Load>>,
+    /// The regions of recent slow reads, the latest first.
+    slow_regions: VecDeque<Key>,
     files: BTreeMap<u64, Used<OpenFile>>,
     /// The end of the record that was read last; `None` if there was none since [`Buffers::relax`].
     position: Option<Key>,
@@ -131,6 +133,15 @@ impl Buffers {
         record
             .start
             .saturating_add(size.clamp(CHUNK_SIZE_BYTES_MIN, CHUNK_SIZE_BYTES_MAX))
+    }
+
+    pub(super) fn was_slow(&self, region: Key) -> bool {
+        self.slow_regions.contains(&region)
+    }
+
+    pub(super) fn note_slow(&mut self, region: Key, regions_max: usize) {
+        self.slow_regions.push_front(region);
+        self.slow_regions.truncate(regions_max);
     }
 
     fn loads_of(&self, block_id: u64) -> impl Iterator<Item = Arc<Load>> {
@@ -273,6 +284,7 @@ impl Buffers {
         self.loads.retain(|load| load.strong_count() > 0);
         if self.position.take().is_none() {
             self.chunks = VecDeque::new();
+            self.slow_regions = VecDeque::new();
             self.frames.clear();
         }
     }

@@ -1,4 +1,5 @@
-//! The limits on decoded frames and open files that all stores of a broker share.
+//! The limits on decoded frames and open files that all stores of a broker share. A region of a plain segment counts
+//! as a frame.
 //!
 //! Each store holds its own frames, so a hit takes no shared lock. Eviction is by the CLOCK algorithm.
 
@@ -19,7 +20,7 @@ const DEFAULT_LIMIT_BYTES: usize = 512 << 10;
 
 /// Caches the decrypted and decompressed frames of the stores that [share](crate::FileStore::share_cache) it.
 pub struct ReadCache {
-    limit_bytes: usize,
+    pub(super) limit_bytes: usize,
     /// Locked before any store's buffers.
     clock: Mutex<Clock>,
     files: FileSlot,

@@ -2,7 +2,7 @@ use storage::fs::{SimFs, SimOp};
 
 use super::*;
 use crate::tests::{open, open_encrypted, put, repack};
-use crate::{Compression, FileStore, MessageStore};
+use crate::{ColdRead, Compression, FileStore, MessageStore, without_waiting};
 
 const MESSAGES: u64 = 600;
 
@@ -133,4 +133,33 @@ fn expiry_reads_for_each_segment_and_not_for_each_message() {
         (0..2).for_each(|_| store.relax());
     }
     assert!(fs.counters().reads - before <= 3 * segments);
+}
+
+#[test]
+fn scattered_reads_of_a_slow_disk_grow_to_regions() {
+    let count_reads = |is_slow: bool| {
+        let fs = SimFs::new(1);
+        let mut store =
+            FileStore::open(Arc::new(fs.clone()), "/store", Default::default()).unwrap();
+        store.share_cache(Arc::new(ReadCache::new(4 << 20)));
+        let payload = |seq: u64| seq.to_le_bytes().repeat(400);
+        (1..=MESSAGES).for_each(|seq| store.append(seq, 0, b"a", b"", &payload(seq)).unwrap());
+        store.checkpoint(b"").unwrap();
+        fs.disable_page_cache();
+        let before = fs.counters().reads;
+        for seq in (1..=MESSAGES).map(|n| n * 277 % MESSAGES + 1) {
+            if let Err(Error::Cold(read)) = without_waiting(|| store.get(seq)) {
+                let loaded = read.run();
+                if is_slow {
+                    loaded.note_slow();
+                }
+            }
+            let message = without_waiting(|| store.get(seq)).unwrap();
+            assert_eq!(message.unwrap().payload, payload(seq));
+        }
+        fs.counters().reads - before
+    };
+    // Eight regions.
+    assert!(count_reads(true) <= 3 * 8);
+    assert!(count_reads(false) > 10 * 8);
 }
