@@ -50,7 +50,7 @@ pub async fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static)
 }
 
 /// False in the simulation, which must stay on one thread.
-fn has_threads() -> bool {
+pub fn has_threads() -> bool {
     Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 

@@ -16,7 +16,7 @@ pub struct Memory {
     pub queues: Arc<Budget>,
     /// Indexes, message ids, consumers and the messages of memory streams.
     pub state: Arc<Budget>,
-    /// Decoded frames of encrypted and compressed streams.
+    /// Decoded frames of encrypted and compressed streams, and regions of plain ones on a slow disk.
     pub read_cache: Arc<ReadCache>,
     disk_reads: Arc<Semaphore>,
 }
@@ -33,12 +33,26 @@ impl Memory {
 
     /// Waits until a disk read of this size may begin.
     pub(crate) async fn admit_disk_read(&self, size_bytes: usize) -> OwnedSemaphorePermit {
-        let slots = size_bytes
-            .div_ceil(DISK_READ_BYTES)
-            .clamp(1, DISK_READS_MAX);
-        let permit = self.disk_reads.clone().acquire_many_owned(slots as u32);
+        let permit = self
+            .disk_reads
+            .clone()
+            .acquire_many_owned(slots(size_bytes));
         permit.await.expect("the semaphore is never closed")
     }
+
+    /// The same, if it may begin now.
+    pub(crate) fn try_admit_disk_read(&self, size_bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.disk_reads
+            .clone()
+            .try_acquire_many_owned(slots(size_bytes))
+            .ok()
+    }
+}
+
+fn slots(size_bytes: usize) -> u32 {
+    size_bytes
+        .div_ceil(DISK_READ_BYTES)
+        .clamp(1, DISK_READS_MAX) as u32
 }
 
 impl Default for Memory {

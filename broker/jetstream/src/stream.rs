@@ -29,6 +29,7 @@ mod invariants;
 mod limits;
 pub(crate) mod lineages;
 mod manage;
+mod prefetch;
 mod publish;
 mod rehearse;
 mod republish;
@@ -105,6 +106,7 @@ pub struct StreamMachine {
     checked_last_seq: u64,
     /// Where the configuration has each source, by its key.
     source_indexes: BTreeMap<String, usize>,
+    prefetched: prefetch::Prefetched,
     transform: Option<Transform>,
     republish: Option<Transform>,
 }
@@ -138,6 +140,7 @@ impl StreamMachine {
             restoration: Restoration::Complete,
             checked_last_seq: 0,
             source_indexes: BTreeMap::new(),
+            prefetched: Default::default(),
             transform: None,
             republish: None,
         };
@@ -199,6 +202,7 @@ impl StreamMachine {
                 effects.push(Effect::Answered(outcome));
             }
         }
+        self.prefetched = Default::default();
         changes.report(effects);
         Ok(self.check_after(&before)?)
     }

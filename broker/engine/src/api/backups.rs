@@ -35,7 +35,7 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome 
         return ApiError::stream_snapshot("too many concurrent backups, try again later").into();
     };
     let now_ns = api.cluster.env.now_ns();
-    let (config, contents) = local.replica.read(|machine| {
+    let (config, contents) = local.replica.query(|machine| {
         let mut contents = Contents::of(machine, !request.no_consumers, now_ns);
         if let Some(after_seq) = request.weir_after_seq {
             contents.skip_through(machine, after_seq);

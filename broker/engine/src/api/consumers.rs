@@ -470,6 +470,11 @@ pub async fn reset(
         return Outcome::Silent;
     };
     let name = request.consumer;
+    // The reset is checked against the start time.
+    let _preloaded = local.replica.preload(|machine| {
+        let time = machine.consumers().get(name)?.config.opt_start_time?;
+        machine.timeline().seq_at_time(machine.store(), time.0).ok()
+    });
     let started = leadership.with_settled_consumers(&local.replica, |consumers| {
         consumers.reset(&local.replica, name, body.seq)
     });

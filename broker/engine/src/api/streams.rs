@@ -121,7 +121,7 @@ pub fn info(cluster: &Arc<Cluster>, local: &Arc<LocalStream>, job: &Job) -> Outc
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let (paged, state) = local.replica.read(|machine| machine.info_state(&request));
+    let (paged, state) = local.replica.query(|machine| machine.info_state(&request));
     let mut info = stream_info(cluster, local);
     info.state = state;
     if let Some(group) = &info.cluster {
@@ -198,7 +198,7 @@ pub fn stream_info(cluster: &Arc<Cluster>, local: &LocalStream) -> StreamInfo {
         .leadership()
         .map(|leadership| leadership.copying.lock().infos(&local.replica))
         .unwrap_or_default();
-    local.replica.read(|machine| {
+    local.replica.query(|machine| {
         let mut config = machine.config().clone();
         level::add_server(&mut config.metadata);
         StreamInfo {
@@ -206,7 +206,7 @@ pub fn stream_info(cluster: &Arc<Cluster>, local: &LocalStream) -> StreamInfo {
             created: Timestamp(machine.created_ns()),
             state: machine.info_state(&InfoRequest::default()).1,
             domain: cluster.env.options.domain.clone(),
-            cluster: group,
+            cluster: group.clone(),
             mirror: machine
                 .config()
                 .mirror
@@ -214,7 +214,7 @@ pub fn stream_info(cluster: &Arc<Cluster>, local: &LocalStream) -> StreamInfo {
                 .and(origins.first().cloned()),
             sources: match machine.config().mirror {
                 Some(_) => Vec::new(),
-                None => origins,
+                None => origins.clone(),
             },
             alternates: Vec::new(),
             ts: Timestamp(cluster.env.now_ns()),

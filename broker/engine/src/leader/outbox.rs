@@ -202,7 +202,7 @@ impl Outbox {
     fn tick_due_ns(&self, replica: &Replica) -> Option<i64> {
         Some(
             replica
-                .read(|machine| machine.next_expiry_ns())?
+                .query(|machine| machine.next_expiry_ns())?
                 .max(self.next_tick_ns),
         )
     }

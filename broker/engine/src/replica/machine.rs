@@ -1,5 +1,6 @@
 //! Committed commands become state, and their effects reach whoever waits.
 
+use std::iter::Peekable;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -12,11 +13,13 @@ use jetstream::config::{Compression, Retention};
 use jetstream::consumer::config::DeliverPolicy;
 use jetstream::stream::{Answer, ApplyError};
 use jetstream::{ApiError, Command, Effect, StreamMachine};
+use messages::ColdRead;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::batch::{PublishBatch, Unanswered};
 use super::events::ChangeEvent;
+use super::reads::Preload;
 use super::{Replica, State, is_large, snapshot};
 use crate::bus::Outgoing;
 use crate::executions::RequestId;
@@ -181,12 +184,37 @@ struct Outcome {
     answers: Vec<(Requester, Result<Answer, ApiError>)>,
 }
 
+/// A command with its index, and with its bytes in the log if the store may borrow from them.
+type Committed = (u64, Result<Command, Damaged>, Option<Bytes>);
+
+impl State {
+    /// A snapshot may have brought the machine beyond the position of the log.
+    fn skips(&self, index: u64) -> bool {
+        index <= self.machine.applied_index() || self.failed.is_some()
+    }
+
+    /// The disk reads that a command would wait for.
+    fn cold_reads(&mut self, (index, command, _): &Committed) -> Option<Vec<ColdRead>> {
+        let command = command.as_ref().ok().filter(|_| !self.skips(*index))?;
+        messages::collect_cold(|| self.machine.prefetch(command)).err()
+    }
+}
+
 impl Replica {
-    /// Each command comes with its index, and with its bytes in the log if the store may borrow from them.
-    pub(super) fn apply_commands(
+    pub(super) fn apply_commands(&self, commands: impl Iterator<Item = Committed>) {
+        let (mut commands, mut preload) = (commands.peekable(), Preload::default());
+        while let Some(reads) = self.apply_until_cold(&mut commands, &mut preload) {
+            preload.load(&self.env.memory, reads);
+        }
+    }
+
+    /// Stops before a command that would wait for the disk, and returns its reads.
+    fn apply_until_cold(
         &self,
-        commands: impl Iterator<Item = (u64, Result<Command, Damaged>, Option<Bytes>)>,
-    ) {
+        commands: &mut Peekable<impl Iterator<Item = Committed>>,
+        preload: &mut Preload,
+    ) -> Option<Vec<ColdRead>> {
+        let mut cold = None;
         let mut outcome = Outcome::default();
         let is_leader = self.is_leader();
         {
@@ -197,9 +225,12 @@ impl Replica {
                 |it: &StreamMachine| (it.assignment_version(), it.consumers().config_bytes());
             let configs_before = configs(&state.machine);
             let mut effects = Vec::new();
-            for (index, command, logged) in commands {
-                // A snapshot may have brought the machine beyond the position of the log.
-                if index <= state.machine.applied_index() || state.failed.is_some() {
+            while let Some((index, command, logged)) = commands.next_if(|next| {
+                cold = state.cold_reads(next).filter(|_| preload.may_continue());
+                cold.is_none()
+            }) {
+                let _preloaded = std::mem::take(preload);
+                if state.skips(index) {
                     continue;
                 }
                 let command = match command {
@@ -314,6 +345,7 @@ impl Replica {
             requester.send(Ok(answer)).ok();
         }
         self.applied.notify_waiters();
+        cold
     }
 
     pub(crate) fn take_out_of_service(&self, reason: String) {

@@ -90,7 +90,7 @@ struct Scan<'a> {
 
 impl<'a> Scan<'a> {
     fn new(replica: &'a Replica, window_ns: i64) -> Self {
-        replica.read(|machine| {
+        replica.query(|machine| {
             let store = machine.store();
             let since_ns = machine.now_ns().saturating_sub(window_ns);
             let first_seq = machine.timeline().seq_stored_since(store, since_ns);

@@ -126,7 +126,7 @@ pub async fn repair(replica: &Replica, seq: u64) -> bool {
 /// The disk has no room for it, or does not work.
 pub async fn restore(replica: &Arc<Replica>, seq: u64) -> Result<bool, MachineError> {
     // Only who reads it finds out.
-    match replica.read(|machine| machine.store().get(seq)) {
+    match replica.message(seq).await {
         Err(messages::Error::Damaged { .. }) => {}
         _ => return Ok(true),
     }

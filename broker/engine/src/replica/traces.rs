@@ -162,10 +162,10 @@ pub fn rehearse(replica: &Replica, rehearsal: Rehearsal, out: &mut Vec<Outgoing>
         follower,
         ..
     } = rehearsal;
-    let (outcome, no_ack) = replica.read(|machine| {
-        let outcome = machine.rehearse(&message);
+    let outcome = replica.query(|machine| machine.rehearse(&message));
+    let no_ack = replica.read(|machine| {
         tell(&*follower, machine, &message, &outcome);
-        (outcome, machine.config().no_ack)
+        machine.config().no_ack
     });
     let is_taken = outcome.as_ref().is_ok_and(|ack| !ack.duplicate);
     if let Some(reply) = reply.filter(|_| !is_taken && !no_ack) {

@@ -195,6 +195,7 @@ impl StreamMachine {
             },
             checked_last_seq: 0,
             source_indexes: BTreeMap::new(),
+            prefetched: Default::default(),
             transform: None,
             republish: None,
         };

@@ -9,9 +9,11 @@ use wire::headers::Builder;
 use super::StreamMachine;
 use super::effect::Changes;
 use super::headers::Ttl;
+use super::prefetch::MESSAGES_MAX;
 use super::republish::Place;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::Publish;
+use crate::config::StreamConfig;
 
 /// Most messages with a time to live of their own in an encoded state.
 const MAX_TTLS: usize = 256 * 1024 * 1024;
@@ -186,6 +188,43 @@ impl StreamMachine {
         Ok(())
     }
 
+    /// Reads the times that [`expire`](Self::expire) will need at `now_ns`, and lists the messages that it will read.
+    pub(super) fn expiry_reads(
+        &self,
+        config: &StreamConfig,
+        now_ns: i64,
+    ) -> Result<Vec<u64>, messages::Error> {
+        let leaves_markers = config.subject_delete_marker_ttl_ns > 0;
+        let mut seqs = Vec::new();
+        if leaves_markers {
+            let due = self.ttls.by_deadline.range(..=(now_ns, u64::MAX));
+            seqs.extend(due.take(MESSAGES_MAX).map(|(_, seq)| *seq));
+        }
+        if config.max_age_ns == 0 {
+            return Ok(seqs);
+        }
+        let everything = Filters::everything();
+        let next = |seq| self.store.next_matching(&everything, seq);
+        let live_from =
+            |seq| std::iter::successors(next(seq), |seq| next(seq + 1)).take(MESSAGES_MAX);
+        let survives = |seq: &u64| self.ttls.by_seq.get(seq).is_none_or(|due| *due > now_ns);
+        let Some(oldest_seq) = live_from(0).find(survives) else {
+            return Ok(seqs);
+        };
+        let time_ns = self.store.time_of(oldest_seq)?.unwrap_or(0);
+        let youngest_ns = now_ns.saturating_sub(config.max_age_ns);
+        if self.timeline.stored_at(oldest_seq, time_ns) <= youngest_ns {
+            let keep_from = self
+                .timeline
+                .seq_stored_since(&*self.store, youngest_ns.saturating_add(1))?;
+            if leaves_markers {
+                let aged = live_from(self.aged_below).take_while(|seq| *seq < keep_from);
+                seqs.extend(aged.filter(|seq| !self.ttls.outlives_stream(*seq)));
+            }
+        }
+        Ok(seqs)
+    }
+
     /// Forgets the times to live and schedules of messages that left the stream in bulk, once they are too many.
     fn forget_gone(&mut self) {
         let kept = self.ttls.by_seq.len().max(self.schedules.len()) as u64;
@@ -310,6 +349,9 @@ impl StreamMachine {
         &self,
         seq: u64,
     ) -> Result<Option<StoredMessage>, messages::Error> {
+        if let Some(message) = self.prefetched.get(seq) {
+            return Ok(self.store.contains(seq).then(|| message.clone()));
+        }
         match self.store.get(seq) {
             Err(messages::Error::Damaged { .. })
                 if self.config.num_replicas <= 1 || self.store.is_given_up(seq) =>

@@ -17,7 +17,7 @@ use super::headers::{self, PublishHeaders};
 use super::publish::{Origin, Refusal};
 use super::timeline::CLOCK_PROBATION_NS;
 use crate::codec::{Damaged, Reader, Writer};
-use crate::command::Publish;
+use crate::command::{Action, Publish};
 use crate::config::StreamConfig;
 use crate::error::ApiError;
 use crate::schedule::{Invalid, Schedule};
@@ -296,6 +296,25 @@ impl StreamMachine {
         let (due_ns, _) = self.schedules.by_time.first()?;
         let due_ns = due_ns.saturating_sub(self.timeline.trusted_offset_ns());
         Some(due_ns.min(self.timeline.doubted_until_ns().unwrap_or(i64::MAX)))
+    }
+
+    /// The schedules that a command at `now_ns` will read.
+    pub(super) fn schedule_reads(&self, action: &Action, now_ns: i64) -> Vec<u64> {
+        let ends_doubt = self
+            .timeline
+            .doubted_until_ns()
+            .is_some_and(|until| until <= now_ns);
+        let (until_ns, count) = match ends_doubt || matches!(action, Action::SetClock { .. }) {
+            true => (i64::MAX, super::prefetch::MESSAGES_MAX),
+            false => (
+                now_ns.saturating_add(self.timeline.trusted_offset_ns()),
+                MAX_DUE,
+            ),
+        };
+        let first = self.schedules.by_time.iter().take(count);
+        let due = first.take_while(|(due_ns, _)| *due_ns <= until_ns);
+        due.filter_map(|(_, subject)| self.schedules.seq(subject))
+            .collect()
     }
 
     /// Recomputes when schedules are due after the clock has stepped, or a step has become trusted.

@@ -58,11 +58,12 @@ impl<'a> Journal<'a> {
     ) -> Result<(Journal<'a>, State), Failure> {
         let (mut state, mut next_seq) = (State::default(), 1);
         loop {
-            let (read, last_seq) = replica.read(|machine| {
-                let store = machine.store();
-                (store.read_batch(next_seq, READ), store.last_seq())
+            let mut last_seq = 0;
+            let read = replica.read_messages(|machine| {
+                last_seq = machine.store().last_seq();
+                machine.store().read_batch(next_seq, READ)
             });
-            let batch = match read {
+            let batch = match read.await {
                 Ok(batch) => batch,
                 Err(messages::Error::Archived { seq }) => {
                     let fetched = replica.bring_back(seq).await;

@@ -298,7 +298,7 @@ impl Writer {
     fn own_copy(&self, damaged: &DamagedMessage) -> Result<Option<StoredMessage>, MachineError> {
         let own = match self
             .replica
-            .read(|machine| machine.store().get(damaged.seq))
+            .query(|machine| machine.store().get(damaged.seq))
         {
             Ok(own) => own,
             Err(error @ messages::Error::Archived { seq }) => {

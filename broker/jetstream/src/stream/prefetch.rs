@@ -1,0 +1,137 @@
+//! Reads what a command depends on before it is applied, because an apply cannot pause for the disk.
+//!
+//! No result depends on this: an apply reads by itself whatever is missing here.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use messages::{Error, StoredMessage};
+
+use super::StreamMachine;
+use super::headers::PublishHeaders;
+use crate::command::{Action, Command, Publish};
+use crate::config::Storage;
+
+/// Limits of the messages that are read ahead of one command.
+pub(super) const MESSAGES_MAX: usize = 16_384;
+const BYTES_MAX: u64 = 8 << 20;
+/// Cold messages after which one call returns.
+const MISSES_MAX: usize = 32;
+
+/// Messages for the next command.
+#[derive(Default)]
+pub(super) struct Prefetched {
+    is_planned: bool,
+    /// `None` until it is read.
+    messages: BTreeMap<u64, Option<StoredMessage>>,
+    unread: VecDeque<u64>,
+    bytes: u64,
+}
+
+impl Prefetched {
+    pub(super) fn get(&self, seq: u64) -> Option<&StoredMessage> {
+        self.messages.get(&seq)?.as_ref()
+    }
+}
+
+impl StreamMachine {
+    /// Prepares the command that is applied next. Repeat it within [`messages::collect_cold`] until nothing is cold.
+    pub fn prefetch(&mut self, command: &Command) {
+        if self.config.storage == Storage::Memory {
+            return;
+        }
+        // Searches by time are repeated, so that the latest reads are those that the apply needs.
+        let now_ns = self.now_ns().max(command.time_ns);
+        let mut expiring = self.expiry_reads(&self.config, now_ns);
+        match &command.action {
+            Action::UpdateConfig(config) => {
+                expiring = expiring
+                    .and_then(|seqs| Ok([seqs, self.expiry_reads(config, now_ns)?].concat()));
+            }
+            Action::CreateConsumer { config, .. } => {
+                if let Some(time) = config.opt_start_time {
+                    self.timeline.seq_at_time(&*self.store, time.0).ok();
+                }
+            }
+            _ => {}
+        }
+        let Ok(expiring) = expiring else { return };
+        if !std::mem::replace(&mut self.prefetched.is_planned, true) {
+            let counters = self.counter_reads(&command.action);
+            let schedules = self.schedule_reads(&command.action, now_ns);
+            for seq in counters.into_iter().chain(schedules).chain(expiring) {
+                self.plan_read(seq);
+            }
+        }
+        self.read_planned();
+    }
+
+    fn counter_reads(&self, action: &Action) -> Vec<u64> {
+        let last = |message: &Publish| self.store.last_for(&self.stored_subject(&message.subject));
+        match action {
+            _ if !self.config.allow_msg_counter => Vec::new(),
+            Action::PublishBatch(messages)
+            | Action::FastBatch { messages, .. }
+            | Action::AtomicBatch { messages, .. } => messages.iter().filter_map(last).collect(),
+            Action::Copy(copied) => copied
+                .messages
+                .iter()
+                .filter_map(|it| last(&it.message))
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn plan_read(&mut self, seq: u64) {
+        let plan = &mut self.prefetched;
+        if plan.messages.len() < MESSAGES_MAX
+            && !plan.messages.contains_key(&seq)
+            && let Ok(Some(bytes)) = self.store.size_of(seq)
+            && plan.bytes < BYTES_MAX
+        {
+            plan.bytes += bytes;
+            plan.messages.insert(seq, None);
+            plan.unread.push_back(seq);
+        }
+    }
+
+    fn read_planned(&mut self) {
+        let mut cold = Vec::new();
+        while cold.len() < MISSES_MAX
+            && let Some(seq) = self.prefetched.unread.pop_front()
+        {
+            match self.store.get(seq) {
+                Ok(Some(message)) => {
+                    if self.config.allow_msg_schedules
+                        && let Some(source) =
+                            PublishHeaders::parse(&message.headers).schedule_source
+                        && let Some(source_seq) = self.store.last_for(source)
+                    {
+                        self.plan_read(source_seq);
+                    }
+                    self.prefetched
+                        .messages
+                        .insert(seq, Some(detached(&message)));
+                }
+                Err(Error::Cold(_)) => cold.push(seq),
+                Ok(None) | Err(_) => {}
+            }
+        }
+        for seq in cold.into_iter().rev() {
+            self.prefetched.unread.push_front(seq);
+        }
+    }
+}
+
+/// A copy that does not keep a whole read buffer alive.
+fn detached(message: &StoredMessage) -> StoredMessage {
+    let mut bytes =
+        Bytes::from([&message.subject[..], &message.headers, &message.payload].concat());
+    StoredMessage {
+        seq: message.seq,
+        time_ns: message.time_ns,
+        subject: bytes.split_to(message.subject.len()),
+        headers: bytes.split_to(message.headers.len()),
+        payload: bytes,
+    }
+}
