@@ -36,7 +36,7 @@ fn upload(
     })
 }
 
-/// The streams `T0`, `T1` and so on, of 1 KiB messages, on a disk with slow reads.
+/// The streams `T0`, `T1` and so on, on a disk with slow reads.
 struct ColdStore {
     servers: [Server; 1],
     streams: usize,
@@ -49,6 +49,7 @@ impl ColdStore {
     fn fill(
         target: &Target,
         mib: usize,
+        message_bytes: usize,
         streams: usize,
         workers: usize,
         latency: Duration,
@@ -63,7 +64,13 @@ impl ColdStore {
             let (name, subject) = (format!("T{number}"), format!("t.{number}"));
             let config = json!({"name": name, "subjects": [subject], "allow_direct": true});
             client.api(format_args!("STREAM.CREATE.{name}"), &config)?;
-            messages = upload(&mut client, &subject, mib.div_ceil(streams), 1024, WINDOW)?;
+            messages = upload(
+                &mut client,
+                &subject,
+                mib.div_ceil(streams),
+                message_bytes,
+                WINDOW,
+            )?;
         }
         Ok(ColdStore {
             servers,
@@ -105,7 +112,7 @@ impl ColdStore {
 /// The latency of a bystander's PING while as many streams as the server has workers each have 50 gets in flight.
 pub fn cold_reads(target: &Target, mib: usize) -> Outcome<Round> {
     const STREAMS: usize = 2;
-    let mut store = ColdStore::fill(target, mib, STREAMS, STREAMS, LATENCY)?;
+    let mut store = ColdStore::fill(target, mib, 1024, STREAMS, STREAMS, LATENCY)?;
     Ok(Box::new(move |target| {
         store.restart(target)?;
         let mut bystander = store.servers[0].connect()?;
@@ -128,9 +135,10 @@ pub fn cold_reads(target: &Target, mib: usize) -> Outcome<Round> {
     }))
 }
 
-/// Compares one reader with one for each worker, at 1 ms a read.
+/// Compares one reader with one for each worker, at 1 ms a read. Weir would serve most gets of messages below 4 KiB
+/// from its cache, which says nothing about parallel reads.
 pub fn parallel_reads(target: &Target, mib: usize) -> Outcome<Round> {
-    let mut store = ColdStore::fill(target, mib, 1, WORKERS, Duration::from_millis(1))?;
+    let mut store = ColdStore::fill(target, mib, 4096, 1, WORKERS, Duration::from_millis(1))?;
     Ok(Box::new(move |target| {
         store.restart(target)?;
         let (one, _) = store.read(target, 1, 1)?;
