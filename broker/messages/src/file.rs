@@ -365,7 +365,7 @@ impl Records for FileRecords {
     fn read(&self, block: &Block<Segment>, found: Located) -> Result<StoredMessage, Error> {
         let seq = found.seq;
         if let Some(repaired) = self.repaired.get(&seq) {
-            return record::decode(repaired, seq).ok_or(Error::Damaged { seq });
+            return record::decode(repaired.clone(), seq).ok_or(Error::Damaged { seq });
         }
         let in_tail = self.is_in_tail(block, found);
         if !in_tail && self.damaged.lock().contains(&seq) {
@@ -376,7 +376,7 @@ impl Records for FileRecords {
             bytes => bytes?,
         };
         let is_intact = in_tail || record::is_intact(&bytes);
-        match record::decode(&bytes, seq).filter(|_| is_intact) {
+        match record::decode(bytes, seq).filter(|_| is_intact) {
             Some(message) => Ok(message),
             None if block.data.archived.is_some() => Err(Error::Archived { seq }),
             None => {

@@ -127,20 +127,27 @@ pub fn number(out: &mut Vec<u8>, value: u64) {
     }
 }
 
-fn long_number(out: &mut Vec<u8>, mut value: u64) {
-    // Twenty digits hold every u64.
-    const DIGITS_MAX: usize = 20;
-    let mut digits = [0u8; DIGITS_MAX];
-    let mut start = DIGITS_MAX;
-    for slot in digits.iter_mut().rev() {
-        *slot = b'0' + (value % 10) as u8;
-        value /= 10;
-        start -= 1;
-        if value == 0 {
-            break;
-        }
+fn long_number(out: &mut Vec<u8>, value: u64) {
+    const GROUP: u64 = 100_000_000;
+    const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
+    let digits = eight_digits(value % GROUP);
+    if value >= GROUP {
+        number(out, value / GROUP);
+        return out.extend_from_slice(&(digits | ZEROS).to_le_bytes());
     }
-    out.extend_from_slice(digits.get(start..).unwrap_or_default());
+    let leading_zeros = digits.trailing_zeros() as usize / 8;
+    out.extend_from_slice(&((digits | ZEROS) >> (8 * leading_zeros)).to_le_bytes());
+    out.truncate(out.len() - leading_zeros);
+}
+
+/// One digit in each byte, the first in the lowest. Each step divides all lanes at once, by a multiplication and a shift.
+#[inline]
+fn eight_digits(value: u64) -> u64 {
+    let fours = (value / 10_000) | ((value % 10_000) << 32);
+    let hundreds = ((fours * 5243) >> 19) & 0x0000_007f_0000_007f;
+    let pairs = hundreds | ((fours - 100 * hundreds) << 16);
+    let tens = ((pairs * 103) >> 10) & 0x000f_000f_000f_000f;
+    tens | ((pairs - 10 * tens) << 8)
 }
 
 #[cfg(test)]
@@ -215,6 +222,15 @@ mod tests {
             ServerInfo::parse(json.as_bytes()).expect("it parses again"),
             some
         );
+    }
+
+    #[test]
+    fn every_group_of_digits_is_right_in_every_place() {
+        for factor in [1, 10_000, 10_001, 100_000_000, 1_000_100_010_001] {
+            for value in (0..10_000).map(|group| group * factor) {
+                assert_eq!(written(|out| number(out, value)), value.to_string());
+            }
+        }
     }
 
     proptest! {

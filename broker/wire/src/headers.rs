@@ -122,14 +122,21 @@ impl Builder {
 
     /// [`Builder::extending`], where one knows that about `more_bytes` are added.
     pub fn extending_by(block: &[u8], more_bytes: usize) -> Builder {
-        let lines = block.strip_suffix(b"\r\n\r\n").unwrap_or(VERSION);
-        let mut block = Vec::with_capacity(lines.len() + 2 * CRLF.len() + more_bytes);
-        block.extend_from_slice(lines);
-        block.extend_from_slice(CRLF);
-        Builder { block }
+        let capacity = block.len().max(VERSION.len() + 2 * CRLF.len()) + more_bytes;
+        Builder::extending_in(Vec::with_capacity(capacity), block)
+    }
+
+    /// [`Builder::extending`], in the memory of `buffer`.
+    #[inline]
+    pub fn extending_in(mut buffer: Vec<u8>, block: &[u8]) -> Builder {
+        buffer.clear();
+        buffer.extend_from_slice(block.strip_suffix(b"\r\n\r\n").unwrap_or(VERSION));
+        buffer.extend_from_slice(CRLF);
+        Builder { block: buffer }
     }
 
     /// Adds a header. Line breaks would forge other headers, so the value ends before the first.
+    #[inline]
     pub fn add(mut self, name: &'static str, value: impl AsRef<[u8]>) -> Builder {
         let value = value.as_ref();
         let end = memchr::memchr2(b'\r', b'\n', value).unwrap_or(value.len());
@@ -142,6 +149,7 @@ impl Builder {
     }
 
     /// Adds a header whose value is a number.
+    #[inline]
     pub fn add_number(mut self, name: &'static str, value: u64) -> Builder {
         self.block.extend_from_slice(name.as_bytes());
         self.block.extend_from_slice(b": ");
@@ -151,6 +159,7 @@ impl Builder {
     }
 
     /// The finished block, with its empty line.
+    #[inline]
     pub fn build(mut self) -> Vec<u8> {
         self.block.extend_from_slice(CRLF);
         self.block

@@ -1,6 +1,7 @@
 //! Acknowledgements: the subjects they go to and the verbs they carry.
 
 use bytes::Bytes;
+use wire::encode::number as push_number;
 
 /// What the tail of an ack subject says about one delivery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,21 +66,6 @@ fn digits(number: u64) -> usize {
     number.checked_ilog10().unwrap_or(0) as usize + 1
 }
 
-/// Four digits at a time: an ack subject has about forty, and the divisions of one number depend on each other.
-fn push_number(out: &mut Vec<u8>, number: u64) {
-    let (mut text, mut rest) = ([0; 20], number);
-    for group in text.rchunks_exact_mut(4) {
-        let low = (rest % 10_000) as u16;
-        let values = [low / 1000, low / 100 % 10, low / 10 % 10, low % 10];
-        group.copy_from_slice(&values.map(|digit| b'0' + digit as u8));
-        rest /= 10_000;
-        if rest == 0 {
-            break;
-        }
-    }
-    out.extend_from_slice(&text[text.len() - digits(number)..]);
-}
-
 /// Names the consumer an ack subject belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AckSubject<'a> {
@@ -96,43 +82,66 @@ impl<'a> AckSubject<'a> {
     /// that are ignored. `None` if it is neither.
     pub fn parse(subject: &'a [u8]) -> Option<AckSubject<'a>> {
         let rest = subject.strip_prefix(b"$JS.ACK.")?;
-        let mut tokens = [&[][..]; 9];
-        let mut count = 0;
-        for token in rest.split(|&byte| byte == b'.') {
-            if let Some(slot) = tokens.get_mut(count) {
-                *slot = token;
-            }
-            count += 1;
-        }
-        let (domain, at) = match count {
-            7 => (&[][..], 0),
-            9.. => (tokens[0], 2),
-            _ => return None,
+        AckSubject::parse_short(rest).or_else(|| AckSubject::parse_long(rest))
+    }
+
+    fn parse_short(text: &'a [u8]) -> Option<AckSubject<'a>> {
+        let (ack, rest) = AckSubject::parse_from_stream(text)?;
+        rest.is_empty().then_some(ack)
+    }
+
+    fn parse_long(text: &'a [u8]) -> Option<AckSubject<'a>> {
+        let (domain, rest) = split_token(text)?;
+        let (_account, rest) = split_token(rest.get(1..)?)?;
+        let (ack, rest) = AckSubject::parse_from_stream(rest.get(1..)?)?;
+        let domain = if domain == b"_" { &[] } else { domain };
+        matches!(rest, [] | [b'.', ..]).then_some(AckSubject { domain, ..ack })
+    }
+
+    /// Also returns what follows the last number.
+    fn parse_from_stream(text: &'a [u8]) -> Option<(AckSubject<'a>, &'a [u8])> {
+        let (stream, rest) = split_token(text)?;
+        let (consumer, mut rest) = split_token(rest.get(1..)?)?;
+        let token = AckToken {
+            deliveries: take_number(&mut rest)?,
+            stream_seq: take_number(&mut rest)?,
+            consumer_seq: take_number(&mut rest)?,
+            time_ns: i64::try_from(take_number(&mut rest)?).ok()?,
+            num_pending: take_number(&mut rest)?,
         };
-        let number = |index: usize| parse_number(tokens[at + index]);
-        Some(AckSubject {
-            domain: if domain == b"_" { &[] } else { domain },
-            stream: tokens[at],
-            consumer: tokens[at + 1],
-            token: AckToken {
-                deliveries: number(2)?,
-                stream_seq: number(3)?,
-                consumer_seq: number(4)?,
-                time_ns: i64::try_from(number(5)?).ok()?,
-                num_pending: number(6)?,
+        Some((
+            AckSubject {
+                domain: &[],
+                stream,
+                consumer,
+                token,
             },
-        })
+            rest,
+        ))
     }
 }
 
-fn parse_number(text: &[u8]) -> Option<u64> {
-    if text.is_empty() {
-        return None;
+/// Splits before the first dot.
+fn split_token(text: &[u8]) -> Option<(&[u8], &[u8])> {
+    Some(text.split_at(text.iter().position(|&byte| byte == b'.')?))
+}
+
+/// Takes a dot and the digits that follow it.
+fn take_number(rest: &mut &[u8]) -> Option<u64> {
+    let text = rest.strip_prefix(b".")?;
+    let (mut number, mut length) = (0u64, 0);
+    for digit in text.iter().take_while(|byte| byte.is_ascii_digit()) {
+        number = number
+            .wrapping_mul(10)
+            .wrapping_add(u64::from(digit - b'0'));
+        length += 1;
     }
-    text.iter().try_fold(0u64, |number, &byte| {
-        let digit = byte.checked_sub(b'0').filter(|&digit| digit < 10)?;
-        number.checked_mul(10)?.checked_add(u64::from(digit))
-    })
+    *rest = &text[length..];
+    match length {
+        // These cannot overflow.
+        1..20 => Some(number),
+        _ => str::from_utf8(&text[..length]).ok()?.parse().ok(),
+    }
 }
 
 /// What a client says about a delivered message.

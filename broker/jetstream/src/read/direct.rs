@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::vec;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use messages::{Filters, MessageStore, StoredMessage};
 use wire::headers::Builder;
 
@@ -16,6 +16,8 @@ use crate::timestamp::Timestamp;
 pub const MULTI_LAST_MAX: usize = 1024;
 /// What the headers added to a message take, besides the names of its stream and its subject.
 const HEADERS_BYTES: usize = 208;
+/// The header blocks of a batch share allocations of this size.
+const HEADER_BLOCKS_BYTES: usize = 4096;
 
 /// The body of a direct get is not JSON; the client is told `408 Malformed Request`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,9 @@ pub struct DirectGet {
     sent: u64,
     /// The time of the last reply, and its text. Messages that were stored together share it.
     time: (Option<i64>, String),
+    /// Where the header blocks of a batch are built, and where they are kept.
+    scratch: Vec<u8>,
+    blocks: BytesMut,
     done: bool,
 }
 
@@ -109,6 +114,8 @@ impl DirectGet {
             up_to_seq: None,
             sent: 0,
             time: (None, String::new()),
+            scratch: Vec::new(),
+            blocks: BytesMut::new(),
             done: false,
         };
         if !request.multi_last.is_empty() {
@@ -258,15 +265,21 @@ impl DirectGet {
             write!(time, "{}", Timestamp(message.time_ns)).ok();
         }
         let added_bytes = HEADERS_BYTES + self.stream.len() + message.subject.len();
-        let headers = Builder::extending_by(&message.headers, added_bytes)
+        self.scratch.reserve(message.headers.len() + added_bytes);
+        let headers = Builder::extending_in(std::mem::take(&mut self.scratch), &message.headers)
             .add("Nats-Stream", &self.stream)
             .add("Nats-Subject", wire::Escaped::new(&message.subject))
             .add_number("Nats-Sequence", message.seq)
             .add("Nats-Time-Stamp", time);
-        match self.batch {
-            true => self.add_progress(headers).build().into(),
-            false => headers.build().into(),
+        if !self.batch {
+            return headers.build().into();
         }
+        self.scratch = self.add_progress(headers).build();
+        if self.blocks.capacity() < self.scratch.len() {
+            self.blocks = BytesMut::with_capacity(HEADER_BLOCKS_BYTES);
+        }
+        self.blocks.extend_from_slice(&self.scratch);
+        self.blocks.split().freeze()
     }
 
     fn add_progress(&self, headers: Builder) -> Builder {

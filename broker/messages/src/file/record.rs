@@ -14,7 +14,7 @@
 //! 8, and 4 + headers if there are any), so that limits in bytes mean the same, and the index knows
 //! what a removed message frees without reading it.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::StoredMessage;
 use crate::store::NewMessage;
@@ -143,14 +143,17 @@ pub(super) fn is_intact(record: &[u8]) -> bool {
 }
 
 /// The message in a record, if it is the one with this sequence.
-pub(super) fn decode(record: &Bytes, seq: u64) -> Option<StoredMessage> {
-    let head = Head::parse(record).filter(|head| head.size == record.len() && head.seq == seq)?;
+pub(super) fn decode(mut record: Bytes, seq: u64) -> Option<StoredMessage> {
+    let head = Head::parse(&record).filter(|head| head.size == record.len() && head.seq == seq)?;
+    let subject = record.slice(head.subject_at..head.headers_at);
+    let headers = record.slice(head.headers_at..head.payload_at);
+    record.advance(head.payload_at);
     Some(StoredMessage {
         seq,
         time_ns: head.time_ns,
-        subject: record.slice(head.subject_at..head.headers_at),
-        headers: record.slice(head.headers_at..head.payload_at),
-        payload: record.slice(head.payload_at..),
+        subject,
+        headers,
+        payload: record,
     })
 }
 

@@ -20,6 +20,7 @@ struct Column {
 }
 
 impl Column {
+    #[inline]
     fn get(&self, at: usize) -> u32 {
         let even = self.even as usize;
         if at < even {
@@ -109,6 +110,7 @@ impl Entries {
         }
     }
 
+    #[inline]
     pub(crate) fn get(&self, at: usize) -> Option<Entry> {
         (at < self.len).then(|| self.at(at))
     }

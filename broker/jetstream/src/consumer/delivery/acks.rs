@@ -49,7 +49,7 @@ impl Delivery {
             AckVerb::Terminate { reason } => self.terminate(now_ns, token, reason, out),
             AckVerb::Unknown => Answer::Confirm,
         };
-        self.redelivery.tidy(&self.config, &self.state);
+        self.redelivery.limit(&self.config, &self.state);
         if answer == Answer::Confirm && !reply.is_empty() {
             out.push(Action::ConfirmAck { reply });
         }

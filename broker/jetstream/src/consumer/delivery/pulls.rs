@@ -353,7 +353,9 @@ impl Pulls {
             if front.idle_heartbeat_ns > 0 {
                 front.heartbeat_due_ns = Some(now_ns.saturating_add(front.idle_heartbeat_ns));
             }
-            if let Some(front) = self.waiting.pop_front() {
+            if self.waiting.len() > 1
+                && let Some(front) = self.waiting.pop_front()
+            {
                 self.enqueue(front);
             }
         } else if let Some(front) = self.pop()

@@ -70,6 +70,11 @@ impl Redelivery {
             }
             self.deadlines.pop();
         }
+        self.limit(config, state);
+    }
+
+    /// Drops outdated entries only if they outnumber the others, which is cheaper for a run of acknowledgements.
+    pub(super) fn limit(&mut self, config: &ConsumerConfig, state: &State) {
         if self.deadlines.len() > 2 * state.pending().len() + SLACK {
             self.reschedule(config, state);
         }

@@ -106,7 +106,7 @@ impl Download {
             .filter(|record| self.damaged.binary_search(&record.seq).is_ok())
             .filter_map(|found| {
                 let record = &records[found.offset..found.offset + found.size];
-                record::decode(&Bytes::copy_from_slice(record), found.seq)
+                record::decode(Bytes::copy_from_slice(record), found.seq)
             });
         (frames, lost.collect())
     }
