@@ -214,6 +214,11 @@ impl Consensus {
     /// that it is about to stop. All are until told otherwise.
     pub fn set_reachable(&self, node: NodeId, is_reachable: bool) {
         self.shared.reachable.set(node, is_reachable);
+        if is_reachable {
+            for replica in self.shared.led_by(self.node()) {
+                replica.stop().spawn(replica.clone().retry_now(node));
+            }
+        }
     }
 
     /// Says that the process of a server has ended: what it led is led by nobody, whatever leases it had.
@@ -263,12 +268,8 @@ impl Consensus {
     /// To be called on each server when a majority of them agrees that `lost` is gone; whoever is
     /// wrong about that costs a group a change of its leader, never an entry.
     pub fn take_over_from(&self, lost: NodeId) {
-        for group in self.groups() {
-            if let Driver::Replicated(replica) = group.driver
-                && replica.leader() == Some(lost)
-            {
-                replica.stop().spawn(replica.clone().take_over_from(lost));
-            }
+        for replica in self.shared.led_by(lost) {
+            replica.stop().spawn(replica.clone().take_over_from(lost));
         }
     }
 
@@ -302,7 +303,32 @@ impl Consensus {
     }
 }
 
+impl Slot {
+    fn replica(&self) -> Option<Arc<Replica>> {
+        match self {
+            Slot::Open(Group {
+                driver: Driver::Replicated(replica),
+                ..
+            }) => Some(replica.clone()),
+            _ => None,
+        }
+    }
+}
+
 impl Shared {
+    /// The open replicas of the selected groups.
+    pub(crate) fn replicas(&self, is_selected: impl Fn(GroupId) -> bool) -> Vec<Arc<Replica>> {
+        let groups = self.groups.read();
+        let selected = groups.iter().filter(|(group, _)| is_selected(**group));
+        selected.filter_map(|(_, slot)| slot.replica()).collect()
+    }
+
+    fn led_by(&self, leader: NodeId) -> Vec<Arc<Replica>> {
+        let mut replicas = self.replicas(|_| true);
+        replicas.retain(|replica| replica.leader() == Some(leader));
+        replicas
+    }
+
     /// Reserves the id of a group; given back unless the opening succeeds.
     fn begin(self: &Arc<Self>, group: GroupId) -> Result<Opening, OpenError> {
         let mut groups = self.groups.write();

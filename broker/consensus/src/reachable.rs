@@ -48,8 +48,11 @@ impl Reachable {
 
     /// Returns once the process of a server has ended.
     pub(crate) async fn ended(&self, node: NodeId) {
-        self.until(|| self.0.out_of_reach.lock().get(&node) == Some(&true))
-            .await;
+        self.until(|| self.has_ended(node)).await;
+    }
+
+    pub(crate) fn has_ended(&self, node: NodeId) -> bool {
+        self.0.out_of_reach.lock().get(&node) == Some(&true)
     }
 
     /// Returns once something is so that depends on which servers are within reach.

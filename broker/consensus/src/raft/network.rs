@@ -1,5 +1,6 @@
 //! The asking side: openraft's clients, on top of the server's transport.
 
+mod backoff;
 mod commits;
 mod snapshot;
 mod unanswered;
@@ -15,7 +16,7 @@ use openraft::OptionalSend;
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
-use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -28,6 +29,7 @@ use super::frame::{
 use super::state::{SnapshotData, SnapshotOf};
 use super::types::{LogId, Types, Vote};
 
+use crate::reachable::Reachable;
 use crate::stop::Stop;
 use crate::{
     Blocking, BoxFuture, GroupId, Lane, Limits, NodeId, Timing, Transport, TransportError,
@@ -45,6 +47,7 @@ pub(crate) struct Network {
     pub limits: Limits,
     pub blocking: Blocking,
     pub stop: Stop,
+    pub reachable: Reachable,
     pub unanswered: Unanswered,
     /// See [`crate::Group::announced_commit`].
     pub announced_commit: Arc<AtomicU64>,
@@ -151,6 +154,12 @@ impl Peer {
 
 impl RaftNetworkV2<Types> for Peer {
     type SnapshotData = SnapshotData;
+
+    /// openraft cannot end the pause of a snapshot transfer early, so those keep the configured short ones.
+    fn backoff(&self) -> Option<Backoff> {
+        let pauses = backoff::pauses(self.network.reachable.clone(), self.to);
+        matches!(self.lane, Lane::Append(_)).then(|| Backoff::new(pauses))
+    }
 
     async fn append_entries(
         &mut self,

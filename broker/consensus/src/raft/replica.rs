@@ -236,6 +236,12 @@ impl Replica {
         }
     }
 
+    /// Ends the pause before the next attempt to send entries to `node`.
+    pub(crate) async fn retry_now(self: Arc<Self>, node: NodeId) {
+        // An error means that the group stops, which is noticed elsewhere.
+        self.raft.trigger().reset_backoff([node]).await.ok();
+    }
+
     pub(crate) fn role(&self) -> Role {
         self.applied.role()
     }

@@ -458,3 +458,24 @@ async fn founders_that_open_a_moment_apart_need_one_election() {
         assert_eq!(cluster.server(leader).group().term(), 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_follower_is_left_alone_until_it_returns() {
+    const HEARTBEATS: u64 = 40;
+    let mut cluster = Cluster::start(3, 7).await;
+    let leader = cluster.leader().await;
+    let (dead, consensus) = (leader % 3 + 1, cluster.server(leader).consensus().clone());
+    let interval = Duration::from_millis(consensus.timing().heartbeat_ms);
+    cluster.crash(dead).await;
+    consensus.set_ended(node(dead));
+    cluster.commit(leader, 3).await;
+    tokio::time::sleep(2 * interval).await;
+    let before = cluster.network.requests();
+    tokio::time::sleep(HEARTBEATS as u32 * interval).await;
+    assert!(cluster.network.requests() - before <= 2 * (HEARTBEATS + 1));
+
+    cluster.boot(dead).await;
+    consensus.set_reachable(node(dead), true);
+    tokio::time::sleep(2 * interval).await;
+    assert_eq!(cluster.server(dead).ledger().len(), 3);
+}

@@ -327,6 +327,12 @@ impl Replica {
         let upto = self.needed_by_none(index);
         if let Some(upto) = upto {
             self.raft.trigger().purge_log(upto).await.map_err(closed)?;
+            // The purge waits for the pending attempts to send these entries.
+            self.raft
+                .trigger()
+                .reset_backoff([])
+                .await
+                .map_err(closed)?;
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ pub(super) const REQUEST_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// A learner is taken for caught up within this many entries.
 pub(super) const CAUGHT_UP_ENTRIES: u64 = 1000;
 
-/// Waits after failed attempts to reach a peer. Short, because a peer that comes back is needed.
+/// Waits after failed attempts to send a snapshot. Short, because a peer that comes back is needed.
 const BACKOFF: &str = "50ms 100ms 200ms ...400ms";
 
 /// How long a leader that was voted out goes on, so that its followers hear of it.

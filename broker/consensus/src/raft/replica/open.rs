@@ -71,6 +71,7 @@ impl Replica {
             limits: options.limits.clone(),
             blocking: options.blocking,
             stop: stop.clone(),
+            reachable: shared.reachable.clone(),
             unanswered: unanswered.clone(),
             announced_commit: announced_commit.clone(),
             coalesces_commits: state.may_lag_on_followers(),
