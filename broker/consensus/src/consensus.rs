@@ -1,7 +1,8 @@
 //! All groups of one server.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -9,12 +10,11 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use storage::wal::Loss;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
 use crate::group::Driver;
 use crate::kind::Kind;
 use crate::local::Local;
-use crate::raft::{self, Replica};
+use crate::raft::{self, Replica, Request, pacer};
 use crate::reachable::Reachable;
 use crate::stop::Stop;
 use crate::{
@@ -37,8 +37,9 @@ pub(crate) struct Shared {
     pub(crate) reachable: Reachable,
     pub(crate) snapshot_window: Arc<Semaphore>,
     pub(crate) election_slots: Arc<Semaphore>,
-    /// Aligns the heartbeats of all groups.
-    epoch: Instant,
+    pub(crate) coalesces_heartbeats: AtomicBool,
+    /// Started with the first replicated group.
+    pacer: Once,
 }
 
 enum Slot {
@@ -84,7 +85,8 @@ impl Consensus {
                 groups,
                 reachable: Reachable::default(),
                 election_slots: Arc::new(Semaphore::new(ELECTIONS_MAX)),
-                epoch: Instant::now(),
+                coalesces_heartbeats: AtomicBool::new(false),
+                pacer: Once::new(),
             }),
         }
     }
@@ -205,9 +207,19 @@ impl Consensus {
             let opening = shared.begin(group)?;
             let replica = Replica::open(shared, group, start, machine, opening.stop.clone());
             let replica = opening.run(replica).await??;
-            replica.stop().spawn(replica.clone().pace(shared.epoch));
+            shared.pacer.call_once(|| {
+                let heartbeat = shared.options.timing.heartbeat();
+                task_cpu::spawn("raft", pacer::run(Arc::downgrade(shared), heartbeat));
+            });
             Ok(opening.finish(Driver::Replicated(replica)))
         })
+    }
+
+    /// Says whether idle groups share their heartbeats, which every other server must understand. Off at first.
+    pub fn coalesce_heartbeats(&self, is_on: bool) {
+        self.shared
+            .coalesces_heartbeats
+            .store(is_on, Ordering::Relaxed);
     }
 
     /// Says whether a server is worth handing leaderships to: not when it is gone, nor when it said
@@ -255,9 +267,10 @@ impl Consensus {
         let size = request.len();
         let answer = match raft::request_group(request) {
             Err(answer) => answer,
-            Ok((group, request)) => match self.group(group).map(|group| group.driver) {
-                Some(Driver::Replicated(replica)) => return replica.answer(request, size),
-                Some(Driver::Local(_)) | None => raft::refuse_unknown(),
+            Ok((_, Request::Idle(groups))) => pacer::answer(&self.shared, &groups),
+            Ok((group, request)) => match self.shared.replica(group) {
+                Some(replica) => return replica.answer(request, size),
+                None => raft::refuse_unknown(),
             },
         };
         Box::pin(std::future::ready(answer))
@@ -316,6 +329,10 @@ impl Slot {
 }
 
 impl Shared {
+    pub(crate) fn replica(&self, group: GroupId) -> Option<Arc<Replica>> {
+        self.groups.read().get(&group)?.replica()
+    }
+
     /// The open replicas of the selected groups.
     pub(crate) fn replicas(&self, is_selected: impl Fn(GroupId) -> bool) -> Vec<Arc<Replica>> {
         let groups = self.groups.read();

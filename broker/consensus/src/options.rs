@@ -106,6 +106,14 @@ impl Timing {
         self.lease().saturating_sub(Timing::default().lease())
     }
 
+    pub(crate) fn heartbeat(&self) -> Duration {
+        Duration::from_millis(self.heartbeat_ms)
+    }
+
+    pub(crate) fn election_max(&self) -> Duration {
+        Duration::from_millis(self.election_max_ms)
+    }
+
     pub(crate) fn lease(&self) -> Duration {
         Duration::from_millis(self.lease_ms)
     }

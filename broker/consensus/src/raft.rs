@@ -14,6 +14,7 @@ mod frame;
 mod invariants;
 mod log_store;
 mod network;
+pub(crate) mod pacer;
 mod receive;
 mod record;
 mod rejoin;
@@ -29,6 +30,7 @@ mod types;
 #[cfg(test)]
 mod suite;
 
+pub(crate) use frame::Request;
 pub use frame::reencode_frame;
 pub(crate) use replica::{Replica, refuse_unknown, request_group};
 pub(crate) use to_local::convert_to_local;

@@ -84,6 +84,10 @@ impl Proposal {
         }
     }
 
+    pub(super) fn command(&self) -> Bytes {
+        self.command.clone()
+    }
+
     /// Whether it may go into the log; decided once, when it is about to.
     pub(super) fn enters_log(&self) -> bool {
         let is_void = self.continuity.stretch() != self.stretch;

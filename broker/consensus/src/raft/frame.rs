@@ -28,6 +28,19 @@ pub(crate) enum Request {
     /// What a snapshot can leave out. Whoever answers it also takes parts before earlier ones are answered; the first
     /// release refuses it as malformed.
     ResumePoint,
+    /// The heartbeats of idle groups, from feature level 3 on. The request's own group means nothing.
+    Idle(Vec<IdleGroup>),
+}
+
+/// The most groups in one [`Request::Idle`].
+pub(crate) const IDLE_GROUPS_MAX: usize = 1024;
+
+/// A leader that has applied its whole log.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct IdleGroup {
+    pub group: GroupId,
+    pub vote: Vote,
+    pub applied: u64,
 }
 
 /// One chunk of a snapshot on its way.
@@ -77,6 +90,7 @@ const PRE_VOTE: u8 = 3;
 const TRANSFER: u8 = 4;
 const SNAPSHOT: u8 = 5;
 const RESUME_POINT: u8 = 6;
+const IDLE: u8 = 7;
 
 /// Room for the fixed parts of a request.
 const HEADER_BYTES: usize = 64;
@@ -90,6 +104,16 @@ impl Request {
         match self {
             Request::Append(append) => encode_append(group, append),
             Request::ResumePoint => start(RESUME_POINT, group, 0).freeze(),
+            Request::Idle(groups) => {
+                let mut to = start(IDLE, group, 0);
+                put_varint(&mut to, groups.len() as u64);
+                for idle in groups {
+                    put_varint(&mut to, idle.group.0);
+                    put_vote(&mut to, &idle.vote);
+                    put_varint(&mut to, idle.applied);
+                }
+                to.freeze()
+            }
             Request::Vote(vote) => encode_vote(VOTE, group, vote),
             Request::PreVote(vote) => encode_vote(PRE_VOTE, group, vote),
             Request::Transfer(transfer) => {
@@ -129,6 +153,7 @@ impl Request {
                 Request::Transfer(TransferLeaderRequest::new(vote, to, last))
             }
             SNAPSHOT => Request::Snapshot(take_snapshot_part(from)?),
+            IDLE => Request::Idle(take_idle_groups(from)?),
             RESUME_POINT => Request::ResumePoint,
             _ => return Err(Malformed("request kind")),
         };
@@ -183,6 +208,21 @@ fn take_append(from: &mut Bytes) -> Result<AppendEntriesRequest<Types>, Malforme
         entries,
         leader_commit,
     })
+}
+
+fn take_idle_groups(from: &mut Bytes) -> Result<Vec<IdleGroup>, Malformed> {
+    let count = take_count(from)?;
+    if count > IDLE_GROUPS_MAX {
+        return Err(Malformed("count"));
+    }
+    let take = |_| {
+        Ok(IdleGroup {
+            group: GroupId(take_varint(from)?),
+            vote: take_vote(from)?,
+            applied: take_varint(from)?,
+        })
+    };
+    (0..count).map(take).collect()
 }
 
 fn encode_vote(kind: u8, group: GroupId, request: &VoteRequest<Types>) -> Bytes {
@@ -269,6 +309,17 @@ fn read<T>(mut from: Bytes, body: impl FnOnce(&mut Bytes) -> Result<T, Malformed
     let value = body(&mut from)?;
     expect_end(&from)?;
     Ok(Ok(value))
+}
+
+/// Which groups of a [`Request::Idle`] are confirmed, in its order.
+pub(crate) fn idle_answer(confirmed: &[bool]) -> Bytes {
+    answer(|to| to.extend(confirmed.iter().map(|it| u8::from(*it))))
+}
+
+pub(crate) fn read_idle_answer(from: Bytes) -> Answer<Vec<bool>> {
+    read(from, |from| {
+        Ok(std::mem::take(from).iter().map(|it| *it == 1).collect())
+    })
 }
 
 pub(crate) fn append_answer(response: &AppendEntriesResponse<Types>) -> Bytes {
@@ -421,6 +472,12 @@ mod tests {
             leader_commit: Some(at(7)),
         }));
         check(Request::Vote(VoteRequest::new(vote(), Some(at(3)))));
+        let idle = IdleGroup {
+            group: GROUP,
+            vote: vote(),
+            applied: 300,
+        };
+        check(Request::Idle(vec![idle; 2]));
         check(Request::PreVote(VoteRequest::new(vote(), None)));
         check(Request::Transfer(TransferLeaderRequest::new(
             vote(),

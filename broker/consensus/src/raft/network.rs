@@ -146,7 +146,7 @@ impl Peer {
     /// An append waits for the peer's disk. That it takes long is no reason to send it again.
     fn append_timeout(&self) -> Duration {
         match self.lane {
-            Lane::Heartbeat => Duration::from_millis(self.network.timing.heartbeat_ms),
+            Lane::Heartbeat => self.network.timing.heartbeat(),
             _ => APPEND_TIMEOUT,
         }
     }
@@ -311,7 +311,7 @@ fn range(rpc: &AppendEntriesRequest<Types>) -> (Option<LogId>, Option<LogId>) {
 
 fn action(request: &Request) -> RPCTypes {
     match request {
-        Request::Append(_) => RPCTypes::AppendEntries,
+        Request::Append(_) | Request::Idle(_) => RPCTypes::AppendEntries,
         Request::Vote(_) | Request::PreVote(_) => RPCTypes::Vote,
         Request::Transfer(_) => RPCTypes::TransferLeader,
         Request::Snapshot(_) | Request::ResumePoint => RPCTypes::InstallSnapshot,

@@ -1,6 +1,6 @@
 //! This server's replica of one replicated group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,14 +9,17 @@ use bytes::Bytes;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
-use openraft::{Raft, ReadPolicy, ServerState};
+use openraft::raft::linearizable_read::LinearizerOption;
+use openraft::{Raft, ServerState};
 use storage::wal::Log;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, timeout};
 
 use super::continuity::{Continuity, Proposal};
 use super::follower_lease::FollowerLease;
-use super::frame::{Refused, Request, append_answer, refuse, transfer_answer, vote_answer};
+use super::frame::{
+    IdleGroup, Refused, Request, append_answer, refuse, transfer_answer, vote_answer,
+};
 use super::network::Unanswered;
 use super::receive::Receiver;
 use super::state::{Applied, State};
@@ -36,6 +39,7 @@ mod config;
 mod lease;
 mod open;
 mod pacing;
+mod quiescence;
 mod roles;
 
 /// Log, machine and openraft of one group.
@@ -74,6 +78,11 @@ pub(crate) struct Replica {
     heard: Notify,
     /// Whether an append or a heartbeat has succeeded in this interval; see [`pacing`].
     is_led: AtomicBool,
+    contact: parking_lot::Mutex<quiescence::Contact>,
+    /// `Some` while a quiescent group resumes. They count as in flight, which bounds them.
+    deferred: parking_lot::Mutex<Option<quiescence::Deferred>>,
+    /// Counts the calls of [`Self::confirm_leader`] that wait.
+    confirmations: Arc<InFlight>,
     /// Shared by all groups; see [`campaigns`].
     election_slots: Arc<tokio::sync::Semaphore>,
     /// Told when a rival candidate of the same term should yield to this one.
@@ -112,16 +121,16 @@ impl Replica {
         self.raft.server_metrics().borrow_watched().vote
     }
 
-    pub(crate) fn propose(&self, command: Bytes) -> Result<(), ProposeError> {
+    pub(crate) fn propose(self: &Arc<Self>, command: Bytes) -> Result<(), ProposeError> {
         let limits = &self.options.limits;
         if self.stop.is_raised() {
             return Err(ProposeError::Closed);
         }
         let stretch = self.continuity.stretch();
-        if !matches!(self.role(), Role::Leader { .. }) || self.continuity.is_interrupted() {
+        let (Role::Leader { term }, false) = (self.role(), self.continuity.is_interrupted()) else {
             let leader = self.leader().filter(|leader| *leader != self.options.node);
             return Err(ProposeError::NotLeader { leader });
-        }
+        };
         let size = command.len();
         if size > limits.command_bytes_max {
             return Err(ProposeError::TooLarge {
@@ -135,12 +144,19 @@ impl Replica {
         let permit = self.in_flight.enter(size).ok_or(ProposeError::Busy)?;
         let machine = self.machine().ok_or(ProposeError::Closed)?;
         let continuity = self.continuity.clone();
-        let proposal = Proposal::new(command.clone(), machine, continuity, stretch, permit);
+        let proposal = Proposal::new(command, machine, continuity, stretch, permit);
         let proposal = Arc::new(proposal);
+        match self.defer(&proposal, term) {
+            true => Ok(()),
+            false => self.submit(&proposal),
+        }
+    }
+
+    fn submit(&self, proposal: &Arc<Proposal>) -> Result<(), ProposeError> {
         let ticket = Ticket::new(proposal.clone());
         let command = Command {
-            bytes: command,
-            proposal: Some(proposal),
+            bytes: proposal.command(),
+            proposal: Some(proposal.clone()),
         };
         // openraft's queue has room for all that may be in flight, so this is ready at once; out of
         // tokio's budget, which would make it wait for the sake of fairness.
@@ -211,13 +227,17 @@ impl Replica {
                 Err(_) => stopped(),
             },
             Request::PreVote(rpc) => {
-                self.show_leadership().await;
+                self.show_leadership();
                 match raft.pre_vote(rpc).await {
-                    Ok(response) => vote_answer(&response),
+                    Ok(mut response) => {
+                        response.vote_granted &= !self.has_idle_leader();
+                        vote_answer(&response)
+                    }
                     Err(_) => stopped(),
                 }
             }
             Request::Transfer(rpc) => {
+                self.forget_idle_leader();
                 self.follower_lease
                     .release(rpc.from_leader().leader_id.term);
                 match raft.handle_transfer_leader(rpc).await {
@@ -225,6 +245,7 @@ impl Replica {
                     Err(_) => stopped(),
                 }
             }
+            Request::Idle(_) => refuse(Refused::Malformed),
             Request::ResumePoint => self.resume_point().await,
             Request::Snapshot(part) if !self.follower_lease.grant(part.vote.leader_id.term) => {
                 refuse(Refused::Busy)
@@ -276,6 +297,7 @@ impl Replica {
     }
 
     pub(crate) fn replicas(&self) -> Vec<ReplicaStatus> {
+        let confirmed = self.contact().followers.clone();
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let Some(replication) = &metrics.replication else {
@@ -283,7 +305,7 @@ impl Replica {
         };
         let committed = metrics.local_committed.map_or(0, |log_id| log_id.index);
         let next = metrics.last_log_index.map_or(0, |index| index + 1);
-        let lease = Duration::from_millis(self.options.timing.election_max_ms);
+        let lease = self.options.timing.election_max();
         replication
             .iter()
             .filter(|(node, _)| **node != self.options.node)
@@ -293,6 +315,10 @@ impl Replica {
                     .as_ref()
                     .and_then(|heard| *heard.get(node)?);
                 let silent = heard.map(|heard| openraft::Instant::elapsed(&*heard));
+                let silent = silent
+                    .into_iter()
+                    .chain(confirmed.get(node).map(Instant::elapsed))
+                    .min();
                 let lately = silent.is_some_and(|silent| silent <= lease);
                 let matched_next = matched.map_or(0, |log_id| log_id.index + 1);
                 let lag = next.saturating_sub(matched_next);
@@ -311,7 +337,7 @@ impl Replica {
 
     /// Whether a follower lacks entries and has acknowledged none of them for a heartbeat interval.
     fn is_stalled(&self, node: NodeId, lag: u64) -> bool {
-        let limit = Duration::from_millis(self.options.timing.heartbeat_ms);
+        let limit = self.options.timing.heartbeat();
         lag > 0 && self.unanswered.exceeds(node, limit)
     }
 
@@ -342,8 +368,9 @@ impl Replica {
 
     /// Does not rely on openraft's lease: others may be elected before its end ([`Self::take_over_from`]).
     pub(crate) async fn confirm_leader(&self) -> bool {
-        let confirmed = self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
-        confirmed.is_ok()
+        let _waiting = self.confirmations.enter(0);
+        let read_index = LinearizerOption::new(Some(Duration::ZERO), !self.withholds_heartbeats());
+        self.raft.ensure_linearizable(read_index).await.is_ok()
     }
 
     /// Whether those heard of lately and this one are a majority.

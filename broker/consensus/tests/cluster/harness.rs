@@ -116,6 +116,7 @@ impl Server {
             blocking: self.blocking,
             seed: self.seed,
         });
+        consensus.coalesce_heartbeats(true);
         self.network.plug(&consensus);
         let ledger = Ledger::open(self.disk.clone());
         self.up = Some(Up {

@@ -9,6 +9,7 @@ mod ledger;
 mod local;
 mod members;
 mod network;
+mod quiescence;
 mod random;
 mod replicated;
 mod snapshots;

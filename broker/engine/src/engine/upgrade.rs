@@ -40,6 +40,8 @@ pub(super) fn activate(cluster: &Arc<Cluster>) {
     if env.level.get() >= Level::V3 {
         env.wal.allow_provisional_segments();
     }
+    env.consensus
+        .coalesce_heartbeats(env.level.get() >= Level::V3);
 }
 
 /// Runs until this server is at the newest level that it supports.

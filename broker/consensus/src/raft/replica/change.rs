@@ -298,6 +298,9 @@ impl Replica {
         if !self.members().voters.contains(&self.options.node) {
             return Err(ChangeError::NotLeader { leader: None });
         }
+        if self.is_quiescent() {
+            self.confirm_leader().await;
+        }
         match timeout(COMMIT_MAX, change).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(change_error(error)),

@@ -42,9 +42,9 @@ pub(super) fn of(options: &Options) -> Result<Config, String> {
         api_channel_size: Some(messages as u64),
         notification_channel_size: Some(messages as u64),
         removed_leader_step_down: StepDownPolicy::After(STEP_DOWN_AFTER_MS),
-        // In a partial partition the heartbeats of a leader without a majority would keep those who
-        // have one from electing.
-        quorum_loss_probe_interval: Some(2 * timing.election_max_ms),
+        // `pacing` sends heartbeats, and withholds them after the loss of a quorum.
+        enable_heartbeat: false,
+        quorum_loss_probe_interval: None,
         enable_pre_vote: Some(true),
         backoff: BACKOFF.to_owned(),
         // A follower with a sync interval loses acknowledged entries in a power failure; it is then sent

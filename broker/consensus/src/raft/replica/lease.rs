@@ -23,16 +23,17 @@ impl Replica {
         if voters.all(|voter| voter == self.options.node) {
             return Lease::Endless;
         }
-        let acked = metrics.last_quorum_acked.as_ref().and_then(|acked| {
-            let now = Instant::now();
-            now.checked_sub(openraft::Instant::elapsed(&**acked))
-        });
+        let acked = quorum_acked_at(&metrics);
         let confirmed = *self.confirmed.lock();
         let confirmed = confirmed.and_then(|(of, at)| (of == term).then_some(at));
         match acked.max(confirmed) {
             Some(sent) => Lease::Until(sent + self.options.timing.lease()),
             None => Lease::Over,
         }
+    }
+
+    pub(super) fn quorum_acked_at(&self) -> Option<Instant> {
+        quorum_acked_at(&self.raft.metrics().borrow_watched())
     }
 
     /// Renews the lease by confirming the leadership with a quorum.
@@ -108,6 +109,12 @@ impl Replica {
             }
         }
     }
+}
+
+/// When openraft sent the last request that a quorum answered.
+fn quorum_acked_at(metrics: &openraft::RaftMetrics<Types>) -> Option<Instant> {
+    let (acked, now) = (metrics.last_quorum_acked.as_ref()?, Instant::now());
+    now.checked_sub(openraft::Instant::elapsed(&**acked))
 }
 
 /// A replica's term and leader at one moment.

@@ -1,51 +1,67 @@
 //! Replaces openraft's ticks while a group has a stable leader.
 //!
-//! openraft wakes each replica five times per heartbeat, at a random phase, which would be most of what an idle group
-//! costs. Here a leader is woken once to send its heartbeats, together with many others so that they share a write.
-//! A follower has ticks only after an interval without a leader's request, which is before any election timeout.
+//! openraft would wake each replica five times per heartbeat. Here the server's pacer sends a leader's heartbeats, and a
+//! follower has ticks only once its leader has fallen silent.
 
 use super::*;
 
-/// The groups are spread over this many moments of the interval, which keeps each burst short.
-const PHASES: u32 = 8;
-
 impl Replica {
-    /// Runs until the replica stops. `epoch` is the same for all groups of a server.
-    pub(crate) async fn pace(self: Arc<Self>, epoch: Instant) {
-        let period = Duration::from_millis(self.options.timing.heartbeat_ms);
-        let phase = period * (self.group.0 as u32 % PHASES) / PHASES;
-        let beats = async {
-            loop {
-                let now = Instant::now();
-                let passed_ns = (now - epoch + phase).as_nanos() % period.as_nanos();
-                tokio::time::sleep_until(now + period - Duration::from_nanos(passed_ns as u64))
-                    .await;
-                self.beat().await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = self.stop.stopped() => {}
-            () = beats => {}
+    /// Called once in each heartbeat interval. An idle leader returns its heartbeat and its followers instead of sending.
+    pub(in crate::raft) fn beat(&self, may_coalesce: bool) -> Option<(IdleGroup, Vec<NodeId>)> {
+        if self.stop.is_raised() {
+            return None;
+        }
+        let state = self.raft.server_metrics().borrow_watched().state;
+        let is_led = self.is_led.swap(false, Ordering::Relaxed);
+        if state != ServerState::Leader {
+            // openraft knows nothing of coalesced heartbeats, and would campaign at its first tick.
+            let timing = &self.options.timing;
+            let timeout = timing.election_max() + Duration::from_millis(timing.election_min_ms);
+            let is_led = is_led || self.confirmed_at().is_some_and(|at| at.elapsed() < timeout);
+            self.raft
+                .runtime_config()
+                .tick(!(is_led && state == ServerState::Follower));
+            return None;
+        }
+        self.raft.runtime_config().tick(false);
+        let followers = self.followers();
+        if followers.is_empty() || self.withholds_heartbeats() {
+            return None;
+        }
+        let idle = self.as_idle().filter(|_| may_coalesce);
+        if idle.is_none() {
+            self.send_heartbeats();
+        }
+        Some((idle?, followers))
+    }
+
+    fn followers(&self) -> Vec<NodeId> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let nodes = metrics.membership_config.membership().nodes();
+        nodes
+            .map(|(node, ())| *node)
+            .filter(|node| *node != self.options.node)
+            .collect()
+    }
+
+    pub(in crate::raft) fn send_heartbeats(&self) {
+        if !self.withholds_heartbeats() {
+            // This fails only if the group stops or hangs.
+            tokio::task::unconstrained(self.raft.trigger().heartbeat()).now_or_never();
         }
     }
 
-    async fn beat(&self) {
-        let (state, members) = {
-            let metrics = self.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            (
-                metrics.state,
-                metrics.membership_config.membership().nodes().count(),
-            )
-        };
-        let is_led = self.is_led.swap(false, Ordering::Relaxed);
-        let is_stable = state == ServerState::Leader || is_led && state == ServerState::Follower;
-        self.raft.runtime_config().tick(!is_stable);
-        if state == ServerState::Leader && members > 1 {
-            // An error means that the group stops, which is noticed elsewhere.
-            self.raft.trigger().heartbeat().await.ok();
-        }
+    /// In a partial partition, the heartbeats of a leader without a quorum would keep those who have one from electing.
+    /// Such a leader is silent and probes by turns, each as long as the longest election timeout.
+    pub(super) fn withholds_heartbeats(&self) -> bool {
+        let lease = self.options.timing.election_max();
+        let heard = self.quorum_acked_at().max(self.confirmed_at());
+        let silence = heard.unwrap_or_else(|| self.contact().since).elapsed();
+        silence.checked_sub(lease).is_some_and(|lost| {
+            (lost.as_nanos() / (2 * lease).as_nanos()).is_multiple_of(2)
+                && !self.is_quorum(|_| false)
+        })
     }
 
     /// An election has begun, and may have to be repeated before the leader's silence shows.

@@ -89,7 +89,7 @@ impl Replica {
             return;
         };
         let term = self.term();
-        let heartbeat = Duration::from_millis(self.options.timing.heartbeat_ms);
+        let heartbeat = self.options.timing.heartbeat();
         tokio::select! {
             biased;
             () = self.stop.stopped() => return,
@@ -153,9 +153,9 @@ impl Replica {
     }
 
     /// To somebody who asks for votes, because it has not heard of this leader.
-    pub(super) async fn show_leadership(&self) {
+    pub(super) fn show_leadership(&self) {
         if matches!(self.role(), Role::Leader { .. }) {
-            self.raft.trigger().heartbeat().await.ok();
+            self.send_heartbeats();
         }
     }
 

@@ -1,0 +1,172 @@
+//! Keeps an idle group's leader in place without waking openraft.
+//!
+//! A coalesced heartbeat only postpones elections and shows that replicas are alive. It commits nothing and grants no
+//! lease, so safety does not depend on it. openraft's own lease lapses meanwhile, and it takes no writes without one: the
+//! first ones wait for a round of ordinary heartbeats.
+
+use parking_lot::MutexGuard;
+
+use super::*;
+
+/// Proposals with their terms, oldest first.
+pub(super) type Deferred = Vec<(u64, Arc<Proposal>)>;
+
+/// What coalesced heartbeats have shown under one vote.
+pub(super) struct Contact {
+    vote: Option<Vote>,
+    /// When that vote was first seen here.
+    pub(super) since: Instant,
+    /// When this follower last confirmed one, or this leader sent the last one that a quorum confirmed.
+    confirmed_at: Option<Instant>,
+    /// When the last one was sent that each follower confirmed.
+    pub(super) followers: BTreeMap<NodeId, Instant>,
+}
+
+impl Contact {
+    pub(super) fn new(vote: Option<Vote>) -> Self {
+        Contact {
+            vote,
+            since: Instant::now(),
+            confirmed_at: None,
+            followers: BTreeMap::new(),
+        }
+    }
+}
+
+impl Replica {
+    /// No metrics may be borrowed by the caller.
+    pub(super) fn contact(&self) -> MutexGuard<'_, Contact> {
+        let mut contact = self.contact.lock();
+        let vote = Some(self.vote());
+        if contact.vote != vote {
+            *contact = Contact::new(vote);
+        }
+        contact
+    }
+
+    pub(super) fn confirmed_at(&self) -> Option<Instant> {
+        self.contact().confirmed_at
+    }
+
+    /// Whether coalesced heartbeats show a leader, so that nobody else should campaign.
+    pub(super) fn has_idle_leader(&self) -> bool {
+        self.confirmed_at()
+            .is_some_and(|at| at.elapsed() < self.options.timing.election_max())
+    }
+
+    /// The leader has given up its leadership.
+    pub(super) fn forget_idle_leader(&self) {
+        self.contact().confirmed_at = None;
+    }
+
+    /// `None` unless this replica leads and nothing waits for openraft. So one that hangs with work falls silent.
+    pub(super) fn as_idle(&self) -> Option<IdleGroup> {
+        let vote = self.vote();
+        let term = vote.leader_id.term;
+        let is_idle = self.role() == Role::Leader { term }
+            && self.handed_over.load(Ordering::Acquire) < term
+            && self.in_flight.count() + self.requests.count() + self.confirmations.count() == 0
+            && self.commit_lag() == 0;
+        is_idle.then(|| IdleGroup {
+            group: self.group,
+            vote,
+            applied: self.applied_index(),
+        })
+    }
+
+    /// Whether this replica follows that leader, and has applied as much.
+    pub(in crate::raft) fn confirm(&self, idle: &IdleGroup) -> bool {
+        if self.stop.is_raised() || self.applied.index() < Some(idle.applied) {
+            return false;
+        }
+        let mut contact = self.contact();
+        if contact.vote != Some(idle.vote) {
+            return false;
+        }
+        contact.confirmed_at = Some(Instant::now());
+        self.raft.runtime_config().tick(false);
+        self.heard.notify_one();
+        true
+    }
+
+    pub(in crate::raft) fn confirmed_by(
+        &self,
+        follower: NodeId,
+        idle: &IdleGroup,
+        sent_at: Instant,
+    ) {
+        let mut contact = self.contact();
+        if contact.vote != Some(idle.vote) {
+            return;
+        }
+        contact.followers.insert(follower, sent_at);
+        // The requests of one round leave a moment apart, so the earliest of a quorum counts.
+        let is_quorum_since =
+            |at: &Instant| self.is_quorum(|node| contact.followers.get(&node) >= Some(at));
+        let confirmed_at = contact
+            .followers
+            .values()
+            .copied()
+            .filter(is_quorum_since)
+            .max();
+        contact.confirmed_at = confirmed_at;
+    }
+
+    /// Whether this replica and those that `agree` are a quorum.
+    pub(super) fn is_quorum(&self, agrees: impl Fn(NodeId) -> bool) -> bool {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let voter_sets = metrics.membership_config.membership().get_joint_config();
+        voter_sets.iter().all(|voters| {
+            let agreeing = voters
+                .iter()
+                .filter(|it| **it == self.options.node || agrees(**it));
+            2 * agreeing.count() > voters.len()
+        })
+    }
+
+    /// Whether this leader has its quorum, but openraft has heard too little of that to be sure to take a write.
+    pub(super) fn is_quiescent(&self) -> bool {
+        let is_old = |at: Instant| at.elapsed() > self.options.timing.heartbeat();
+        self.quorum_acked_at().is_none_or(is_old)
+            && self.has_idle_leader()
+            && !self.is_quorum(|_| false)
+    }
+
+    /// Takes a proposal that has to wait for the group to resume, or behind others that do.
+    pub(super) fn defer(self: &Arc<Self>, proposal: &Arc<Proposal>, term: u64) -> bool {
+        let is_quiescent = self.is_quiescent();
+        let mut deferred = self.deferred.lock();
+        if deferred.is_none() {
+            if !is_quiescent {
+                return false;
+            }
+            self.stop.spawn(self.clone().resume());
+        }
+        deferred
+            .get_or_insert_default()
+            .push((term, proposal.clone()));
+        true
+    }
+
+    async fn resume(self: Arc<Self>) {
+        // If this fails, openraft refuses the proposals.
+        self.confirm_leader().await;
+        while let Some(proposals) = self.take_deferred() {
+            for (term, proposal) in proposals {
+                if self.term() != term || self.submit(&proposal).is_err() {
+                    proposal.refuse();
+                }
+            }
+            tokio::task::consume_budget().await;
+        }
+    }
+
+    /// Later proposals are deferred too until this has returned `None`, so that none overtakes another.
+    fn take_deferred(&self) -> Option<Deferred> {
+        let mut deferred = self.deferred.lock();
+        let proposals = deferred.take().filter(|it| !it.is_empty())?;
+        *deferred = Some(Vec::new());
+        Some(proposals)
+    }
+}

@@ -1,0 +1,144 @@
+//! Groups that only coalesced heartbeats have kept alive.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::{Blocking, GroupId, Lease, Role, Start};
+use tokio::time::{Instant, sleep};
+
+use crate::harness::{Cluster, node, nodes, timing, until};
+use crate::ledger::Ledger;
+
+/// Far longer than every lease and election timeout.
+const REST: Duration = Duration::from_secs(10);
+
+/// Returns the cluster and its leader.
+async fn at_rest(seed: u64) -> (Cluster, u64) {
+    let mut cluster = Cluster::start(3, seed).await;
+    let leader = cluster.leader().await;
+    cluster.commit(leader, 3).await;
+    sleep(REST).await;
+    (cluster, leader)
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_do_not_grow_with_idle_groups() {
+    let (cluster, _) = at_rest(1).await;
+    let mut groups = Vec::new();
+    for group in 100..300 {
+        for server in cluster.running() {
+            let (start, ledger) = (
+                Start::Founding(nodes(&[1, 2, 3])),
+                Ledger::open(Arc::default()),
+            );
+            groups.push(
+                server
+                    .consensus()
+                    .replicated(GroupId(group), start, ledger)
+                    .await
+                    .unwrap(),
+            );
+        }
+    }
+    let leaders = || {
+        groups
+            .iter()
+            .filter(|it| matches!(it.role(), Role::Leader { .. }))
+            .count()
+    };
+    until("all are led", || leaders() == 200).await;
+    sleep(REST).await;
+    let before = cluster.network.requests();
+    sleep(10 * Duration::from_millis(timing(Blocking::Inline).heartbeat_ms)).await;
+    // Eight phases in each of six directions.
+    assert!((cluster.network.requests() - before) / 10 <= 48);
+    assert_eq!(leaders(), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_writes_are_all_applied_in_order() {
+    let (mut cluster, leader) = at_rest(2).await;
+    let (group, ledger) = (
+        cluster.server(leader).group().clone(),
+        cluster.server(leader).ledger(),
+    );
+    let term = group.term();
+    for rest in 0..40 {
+        sleep(Duration::from_millis(100 * rest)).await;
+        let before = ledger.len();
+        let commands: Vec<_> = (0..5).map(|_| cluster.fresh_command()).collect();
+        for command in &commands {
+            group.propose(command.clone()).unwrap();
+            sleep(Duration::from_millis(1)).await;
+        }
+        until("applied", || ledger.len() == before + commands.len()).await;
+        assert!(
+            ledger.commands()[before..]
+                .iter()
+                .map(|it| &it.1)
+                .eq(&commands)
+        );
+    }
+    assert_eq!(group.term(), term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn followers_are_current_but_grant_no_lease() {
+    let (cluster, leader) = at_rest(3).await;
+    let group = cluster.server(leader).group();
+    assert!(group.replicas().iter().all(|it| it.current));
+    assert_eq!(group.hears_majority(), Some(true));
+    assert!(matches!(group.lease(), Lease::Until(end) if end < Instant::now()));
+    assert!(group.confirm_leader().await);
+    sleep(REST).await;
+    cluster.network.isolate(node(leader));
+    assert!(!group.confirm_leader().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_and_leaders_change() {
+    let (mut cluster, leader) = at_rest(4).await;
+    let (group, next) = (cluster.server(leader).group().clone(), leader % 3 + 1);
+    group.change_members(nodes(&[leader, next])).await.unwrap();
+    sleep(REST).await;
+    assert_eq!(group.transfer_leader(None).await.unwrap(), node(next));
+    cluster.leader_among(&[next]).await;
+    cluster.commit(next, 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_misses_the_heartbeats_does_not_depose_the_leader() {
+    let (mut cluster, leader) = at_rest(5).await;
+    let (term, other) = (cluster.server(leader).group().term(), leader % 3 + 1);
+    cluster.network.cut_way(node(leader), node(other));
+    cluster.network.cut_way(node(other), node(leader));
+    sleep(REST).await;
+    assert!(cluster.running().all(|it| it.group().term() == term));
+    cluster.commit(leader, 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_hears_nobody_is_replaced_and_learns_of_it() {
+    let (mut cluster, old) = at_rest(6).await;
+    let others: Vec<u64> = (1..=3).filter(|id| *id != old).collect();
+    for other in &others {
+        cluster.network.cut_way(node(*other), node(old));
+    }
+    let new = cluster.leader_among(&others).await;
+    cluster.commit(new, 3).await;
+    cluster.network.heal();
+    until("it steps down", || !cluster.server(old).leads()).await;
+    cluster.agree().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_stops_on_a_running_server_is_replaced() {
+    let (cluster, old) = at_rest(7).await;
+    cluster.server(old).group().halt().await;
+    let others: Vec<u64> = (1..=3).filter(|id| *id != old).collect();
+    let new = cluster.leader_among(&others).await;
+    sleep(REST).await;
+    for replica in cluster.server(new).group().replicas() {
+        assert_eq!(replica.is_responsive, replica.node != node(old));
+    }
+}
