@@ -38,6 +38,8 @@ const TIMER_SLACK_NS: i64 = 20_000_000;
 const DISTANT_NS: i64 = 1_000_000_000;
 /// How long the progress of ordered consumers may wait, so that a watched put costs one log entry instead of two.
 const ORDERED_PROGRESS_DELAY_NS: i64 = 10_000_000;
+/// The same for the consumers of mirrors and sources, whose position is kept by the copy.
+const DIRECT_PROGRESS_DELAY_NS: i64 = 1_000_000_000;
 
 /// All deliveries of the stream, and which of them have something to do.
 #[derive(Default)]
@@ -390,10 +392,11 @@ impl Consumers {
 
     /// Moves progress out, for the log.
     pub fn collect(&mut self, replica: &Replica, into: &mut Collected) {
+        let now_ns = std::cell::LazyCell::new(|| replica.now_ns());
         let is_due = !self.confirmations.is_empty()
             || self
                 .deferred_until_ns
-                .is_some_and(|due_ns| due_ns <= replica.now_ns());
+                .is_some_and(|due_ns| due_ns <= *now_ns);
         if is_due {
             self.deferred_until_ns = None;
             while let Some(id) = self.deferred.pop() {
@@ -405,12 +408,12 @@ impl Consumers {
                 continue;
             };
             if !is_due
-                && consumer.is_ordered()
+                && let Some(delay_ns) = consumer.progress_delay_ns()
                 && replica.read(|machine| machine.config().retention == Retention::Limits)
             {
                 self.deferred.push(id);
-                self.deferred_until_ns
-                    .get_or_insert_with(|| replica.now_ns() + ORDERED_PROGRESS_DELAY_NS);
+                let due_ns = *now_ns + delay_ns;
+                self.deferred_until_ns = Some(due_ns.min(self.deferred_until_ns.unwrap_or(due_ns)));
                 continue;
             }
             while let Some(progress) = consumer.delivery.take_progress() {
@@ -485,13 +488,17 @@ impl Consumers {
 }
 
 impl Consumer {
-    /// Whether it is configured as clients configure ordered consumers. They detect what a new leader repeats.
-    fn is_ordered(&self) -> bool {
+    /// How long its progress may wait, if it is ordered. Such a reader detects what a new leader repeats.
+    fn progress_delay_ns(&self) -> Option<i64> {
         let config = self.delivery.config();
-        config.ack_policy == AckPolicy::None
-            && config.mem_storage
+        let is_ordered = config.ack_policy == AckPolicy::None
+            && (config.mem_storage || config.direct)
             && config.flow_control
-            && config.durable_name.is_empty()
+            && config.durable_name.is_empty();
+        is_ordered.then_some(match config.direct {
+            true => DIRECT_PROGRESS_DELAY_NS,
+            false => ORDERED_PROGRESS_DELAY_NS,
+        })
     }
 
     fn next_deadline(&self, now_ns: i64) -> Option<i64> {
