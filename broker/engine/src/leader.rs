@@ -56,8 +56,9 @@ use subscriptions::Subscriptions;
 
 /// Publish commands proposed in one round.
 const MAX_BATCHES_PER_ROUND: usize = 16;
-/// Longest sleep of a leader that has consumers, so that clock jumps are noticed.
-const MAX_SLEEP: Duration = Duration::from_millis(500);
+/// Bounds of the longest sleep of a leader that has consumers or deadlines. It doubles while nothing wakes the leader.
+const RECHECK_MIN: Duration = Duration::from_millis(500);
+const RECHECK_MAX: Duration = Duration::from_secs(60);
 /// Longest wait of who changed a stream for its leader to work by that.
 const MAX_FOLLOWING: Duration = Duration::from_secs(1);
 
@@ -293,7 +294,7 @@ async fn lead(
     outbox: &mut Outbox,
 ) {
     greet_batches(replica);
-    let mut followed = 0;
+    let (mut followed, mut recheck) = (0, RECHECK_MIN);
     loop {
         let woken = leadership.inbox.wake.notified();
         let more = round(replica, leadership, outbox);
@@ -318,7 +319,11 @@ async fn lead(
         } else if more {
             tokio::task::yield_now().await;
         } else {
-            sleep(replica, leadership, outbox.next_deadline(replica), woken).await;
+            let outbox_ns = outbox.next_deadline(replica);
+            recheck = match sleep(replica, leadership, outbox_ns, recheck, woken).await {
+                true => RECHECK_MIN,
+                false => RECHECK_MAX.min(2 * recheck),
+            };
         }
     }
 }
@@ -421,12 +426,14 @@ fn copy(replica: &Replica, leadership: &Arc<Leadership>) {
     copying.run(replica, leadership);
 }
 
+/// Returns whether the leader was woken.
 async fn sleep(
     replica: &Replica,
     leadership: &Leadership,
     outbox_ns: Option<i64>,
+    recheck: Duration,
     woken: tokio::sync::futures::Notified<'_>,
-) {
+) -> bool {
     let consumers_ns = leadership.with_consumers(replica, |consumers| consumers.next_deadline());
     let copying_ns = leadership.copying.lock().next_deadline();
 
@@ -434,9 +441,12 @@ async fn sleep(
     match deadlines.into_iter().flatten().min() {
         Some(due_ns) => {
             let wait = u64::try_from(due_ns.saturating_sub(replica.now_ns())).unwrap_or(0);
-            let wait = Duration::from_nanos(wait).clamp(Duration::from_millis(1), MAX_SLEEP);
-            let _ = tokio::time::timeout(wait, woken).await;
+            let wait = Duration::from_nanos(wait).clamp(Duration::from_millis(1), recheck);
+            tokio::time::timeout(wait, woken).await.is_ok()
         }
-        None => woken.await,
+        None => {
+            woken.await;
+            true
+        }
     }
 }

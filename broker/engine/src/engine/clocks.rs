@@ -157,13 +157,24 @@ fn follow_clock(cluster: &Cluster, followed: &mut Option<(i64, Level)>) -> Vec<i
         now.wall_ns.saturating_sub(now.steady_ns),
         cluster.env.level.get(),
     );
-    let replicas = match followed.replace(current) == Some(current) {
+    let is_steady = followed.replace(current) == Some(current);
+    let replicas = match is_steady {
         true => cluster.registry.due(Duty::FollowClock),
         false => cluster.registry.all(),
     };
     replicas
         .iter()
-        .map(|it| it.replica.follow_clock())
+        .map(|local| {
+            let before_ns = local.replica.now_ns();
+            let lag_ns = local.replica.follow_clock();
+            // The leader sleeps by the monotonic clock.
+            if (!is_steady || local.replica.now_ns().saturating_sub(before_ns) > SECOND_NS)
+                && let Some(leadership) = local.leadership()
+            {
+                leadership.inbox.wake.notify_one();
+            }
+            lag_ns
+        })
         .collect()
 }
 
