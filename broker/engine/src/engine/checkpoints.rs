@@ -68,11 +68,11 @@ pub(super) async fn before_stop(cluster: &Cluster) {
         .filter_map(with_log)
         .collect();
     logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
-    // The first few take no longer than one.
     let long = logs.partition_point(|(bytes, _)| *bytes > SHORT_LOG_BYTES);
     // Below the newest level an older release may start next, whose rules need not replay the log to the same result.
-    if cluster.env.level.get() == Level::NEWEST {
-        logs.truncate(long.max(CONCURRENCY));
+    // A few take no longer than one, and leave nothing to replay.
+    if cluster.env.level.get() == Level::NEWEST && logs.len() > CONCURRENCY {
+        logs.truncate(long);
     }
     let all =
         futures::stream::iter(logs).for_each_concurrent(CONCURRENCY, |(_, local)| async move {
