@@ -503,6 +503,15 @@ impl Authenticator {
     pub fn verify_account(&self, token: &str, now_s: i64) -> Result<AccountClaims, AuthError> {
         let account = AccountClaims::decode(token)
             .map_err(|error| AuthError::AccountToken(error.to_string()))?;
+        self.accept_account(account, now_s)
+    }
+
+    /// The same for a token that has been decoded, which checked its signature.
+    pub fn accept_account(
+        &self,
+        account: AccountClaims,
+        now_s: i64,
+    ) -> Result<AccountClaims, AuthError> {
         self.check_account(&account, now_s)?;
         match account.faults().is_empty() {
             true => Ok(account),

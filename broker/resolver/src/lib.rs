@@ -261,7 +261,25 @@ impl Resolver {
     /// Verifies a JWT, writes it to the store if there is one, and activates it.
     pub fn save(&self, text: &str, policy: Replace) -> anyhow::Result<Arc<AccountClaims>> {
         let text = text.trim();
-        let claims = self.verify(text)?;
+        self.save_verified(text, self.verify(text)?, policy)
+    }
+
+    /// [`Resolver::save`] for a pushed JWT that has been decoded into `claims`.
+    fn save_decoded(
+        &self,
+        text: &str,
+        claims: AccountClaims,
+    ) -> anyhow::Result<Arc<AccountClaims>> {
+        let claims = self.rules.load().accept_account(claims, now_s())?;
+        self.save_verified(text, Arc::new(claims), Replace::UnlessOlder)
+    }
+
+    fn save_verified(
+        &self,
+        text: &str,
+        claims: Arc<AccountClaims>,
+        policy: Replace,
+    ) -> anyhow::Result<Arc<AccountClaims>> {
         if let Some(store) = &self.backend().store {
             let account = &claims.subject;
             let mut store = store.lock();
@@ -398,7 +416,7 @@ impl Resolver {
             if claims.subject != account {
                 bail!("fetched JWT belongs to account {}", claims.subject);
             }
-            self.save(&jwt, Replace::UnlessOlder)
+            self.save_verified(jwt.trim(), claims, Replace::UnlessOlder)
         };
         match fetched.await {
             Ok(claims) => {

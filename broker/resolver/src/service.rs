@@ -334,7 +334,7 @@ impl ClaimsService {
                 &"jwt is older than the stored jwt, it must be re-issued",
             ));
         }
-        let saved = self.resolver.save(jwt, Replace::UnlessOlder);
+        let saved = self.resolver.save_decoded(jwt, claims.clone());
         saved.map_err(|error| failed(subject, &format_args!("{error:#}")))?;
         self.resolver.fetch_exporters(&claims);
         Ok((claims.subject, texts.updated.to_owned()))
