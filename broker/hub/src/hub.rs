@@ -46,6 +46,7 @@ pub struct Hub {
     pub gateways: Arc<Gateways>,
     pub mqtt: Arc<Mqtt>,
     pub websockets: Arc<WebSockets>,
+    account_changes: tokio::sync::watch::Sender<()>,
 }
 
 impl Hub {
@@ -93,6 +94,7 @@ impl Hub {
             gateways,
             mqtt,
             websockets,
+            account_changes: Default::default(),
         });
         batch::set_flush_spawner(spawn_flushes);
         sweeper::start(&hub);
@@ -107,8 +109,14 @@ impl Hub {
         };
         self.router.set_sharing(name, Sharing::default());
         account.set_removed(true);
+        self.account_changes.send_replace(());
         self.kick_account(&account, reason);
         true
+    }
+
+    /// Changes when an account is updated or removed.
+    pub fn account_changes(&self) -> tokio::sync::watch::Receiver<()> {
+        self.account_changes.subscribe()
     }
 
     /// Sets an account's limits. Connections beyond a lowered `max_connections` are closed, newest first; payload
@@ -116,6 +124,7 @@ impl Hub {
     pub fn update_account(&self, name: &str, limits: &AccountLimits) {
         let account = self.router.account(name);
         account.set_limits(limits);
+        self.account_changes.send_replace(());
         if let Ok(max) = usize::try_from(limits.max_connections) {
             self.enforce_connection_limit(&account, max);
         }

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::servers::{self, SubscriptionGuard};
 use super::{Shared, events};
 
-/// Interval between scans for accounts whose limit was added or removed.
+/// Shortest interval between scans for accounts whose limit was added or removed.
 const ACCOUNTS_INTERVAL: Duration = Duration::from_secs(1);
 /// Capacity of the update queue. Dropped counts are sent again later.
 const MAX_QUEUED_UPDATES: usize = 4096;
@@ -64,9 +64,16 @@ pub async fn track(shared: Arc<Shared>) {
         }));
     let mut subscriptions = BTreeMap::new();
     let mut ticks = tokio::time::interval(ACCOUNTS_INTERVAL);
+    let (mut changes, mut had_peers) = (shared.hub.account_changes(), false);
     loop {
         tokio::select! {
-            _ = ticks.tick() => update_subscriptions(&shared, &sender, &mut subscriptions),
+            _ = ticks.tick() => {
+                let has_peers = shared.hub.routes.options().is_some() || shared.may_have_links();
+                if changes.borrow_and_update().has_changed() || has_peers != had_peers {
+                    update_subscriptions(&shared, has_peers, &sender, &mut subscriptions);
+                }
+                had_peers = has_peers;
+            }
             Some(update) = updates.recv() => apply(&shared, update),
         }
     }
@@ -75,10 +82,10 @@ pub async fn track(shared: Arc<Shared>) {
 /// Updates the subscriptions to match the accounts that currently have a limit.
 fn update_subscriptions(
     shared: &Shared,
+    has_peers: bool,
     sender: &mpsc::Sender<Update>,
     subscriptions: &mut BTreeMap<String, SubscriptionGuard>,
 ) {
-    let has_peers = shared.hub.routes.options().is_some() || shared.may_have_links();
     let mut accounts = match has_peers {
         true => shared.hub.router.accounts(),
         false => Vec::new(),
