@@ -21,8 +21,8 @@ use crate::peer::rpc;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECKPOINT_RETRY: Duration = Duration::from_secs(5);
-/// A standalone server uses levels up to this one without recording them, so that it can still be downgraded: every
-/// release safely refuses the few streams that need them.
+/// A standalone server uses levels up to this one without recording them, so that it can still be downgraded after a
+/// clean stop: every release safely refuses the few streams that need them.
 const UNRECORDED_MAX: Level = Level::V3;
 
 /// The highest level that this server agrees to.

@@ -102,9 +102,8 @@ fn settle_last_segment(store: &Store, recovered: &mut Recovered) -> Result<(), E
     let file = segment.file.clone();
     store.end_segment(&*file, number, recovered.last_end, Ending::Closed)?;
     if let Some(segment) = recovered.segments.0.get_mut(&number)
-        && segment.entries + segment.values > 0
         // Borrowers may need what follows a corrupt record, but without space the log cannot start at all.
-        && (!segment.is_lent() || store.free_bytes() < u64::from(store.segment_size))
+        && (segment.entries + segment.values > 0 && !segment.is_lent() || store.free_bytes() < u64::from(store.segment_size))
     {
         file.set_len(closed).map_err(at("cut", &path))?;
         file.sync_data().map_err(at("sync", &path))?;

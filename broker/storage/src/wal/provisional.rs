@@ -24,7 +24,11 @@ pub(super) fn settle(store: &Store, found: &mut Vec<Found>, note: Note) -> Resul
             store.confirm(number)?;
             found.insert(at, next);
         } else {
-            // It may have the records of a still later segment.
+            tracing::warn!(
+                segment = number,
+                "discarding a provisional WAL segment that does not continue the log"
+            );
+            // The spare may have the records of a still later segment.
             store.remove_spare()?;
             store.remove_provisional(number)?;
         }

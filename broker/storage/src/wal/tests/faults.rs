@@ -462,6 +462,28 @@ fn a_log_on_a_full_disk_opens_and_makes_room_for_itself() {
 }
 
 #[test]
+fn a_log_whose_last_segment_is_empty_opens_on_a_full_disk() {
+    let fs = SimFs::new(1);
+    let options = Options {
+        segment_size_bytes: 16 * SEGMENT,
+        ..small_options()
+    };
+    let open = || Wal::open(Arc::new(fs.clone()), &dir(), options.clone()).unwrap();
+    let wal = open();
+    append(&wal.log(GroupId(1)), 0, 3, 500);
+    wal.close().unwrap();
+    assert!(open().give_up_spare().unwrap());
+    let space = fs.space(&dir()).unwrap();
+    fs.set_capacity_bytes(Some(space.total - space.free));
+    for _ in 0..2 {
+        fs.kill();
+        let wal = open();
+        assert_entries(&wal.log(GroupId(1)), 0..3, 500);
+        assert_eq!(wal.damaged(), []);
+    }
+}
+
+#[test]
 fn a_queue_that_is_too_long_refuses_more() {
     let options = Options {
         queue_limit_bytes: 4000,
