@@ -78,6 +78,8 @@ pub(crate) struct Replica {
     heard: Notify,
     /// Whether an append or a heartbeat has succeeded in this interval; see [`pacing`].
     is_led: AtomicBool,
+    /// Whether [`Self::wake`] runs.
+    is_waking: AtomicBool,
     contact: parking_lot::Mutex<quiescence::Contact>,
     /// `Some` while a quiescent group resumes. They count as in flight, which bounds them.
     deferred: parking_lot::Mutex<Option<quiescence::Deferred>>,
@@ -207,8 +209,9 @@ impl Replica {
                     .fetch_add(rpc.entries.len() as u64, Ordering::AcqRel);
                 match raft.append_entries(rpc).await {
                     Ok(response) => {
-                        self.is_led
-                            .fetch_or(response.is_success(), Ordering::Relaxed);
+                        if response.is_success() && !self.is_led.swap(true, Ordering::Relaxed) {
+                            self.set_ticks(false);
+                        }
                         append_answer(&response)
                     }
                     Err(_) => stopped(),

@@ -104,6 +104,7 @@ impl Replica {
             electing: Mutex::default(),
             changing: Mutex::default(),
             heard: Notify::new(),
+            is_waking: AtomicBool::new(false),
             is_led: AtomicBool::new(false),
             contact: parking_lot::Mutex::new(quiescence::Contact::new(None)),
             deferred: parking_lot::Mutex::default(),

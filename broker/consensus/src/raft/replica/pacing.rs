@@ -18,12 +18,10 @@ impl Replica {
             let timing = &self.options.timing;
             let timeout = timing.election_max() + Duration::from_millis(timing.election_min_ms);
             let is_led = is_led || self.confirmed_at().is_some_and(|at| at.elapsed() < timeout);
-            self.raft
-                .runtime_config()
-                .tick(!(is_led && state == ServerState::Follower));
+            self.set_ticks(!(is_led && state == ServerState::Follower));
             return None;
         }
-        self.raft.runtime_config().tick(false);
+        self.set_ticks(false);
         let followers = self.followers();
         if followers.is_empty() || self.withholds_heartbeats() {
             return None;
@@ -64,9 +62,15 @@ impl Replica {
         })
     }
 
+    /// After a start, the election timeout must not bypass the bound on simultaneous elections.
+    pub(super) fn set_ticks(&self, are_needed: bool) {
+        let is_on = are_needed && !self.is_waking.load(Ordering::Relaxed);
+        self.raft.runtime_config().tick(is_on);
+    }
+
     /// An election has begun, and may have to be repeated before the leader's silence shows.
     pub(super) fn resume_ticks(&self) {
         self.is_led.store(false, Ordering::Relaxed);
-        self.raft.runtime_config().tick(true);
+        self.set_ticks(true);
     }
 }

@@ -84,7 +84,7 @@ impl Replica {
             return false;
         }
         contact.confirmed_at = Some(Instant::now());
-        self.raft.runtime_config().tick(false);
+        self.set_ticks(false);
         self.heard.notify_one();
         true
     }

@@ -14,6 +14,9 @@ const FOUNDING_ELECTION: Duration = Duration::from_millis(100);
 const FOUNDING_ELECTIONS: usize = 20;
 /// Time between two members that stand for election in turn, after the leader was lost.
 const TAKE_OVER_TURN: Duration = Duration::from_millis(200);
+/// The most campaigns after a start, and their longest time, before the election timeout takes over.
+const WAKE_ATTEMPTS: usize = 3;
+const WAKE_MAX: Duration = Duration::from_secs(15);
 /// How long others may take to answer who stands for election soon, and a leader to show itself then.
 const ANSWER_MAX: Duration = Duration::from_millis(100);
 /// Time between two looks whether everything that was proposed is settled.
@@ -84,35 +87,46 @@ impl Replica {
     /// After a start: if no leader is heard of, all servers may have been off, and nobody has to wait
     /// for the end of a lease. The others are asked first whether they have a leader.
     pub(super) async fn wake(self: Arc<Self>) {
+        self.is_waking.store(true, Ordering::Relaxed);
+        self.set_ticks(false);
+        let attempts = async {
+            for _ in 0..WAKE_ATTEMPTS {
+                self.campaign_in_turn().await;
+            }
+        };
+        let mut metrics = self.raft.server_metrics();
+        tokio::select! {
+            biased;
+            () = self.stop.stopped() => {}
+            () = self.heard.notified() => {}
+            _ = metrics.wait_until(|it| it.state == ServerState::Leader) => {}
+            _ = timeout(WAKE_MAX, attempts) => {}
+        }
+        self.is_waking.store(false, Ordering::Relaxed);
+    }
+
+    async fn campaign_in_turn(&self) {
         let voters = self.members().voters;
         let Some(turn) = turn(self.group, self.options.node, &voters) else {
             return;
         };
-        let term = self.term();
-        let heartbeat = self.options.timing.heartbeat();
-        tokio::select! {
-            biased;
-            () = self.stop.stopped() => return,
-            () = self.heard.notified() => return,
-            () = tokio::time::sleep(heartbeat * 3 / 4 + TAKE_OVER_TURN * turn as u32) => {}
-        }
+        let (term, timing) = (self.term(), &self.options.timing);
+        tokio::time::sleep(timing.heartbeat() * 3 / 4 + TAKE_OVER_TURN * turn as u32).await;
         // Others that were just started, too, would vote for this one. A leader that is there shows itself when it is
-        // asked.
-        self.ask(&voters).await;
-        if timeout(ANSWER_MAX, self.heard.notified()).await.is_err() {
-            // It votes for itself.
-            tokio::time::sleep_until(self.votes_from).await;
-            let campaign = async {
-                // Another member may have begun an election meanwhile.
-                let is_needed =
-                    self.term() == term && self.heard.notified().now_or_never().is_none();
-                if is_needed {
-                    self.campaign_after_start().await;
-                }
-                is_needed
-            };
-            self.in_election_slot(campaign).await;
+        // asked. A replica that cannot win would only occupy a slot.
+        if self.is_behind(&voters).await {
+            return;
         }
+        tokio::time::sleep_until(self.votes_from.max(Instant::now() + ANSWER_MAX)).await;
+        let campaign = async {
+            // Another member may have begun an election meanwhile.
+            let is_needed = self.term() == term;
+            if is_needed {
+                self.campaign_after_start().await;
+            }
+            is_needed
+        };
+        self.in_election_slot(campaign).await;
     }
 
     /// Whether the log is at least as up to date as that of this server's former replica.
@@ -273,6 +287,9 @@ impl Replica {
         loop {
             let role = role_of(&metrics.borrow_and_update());
             if last.replace(role) != Some(role) {
+                if matches!(role, Role::Leader { .. }) {
+                    self.set_ticks(false);
+                }
                 let told = self.raft.external_state_machine_request(move |state| {
                     async move { state.want_role(role) }.boxed()
                 });
