@@ -31,7 +31,7 @@ use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaEvent, ReplyTo, StreamKey};
 use crate::recovery::{self, orphans};
 use crate::replica::{Replica, advisory};
-use operations::Operations;
+use operations::{Bound, Operations};
 
 /// The interval at which active, drifting and offline replicas are compared.
 const TICK: Duration = Duration::from_millis(500);
@@ -308,6 +308,7 @@ impl Reconciler {
     fn open(&mut self, stream: Assignment) {
         let (key, group, cluster) = (stream.key(), stream.group, self.cluster.clone());
         let creation = self.creations.remove(&group);
+        let bound = creation.as_ref().map_or(Bound::Disk, |_| Bound::Cpu);
         let open = opening::open(self.api.clone(), self.quotas.clone(), stream, creation);
         // Otherwise it would be tried again at once.
         let on_failure = move |key: &StreamKey| {
@@ -317,7 +318,7 @@ impl Reconciler {
                 .note(key, group, "opening it was interrupted")
         };
         self.operations
-            .start(&self.cluster.tasks, key, Box::pin(open), on_failure);
+            .start(&self.cluster.tasks, key, bound, Box::pin(open), on_failure);
     }
 
     /// Stops a replica and keeps its files.
@@ -332,6 +333,7 @@ impl Reconciler {
         self.operations.start(
             &self.cluster.tasks,
             key.clone(),
+            Bound::Disk,
             Box::pin(operation),
             |_| (),
         );

@@ -12,22 +12,35 @@ use crate::blocking;
 use crate::meta::{MetaEvent, StreamKey};
 use crate::tasks::Tasks;
 
-/// Operations that run at the same time. Each may occupy a thread.
-const RUNNING_MAX: usize = 16;
+/// Disk-bound operations that run at the same time. Each may occupy a thread.
+const RUNNING_MAX: usize = 64;
+/// The fewest creations that may run at the same time.
+const CREATIONS_MIN: usize = 2;
+
+/// What an operation mostly waits for.
+#[derive(Clone, Copy)]
+pub(super) enum Bound {
+    Disk,
+    /// A new stream, which reads and syncs nothing. A flood of them must leave cores to the other clients.
+    Cpu,
+}
 
 pub(super) struct Operations {
     /// The streams with an operation, and the events whose responses wait for it, oldest first.
     busy: BTreeMap<StreamKey, Vec<MetaEvent>>,
     endings: FuturesUnordered<BoxFuture<'static, StreamKey>>,
-    slots: Arc<Semaphore>,
+    /// Indexed by [`Bound`].
+    slots: [Arc<Semaphore>; 2],
 }
 
 impl Operations {
     pub(super) fn new() -> Self {
+        let workers = tokio::runtime::Handle::current().metrics().num_workers();
         Operations {
             busy: BTreeMap::new(),
             endings: FuturesUnordered::new(),
-            slots: Arc::new(Semaphore::new(RUNNING_MAX)),
+            slots: [RUNNING_MAX, CREATIONS_MIN.max(workers / 2)]
+                .map(|count| Arc::new(Semaphore::new(count))),
         }
     }
 
@@ -36,10 +49,11 @@ impl Operations {
         &mut self,
         tasks: &Tasks,
         key: StreamKey,
+        bound: Bound,
         operation: BoxFuture<'static, ()>,
         on_failure: impl FnOnce(&StreamKey) + Send + 'static,
     ) {
-        let (slots, (done, ended)) = (self.slots.clone(), oneshot::channel());
+        let (slots, (done, ended)) = (self.slots[bound as usize].clone(), oneshot::channel());
         self.busy.insert(key.clone(), Vec::new());
         tasks.spawn(async move {
             let _slot = slots.acquire().await;
