@@ -68,6 +68,26 @@ fn idle_streams_are_not_visited() {
 }
 
 #[test]
+fn a_consumer_does_not_keep_its_idle_stream_active() {
+    play(async |cluster| {
+        let idle_steps = async || {
+            sleep(SETTLED).await;
+            let before = work::steps();
+            sleep(ALL_DUTIES).await;
+            work::steps() - before
+        };
+        let mut client = client(cluster, "app");
+        create(&mut client, "S").await;
+        let without = idle_steps().await;
+        let config = json!({"durable_name": "C", "ack_policy": "explicit"});
+        let request = json!({"stream_name": "S", "config": config});
+        perform(&mut client, "CONSUMER.CREATE.S.C", &request).await;
+        let with = idle_steps().await;
+        assert!(with < without + 40, "{without} steps grew to {with}");
+    });
+}
+
+#[test]
 fn a_creation_is_answered_however_late_its_first_leader_is() {
     play(async |cluster| {
         let mut client = client(cluster, "app");
