@@ -318,10 +318,9 @@ impl Replica {
                     .as_ref()
                     .and_then(|heard| *heard.get(node)?);
                 let silent = heard.map(|heard| openraft::Instant::elapsed(&*heard));
-                let silent = silent
-                    .into_iter()
-                    .chain(confirmed.get(node).map(Instant::elapsed))
-                    .min();
+                // A confirmation alone may be that of a former replica on the same server.
+                let idle = confirmed.get(node).map_or(Duration::MAX, Instant::elapsed);
+                let silent = silent.map(|silent| silent.min(idle));
                 let lately = silent.is_some_and(|silent| silent <= lease);
                 let matched_next = matched.map_or(0, |log_id| log_id.index + 1);
                 let lag = next.saturating_sub(matched_next);

@@ -142,3 +142,14 @@ async fn a_replica_that_stops_on_a_running_server_is_replaced() {
         assert_eq!(replica.is_responsive, replica.node != node(old));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_former_member_that_is_silent_does_not_become_a_voter() {
+    let (mut cluster, leader) = at_rest(8).await;
+    let (group, former) = (cluster.server(leader).group().clone(), leader % 3 + 1);
+    group.change_members(nodes(&[leader])).await.unwrap();
+    cluster.crash(former).await;
+    let added = group.change_members(nodes(&[leader, former])).await;
+    assert!(added.is_err());
+    cluster.commit(leader, 3).await;
+}
