@@ -4,6 +4,7 @@
 //! end of a read is kept until the rest arrives.
 
 mod memory;
+mod pacing;
 mod socket;
 
 use std::{
@@ -35,6 +36,7 @@ use wire::{CloseReason, ConnectOptions};
 pub(crate) use self::memory::InboundBudget;
 use self::{
     memory::Charges,
+    pacing::READ_BYTES_MAX,
     socket::{Plain, read_some, write_through},
 };
 use crate::{
@@ -44,9 +46,6 @@ use crate::{
     transport::Transport,
 };
 
-/// Bytes read at once. Every read and write of a socket may wake its peer, which costs as much as
-/// copying tens of kilobytes; what one read sends to one target should still fit in a core's cache.
-const READ_BYTES: usize = 256 * 1024;
 /// The read size before a login, under a rate limit, and while memory is short. The rest of a longer operation is read
 /// only once it has been charged to the account.
 const SMALL_READ_BYTES: usize = 4 * 1024;
@@ -61,13 +60,6 @@ const ABANDONED_LOGIN: Duration = Duration::from_secs(1);
 const GATHER_BYTES: usize = 16 * 1024;
 /// Reads per turn, before the task yields to other connections.
 const READS_PER_TURN: usize = 2;
-/// How long a publisher waits when a subscriber falls behind: long enough for the subscriber to catch up while its
-/// backlog is still small.
-const PAUSE: Duration = Duration::from_millis(1);
-/// A publisher that sends less than this at a time is assumed to do request-reply, not bulk publishing.
-const FLOOD_BYTES: usize = 16 * 1024;
-/// How long a publisher waits when a subscriber is about to be closed as a slow consumer.
-const STALL: Duration = Duration::from_millis(4);
 
 thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
@@ -156,6 +148,8 @@ pub(crate) struct Driver<P> {
     leftover: Vec<u8>,
     /// Bytes `leftover` must grow to before parsing it again makes sense.
     needed: usize,
+    /// The limit of the next read.
+    read_bytes: usize,
     /// `leftover` may hold complete operations, and must be processed before the next read.
     unread: bool,
     is_paused: bool,
@@ -176,6 +170,7 @@ impl<P: Protocol> Driver<P> {
             transport: endpoint.transport,
             leftover: Vec::new(),
             needed: 0,
+            read_bytes: READ_BYTES_MAX,
             unread: false,
             is_paused: false,
             waiting: None,
@@ -412,12 +407,12 @@ impl<P: Protocol> Driver<P> {
         }
         let read_bytes = match budget.is_tight() {
             true => SMALL_READ_BYTES,
-            false => READ_BYTES,
+            false => self.read_bytes,
         };
         SCRATCH.with_borrow_mut(|scratch| {
             scratch.clear();
             scratch.extend_from_slice(&self.leftover);
-            scratch.reserve(READ_BYTES);
+            scratch.reserve(READ_BYTES_MAX);
             let mut buf = scratch.limit(read_bytes);
             ready!(read_some(
                 self.socket.as_deref(),
@@ -477,13 +472,8 @@ impl<P: Protocol> Driver<P> {
                 if done > 0 {
                     self.charges.release_input();
                 }
-                if let Some(pause) =
-                    pause(lag, buf.len()).filter(|_| self.protocol.stalls_on_slow_consumers())
-                {
-                    if lag == Lag::Critical {
-                        self.connection.stalls.fetch_add(1, Ordering::Relaxed);
-                    }
-                    self.wait(pause);
+                if self.protocol.stalls_on_slow_consumers() {
+                    self.pace(lag, buf.len());
                 }
                 return Step::Done;
             }
@@ -507,6 +497,16 @@ impl<P: Protocol> Driver<P> {
                 .hold_input(self.protocol.inbound_budget(), held);
         }
         step
+    }
+
+    fn pace(&mut self, lag: Lag, sent: usize) {
+        self.read_bytes = pacing::next_read_bytes(self.read_bytes, lag);
+        if lag == Lag::Critical {
+            self.connection.stalls.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Some(pause) = pacing::pause(lag, sent) {
+            self.wait(pause);
+        }
     }
 
     fn record_activity(&self) {
@@ -535,15 +535,6 @@ async fn close_gracefully(socket: Option<TcpStream>, transport: Option<Transport
     }
     if let Some(mut transport) = transport {
         linger::close_gracefully(&mut transport).await;
-    }
-}
-
-/// The delay for a publisher that sent `sent` bytes at once to lagging subscribers.
-fn pause(lag: Lag, sent: usize) -> Option<Duration> {
-    match lag {
-        Lag::Behind if sent >= FLOOD_BYTES => Some(PAUSE),
-        Lag::Critical => Some(STALL),
-        Lag::None | Lag::Behind => None,
     }
 }
 
@@ -581,17 +572,5 @@ async fn unless_closed(
             connection.close(CloseReason::ClientClosed);
             Err(Next::Close)
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn small_publishers_stall_only_at_critical_lag() {
-        let pauses = |sent| [Lag::None, Lag::Behind, Lag::Critical].map(|lag| pause(lag, sent));
-        assert_eq!(pauses(100), [None, None, Some(STALL)]);
-        assert_eq!(pauses(FLOOD_BYTES), [None, Some(PAUSE), Some(STALL)]);
     }
 }

@@ -100,6 +100,8 @@ fn apply_backpressure(out: &mut Outbound, target: &Connection) -> Option<bool> {
         batch::note_lag(Lag::Critical);
     } else if is_behind(out, target) {
         batch::note_lag(Lag::Behind);
+    } else if has_backlog(out, target) {
+        batch::note_lag(Lag::Backlog);
     }
     if is_critical(out, target) && target.has_trait(traits::DROPS_WHEN_SLOW) {
         target.set_full(true);
@@ -122,8 +124,12 @@ fn apply_backpressure(out: &mut Outbound, target: &Connection) -> Option<bool> {
 
 /// A client with a full socket has enough to read during a publisher's pause, so a longer backlog would only take memory.
 fn is_behind(out: &Outbound, target: &Connection) -> bool {
-    let is_saturated = target.kind == OriginKind::Client && out.writer == Writer::Blocked;
-    out.pending() > target.max_pending / BEHIND_SHARE || is_saturated && out.pending() > CHUNK_BYTES
+    out.pending() > target.max_pending / BEHIND_SHARE
+        || out.writer == Writer::Blocked && has_backlog(out, target)
+}
+
+fn has_backlog(out: &Outbound, target: &Connection) -> bool {
+    target.kind == OriginKind::Client && out.pending() > CHUNK_BYTES
 }
 
 pub fn is_critical(out: &Outbound, target: &Connection) -> bool {

@@ -33,6 +33,8 @@ pub fn run<R>(f: impl FnOnce() -> R) -> R {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Lag {
     None,
+    /// It is a client with more than one write queued.
+    Backlog,
     /// Its backlog is large enough to slow publishers down.
     Behind,
     /// It is about to be closed as a slow consumer.
