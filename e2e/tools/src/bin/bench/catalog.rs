@@ -184,7 +184,6 @@ fn restarts() -> Vec<Row> {
         row("restart, 100,000 messages", 100_000, 1),
         row("restart, 1,000,000 messages", 1_000_000, 1),
         row("restart, 1,000,000 on 100,000 subjects", 1_000_000, 100_000),
-        row("restart, 3,000,000 messages", 3_000_000, 1),
     ]
 }
 
