@@ -20,10 +20,12 @@ pub(crate) trait Binary<'a>: Sized {
 macro_rules! binary {
     (struct $name:ty { $($field:ident),* $(,)? } $(.. $rest:expr)?) => {
         impl<'a> $crate::binary::Binary<'a> for $name {
+            #[inline]
             fn put(&self, out: &mut Vec<u8>) {
                 $($crate::binary::Binary::put(&self.$field, out);)*
             }
 
+            #[inline]
             fn take(input: &mut &'a [u8]) -> Option<Self> {
                 Some(Self { $($field: $crate::binary::Binary::take(input)?,)* $(..$rest)? })
             }
@@ -31,6 +33,7 @@ macro_rules! binary {
     };
     (enum $name:ty { $($tag:literal => $variant:ident $(($($item:ident),*))? $({$($field:ident),*})?,)* }) => {
         impl<'a> $crate::binary::Binary<'a> for $name {
+            #[inline]
             fn put(&self, out: &mut Vec<u8>) {
                 match self {
                     $(Self::$variant $(($($item),*))? $({$($field),*})? => {
@@ -41,6 +44,7 @@ macro_rules! binary {
                 }
             }
 
+            #[inline]
             fn take(input: &mut &'a [u8]) -> Option<Self> {
                 match input.split_off_first()? {
                     $($tag => {
@@ -59,11 +63,17 @@ pub(crate) use binary;
 macro_rules! integers {
     ($($name:ty),*) => {$(
         impl Binary<'_> for $name {
+            #[inline]
             fn put(&self, out: &mut Vec<u8>) {
                 varint::put(out, *self as u64);
             }
 
+            #[inline]
             fn take(input: &mut &[u8]) -> Option<Self> {
+                if let [byte @ ..0x80, rest @ ..] = *input {
+                    *input = rest;
+                    return Some((*byte).into());
+                }
                 let (value, length) = varint::read(input).ok()?;
                 *input = &input[length..];
                 value.try_into().ok()
@@ -77,11 +87,13 @@ integers!(u16, u32, u64, usize);
 macro_rules! collections {
     ($($name:ident $(: $bound:ident)?),*) => {$(
         impl<'a, T: Binary<'a> $(+ $bound)?> Binary<'a> for $name<T> {
+            #[inline]
             fn put(&self, out: &mut Vec<u8>) {
                 self.len().put(out);
                 self.iter().for_each(|item| item.put(out));
             }
 
+            #[inline]
             fn take(input: &mut &'a [u8]) -> Option<Self> {
                 (0..usize::take(input)?).map(|_| T::take(input)).collect()
             }
@@ -91,6 +103,7 @@ macro_rules! collections {
 collections!(Vec, VecDeque, BTreeSet: Ord);
 
 impl<'a, K: Binary<'a> + Ord, V: Binary<'a>> Binary<'a> for BTreeMap<K, V> {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         self.len().put(out);
         for (key, value) in self {
@@ -99,6 +112,7 @@ impl<'a, K: Binary<'a> + Ord, V: Binary<'a>> Binary<'a> for BTreeMap<K, V> {
         }
     }
 
+    #[inline]
     fn take(input: &mut &'a [u8]) -> Option<Self> {
         let count = usize::take(input)?;
         (0..count).map(|_| Binary::take(input)).collect()
@@ -106,32 +120,38 @@ impl<'a, K: Binary<'a> + Ord, V: Binary<'a>> Binary<'a> for BTreeMap<K, V> {
 }
 
 impl<'a, A: Binary<'a>, B: Binary<'a>> Binary<'a> for (A, B) {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         self.0.put(out);
         self.1.put(out);
     }
 
+    #[inline]
     fn take(input: &mut &'a [u8]) -> Option<Self> {
         Some((A::take(input)?, B::take(input)?))
     }
 }
 
 impl Binary<'_> for bool {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         out.push(u8::from(*self));
     }
 
+    #[inline]
     fn take(input: &mut &[u8]) -> Option<Self> {
         input.split_off_first().map(|byte| *byte != 0)
     }
 }
 
 impl<'a> Binary<'a> for &'a [u8] {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         self.len().put(out);
         out.extend_from_slice(self);
     }
 
+    #[inline]
     fn take(input: &mut &'a [u8]) -> Option<Self> {
         let length = usize::take(input)?;
         input.split_off(..length)
@@ -139,21 +159,25 @@ impl<'a> Binary<'a> for &'a [u8] {
 }
 
 impl Binary<'_> for Box<[u8]> {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         (&**self).put(out);
     }
 
+    #[inline]
     fn take(input: &mut &[u8]) -> Option<Self> {
         <&[u8]>::take(input).map(Box::from)
     }
 }
 
 impl<'a, T: Binary<'a>> Binary<'a> for Option<T> {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         self.is_some().put(out);
         self.iter().for_each(|value| value.put(out));
     }
 
+    #[inline]
     fn take(input: &mut &'a [u8]) -> Option<Self> {
         match bool::take(input)? {
             true => T::take(input).map(Some),
@@ -163,10 +187,12 @@ impl<'a, T: Binary<'a>> Binary<'a> for Option<T> {
 }
 
 impl<'a, T: Binary<'a>> Binary<'a> for Arc<T> {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         (**self).put(out);
     }
 
+    #[inline]
     fn take(input: &mut &'a [u8]) -> Option<Self> {
         T::take(input).map(Arc::new)
     }

@@ -11,11 +11,14 @@ use std::fmt::Write;
 use wire::mqtt::{EDGE, STORE};
 
 pub use self::pieces::{Assembler, split};
-use crate::binary::binary;
-use crate::session::{Closure, Filter, Outcome, QoS, Request, SubscriptionOptions};
+use crate::binary::{Binary, binary};
+use crate::session::{Closure, Filter, Message, Outcome, QoS, Request, SubscriptionOptions};
 
 /// The first field of every frame. Frames of another version are ignored.
 pub(crate) const VERSION: u16 = 1;
+/// The tags of [`Op::Request`] and [`Request::Publish`].
+const REQUEST_TAG: u8 = 1;
+const PUBLISH_TAG: u8 = 5;
 
 /// Where a store listens in its own account, for leafnodes without JetStream.
 pub fn account_subject(domain: &str) -> String {
@@ -59,10 +62,28 @@ pub(crate) enum Op<'a> {
 }
 binary!(enum Op<'a> { 0 => Open(connections), 1 => Request(connection, request), });
 
+impl<'a> Op<'a> {
+    /// Like [`Binary::take`]. For a publish it also returns the packed message, as a part of the input.
+    #[inline]
+    pub fn take_with_packed(input: &mut &'a [u8]) -> Option<(Op<'a>, Option<&'a [u8]>)> {
+        if let Some(mut rest) = input.strip_prefix(&[REQUEST_TAG])
+            && let Some(connection) = u64::take(&mut rest)
+            && let Some(start) = rest.strip_prefix(&[PUBLISH_TAG])
+        {
+            *input = start;
+            let message = Message::take(input)?;
+            let packed = &start[..start.len() - input.len()];
+            let packet_id = u16::take(input)?;
+            let request = Request::Publish { message, packet_id };
+            return Some((Op::Request(connection, request), Some(packed)));
+        }
+        Some((Op::take(input)?, None))
+    }
+}
+
 /// Appends what [`Op::Request`] would, without owning the request.
 pub(crate) fn put_request(connection: u64, request: &Request<'_>, out: &mut Vec<u8>) {
-    use crate::binary::Binary;
-    out.push(1);
+    out.push(REQUEST_TAG);
     connection.put(out);
     request.put(out);
 }

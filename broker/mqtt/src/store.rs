@@ -3,16 +3,18 @@
 //! Its driver offers it input and asks for [`Round`]s. It makes each round's record durable before it sends anything of that
 //! round, and starts over from the journal if that fails.
 //!
-//! - `state`: what is durable; `checkpoint`: keeps the journal short.
+//! - `state`: what is durable; `checkpoint`: keeps the journal short; `pinned`: messages that are still in their frames.
 //! - `edges`: ops in, outcomes and pushes out; `access`: what an edge's links permit.
 //! - `sessions`: connecting, disconnecting, wills and expiry.
-//! - `subscriptions`, `retained`, `token_index`: the indexes.
+//! - `subscriptions`, `retained`, `token_index`, `id_map`: the indexes.
 //! - `publish`: from a message to queues; `shared`: to which member; `delivery`: from queues to devices.
 
 mod access;
 mod checkpoint;
 mod delivery;
 mod edges;
+mod id_map;
+mod pinned;
 mod publish;
 mod retained;
 mod sessions;
@@ -31,13 +33,17 @@ use bytes::Bytes;
 
 pub use self::access::Access;
 use self::checkpoint::Checkpoint;
-use self::delivery::Pace;
+use self::delivery::{Pace, Ready};
 use self::edges::Edge;
+use self::pinned::Pinned;
+use self::publish::Recipient;
 use self::shared::Declined;
 use self::state::{Alteration, MessageId, Record, SessionKey};
 pub use self::state::{ReplayError, State};
 use self::subscriptions::Subscriptions;
 use self::token_index::TokenIndex;
+use crate::binary::Binary;
+use crate::frame::EventHead;
 use crate::limits::{Limits, Stats};
 use crate::session::{Filter, Message};
 
@@ -104,7 +110,24 @@ pub struct Round {
 pub struct EventFrame {
     pub edge: u64,
     pub is_remote: bool,
-    pub frame: Bytes,
+    head: EventHead,
+    pushes: Vec<u8>,
+}
+
+impl EventFrame {
+    /// Left to the driver, which can do it while the store computes the next round.
+    pub fn encode(&self) -> Bytes {
+        let size = size_of::<EventHead>() + self.head.outcomes.len() + self.pushes.len();
+        let mut frame = Vec::with_capacity(size);
+        self.head.put(&mut frame);
+        frame.extend_from_slice(&self.pushes);
+        frame.into()
+    }
+}
+
+/// The capacity for a round's buffer, given its length in the last round. Growing it would copy it several times.
+fn expected_bytes(last: usize) -> usize {
+    (2 * last).next_power_of_two().min(ROUND_BYTES)
 }
 
 pub struct Store {
@@ -126,9 +149,7 @@ pub struct Store {
     touched_edges: BTreeSet<u64>,
     /// Of sessions that have a connection and flights.
     paces: BTreeMap<SessionKey, Pace>,
-    /// Sessions that may have something to send.
-    ready: BTreeSet<SessionKey>,
-    last_served: SessionKey,
+    ready: Ready,
     session_deadlines: BTreeSet<(u64, SessionKey)>,
     retained_deadlines: BTreeSet<(u64, MessageId)>,
     /// Built when a search first needs it.
@@ -136,8 +157,12 @@ pub struct Store {
     /// Its size, whether it is built or not.
     retained_token_bytes: usize,
     checkpoint: Option<Checkpoint>,
+    pinned: Pinned,
+    /// Empty; kept for its capacity.
+    spare_recipients: Vec<Recipient>,
 
     record: Record,
+    last_record_bytes: usize,
     /// Bytes of this round's pushes and wills.
     output_bytes: usize,
     search_steps: usize,
@@ -155,13 +180,14 @@ impl Store {
     /// `id` tells it from every other store, and stays the same across failovers.
     pub fn new(id: u64, mut state: State, limits: Limits, now_ms: u64) -> Store {
         let last_message = state.count_references();
+        let last_session = state.sessions.iter().next_back().map_or(0, |(key, _)| key);
         let mut store = Store {
             id,
             limits,
             is_starved: false,
             now_ms,
             stats: Stats::default(),
-            last_session: state.sessions.keys().next_back().map_or(0, |key| *key),
+            last_session,
             last_message,
             state,
             by_client_id: AHashMap::new(),
@@ -170,14 +196,19 @@ impl Store {
             edges: BTreeMap::new(),
             touched_edges: BTreeSet::new(),
             paces: BTreeMap::new(),
-            ready: BTreeSet::new(),
-            last_served: 0,
+            ready: Ready::default(),
             session_deadlines: BTreeSet::new(),
             retained_deadlines: BTreeSet::new(),
             retained_tokens: None,
             retained_token_bytes: 0,
             checkpoint: None,
+            pinned: Pinned {
+                bytes: 0,
+                after: last_message,
+            },
+            spare_recipients: Vec::new(),
             record: Record::default(),
+            last_record_bytes: 0,
             output_bytes: 0,
             search_steps: 0,
             round: Round::default(),
@@ -221,6 +252,7 @@ impl Store {
     /// Whether ticks can be left out.
     pub fn is_dormant(&self) -> bool {
         self.edges.is_empty()
+            && self.pinned.bytes == 0
             && self.session_deadlines.is_empty()
             && self.retained_deadlines.is_empty()
     }
@@ -233,6 +265,9 @@ impl Store {
         }
         self.now_ms = now_ms;
         if !std::mem::replace(&mut self.is_begun, true) {
+            self.record
+                .0
+                .reserve(expected_bytes(self.last_record_bytes));
             self.begin_checkpoint();
         }
         self.expire();
@@ -254,7 +289,7 @@ impl Store {
                     }
                 }
                 Input::Message { message, confirm } => {
-                    let sessions = self.publish(&message.borrowed(), None).ok();
+                    let sessions = self.publish(&message.borrowed(), None, None).ok();
                     let confirmation = confirm.map(|reply| (reply, sessions));
                     self.round.confirmations.extend(confirmation);
                 }
@@ -263,6 +298,7 @@ impl Store {
         if std::mem::take(&mut self.is_tick_due) {
             self.watch_edges();
             self.resend_overdue();
+            self.release_frames();
         }
         self.deliver();
     }
@@ -274,6 +310,7 @@ impl Store {
         self.finish_frames();
         self.continue_checkpoint();
         (self.output_bytes, self.search_steps) = (0, 0);
+        self.last_record_bytes = self.record.0.len();
         self.state.journal_bytes += self.record.0.len();
         Round {
             record: std::mem::take(&mut self.record.0),
@@ -309,6 +346,7 @@ impl Store {
     }
 
     /// Journals and applies a change to a session.
+    #[inline]
     fn alter(&mut self, key: SessionKey, alteration: Alteration) {
         let Some(session) = self.state.sessions.get_mut(&key) else {
             return;

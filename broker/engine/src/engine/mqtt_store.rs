@@ -243,7 +243,7 @@ impl<'a> Port<'a> {
             let subject = frame::edge_subject(event.edge);
             self.frames_sent += 1;
             let max_payload = env.bus.max_payload(account) as usize;
-            let pieces = frame::split(event.frame, self.frames_sent, max_payload);
+            let pieces = frame::split(event.encode(), self.frames_sent, max_payload);
             let pieces = pieces.into_iter().map(|(headers, payload)| Outgoing {
                 headers,
                 reply: Some(self.sender.clone()),

@@ -3,7 +3,7 @@
 //! A checkpoint journals every entity anew, a few in each round, between the ordinary changes. When it ends, the records before
 //! its beginning are obsolete. One that a failover interrupts does no harm.
 
-use std::ops::Bound::{self, Excluded, Included, Unbounded};
+use std::ops::Bound::{self, Excluded, Unbounded};
 
 use super::Store;
 use super::state::{Change, MessageId, SessionKey};
@@ -82,8 +82,8 @@ impl Store {
     fn journal_next(&mut self, checkpoint: &Checkpoint) -> Option<Cursor> {
         Some(match &checkpoint.next {
             Cursor::Session(after) => {
-                let rest = (Excluded(*after), Included(checkpoint.last_session));
-                let Some((&key, session)) = self.state.sessions.range(rest).next() else {
+                let next = self.state.sessions.after(*after);
+                let Some((key, session)) = next.filter(|it| it.0 <= checkpoint.last_session) else {
                     return Some(Cursor::Message(0));
                 };
                 if !session.queue.iter().any(|entry| self.is_expired(entry)) {
@@ -97,12 +97,12 @@ impl Store {
                 Cursor::Session(key)
             }
             Cursor::Message(after) => {
-                let rest = (Excluded(*after), Included(checkpoint.last_message));
-                let Some((id, stored)) = self.state.messages.range(rest).next() else {
+                let next = self.state.messages.after(*after);
+                let Some((id, stored)) = next.filter(|it| it.0 <= checkpoint.last_message) else {
                     return Some(Cursor::Retained(Unbounded));
                 };
-                self.record.put_message(*id, stored);
-                Cursor::Message(*id)
+                self.record.put_message(id, stored);
+                Cursor::Message(id)
             }
             Cursor::Retained(after) => {
                 let rest = (after.as_ref().map(|it| &**it), Unbounded);

@@ -1,5 +1,7 @@
 //! From a session's queue to its device, within its window, and the device's acknowledgements.
 
+use std::collections::BTreeSet;
+
 use super::state::{Alteration, Entry, Flight, Owner, SessionKey};
 use super::{ROUND_BYTES, Store, TICK_MS};
 use crate::binary::unpack;
@@ -20,6 +22,40 @@ pub(super) struct Pace {
     pushed: u64,
     /// Time without an acknowledgement.
     waited_ms: u64,
+}
+
+/// Sessions that may have something to send.
+#[derive(Default)]
+pub(super) struct Ready {
+    keys: BTreeSet<SessionKey>,
+    /// Saves the search when a device sends or is sent several packets in a row.
+    last_inserted: Option<SessionKey>,
+    last_served: SessionKey,
+}
+
+impl Ready {
+    #[inline]
+    pub fn insert(&mut self, key: SessionKey) {
+        if self.last_inserted.replace(key) != Some(key) {
+            self.keys.insert(key);
+        }
+    }
+
+    pub fn extend(&mut self, keys: impl IntoIterator<Item = SessionKey>) {
+        self.keys.extend(keys);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// Takes the next in rotation.
+    fn pop(&mut self) -> Option<SessionKey> {
+        let next = self.keys.range(self.last_served + 1..).next();
+        let key = *next.or(self.keys.first())?;
+        (self.last_served, self.last_inserted) = (key, None);
+        self.keys.take(&key)
+    }
 }
 
 /// Why a flight is pushed.
@@ -81,13 +117,9 @@ impl Store {
     /// Serves the ready sessions in rotation, so that a busy one cannot use up every round.
     pub(super) fn deliver(&mut self) {
         let mut unfinished = Vec::new();
-        while self.output_bytes < DELIVERY_BYTES {
-            let next = self.ready.range(self.last_served + 1..).next();
-            let Some(&key) = next.or(self.ready.first()) else {
-                break;
-            };
-            self.ready.remove(&key);
-            self.last_served = key;
+        while self.output_bytes < DELIVERY_BYTES
+            && let Some(key) = self.ready.pop()
+        {
             if !self.deliver_to(key) {
                 unfinished.push(key);
             }
@@ -108,6 +140,10 @@ impl Store {
                 }
             }
             _ => return true,
+        }
+        if let Some(session) = self.state.sessions.get_mut(&key) {
+            let open = usize::from(owner.window).saturating_sub(session.flights.len());
+            (session.flights).reserve(session.queue.len().min(open).min(MAX_BURST));
         }
         let mut pace = self.paces.remove(&key).unwrap_or_default();
         let is_finished = (0..MAX_BURST)
@@ -245,10 +281,13 @@ impl Store {
             self.stats.denied_messages += 1;
             return false;
         }
-        self.touched_edges.insert(to.edge);
-        let count = edge.bodies.len();
-        let body = *edge.bodies.entry(entry.message).or_insert(count);
-        if body == count {
+        if !edge.has_pushes() {
+            self.touched_edges.insert(to.edge);
+        }
+        // A delivery without a packet id is not queued, and holds no reference.
+        let is_only_delivery = packet_id != 0 && stored.references == 1;
+        let (body, is_new) = edge.place_body(entry.message, is_only_delivery);
+        if is_new {
             let left_ms = stored.expires_ms.map(|at| at.saturating_sub(self.now_ms));
             let left = left_ms.map(|ms| ms.div_ceil(1000) as u32);
             self.output_bytes += edge.push(&Push::Body(&stored.packed, left));

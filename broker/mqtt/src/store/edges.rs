@@ -1,11 +1,13 @@
 //! The store's side of its conversations with edges. See [`crate::frame`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use ahash::AHashMap;
+use bytes::Bytes;
 
+use super::id_map::IdMap;
 use super::state::{Change, MessageId, Progress, SessionKey};
-use super::{Access, EventFrame, Store, TICK_MS};
+use super::{Access, EventFrame, Store, TICK_MS, expected_bytes};
 use crate::binary::{Binary, unpack};
 use crate::frame::{EventHead, Op, Push, RequestHead, VERSION};
 use crate::session::{Closure, Outcome, Request};
@@ -19,7 +21,7 @@ const MAX_UNCONFIRMED: usize = 4 << 20;
 #[derive(Default)]
 pub(super) struct Edge {
     /// By connection.
-    pub sessions: BTreeMap<u64, SessionKey>,
+    pub sessions: IdMap<SessionKey>,
     /// 0 until the edge has opened one with this instance of the store.
     pub channel: u64,
     /// As its last frame had it. That precedes the channel, and so every delivery.
@@ -34,18 +36,47 @@ pub(super) struct Edge {
     has_progressed: bool,
     has_gap: bool,
     pushes: Vec<u8>,
-    /// The messages among the pushes, and their positions.
-    pub bodies: AHashMap<MessageId, usize>,
+    last_push_bytes: usize,
+    /// How many messages are among the pushes.
+    body_count: usize,
+    /// The positions of those that may be delivered more than once.
+    bodies: AHashMap<MessageId, usize>,
 }
 
 impl Edge {
     /// Returns the bytes that it added to the round.
+    #[inline]
     pub fn push(&mut self, push: &Push<'_>) -> usize {
         let before = self.pushes.len();
         if self.channel != 0 {
+            if before == 0 {
+                self.pushes.reserve(expected_bytes(self.last_push_bytes));
+            }
             push.put(&mut self.pushes);
         }
         self.pushes.len() - before
+    }
+
+    pub fn has_pushes(&self) -> bool {
+        !self.pushes.is_empty()
+    }
+
+    /// The position of a message among this round's, and whether it is still to be pushed.
+    #[inline]
+    pub fn place_body(&mut self, id: MessageId, is_only_delivery: bool) -> (usize, bool) {
+        let next = self.body_count;
+        let position = match is_only_delivery {
+            true => next,
+            false => *self.bodies.entry(id).or_insert(next),
+        };
+        self.body_count += usize::from(position == next);
+        (position, position == next)
+    }
+
+    fn take_pushes(&mut self) -> Vec<u8> {
+        self.bodies.clear();
+        (self.body_count, self.last_push_bytes) = (0, self.pushes.len());
+        std::mem::take(&mut self.pushes)
     }
 
     fn answer_from(&mut self, number: u64) {
@@ -77,20 +108,21 @@ impl Store {
     }
 
     /// Applies a frame's new ops. False if the round filled up before the last.
-    pub(super) fn receive(&mut self, mut frame: &[u8], is_remote: bool, access: &Access) -> bool {
-        let Some(head) = RequestHead::take(&mut frame).filter(|it| it.version == VERSION) else {
+    pub(super) fn receive(&mut self, frame: &Bytes, is_remote: bool, access: &Access) -> bool {
+        let mut rest = &frame[..];
+        let Some(head) = RequestHead::take(&mut rest).filter(|it| it.version == VERSION) else {
             return true;
         };
         let Some(mut progress) = self.admit(&head, is_remote) else {
             return true;
         };
         self.set_access(head.edge, access);
-        let before = progress.applied;
+        let (before, last_message) = (progress.applied, self.last_message);
         let mut number = head.first;
         let mut is_finished = true;
         while number <= progress.applied
             && progress.outcomes.len() < MAX_UNCONFIRMED
-            && let Some(op) = Op::take(&mut frame)
+            && let Some((op, packed)) = Op::take_with_packed(&mut rest)
         {
             if number == progress.applied {
                 if self.is_round_full() {
@@ -98,7 +130,8 @@ impl Store {
                     break;
                 }
                 progress.applied += 1;
-                let outcome = self.apply(head.edge, progress.applied, op);
+                let packed = packed.map(|it| frame.slice_ref(it));
+                let outcome = self.apply(head.edge, progress.applied, op, packed);
                 progress.outcomes.push_back(outcome);
             }
             number += 1;
@@ -111,6 +144,9 @@ impl Store {
         }
         self.touched_edges.insert(head.edge);
         self.state.edges.insert(head.edge, progress);
+        if self.last_message > last_message {
+            self.pin_frame(frame.len());
+        }
         is_finished
     }
 
@@ -154,7 +190,7 @@ impl Store {
                 is_unknown: true,
                 ..EventHead::default()
             };
-            self.send(head.edge, is_remote, head_out, &[]);
+            self.send(head.edge, is_remote, head_out, Vec::new());
             return None;
         }
         self.edges.entry(head.edge).or_default();
@@ -165,7 +201,7 @@ impl Store {
         Some(progress)
     }
 
-    fn apply(&mut self, edge: u64, next_number: u64, op: Op<'_>) -> Outcome {
+    fn apply(&mut self, edge: u64, next_number: u64, op: Op<'_>, packed: Option<Bytes>) -> Outcome {
         match op {
             Op::Open(connections) => self.open_channel(edge, next_number, &connections),
             Op::Request(connection, Request::Connect(mut connect)) => {
@@ -177,7 +213,7 @@ impl Store {
             Op::Request(connection, request) => {
                 let sessions = self.edges.get(&edge).map(|it| &it.sessions);
                 return match sessions.and_then(|it| it.get(&connection)) {
-                    Some(key) => self.serve(edge, *key, request),
+                    Some(key) => self.serve(edge, *key, request, packed),
                     None => Outcome::Detached,
                 };
             }
@@ -185,7 +221,13 @@ impl Store {
         Outcome::Done
     }
 
-    fn serve(&mut self, edge: u64, key: SessionKey, request: Request<'_>) -> Outcome {
+    fn serve(
+        &mut self,
+        edge: u64,
+        key: SessionKey,
+        request: Request<'_>,
+        packed: Option<Bytes>,
+    ) -> Outcome {
         match request {
             Request::Connect(_) => {}
             Request::Disconnect {
@@ -208,7 +250,7 @@ impl Store {
                 return Outcome::NoSubscribers;
             }
             Request::Publish { message, packet_id } => {
-                return self.publish_from(key, &message, packet_id);
+                return self.publish_from(key, &message, packed, packet_id);
             }
             Request::Release(packet_id) => return self.release(key, packet_id),
             Request::Received(packet_id) => return self.note_received(key, packet_id),
@@ -223,8 +265,7 @@ impl Store {
             return;
         };
         (edge.channel, edge.serial) = (channel, 0);
-        edge.pushes.clear();
-        edge.bodies.clear();
+        edge.take_pushes();
         for (connection, is_attached) in connections {
             let edge = self.edges.get(&id);
             let Some(&key) = edge.and_then(|it| it.sessions.get(connection)) else {
@@ -260,7 +301,7 @@ impl Store {
         self.state.edges.remove(&id);
         if let Some(edge) = self.edges.remove(&id) {
             self.stats.connected_sessions -= edge.sessions.len() as u64;
-            let due = edge.sessions.into_values().map(|key| (0, key));
+            let due = edge.sessions.values().map(|key| (0, *key));
             self.session_deadlines.extend(due);
         }
     }
@@ -291,27 +332,23 @@ impl Store {
                 outcomes: outcomes.copied().collect(),
                 ..EventHead::default()
             };
-            let pushes = std::mem::take(&mut edge.pushes);
+            let pushes = edge.take_pushes();
             edge.serial += u64::from(!pushes.is_empty());
-            edge.bodies.clear();
-            self.send(id, progress.is_remote, head, &pushes);
+            self.send(id, progress.is_remote, head, pushes);
         }
     }
 
-    fn send(&mut self, edge: u64, is_remote: bool, head: EventHead, pushes: &[u8]) {
+    fn send(&mut self, edge: u64, is_remote: bool, head: EventHead, pushes: Vec<u8>) {
         let head = EventHead {
             version: VERSION,
             store_id: self.id,
             ..head
         };
-        let size = size_of::<EventHead>() + head.outcomes.len() + pushes.len();
-        let mut frame = Vec::with_capacity(size);
-        head.put(&mut frame);
-        frame.extend_from_slice(pushes);
         self.round.frames.push(EventFrame {
             edge,
             is_remote,
-            frame: frame.into(),
+            head,
+            pushes,
         });
     }
 }

@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::retained::retained_bytes;
 use super::shared::choose;
 use super::state::{Alteration, Entry, MessageId, Session, SessionKey, State, Stored};
+use super::subscriptions::Members;
 use super::token_index::TokenIndex;
 use super::{ENTRY_BYTES, MAX_MESSAGE_BYTES, MESSAGE_BYTES, Store};
 use crate::binary::pack;
@@ -12,6 +15,8 @@ use crate::session::{Filter, Message, Outcome, QoS, SubscriptionOptions};
 
 /// Of the shared subscriptions' filters in one session's entries, so that the session fits one record.
 const MAX_SHARE_BYTES: usize = 16 << 20;
+/// The capacity for recipients that is kept between messages.
+const SPARE_RECIPIENTS: usize = 64;
 
 /// The store is full; nothing was changed.
 pub(super) struct Refused;
@@ -27,12 +32,16 @@ pub(super) struct Recipient {
 }
 
 impl Recipient {
+    #[inline]
     pub fn new(session: SessionKey, options: &SubscriptionOptions, qos: QoS, retain: bool) -> Self {
         Recipient {
             session,
             qos: qos.min(options.qos),
             retain: retain && options.retain_as_published,
-            identifiers: Vec::from_iter(Some(options.identifier).filter(|it| *it != 0)),
+            identifiers: match options.identifier {
+                0 => Vec::new(),
+                identifier => vec![identifier],
+            },
             share: None,
             is_new_subscriber: false,
         }
@@ -68,6 +77,7 @@ impl Store {
         &mut self,
         key: SessionKey,
         message: &Message<&[u8]>,
+        packed: Option<Bytes>,
         packet_id: u16,
     ) -> Outcome {
         let is_exactly_once = message.qos == QoS::ExactlyOnce;
@@ -75,7 +85,7 @@ impl Store {
             return Outcome::Duplicate;
         }
         let dropped = self.stats.dropped_messages;
-        let Ok(sessions) = self.publish(message, Some(key)) else {
+        let Ok(sessions) = self.publish(message, packed, Some(key)) else {
             return Outcome::QuotaExceeded;
         };
         if is_exactly_once {
@@ -101,12 +111,14 @@ impl Store {
     }
 
     /// Returns how many sessions got the message. One that must be acknowledged is taken whole or not at all.
+    /// `packed` is its packed form, if that is at hand.
     pub(super) fn publish(
         &mut self,
         message: &Message<&[u8]>,
+        packed: Option<Bytes>,
         from: Option<SessionKey>,
     ) -> Result<usize, Refused> {
-        let recipients = self.recipients(message, from);
+        let mut recipients = self.recipients(message, from);
         let wants_retaining = is_retained(message, from) && !message.payload.is_empty();
         let mut queued = recipients.iter().filter(|it| it.qos > QoS::AtMostOnce);
         let lacks_space = self.is_full()
@@ -121,20 +133,25 @@ impl Store {
             self.stats.refused_retained += 1;
             return Err(Refused);
         }
-        Ok(self.distribute(message, from, recipients))
+        let sessions = self.distribute(message, packed, from, &mut recipients);
+        recipients.shrink_to(SPARE_RECIPIENTS);
+        self.spare_recipients = recipients;
+        Ok(sessions)
     }
 
     /// For wills, whose publisher cannot try again.
     pub(super) fn publish_always(&mut self, message: &Message<&[u8]>, from: Option<SessionKey>) {
-        let recipients = self.recipients(message, from);
-        self.distribute(message, from, recipients);
+        let mut recipients = self.recipients(message, from);
+        self.distribute(message, None, from, &mut recipients);
     }
 
+    /// Leaves `recipients` empty.
     fn distribute(
         &mut self,
         message: &Message<&[u8]>,
+        packed: Option<Bytes>,
         from: Option<SessionKey>,
-        mut recipients: Vec<Recipient>,
+        recipients: &mut Vec<Recipient>,
     ) -> usize {
         let mut is_kept = false;
         if is_retained(message, from) {
@@ -153,7 +170,7 @@ impl Store {
         }
         let lifetime_ms = message.expiry_seconds.map(|it| u64::from(it) * 1000);
         let stored = Stored {
-            packed: pack(message),
+            packed: packed.unwrap_or_else(|| pack(message).into()),
             // Even with an interval of 0 it reaches who is connected.
             expires_ms: lifetime_ms.map(|ms| self.now_ms + ms.max(1)),
             // Until this function ends.
@@ -178,7 +195,7 @@ impl Store {
                 self.send_unqueued(key, &entry);
             }
         }
-        for recipient in recipients {
+        for recipient in recipients.drain(..) {
             sessions += usize::from(self.enqueue(id, recipient));
         }
         self.dereference(id);
@@ -194,7 +211,7 @@ impl Store {
     /// Each subscribing session once, and one member of each shared subscription.
     fn recipients(&mut self, message: &Message<&[u8]>, from: Option<SessionKey>) -> Vec<Recipient> {
         let (state, edges) = (&self.state, &self.edges);
-        let (mut recipients, mut groups) = (Vec::new(), 0);
+        let (mut recipients, mut groups) = (std::mem::take(&mut self.spare_recipients), 0);
         self.subscriptions.for_each_match(message.subject, |group| {
             groups += 1;
             if !group.filter.share.is_empty() {
@@ -207,12 +224,17 @@ impl Store {
                     &[],
                 ));
             }
-            let offline = (message.qos > QoS::AtMostOnce).then_some(&group.offline);
-            let members = group.connected.iter().chain(offline.into_iter().flatten());
-            let members = members.filter(|(key, it)| !(it.no_local && from == Some(**key)));
-            let members =
-                members.map(|(key, it)| Recipient::new(*key, it, message.qos, message.retain));
-            recipients.extend(members);
+            let mut add = |members: &Members| {
+                for (key, it) in members {
+                    if !(it.no_local && from == Some(*key)) {
+                        recipients.push(Recipient::new(*key, it, message.qos, message.retain));
+                    }
+                }
+            };
+            add(&group.connected);
+            if message.qos > QoS::AtMostOnce {
+                add(&group.offline);
+            }
         });
         subject::work::add(recipients.len());
         if groups > 1 {
@@ -334,12 +356,11 @@ impl Store {
     }
 
     pub(super) fn dereference(&mut self, id: MessageId) {
-        if let std::collections::btree_map::Entry::Occupied(mut stored) =
-            self.state.messages.entry(id)
-        {
-            stored.get_mut().references -= 1;
-            if stored.get().references == 0 {
-                let bytes = MESSAGE_BYTES + stored.remove().packed.len();
+        if let Some(stored) = self.state.messages.get_mut(&id) {
+            stored.references -= 1;
+            if stored.references == 0 {
+                let bytes = MESSAGE_BYTES + stored.packed.len();
+                self.state.messages.remove(&id);
                 self.refund(bytes);
                 self.declined.forget(id);
             }

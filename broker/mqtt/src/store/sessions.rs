@@ -20,23 +20,23 @@ fn will_bytes(status: &Status) -> usize {
 
 impl Store {
     pub(super) fn index_sessions(&mut self) {
-        for (key, session) in &self.state.sessions {
-            self.by_client_id.insert(session.client_id.clone(), *key);
+        for (key, session) in self.state.sessions.iter() {
+            self.by_client_id.insert(session.client_id.clone(), key);
             self.stats.state_bytes += session_bytes(session) as u64;
             for (filter, options) in &session.subscriptions {
                 self.subscriptions
-                    .insert(filter, *key, *options, session.status.owner.is_some());
+                    .insert(filter, key, *options, session.status.owner.is_some());
                 self.stats.subscriptions += 1;
                 self.stats.state_bytes += subscription_bytes(filter) as u64;
             }
             let deadline = match session.status.owner {
                 None => session.status.deadline_ms(),
                 Some(owner) => match self.edges.get_mut(&owner.edge) {
-                    Some(edge) => edge.sessions.insert(owner.connection, *key).and(None),
+                    Some(edge) => edge.sessions.insert(owner.connection, key).and(None),
                     None => Some(0),
                 },
             };
-            (self.session_deadlines).extend(deadline.map(|at| (at, *key)));
+            (self.session_deadlines).extend(deadline.map(|at| (at, key)));
         }
         self.stats.connected_sessions =
             self.edges.values().map(|it| it.sessions.len() as u64).sum();
@@ -96,6 +96,7 @@ impl Store {
         Some(key)
     }
 
+    #[inline]
     pub(super) fn owner(&self, key: SessionKey) -> Option<Owner> {
         self.state.sessions.get(&key)?.status.owner
     }
@@ -132,8 +133,10 @@ impl Store {
             let replaced = edge.sessions.insert(owner.connection, key);
             self.stats.connected_sessions += u64::from(replaced.is_none());
         }
-        if old.owner.is_some() != new.owner.is_some() {
-            for (filter, options) in &self.state.sessions[&key].subscriptions {
+        if old.owner.is_some() != new.owner.is_some()
+            && let Some(session) = self.state.sessions.get(&key)
+        {
+            for (filter, options) in &session.subscriptions {
                 self.subscriptions
                     .insert(filter, key, *options, new.owner.is_some());
             }

@@ -6,6 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use bytes::Bytes;
+
+use super::id_map::IdMap;
 use crate::binary::{Binary, binary};
 use crate::session::{Filter, NEVER, Outcome, QoS, SubscriptionOptions};
 
@@ -21,8 +24,8 @@ pub(super) type MessageId = u64;
 /// The result of replaying a journal.
 #[derive(Debug, Default, PartialEq)]
 pub struct State {
-    pub(super) sessions: BTreeMap<SessionKey, Box<Session>>,
-    pub(super) messages: BTreeMap<MessageId, Stored>,
+    pub(super) sessions: IdMap<Box<Session>>,
+    pub(super) messages: IdMap<Stored>,
     /// By subject.
     pub(super) retained: BTreeMap<Box<[u8]>, MessageId>,
     pub(super) edges: BTreeMap<u64, Progress>,
@@ -32,7 +35,8 @@ pub struct State {
 
 #[derive(Debug, PartialEq)]
 pub(super) struct Stored {
-    pub packed: Box<[u8]>,
+    /// May be part of a frame; see [`super::pinned`].
+    pub packed: Bytes,
     pub expires_ms: Option<u64>,
     /// Queue entries and retained subjects that name it. Not journaled.
     pub references: usize,
@@ -188,6 +192,7 @@ impl Record {
         session.put(out);
     }
 
+    #[inline]
     pub fn put_alteration(&mut self, key: SessionKey, alteration: &Alteration) {
         let out = self.begin_change(2, key);
         alteration.put(out);
@@ -196,9 +201,10 @@ impl Record {
     pub fn put_message(&mut self, id: MessageId, stored: &Stored) {
         let out = self.begin_change(3, id);
         stored.expires_ms.put(out);
-        stored.packed.put(out);
+        (&stored.packed[..]).put(out);
     }
 
+    #[inline]
     fn begin_change(&mut self, tag: u8, id: u64) -> &mut Vec<u8> {
         let out = self.begin();
         out.push(tag);
@@ -206,6 +212,7 @@ impl Record {
         out
     }
 
+    #[inline]
     pub fn begin(&mut self) -> &mut Vec<u8> {
         if self.0.is_empty() {
             FORMAT.put(&mut self.0);
@@ -250,7 +257,7 @@ impl State {
             }
             Change::Message(id, expires_ms, packed) => {
                 let stored = Stored {
-                    packed,
+                    packed: packed.into(),
                     expires_ms,
                     references: 0,
                 };
@@ -274,13 +281,14 @@ impl State {
                 stored.references += 1;
             }
         }
-        self.messages.retain(|_, stored| stored.references > 0);
+        self.messages.retain(|stored| stored.references > 0);
         last
     }
 }
 
 impl Session {
     /// Returns the entry that it removed, if any.
+    #[inline]
     pub fn alter(&mut self, alteration: Alteration) -> Option<Entry> {
         match alteration {
             Alteration::Status(status) => self.status = status,
@@ -327,6 +335,7 @@ impl Session {
     }
 
     /// An invariant that does not hold, if there is one. Takes constant time.
+    #[inline]
     pub fn violation(&self) -> Option<&'static str> {
         let entries = self.queue.len() + self.flights.len();
         let (retained, retained_bytes) = self.retained;
@@ -351,6 +360,7 @@ impl Session {
         flights.chain(&self.queue)
     }
 
+    #[inline]
     fn count(&mut self, entry: &Entry, step: fn(usize, usize) -> usize) {
         let size = entry.size as usize;
         self.queued_bytes = step(self.queued_bytes, size);
@@ -374,6 +384,7 @@ impl Session {
         oldest.is_none_or(|it| self.sent.saturating_sub(it.number) + 1 < PACKET_IDS)
     }
 
+    #[inline]
     pub fn flight(&self, packet_id: u16) -> Option<&Flight> {
         let oldest = self.flights.front()?;
         let ahead =
@@ -382,6 +393,7 @@ impl Session {
         (flight.packet_id() == packet_id).then_some(flight)
     }
 
+    #[inline]
     fn position(&self, number: u64) -> Option<usize> {
         // Most devices acknowledge in order.
         if self.flights.front()?.number == number {

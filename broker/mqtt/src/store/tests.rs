@@ -114,7 +114,7 @@ impl World {
         }
         self.wills.extend(round.wills);
         let frames = round.frames.into_iter();
-        let frames = frames.map(|it| (it.edge as usize, it.frame));
+        let frames = frames.map(|it| (it.edge as usize, it.encode()));
         self.outputs
             .extend(frames.filter(|(edge, _)| !self.cut.contains(edge)));
     }

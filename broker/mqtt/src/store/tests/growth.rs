@@ -3,6 +3,7 @@
 use subject::work;
 
 use super::*;
+use crate::store::pinned::MAX_PINNED_BYTES;
 
 /// `steps` builds state of the given size, and measures an operation beside it.
 fn assert_flat(size: usize, steps: impl Fn(&mut World, usize) -> u64) {
@@ -97,4 +98,29 @@ fn a_wildcard_beside_retained_messages_that_it_does_not_match() {
         assert_eq!(world.store.stats().state_bytes, empty);
         steps
     });
+}
+
+#[test]
+fn a_lasting_message_keeps_its_frame_only_until_a_tick_or_more_traffic() {
+    let releases: [fn(&mut World, Device); 2] = [
+        |world, _| world.tick(),
+        |world, device| _ = world.publish(device, retained("b", &"x".repeat(MAX_PINNED_BYTES))),
+    ];
+    for release in releases {
+        let mut world = World::new(Limits::default());
+        let device = world.device("a");
+        let (message, packet_id) = (retained("a", "kept"), 1);
+        world.send(device, Request::Publish { message, packet_id });
+        world.flush_links();
+        let Some(Input::Frame { frame, .. }) = world.inputs.back() else {
+            panic!("no frame");
+        };
+        let frame = frame.clone();
+        assert_eq!(world.take(device), [Event::Answer(Outcome::NoSubscribers)]);
+        assert!(!frame.is_unique());
+        release(&mut world, device);
+        world.settle();
+        assert!(frame.is_unique());
+        world.check_replay();
+    }
 }
