@@ -1,13 +1,19 @@
 //! An edge's side of its conversation with one session store: requests out, events in, each once and in order. See
 //! [`crate::frame`].
 
+mod events;
+mod requests;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use crate::binary::{Binary, unpack};
+pub use self::events::Events;
+use self::events::{PackedDelivery, Run, Sorter};
+pub use self::requests::Requests;
+use crate::binary::Binary;
 use crate::frame::{self, EventHead, Op, Push, RequestHead, VERSION};
-use crate::session::{Closure, Delivery, Event, Message, Outcome, Request};
+use crate::session::{Closure, Event, Outcome, Request};
 
 /// Ops of so many bytes make a frame.
 const FRAME_BYTES: usize = 256 << 10;
@@ -116,12 +122,18 @@ impl Link {
                 }
             }
         }
-        let asker = match request.is_answered() {
-            true => connection,
-            false => NOBODY,
-        };
-        self.append(asker, |out| frame::put_request(connection, request, out));
+        let put = |out: &mut Vec<u8>| frame::put_request(connection, request, out);
+        self.append(connection, &[request.is_answered()], put);
         None
+    }
+
+    /// Queues a batch of requests, unless their connection is closed.
+    pub fn send_all(&mut self, requests: &Requests) {
+        let connection = self.connections.get(&requests.connection);
+        if !requests.is_empty() && connection.is_some_and(|it| !it.is_closing) {
+            let put = |out: &mut Vec<u8>| out.extend_from_slice(&requests.ops);
+            self.append(requests.connection, &requests.is_answered, put);
+        }
     }
 
     pub fn is_congested(&self) -> bool {
@@ -178,7 +190,7 @@ impl Link {
     }
 
     /// To be called every [`RETRY_MS`].
-    pub fn tick(&mut self, now_ms: u64, tell: &mut impl FnMut(u64, Event)) {
+    pub fn tick(&mut self, now_ms: u64, tell: &mut impl FnMut(u64, Events)) {
         let is_stalled = !self.askers.is_empty() && now_ms >= self.answered_ms + RETRY_MS;
         self.must_probe |= is_stalled || now_ms >= self.probed_ms + PROBE_MS;
         if !self.is_silent && now_ms >= self.heard_ms + PROBE_MS + self.timeout_ms {
@@ -188,15 +200,15 @@ impl Link {
     }
 
     /// Closes every connection, and takes no more.
-    pub fn end(&mut self, tell: &mut impl FnMut(u64, Event)) {
+    pub fn end(&mut self, tell: &mut impl FnMut(u64, Events)) {
         self.is_lost = true;
         for connection in std::mem::take(&mut self.connections).into_keys() {
-            tell(connection, Event::Closed(Closure::Unavailable));
+            tell(connection, Event::Closed(Closure::Unavailable).into());
         }
     }
 
     /// Closes the connections that wait for their sessions.
-    pub fn refuse_waiting(&mut self, tell: &mut impl FnMut(u64, Event)) {
+    pub fn refuse_waiting(&mut self, tell: &mut impl FnMut(u64, Events)) {
         let waiting = self
             .connections
             .iter()
@@ -207,7 +219,7 @@ impl Link {
                 expiry_seconds: None,
             };
             self.send(connection, &disconnect);
-            tell(connection, Event::Closed(Closure::Unavailable));
+            tell(connection, Event::Closed(Closure::Unavailable).into());
         }
         self.void_abandoned_connects();
     }
@@ -233,7 +245,7 @@ impl Link {
     }
 
     /// Takes a frame from the store, and tells connections their events.
-    pub fn receive(&mut self, frame: &Bytes, now_ms: u64, tell: &mut impl FnMut(u64, Event)) {
+    pub fn receive(&mut self, frame: &Bytes, now_ms: u64, tell: &mut impl FnMut(u64, Events)) {
         let mut pushes = &frame[..];
         let Some(head) = EventHead::take(&mut pushes).filter(|it| it.version == VERSION) else {
             return;
@@ -257,20 +269,22 @@ impl Link {
         }
     }
 
-    fn take_outcomes(&mut self, head: &EventHead, now_ms: u64, tell: &mut impl FnMut(u64, Event)) {
+    fn take_outcomes(&mut self, head: &EventHead, now_ms: u64, tell: &mut impl FnMut(u64, Events)) {
         let Some(known) = self.confirmed.checked_sub(head.first) else {
             self.must_probe = true;
             return;
         };
-        for outcome in head.outcomes.iter().skip(known as usize) {
-            let Some(asker) = self.askers.pop_front() else {
-                break;
-            };
-            self.confirmed += 1;
+        let mut outcomes = head.outcomes.get(known as usize..).unwrap_or_default();
+        while let (Some(&asker), Some(&outcome)) = (self.askers.front(), outcomes.first()) {
+            let pairs = self.askers.iter().zip(outcomes);
+            let count = pairs.take_while(|it| *it == (&asker, &outcome)).count();
+            self.askers.drain(..count);
+            outcomes = &outcomes[count..];
+            self.confirmed += count as u64;
             self.answered_ms = now_ms;
             match self.connections.get_mut(&asker) {
-                Some(it) if it.is_attached => tell(asker, Event::Answer(*outcome)),
-                Some(it) => it.early.push(*outcome),
+                Some(it) if it.is_attached => tell(asker, Events(Run::Answers(outcome, count))),
+                Some(it) => it.early.extend(std::iter::repeat_n(outcome, count)),
                 None => {}
             }
         }
@@ -289,16 +303,14 @@ impl Link {
         frame: &Bytes,
         mut pushes: &[u8],
         store_id: u64,
-        tell: &mut impl FnMut(u64, Event),
+        tell: &mut impl FnMut(u64, Events),
     ) {
-        let mut bodies = Vec::new();
+        let (mut bodies, mut sorter) = (Vec::new(), Sorter::new(frame, tell));
         while let Some(push) = Push::take(&mut pushes) {
             match push {
                 Push::Body(packed, expiry_seconds) => {
-                    bodies.push(unpack(packed).map(|message| Message {
-                        expiry_seconds,
-                        ..message
-                    }));
+                    let start = packed.as_ptr().addr() - frame.as_ptr().addr();
+                    bodies.push((start..start + packed.len(), expiry_seconds));
                 }
                 Push::Deliver {
                     connection,
@@ -310,21 +322,19 @@ impl Link {
                     duplicate,
                     identifiers,
                 } => {
-                    if let Some(Some(body)) = bodies.get(body)
+                    if let Some((body, expiry_seconds)) = bodies.get(body).cloned()
                         && self.is_new(connection, number)
                     {
-                        let message = Message {
+                        let delivery = PackedDelivery {
+                            body,
+                            expiry_seconds,
                             qos,
                             retain,
-                            ..body.map(|part| frame.slice_ref(part))
-                        };
-                        let delivery = Delivery {
-                            message,
                             packet_id,
                             duplicate,
                             identifiers,
                         };
-                        tell(connection, Event::Deliver(delivery));
+                        sorter.deliver(connection, delivery);
                     }
                 }
                 Push::Release {
@@ -333,7 +343,7 @@ impl Link {
                     packet_id,
                 } => {
                     if self.is_new(connection, number) {
-                        tell(connection, Event::Release(packet_id));
+                        sorter.tell(connection, Event::Release(packet_id));
                     }
                 }
                 Push::Attached {
@@ -349,20 +359,21 @@ impl Link {
                             subscriptions,
                             store_id,
                         };
-                        tell(connection, attached);
+                        sorter.tell(connection, attached);
                         for outcome in std::mem::take(&mut it.early) {
-                            tell(connection, Event::Answer(outcome));
+                            sorter.tell(connection, Event::Answer(outcome));
                         }
                     }
                 }
                 Push::Closed(connection, closure) => {
                     if (self.connections.get(&connection)).is_some_and(|it| !it.is_closing) {
                         self.connections.remove(&connection);
-                        tell(connection, Event::Closed(closure));
+                        sorter.tell(connection, Event::Closed(closure));
                     }
                 }
             }
         }
+        sorter.flush();
     }
 
     /// Notes a delivery; false if the connection has had it, or is gone.
@@ -377,7 +388,7 @@ impl Link {
     fn open_channel(&mut self) {
         let connections = self.connections.iter().filter(|(_, it)| !it.is_closing);
         let open = Op::Open(connections.map(|(id, it)| (*id, it.is_attached)).collect());
-        self.append(NOBODY, |out| open.put(out));
+        self.append(NOBODY, &[false], |out| open.put(out));
         (self.channel, self.serial) = (self.next_number(), 0);
     }
 
@@ -385,7 +396,8 @@ impl Link {
         self.confirmed + self.askers.len() as u64
     }
 
-    fn append(&mut self, asker: u64, put: impl FnOnce(&mut Vec<u8>)) {
+    /// `put` writes one op for each item of `is_answered`.
+    fn append(&mut self, connection: u64, is_answered: &[bool], put: impl FnOnce(&mut Vec<u8>)) {
         let is_full = |batch: &Batch| batch.ops.len() >= FRAME_BYTES;
         if self.unsent == 0 || self.batches.back().is_none_or(is_full) {
             self.batches.push_back(Batch {
@@ -398,9 +410,10 @@ impl Link {
         if let Some(batch) = self.batches.back_mut() {
             let before = batch.ops.len();
             put(&mut batch.ops);
-            batch.count += 1;
+            batch.count += is_answered.len() as u64;
             self.unanswered_bytes += batch.ops.len() - before;
         }
-        self.askers.push_back(asker);
+        let asker = |is_answered: &bool| if *is_answered { connection } else { NOBODY };
+        self.askers.extend(is_answered.iter().map(asker));
     }
 }

@@ -43,6 +43,18 @@ pub(super) struct Membership {
 }
 
 impl BrokerHost {
+    /// Sends the store the requests of `work` together.
+    pub fn batch_requests<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        if let Some(membership) = &mut self.membership {
+            membership.store.begin_batch();
+        }
+        let result = work(self);
+        if let Some(membership) = &mut self.membership {
+            membership.store.end_batch();
+        }
+        result
+    }
+
     /// Removes every routing subscription.
     pub fn drop_subscriptions(&self) {
         let subs = self.connection.subs.lock().take_all();
@@ -96,7 +108,7 @@ impl Host for BrokerHost {
     }
 
     fn request(&mut self, request: &Request<'_>) {
-        if let Some(membership) = &self.membership {
+        if let Some(membership) = &mut self.membership {
             membership.store.send(request);
         }
     }

@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use mqtt::frame::{self, Assembler};
 use mqtt::limits::STREAM;
-use mqtt::link::{Link, RETRY_MS};
+use mqtt::link::{Events, Link, RETRY_MS, Requests};
 use mqtt::session::{Event, Request};
 use parking_lot::Mutex;
 use routing::Router;
@@ -53,16 +54,20 @@ pub(crate) struct StoreHandle {
     relay: Arc<Relay>,
     connection: u64,
     mailbox: Arc<Mailbox>,
+    /// Present from [`StoreHandle::begin_batch`] to [`StoreHandle::end_batch`].
+    batch: Option<Requests>,
 }
 
 struct Mailbox {
-    events: Mutex<Vec<Event>>,
+    events: Mutex<Vec<Events>>,
     wake: Box<dyn Fn() + Send + Sync>,
 }
 
 struct Relay {
     started: Instant,
     state: Mutex<State>,
+    /// A copy of [`Link::is_congested`], which connections read for each packet.
+    is_congested: AtomicBool,
     arrivals: Mutex<Arrivals>,
     /// Notified when there are frames to send or to dispatch.
     has_work: Notify,
@@ -90,19 +95,19 @@ struct State {
 struct Mailboxes(HashMap<u64, Arc<Mailbox>, ahash::RandomState>);
 
 impl Mailboxes {
-    fn dispatcher(&self) -> impl FnMut(u64, Event) {
-        |connection, event| {
+    fn dispatcher(&self) -> impl FnMut(u64, Events) {
+        |connection, events| {
             if let Some(mailbox) = self.0.get(&connection) {
-                mailbox.post(event);
+                mailbox.post(events);
             }
         }
     }
 }
 
 impl Mailbox {
-    fn post(&self, event: Event) {
+    fn post(&self, new: Events) {
         let mut events = self.events.lock();
-        events.push(event);
+        events.push(new);
         if events.len() == 1 {
             drop(events);
             (self.wake)();
@@ -138,27 +143,49 @@ impl Relays {
             relay,
             connection,
             mailbox,
+            batch: None,
         }
     }
 }
 
 impl StoreHandle {
-    pub fn send(&self, request: &Request<'_>) {
+    /// Holds requests back, so that the packets of one read take the link's lock only once.
+    pub fn begin_batch(&mut self) {
+        self.batch.get_or_insert(Requests::new(self.connection));
+    }
+
+    pub fn end_batch(&mut self) {
+        if let Some(batch) = self.batch.take().filter(|it| !it.is_empty()) {
+            self.relay.update(|state| state.link.send_all(&batch));
+        }
+    }
+
+    pub fn send(&mut self, request: &Request<'_>) {
+        if let Some(batch) = &mut self.batch {
+            if batch.add(request) {
+                return;
+            }
+            self.end_batch();
+            self.begin_batch();
+        }
         let refusal = self
             .relay
             .update(|state| state.link.send(self.connection, request));
         if let Some(event) = refusal {
-            self.mailbox.post(event);
+            self.mailbox.post(event.into());
         }
     }
 
     pub fn take_events(&self) -> Vec<Event> {
-        std::mem::take(&mut self.mailbox.events.lock())
+        let posted = std::mem::take(&mut *self.mailbox.events.lock());
+        let mut events = Vec::new();
+        posted.into_iter().for_each(|it| it.decode(&mut events));
+        events
     }
 
     /// Whether the account's connections on this server have too many outstanding requests.
     pub fn is_congested(&self) -> bool {
-        self.relay.state.lock().link.is_congested()
+        self.relay.is_congested.load(Relaxed)
     }
 }
 
@@ -183,11 +210,16 @@ impl Relay {
         let mut state = self.state.lock();
         let had_unsent = state.link.has_unsent();
         let result = change(&mut state);
+        self.note_congestion(&state.link);
         if !had_unsent && state.link.has_unsent() {
             drop(state);
             self.has_work.notify_one();
         }
         result
+    }
+
+    fn note_congestion(&self, link: &Link) {
+        self.is_congested.store(link.is_congested(), Relaxed);
     }
 
     fn receive(&self, delivery: &Delivery<'_>) {
@@ -266,6 +298,7 @@ fn start(router: &Arc<Router>, account: &Arc<Account>, options: &RelayOptions) -
             may_reduce: options.replicas == 0,
             create_ms: 0,
         }),
+        is_congested: AtomicBool::new(false),
         arrivals: Mutex::default(),
         has_work: Notify::new(),
     });
@@ -344,6 +377,7 @@ impl Task {
                 if is_tick {
                     state.link.tick(now_ms, &mut state.mailboxes.dispatcher());
                 }
+                self.relay.note_congestion(&state.link);
                 (
                     state.link.take_frames(now_ms),
                     state.link.misses_store(now_ms),

@@ -75,7 +75,7 @@ impl Protocol for Session {
 
     fn process(&mut self, buf: &[u8]) -> (usize, Next) {
         let before = self.machine.received();
-        let (done, step) = self.machine.receive(buf, &mut self.host);
+        let (done, step) = (self.host).batch_requests(|host| self.machine.receive(buf, host));
         self.flush_counters(before);
         self.update_keep_alive();
         protocol_log::received(&self.host.connection, &buf[..done]);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::{Access, Input, State, Store, TICK_MS};
 use crate::limits::Limits;
-use crate::link::Link;
+use crate::link::{Link, Requests};
 use crate::session::{
     Connect, Delivery, Event, Filter, Message, NEVER, Outcome, QoS, Request, RetainHandling,
     SubscriptionOptions,
@@ -121,11 +121,8 @@ impl World {
 
     fn flush_store(&mut self) {
         for (edge, frame) in self.outputs.drain(..) {
-            self.links[edge].receive(&frame, self.now_ms, &mut |connection, event| {
-                self.events
-                    .entry((edge, connection))
-                    .or_default()
-                    .push(event);
+            self.links[edge].receive(&frame, self.now_ms, &mut |connection, events| {
+                events.decode(self.events.entry((edge, connection)).or_default());
             });
         }
     }
@@ -148,11 +145,8 @@ impl World {
         self.now_ms += TICK_MS;
         self.store.tick();
         for (edge, link) in self.links.iter_mut().enumerate() {
-            link.tick(self.now_ms, &mut |connection, event| {
-                self.events
-                    .entry((edge, connection))
-                    .or_default()
-                    .push(event);
+            link.tick(self.now_ms, &mut |connection, events| {
+                events.decode(self.events.entry((edge, connection)).or_default());
             });
         }
     }

@@ -162,11 +162,14 @@ async fn connect<D: Device>(device: &mut D, client: &mut Client, id: u64) {
         }
         let mut events = Vec::new();
         if let Some(frame) = frame {
-            (edge.link).receive(&frame.payload, now_ms(), &mut |_, it| events.push(it));
+            (edge.link).receive(&frame.payload, now_ms(), &mut |_, it| {
+                it.decode(&mut events)
+            });
         }
         if ticked.elapsed() >= Duration::from_millis(RETRY_MS) {
             ticked = Instant::now();
-            edge.link.tick(now_ms(), &mut |_, it| events.push(it));
+            edge.link
+                .tick(now_ms(), &mut |_, it| it.decode(&mut events));
         }
         if (events.into_iter()).any(|event| machine.handle(event, &mut edge).is_err()) {
             return;

@@ -371,3 +371,39 @@ fn searches_without_matches_end_a_round() {
     world.settle();
     assert_eq!(world.store.stats().subscriptions, 50);
 }
+
+#[test]
+fn batched_requests_are_applied_once_and_answered_in_order() {
+    use Outcome::{Done, NoSubscribers, NotFound};
+    let mut world = World::new(Limits::default());
+    let [writer, first, second] = ["w", "1", "2"].map(|id| world.device(id));
+    world.subscribe(first, "a", QoS::AtLeastOnce);
+    world.subscribe(second, "*", QoS::AtLeastOnce);
+    let publish = |subject, payload| Request::Publish {
+        message: message(subject, payload),
+        packet_id: 1,
+    };
+    let mut batch = Requests::new(writer.1);
+    for request in [
+        publish("a", "1"),
+        publish("b", "2"),
+        publish("c.c", "3"),
+        Request::Settle(9),
+        Request::Release(9),
+        publish("a", "4"),
+    ] {
+        assert!(batch.add(&request));
+    }
+    assert!(!batch.add(&Request::Connect(persistent("w"))));
+    world.links[0].send_all(&batch);
+    world.flush_links();
+    world.fail_over();
+    let answers = [Done, Done, NoSubscribers, NotFound, Done].map(Event::Answer);
+    assert_eq!(world.take(writer), answers);
+    assert_eq!(world.drain(first), ["1", "4"]);
+    assert_eq!(world.drain(second), ["1", "2", "4"]);
+
+    world.disconnect(writer, false);
+    world.links[0].send_all(&batch);
+    assert!(!world.links[0].has_unsent());
+}
