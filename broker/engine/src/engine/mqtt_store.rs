@@ -1,9 +1,12 @@
 //! Runs an account's MQTT session store on the leader of the stream that holds its journal.
+//!
+//! The stream's task commits and sends each round, while [`rounds`] computes the next.
 
 mod inbox;
 mod journal;
+mod rounds;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,26 +15,31 @@ use bytes::Bytes;
 use mqtt::frame;
 use mqtt::limits::{STREAM, Stats};
 use mqtt::session::Filter;
-use mqtt::store::{Input, Round, Store, TICK_MS};
-use tokio::time::{Instant, sleep, sleep_until};
+use mqtt::store::Round;
+use tokio::time::{Instant, sleep};
 use wire::mqtt::{STATE, StoreQueue};
 
 use self::inbox::{Frames, Inbox, Messages};
 use self::journal::{Failure, Journal};
+use self::rounds::{Computed, Rounds};
 use crate::bus::{Handler, Outgoing, SubscriptionId};
 use crate::leader::Leadership;
 use crate::replica::Replica;
-use budget::Holding;
+use crate::tasks::Tasks;
 
 /// Pause before a store whose journal failed starts over.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RESTART_PAUSE: Duration = Duration::from_secs(30);
 /// Least time between two warnings about an account's limits.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
-const TICK: Duration = Duration::from_millis(TICK_MS);
 
 /// Never ends. Does nothing for other streams.
-pub(super) async fn run(replica: &Arc<Replica>, leadership: &Leadership, role_count: u64) {
+pub(super) async fn run(
+    tasks: &Tasks,
+    replica: &Arc<Replica>,
+    leadership: &Leadership,
+    role_count: u64,
+) {
     let (account, stream) = replica.key();
     // A mirror of that name, or a user's own stream, is left alone.
     let is_journal = || replica.config().subjects.iter().any(|it| it == STATE);
@@ -41,7 +49,7 @@ pub(super) async fn run(replica: &Arc<Replica>, leadership: &Leadership, role_co
     let mut pause = RESTART_PAUSE;
     loop {
         // Boxed, so that the supervisors of other streams need no space for it.
-        let Err(error) = Box::pin(serve(replica, leadership, role_count)).await;
+        let Err(error) = Box::pin(serve(tasks, replica, leadership, role_count)).await;
         *leadership.mqtt_stats.lock() = None;
         sleep(pause).await;
         // Only now: if the cause was that the leadership ended, so has this task.
@@ -51,83 +59,33 @@ pub(super) async fn run(replica: &Arc<Replica>, leadership: &Leadership, role_co
 }
 
 async fn serve(
+    tasks: &Tasks,
     replica: &Arc<Replica>,
     leadership: &Leadership,
     role_count: u64,
 ) -> Result<Infallible, Failure> {
-    let env = &replica.env;
-    let now_ms = || (replica.now_ns() / 1_000_000) as u64;
     let (mut journal, state) = Journal::open(replica, role_count).await?;
     let id = replica.assignment.read().created_ns as u64;
-    let limits = env.offer().ceilings.mqtt;
-    let mut store = crate::blocking::run(true, || Store::new(id, state, limits, now_ms()));
-    let mut port = Port::open(replica, id);
-    let memory = Holding::new(replica.memory_share());
-    let (mut inputs, mut warner) = (VecDeque::new(), Warner::default());
-    let mut next_tick = Instant::now() + TICK;
-    loop {
-        if inputs.is_empty() {
-            store.count_refused(port.inbox.take(&mut inputs));
-        }
-        if Instant::now() >= next_tick {
-            next_tick = Instant::now() + TICK;
-            store.tick();
-        }
-        let is_starved =
-            !replica.share().fits(1) || memory.share().is_exhausted() || replica.is_full();
-        let mut limits = env.offer().ceilings.mqtt;
-        let ceiling = usize::try_from(memory.ceiling()).unwrap_or(usize::MAX);
-        limits.max_state_bytes = limits.max_state_bytes.min(ceiling);
-        store.set_limits(limits, is_starved);
-        let mut round = store.run(&mut inputs, now_ms());
+    let memory = replica.env.memory.queues.holding(&replica.account());
+    let inbox = Arc::new(Inbox::new(memory));
+    let mut rounds = Rounds::new(replica, id, state, inbox.clone()).spawn(tasks);
+    let (mut port, mut warner) = (Port::open(replica, id, inbox), Warner::default());
+    while let Some(computed) = rounds.recv().await {
+        let Computed {
+            mut round,
+            stats,
+            sent,
+        } = computed;
         if let Some(rule) = round.violation {
             return Err(Failure::Invariant(rule));
         }
-        let has_record = !round.record.is_empty();
-        tokio::select! {
-            biased;
-            outcome = journal.append(&mut round) => outcome?,
-            never = prepare_next(&mut store, &port.inbox, &mut inputs, &now_ms) => match never {},
-        }
-        port.send(round, &mut store);
-        let stats = store.stats();
+        // One record at a time: a second could be stored although the first was refused.
+        journal.append(&mut round).await?;
         warner.check(&port.account, &stats);
-        memory.set(stats.state_bytes);
         *leadership.mqtt_stats.lock() = Some(stats);
-        if !inputs.is_empty() || store.has_work() {
-            if !has_record {
-                tokio::task::yield_now().await;
-            }
-            continue;
-        }
-        tokio::select! {
-            biased;
-            () = port.inbox.filled() => {}
-            () = sleep_until(next_tick), if !store.is_dormant() => {}
-        }
+        sent.send(port.send(round)).ok();
     }
-}
-
-/// Computes the next round while the last one commits. Only one record is proposed at a time: a second could be stored
-/// although the first was refused.
-async fn prepare_next(
-    store: &mut Store,
-    inbox: &Inbox,
-    inputs: &mut VecDeque<Input>,
-    now_ms: impl Fn() -> u64,
-) -> Infallible {
-    while !store.is_round_full() {
-        if inputs.is_empty() {
-            inbox.filled().await;
-        }
-        // The task that commits may be queued behind this one.
-        tokio::task::yield_now().await;
-        if inputs.is_empty() {
-            store.count_refused(inbox.take(inputs));
-        }
-        store.prepare(inputs, now_ms());
-    }
-    std::future::pending().await
+    Err(Failure::Ended)
 }
 
 /// Logs that a store has refused or dropped something.
@@ -172,7 +130,6 @@ struct Port<'a> {
     /// The reply subject of its frames, which no client can use.
     sender: Bytes,
     queue: StoreQueue,
-    inbox: Arc<Inbox>,
     messages: Arc<dyn Handler>,
     listening: Vec<SubscriptionId>,
     interest: BTreeMap<Arc<Filter>, Vec<SubscriptionId>>,
@@ -180,9 +137,8 @@ struct Port<'a> {
 }
 
 impl<'a> Port<'a> {
-    fn open(replica: &'a Replica, id: u64) -> Port<'a> {
+    fn open(replica: &'a Replica, id: u64, inbox: Arc<Inbox>) -> Port<'a> {
         let (env, account) = (&replica.env, replica.account());
-        let inbox = Arc::new(Inbox::new(env.memory.queues.holding(&account)));
         let queue = StoreQueue::new(id);
         let domain = &env.options.domain;
         let in_account = frame::account_subject(domain);
@@ -200,18 +156,18 @@ impl<'a> Port<'a> {
             account,
             sender: in_account.into(),
             messages: Arc::new(Messages {
-                inbox: inbox.clone(),
+                inbox,
                 queue: queue.clone(),
             }),
             queue,
-            inbox,
             listening,
             interest: BTreeMap::new(),
             frames_sent: 0,
         }
     }
 
-    fn send(&mut self, round: Round, store: &mut Store) {
+    /// Returns the edges that are congested.
+    fn send(&mut self, round: Round) -> Vec<u64> {
         let env = &self.replica.env;
         for (filter, is_wanted) in round.interest {
             self.set_interest(filter, is_wanted);
@@ -235,6 +191,7 @@ impl<'a> Port<'a> {
         if !confirmations.is_empty() {
             env.bus.publish(&self.account, &confirmations);
         }
+        let mut congested = Vec::new();
         for event in round.frames {
             let account = match event.is_remote {
                 true => &self.account,
@@ -251,9 +208,10 @@ impl<'a> Port<'a> {
             });
             env.bus.publish(account, &pieces.collect::<Vec<_>>());
             if env.bus.backlog(account, &subject).is_congested {
-                store.hold(event.edge);
+                congested.push(event.edge);
             }
         }
+        congested
     }
 
     fn set_interest(&mut self, filter: Arc<Filter>, is_wanted: bool) {

@@ -22,7 +22,7 @@ use crate::router::StreamRoutes;
 
 pub(super) fn spawn(api: &Arc<Api>, local: Arc<LocalStream>) {
     let kind = match local.replica.key().1 == STREAM {
-        true => "mqtt_store",
+        true => "mqtt_journal",
         false => "stream",
     };
     let (replica, task) = (local.replica.clone(), run(api.clone(), local));
@@ -89,7 +89,7 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
             tokio::select! {
                 biased;
                 () = leader.run() => {}
-                () = mqtt_store::run(&local.replica, &leadership, role_count) => {}
+                () = mqtt_store::run(&api.cluster.tasks, &local.replica, &leadership, role_count) => {}
                 () = dead_letters::run(&api.cluster, &local, &leadership) => {}
                 is_due = transfer::until_suspended(&api.federation, &local) => is_cut_over_due = is_due,
             }

@@ -39,6 +39,8 @@ pub(super) enum Failure {
     Refused(ApiError),
     #[error("the fate of a record is unknown")]
     Undecided,
+    #[error("its task has ended")]
+    Ended,
     #[error("invariant violated: {0}")]
     Invariant(&'static str),
 }
