@@ -88,8 +88,8 @@ pub trait MessageStore: Archival + Send + Sync {
     /// [`State::last_seq`] alone.
     fn last_seq(&self) -> u64;
 
-    /// Time of the first message that can be read, 0 when there is none. Reads that message, if it is another
-    /// one than at the last call.
+    /// Time of the first message that is not damaged; 0 if there is none or the read fails. Reads that message, if it is
+    /// another one than at the last call.
     fn first_time_ns(&self) -> i64;
 
     /// When a message was stored, nanoseconds since 1970; `None` if there is none. Also known of archived

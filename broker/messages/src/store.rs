@@ -305,11 +305,19 @@ impl<R: Records> Store<R> {
         for found in live.take_while(|found| found.at.block == block) {
             match self.time(found) {
                 Ok(time_ns) => return Ok(Some((found, time_ns))),
-                Err(cold @ Error::Cold(_)) => return Err(cold),
-                Err(_) => {}
+                Err(Error::Damaged { .. }) => {}
+                // Expiry would take a skipped message for an old one.
+                Err(error) => return Err(error),
             }
         }
         Ok(None)
+    }
+
+    /// The first such message of these blocks.
+    fn readable_in(&self, mut blocks: Range<usize>) -> Result<Option<(Located, i64)>, Error> {
+        blocks
+            .find_map(|block| self.readable_from(block, 0).transpose())
+            .transpose()
     }
 }
 
@@ -540,9 +548,8 @@ impl<R: Records> MessageStore for Store<R> {
             .index
             .live_from(first_seq)
             .map(|found| self.time(found));
-        let time = waiting(|| times.find(|time| matches!(time, Ok(_) | Err(Error::Cold(_)))));
+        let time = waiting(|| times.find(|time| !matches!(time, Err(Error::Damaged { .. }))));
         let Ok(time_ns) = time.unwrap_or(Ok(0)) else {
-            // `collect_cold` discards the result.
             return 0;
         };
         *self.first_time.lock() = (first_seq, time_ns);
@@ -643,9 +650,11 @@ impl<R: Records> MessageStore for Store<R> {
         }
         while low < high {
             let middle = (low + high) / 2;
-            match self.readable_from(middle, 0)? {
-                Some((message, time)) if is_reached(message.seq, time) => high = middle,
-                _ => low = middle + 1,
+            match self.readable_in(middle..high)? {
+                Some((message, time)) if !is_reached(message.seq, time) => {
+                    low = message.at.block + 1
+                }
+                _ => high = middle,
             }
         }
         if let Some(block) = low.checked_sub(1) {
@@ -666,9 +675,8 @@ impl<R: Records> MessageStore for Store<R> {
                 return Ok(Some(seq).filter(|seq| *seq < seqs.end));
             }
         }
-        let next = (low..blocks.len()).find_map(|block| self.readable_from(block, 0).transpose());
-        Ok(next
-            .transpose()?
+        Ok(self
+            .readable_in(low..blocks.len())?
             .map(|(message, _)| message.seq)
             .filter(|seq| *seq < seqs.end))
     }

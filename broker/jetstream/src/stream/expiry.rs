@@ -155,10 +155,11 @@ impl StreamMachine {
         }
         let everything = Filters::everything();
         let seq = self.store.next_matching(&everything, self.aged_below)?;
-        let time_ns = match seq == self.store.state().first_seq {
-            true => self.store.first_time_ns(),
+        let is_first = seq == self.store.state().first_seq;
+        let time_ns = match is_first.then(|| self.store.first_time_ns()) {
+            Some(time_ns) if time_ns != 0 => time_ns,
             // A message that can not be read now is looked at again when it could have expired.
-            false => match self.store.time_of(seq) {
+            _ => match self.store.time_of(seq) {
                 Ok(Some(time_ns)) => time_ns,
                 Ok(None) | Err(_) => {
                     return Some(self.now_ns().saturating_add(self.config.max_age_ns));

@@ -237,7 +237,7 @@ impl FileRecords {
             self.fs.remove_file(&done.file).ok();
             return Ok(None);
         };
-        let times = self.known_times(block);
+        let times = self.known_times(block).unwrap_or_default();
         let path = self.dir.join(done.segment.segment_file());
         self.fs.rename(&done.file, &path)?;
         self.names_changed = true;

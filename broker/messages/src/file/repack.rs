@@ -151,7 +151,7 @@ impl FileRecords {
             self.fs.remove_file(&done.file).ok();
             return Ok(false);
         };
-        let times = self.known_times(&index.blocks[at]);
+        let times = self.known_times(&index.blocks[at]).unwrap_or_default();
         let id = index.take_block_id();
         let block = &mut index.blocks[at];
         let name = SegmentName {

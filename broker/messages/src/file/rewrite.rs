@@ -321,7 +321,9 @@ impl FileRecords {
                         self.repaired.remove(&seq);
                     } else if time_ns.is_none() && !self.repaired.contains_key(&seq) {
                         self.damaged.get_mut().insert(seq);
-                        time_ns = self.known_time(&index.blocks[found.at.block], found.at.entry);
+                        time_ns = self
+                            .known_time(&index.blocks[found.at.block], found.at.entry)
+                            .unwrap_or_default();
                     }
                     block.adopt(seq, index.entry(found.at), size_bytes);
                 } else {

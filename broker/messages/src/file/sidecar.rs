@@ -32,7 +32,7 @@ const MAGIC_WITHOUT_TIMES: &[u8; 8] = b"weiridx3";
 const MAGIC_WITHOUT_RUNS: &[u8; 8] = b"weiridx2";
 /// The format before segments had frames.
 const MAGIC_WITHOUT_FRAMES: &[u8; 8] = b"weiridx1";
-const SIDECAR_SIZE_BYTES_MAX: u64 = 1 << 30;
+pub(super) const SIDECAR_SIZE_BYTES_MAX: u64 = 1 << 30;
 
 /// The records of a segment in order.
 pub(super) struct Sidecar {

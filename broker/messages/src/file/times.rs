@@ -3,10 +3,11 @@
 //! Rules decide by the age of messages, so it must be known of those, too, whose records are damaged. Expiry runs
 //! while the stream is locked, so it should not read records either.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use storage::fs::FileSystem;
+use storage::fs::{FileSystem, read_file};
 
 use crate::Error;
 use crate::index::{Block, Located, UNKNOWN_SUBJECT};
@@ -16,8 +17,8 @@ use super::FileRecords;
 use super::archive::Remains;
 use super::codec::{Decoder, put_varint};
 use super::cold::{Miss, may_wait};
-use super::segment::{Segment, SegmentName};
-use super::sidecar::Sidecar;
+use super::segment::{Segment, SegmentName, means_missing};
+use super::sidecar::{SIDECAR_SIZE_BYTES_MAX, Sidecar};
 
 /// A lookup decodes about this much.
 const MARK_DISTANCE_BYTES: usize = 256;
@@ -136,9 +137,20 @@ fn put_repeated(out: &mut Vec<u8>, count: u64) {
     }
 }
 
-fn read_sidecar(fs: &dyn FileSystem, dir: &Path, name: SegmentName, written: u32) -> Option<Times> {
-    let sidecar = Sidecar::read(fs, dir, name).ok()??;
-    sidecar.decode(name, written)?.times
+/// `None` if it is missing or corrupt.
+fn read_sidecar(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    name: SegmentName,
+    written: u32,
+) -> Result<Option<Times>, Error> {
+    match read_file(fs, &dir.join(name.sidecar_file()), SIDECAR_SIZE_BYTES_MAX) {
+        Ok(bytes) => Ok(Sidecar::of(bytes)?.and_then(|it| it.decode(name, written)?.times)),
+        Err(error) if means_missing(&error) || error.kind() == io::ErrorKind::InvalidData => {
+            Ok(None)
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 impl FileRecords {
@@ -156,7 +168,8 @@ impl FileRecords {
             let (fs, dir, times) = (self.fs.clone(), self.dir.clone(), data.loaded_times.clone());
             let (name, written) = (SegmentName::of(block), data.written);
             let load = move || {
-                times.get_or_init(|| read_sidecar(&*fs, &dir, name, written).map(Box::new));
+                // If it fails, the times come from the records.
+                times.get_or_init(|| read_sidecar(&*fs, &dir, name, written).ok()?.map(Box::new));
             };
             if !may_wait() {
                 return Err(Miss::Times(Arc::new(load)).report());
@@ -173,8 +186,8 @@ impl FileRecords {
             return Ok(time_ns);
         }
         let time_ns = match self.read(block, found) {
-            Err(damaged @ Error::Damaged { .. }) => {
-                return self.known_time(block, entry).ok_or(damaged);
+            Err(error @ (Error::Damaged { .. } | Error::Io(_))) => {
+                return self.known_time(block, entry)?.ok_or(error);
             }
             message => message?.time_ns,
         };
@@ -185,33 +198,37 @@ impl FileRecords {
     }
 
     /// The times of a block's messages, as they are known without reading one.
-    pub(super) fn known_times(&self, block: &Block<Segment>) -> Option<Times> {
+    pub(super) fn known_times(&self, block: &Block<Segment>) -> Result<Option<Times>, Error> {
         let name = SegmentName::of(block);
         match (&block.data.times, block.data.archived) {
-            (Some(times), _) => Some(times.clone()),
+            (Some(times), _) => Ok(Some(times.clone())),
             (None, Some(object)) => {
-                let remains = Remains::read(&*self.fs, &self.dir, &object.name(name));
-                remains
-                    .ok()?
-                    .map(|remains| remains.times.into_iter().collect())
+                let remains = Remains::read(&*self.fs, &self.dir, &object.name(name))?;
+                Ok(remains.map(|remains| remains.times.into_iter().collect()))
             }
             (None, None) => read_sidecar(&*self.fs, &self.dir, name, block.data.written),
         }
     }
 
-    /// When a message was stored whose record is damaged.
-    pub(super) fn known_time(&self, block: &Block<Segment>, entry: usize) -> Option<i64> {
+    /// When a message was stored whose record cannot be read.
+    pub(super) fn known_time(
+        &self,
+        block: &Block<Segment>,
+        entry: usize,
+    ) -> Result<Option<i64>, Error> {
         if block.entries.at(entry).subject_id() == UNKNOWN_SUBJECT {
-            return None;
+            return Ok(None);
         }
         if let Some(times) = &block.data.times {
-            return times.get(entry);
+            return Ok(times.get(entry));
         }
         let mut known = self.sidecar_times.lock();
         if known.as_ref().is_none_or(|(id, _)| *id != block.id) {
-            *known = Some((block.id, self.known_times(block)));
+            *known = Some((block.id, self.known_times(block)?));
         }
-        known.as_ref()?.1.as_ref()?.get(entry)
+        Ok(known
+            .as_ref()
+            .and_then(|(_, times)| times.as_ref()?.get(entry)))
     }
 }
 

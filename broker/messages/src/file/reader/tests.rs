@@ -163,3 +163,33 @@ fn scattered_reads_of_a_slow_disk_grow_to_regions() {
     assert!(count_reads(true) <= 3 * 8);
     assert!(count_reads(false) > 10 * 8);
 }
+
+#[test]
+fn a_search_by_time_fails_while_the_disk_does() {
+    let fs = SimFs::new(1);
+    let (store, failing) = (filled(open(&fs)), fs.clone());
+    fs.before_read(move || failing.fail_next(SimOp::Read));
+    assert!(matches!(
+        store.seq_at_time(2_000_000_000),
+        Err(Error::Io(_))
+    ));
+    assert_eq!(store.first_time_ns(), 0);
+    fs.before_read(|| {});
+    assert_eq!(store.seq_at_time(2_000_000_000).unwrap(), 2);
+    assert_eq!(store.first_time_ns(), 1_000_000_000);
+}
+
+#[test]
+fn a_lost_segment_does_not_make_those_before_it_look_old() {
+    let fs = SimFs::new(1);
+    let store = filled(open(&fs));
+    let lost = &store.index.blocks[store.index.blocks.len() / 2];
+    let name = crate::file::SegmentName::of(lost);
+    for file in [name.segment_file(), name.sidecar_file()] {
+        storage::fs::write_file(&fs, &store.records.dir.join(file), b"").unwrap();
+    }
+    assert!(store.time_of(lost.base_seq).is_err());
+    for seq in (1..lost.base_seq).chain(lost.last_seq() + 1..=MESSAGES) {
+        assert_eq!(store.seq_at_time(seq as i64 * 1_000_000_000).unwrap(), seq);
+    }
+}
