@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 use super::Replica;
 use super::frame::{IDLE_GROUPS_MAX, IdleGroup, Request, idle_answer, read_idle_answer};
@@ -15,27 +15,35 @@ use crate::{GroupId, Lane, NodeId};
 
 /// The groups are spread over this many moments of the heartbeat interval, which keeps each burst short.
 const PHASES: u32 = 8;
+/// Up to this many groups share one moment instead.
+const SINGLE_PHASE_GROUPS_MAX: usize = 128;
 
 /// Runs until the server's [`crate::Consensus`] is dropped.
 pub(crate) async fn run(shared: Weak<Shared>, heartbeat: Duration) {
-    let mut ticks = tokio::time::interval(heartbeat / PHASES);
-    // Phases that were missed are made up for, so that a busy server keeps the interval.
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    for phase in (0..PHASES).cycle() {
-        if ticks.tick().await.elapsed() > heartbeat {
-            ticks.reset_at(Instant::now() - heartbeat / 2);
+    let (mut due, mut phases) = (Instant::now(), 1);
+    loop {
+        let round = 0..phases;
+        for phase in round {
+            // A busy server makes up for late phases, but not for whole intervals.
+            due += heartbeat / phases + due.elapsed().saturating_sub(heartbeat);
+            tokio::time::sleep_until(due).await;
+            let Some(shared) = shared.upgrade() else {
+                return;
+            };
+            let replicas = shared.replicas(|group| group.0 as u32 % phases == phase);
+            // There is no way back, which would delay some heartbeats.
+            if replicas.len() > SINGLE_PHASE_GROUPS_MAX {
+                phases = PHASES;
+            }
+            beat(&shared, replicas);
         }
-        let Some(shared) = shared.upgrade() else {
-            return;
-        };
-        beat(&shared, phase);
     }
 }
 
-fn beat(shared: &Shared, phase: u32) {
+fn beat(shared: &Shared, replicas: Vec<Arc<Replica>>) {
     let may_coalesce = shared.coalesces_heartbeats.load(Ordering::Relaxed);
     let mut batches = BTreeMap::<NodeId, Vec<_>>::new();
-    for replica in shared.replicas(|group| group.0 as u32 % PHASES == phase) {
+    for replica in replicas {
         if let Ok(Some((idle, followers))) = replica.stop().contain(|| replica.beat(may_coalesce)) {
             for follower in followers {
                 batches
