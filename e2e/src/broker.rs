@@ -2,19 +2,13 @@
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::ExitStatus;
+use std::process::{Command, ExitStatus};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::process::{Child, Command};
 
 use crate::wait::until;
-use crate::{ports, weir_server};
-
-/// How much of the log a failing test shows, in bytes.
-const LOG_TAIL_BYTES: usize = 6_000;
+use crate::{Process, http, ports, weir_server};
 
 /// Where a broker runs.
 #[derive(Clone)]
@@ -86,12 +80,7 @@ impl Setup {
     /// The body of a monitoring page, if the broker answers.
     pub async fn page(&self, path: &str) -> Option<String> {
         let address = (self.home.host.as_str(), self.monitor_port);
-        let mut stream = TcpStream::connect(address).await.ok()?;
-        let request = format!("GET {path} HTTP/1.0\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.ok()?;
-        let mut page = String::new();
-        stream.read_to_string(&mut page).await.ok()?;
-        Some(page.split_once("\r\n\r\n")?.1.to_owned())
+        Some(http::get(address, path).await.ok()?.body)
     }
 
     /// A monitoring page in JSON; null if the broker does not answer with one.
@@ -131,7 +120,7 @@ impl Setup {
 /// A running `weir-server`; killed when dropped.
 pub struct Broker {
     pub setup: Setup,
-    child: Child,
+    pub process: Process,
     files: TempDir,
 }
 
@@ -146,9 +135,7 @@ impl Broker {
             (Some(bytes), _) => on_small_disk(setup.program(), &setup.store_dir, bytes),
             (None, Some(network)) => in_network(setup.program(), network),
         };
-        let log = files.path().join("server.log");
-        let output = std::fs::File::create(&log).expect("the log can be created");
-        let child = command
+        command
             .arg("-c")
             .arg(&config)
             .envs(
@@ -157,16 +144,11 @@ impl Broker {
                     .map(|bytes| ("GOMEMLIMIT", bytes.to_string())),
             )
             .args(["--ports_file_dir"])
-            .arg(files.path())
-            .stdin(std::process::Stdio::null())
-            .stdout(output.try_clone().expect("files can be shared"))
-            .stderr(output)
-            .kill_on_drop(true)
-            .spawn()
-            .expect("weir-server can be started");
+            .arg(files.path());
+        let process = Process::spawn(&setup.name, &mut command, &files.path().join("server.log"));
         Broker {
             setup,
-            child,
+            process,
             files,
         }
     }
@@ -189,33 +171,24 @@ impl Broker {
         let ports = format!("{}_{}.ports", program.display(), self.pid());
         let ports = self.files.path().join(ports);
         until("broker gets ready", async || {
-            if let Ok(Some(status)) = self.child.try_wait() {
-                panic!("broker ended with {status}:\n{}", self.log());
-            }
+            self.process.assert_running();
             std::fs::metadata(&ports)
         })
         .await;
     }
 
     pub fn pid(&self) -> u32 {
-        self.child.id().expect("the broker still runs")
+        self.process.pid()
     }
 
     /// Everything the broker has written.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.files.path().join("server.log")).unwrap_or_default()
+        self.process.log()
     }
 
     /// Waits until the log contains `text`.
     pub async fn logs(&self, text: &str) {
-        until(
-            &format!("log of {} says {text:?}", self.setup.name),
-            async || {
-                let log = self.log();
-                if log.contains(text) { Ok(()) } else { Err(log) }
-            },
-        )
-        .await;
+        self.process.logs(text).await;
     }
 
     /// Gives the running broker other further lines of its configuration file.
@@ -227,32 +200,25 @@ impl Broker {
     }
 
     pub fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(self.pid() as i32).expect("process ids are positive");
-        kill_process(pid, signal).expect("the broker can be signalled");
+        self.process.signal(signal);
     }
 
     /// Waits until the process has ended.
     pub async fn ended(&mut self) -> ExitStatus {
-        let wait = tokio::time::timeout(crate::DEADLINE, self.child.wait());
-        match wait.await {
-            Ok(status) => status.expect("the process can be waited for"),
-            Err(_) => panic!("{} does not end:\n{}", self.setup.name, self.log()),
-        }
+        self.process.exited().await
     }
 
     /// Ends the process without a warning, as a crash would.
     pub async fn kill(mut self) -> Setup {
         self.signal(Signal::KILL);
         self.ended().await;
-        self.setup.clone()
+        self.setup
     }
 
     /// Stops the process as an orchestrator would, and expects success.
-    pub async fn stop(mut self) -> Setup {
-        self.signal(Signal::TERM);
-        let status = self.ended().await;
-        assert!(status.success(), "{status}:\n{}", self.log());
-        self.setup.clone()
+    pub async fn stop(self) -> Setup {
+        self.process.stop().await;
+        self.setup
     }
 
     pub async fn client(&self) -> async_nats::Client {
@@ -305,17 +271,6 @@ impl Broker {
     }
 }
 
-impl Drop for Broker {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            let log = self.log();
-            let start = log.len().saturating_sub(LOG_TAIL_BYTES);
-            let start = log.ceil_char_boundary(start);
-            eprintln!("--- log of {}\n{}", self.setup.name, &log[start..]);
-        }
-    }
-}
-
 /// Whether this line of a broker's log says that it has caught up with the meta group by a snapshot.
 pub fn is_meta_snapshot_installed(line: &str) -> bool {
     line.contains("snapshot installed") && line.split(' ').any(|field| field == "group=1")
@@ -353,11 +308,8 @@ fn on_small_disk(program: &Path, store_dir: &Path, bytes: u64) -> Command {
 pub fn has_small_disks() -> bool {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let mut attempt = on_small_disk(Path::new("true"), &dir.path().join("store"), 4096);
-    let is_allowed = rustix::process::getuid().is_root()
-        || attempt
-            .as_std_mut()
-            .output()
-            .is_ok_and(|it| it.status.success());
+    let is_allowed =
+        rustix::process::getuid().is_root() || attempt.output().is_ok_and(|it| it.status.success());
     if !is_allowed {
         // Past the test harness, which shows nothing of a test that passes.
         let note = b"skipped a test: it needs root or user namespaces to mount a small disk\n";

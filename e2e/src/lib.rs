@@ -7,14 +7,17 @@
 //! meanwhile can be.
 
 mod broker;
+mod cli;
 mod cluster;
 mod disk;
+pub mod http;
 mod isolation;
 mod ledger;
 pub mod linearizability;
 pub mod mqtt;
 mod network;
 mod ports;
+mod process;
 mod program;
 pub mod raw;
 mod reading;
@@ -24,12 +27,14 @@ pub mod upgrade;
 mod wait;
 
 pub use broker::{Broker, Home, Setup, connect, has_small_disks, is_meta_snapshot_installed};
+pub use cli::{Console, spawn_up, up_command};
 pub use cluster::{Cluster, cluster_info};
 pub use disk::Disk;
 pub use isolation::isolate;
 pub use ledger::{Ledger, Load, Pause};
 pub use network::{Flow, Network};
-pub use ports::{free as free_port, free_for_up as free_up_port};
+pub use ports::{free as free_port, free_for_up as free_up_port, release as release_ports};
+pub use process::{Capture, Process};
 pub use program::{build as build_program, output_for, weir, weir_operator, weir_server};
 pub use reading::{Read, read_stream};
 pub use streams::{create_stream, stream_config};

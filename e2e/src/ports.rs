@@ -3,6 +3,7 @@
 //! A process reserves a block of TCP ports by holding the UDP port with the block's first number. So tests that run at the same
 //! time, in one process or several, never get the same port, even while its server is down.
 
+use std::collections::VecDeque;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
 
@@ -17,22 +18,33 @@ const UP_OFFSETS: [u16; 3] = [0, 2000, 4000];
 static RESERVED: Mutex<Reserved> = Mutex::new(Reserved {
     blocks: Vec::new(),
     unused: 0..0,
+    released: VecDeque::new(),
 });
 
 struct Reserved {
     blocks: Vec<UdpSocket>,
     /// What is left of the block that single ports are taken from.
     unused: Range<u16>,
+    /// Reused oldest first, so that their listeners have had time to close.
+    released: VecDeque<u16>,
 }
 
 /// A loopback port that nothing listens on and that no other test gets.
 pub fn free() -> u16 {
     let mut reserved = RESERVED.lock();
+    if let Some(port) = reserved.released.pop_front() {
+        return port;
+    }
     if reserved.unused.is_empty() {
         let first = reserved.reserve(&[0]);
         reserved.unused = first..first + BLOCK;
     }
     reserved.unused.next().expect("the block has ports")
+}
+
+/// Returns ports for reuse. Only a program that would otherwise exhaust the range needs to.
+pub fn release(ports: impl IntoIterator<Item = u16>) {
+    RESERVED.lock().released.extend(ports);
 }
 
 /// A value for `weir up --port`, such that all ports which it derives from it are free and no other test gets them.

@@ -2,16 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use e2e::{Process, http};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::process::{Child, Command};
 
 use crate::objects::{SOON, wait};
 
@@ -65,7 +63,7 @@ impl Target {
 /// A running Prometheus; it ends with this value.
 pub struct Prometheus {
     address: String,
-    _process: Child,
+    _process: Process,
     _folder: TempDir,
 }
 
@@ -77,17 +75,12 @@ impl Prometheus {
         std::fs::write(file("prometheus.yaml"), config(targets).to_string())?;
         std::fs::write(file("alerts.yaml"), rules)?;
         let address = format!("127.0.0.1:{}", e2e::free_port());
-        let log = std::fs::File::create(file("log"))?;
-        let process = Command::new("prometheus")
+        let mut command = Command::new("prometheus");
+        command
             .arg(argument("--config.file=", &file("prometheus.yaml")))
             .arg(argument("--storage.tsdb.path=", &file("data")))
-            .arg(format!("--web.listen-address={address}"))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .kill_on_drop(true)
-            .spawn()
-            .context("prometheus")?;
+            .arg(format!("--web.listen-address={address}"));
+        let process = Process::spawn("Prometheus", &mut command, &file("log"));
         let prometheus = Prometheus {
             address,
             _process: process,
@@ -136,12 +129,7 @@ impl Prometheus {
             "POST {path} HTTP/1.0\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
-        let mut stream = TcpStream::connect(&self.address).await?;
-        stream.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        let (_, body) = answer.split_once("\r\n\r\n").context("no answer")?;
-        Ok(body.to_owned())
+        Ok(http::send(&self.address, &request).await?.body)
     }
 }
 

@@ -1,10 +1,10 @@
 //! An S3 server that the pods of the local cluster reach.
 
-use std::fs::File;
+use std::process::Command;
 
 use anyhow::Context as _;
+use e2e::Process;
 use tempfile::TempDir;
-use tokio::process::{Child, Command};
 
 use crate::objects::{LATER, wait};
 use crate::programs::run;
@@ -17,7 +17,7 @@ pub const SECRET: &str = "testsecret";
 
 /// Ends when it is dropped.
 pub struct S3 {
-    _server: Child,
+    _server: Process,
     _data: TempDir,
 }
 
@@ -25,26 +25,18 @@ impl S3 {
     /// Waits until the bucket takes writes.
     pub async fn start(world: &World) -> anyhow::Result<S3> {
         let data = tempfile::tempdir()?;
-        let log_path = data.path().join("log");
-        let log = File::create(&log_path)?;
-        let mut server = Command::new(world.path("e2e/kubernetes/seaweedfs"))
-            .arg(data.path())
-            .envs([
-                ("AWS_ACCESS_KEY_ID", KEY_ID),
-                ("AWS_SECRET_ACCESS_KEY", SECRET),
-            ])
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .kill_on_drop(true)
-            .spawn()?;
-        let writable = wait(LATER, "SeaweedFS takes writes", async || {
+        let mut command = Command::new(world.path("e2e/kubernetes/seaweedfs"));
+        command.arg(data.path()).envs([
+            ("AWS_ACCESS_KEY_ID", KEY_ID),
+            ("AWS_SECRET_ACCESS_KEY", SECRET),
+        ]);
+        let mut server = Process::spawn("SeaweedFS", &mut command, &data.path().join("log"));
+        wait(LATER, "SeaweedFS takes writes", async || {
+            server.assert_running();
             put(BUCKET, "").await.ok();
             put(&format!("{BUCKET}/ready"), "x").await
-        });
-        tokio::select! {
-            () = writable => {}
-            status = server.wait() => anyhow::bail!("SeaweedFS ended with {}: {}", status?, std::fs::read_to_string(log_path)?),
-        }
+        })
+        .await;
         Ok(S3 {
             _server: server,
             _data: data,

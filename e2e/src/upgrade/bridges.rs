@@ -4,18 +4,18 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use async_nats::{Client, jetstream};
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
-use tokio::process::{Child, Command};
 
 use super::api;
 use super::content::{create_stream, holds, publish};
-use crate::{Broker, DEADLINE, free_port, read_stream, until};
+use crate::{Broker, DEADLINE, Process, free_port, read_stream, until};
 
 const BEFORE: [&str; 3] = ["1", "2", "3"];
 const AFTER: &str = "4";
@@ -29,32 +29,34 @@ pub fn program() -> PathBuf {
 
 /// A Valkey server that keeps its data in a fixture.
 struct Valkey {
-    child: Child,
+    process: Process,
     cli: PathBuf,
     port: String,
+    _log: NamedTempFile,
 }
 
 impl Valkey {
     async fn start(dir: &Path) -> Valkey {
         let server = std::env::var_os("VALKEY_SERVER").expect("VALKEY_SERVER is set");
         let port = free_port().to_string();
-        let child = Command::new(&server)
+        let log = NamedTempFile::new().expect("temporary files can be made");
+        let mut command = Command::new(&server);
+        command
             .args(["--bind", "127.0.0.1", "--port", &port])
-            .args(["--loglevel", "nothing", "--dir"])
-            .arg(dir)
-            .kill_on_drop(true)
-            .spawn();
+            .arg("--dir")
+            .arg(dir);
         let valkey = Valkey {
-            child: child.expect("Valkey can be started"),
+            process: Process::spawn("Valkey", &mut command, log.path()),
             cli: Path::new(&server).with_file_name("valkey-cli"),
             port,
+            _log: log,
         };
         until("Valkey answers", async || valkey.call("PING").await).await;
         valkey
     }
 
     async fn call(&self, command: &str) -> Result<String, String> {
-        let mut cli = Command::new(&self.cli);
+        let mut cli = tokio::process::Command::new(&self.cli);
         cli.args(["-e", "-p", &self.port]).args(command.split(' '));
         let output = cli.output().await.expect("valkey-cli can be started");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -112,7 +114,7 @@ fn start_bridges(
     valkey: &Valkey,
     webhook: &TcpListener,
     dir: &Path,
-) -> [Child; 3] {
+) -> [Process; 3] {
     let webhook = format!("http://{}/", webhook.local_addr().expect("an address"));
     let url = format!("redis://127.0.0.1:{}", valkey.port);
     let redis = |key: &str| json!({"redisStream": {"url": url, "key": key}});
@@ -129,9 +131,8 @@ fn start_bridges(
         let file = dir.join(name).with_extension("json");
         fs::write(&file, bridge.to_string()).expect("written");
         let mut command = Command::new(program());
-        command.arg(file).args(["--server", &broker.setup.url()]);
-        let child = command.kill_on_drop(true).spawn();
-        child.expect("weir-bridge can be started")
+        command.arg(&file).args(["--server", &broker.setup.url()]);
+        Process::spawn(name, &mut command, &file.with_extension("log"))
     })
 }
 
@@ -172,13 +173,11 @@ pub async fn write(broker: &Broker, dir: &Path) {
         })
         .await;
     }
-    for mut bridge in bridges {
-        let pid = bridge.id().and_then(|id| Pid::from_raw(id as i32));
-        kill_process(pid.expect("the bridge runs"), Signal::TERM).expect("signalled");
-        assert!(bridge.wait().await.expect("it exits").success());
+    for bridge in bridges {
+        bridge.stop().await;
     }
     valkey.call("SHUTDOWN SAVE").await.expect("saved");
-    valkey.child.wait().await.expect("it exits");
+    valkey.process.exited().await;
 }
 
 /// The sources are rewound, so that only the stored positions keep the bridges from repeating messages.

@@ -1,12 +1,11 @@
 //! The layout of fixtures, and how their brokers are run.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
 use async_nats::{Client, ConnectErrorKind, ConnectOptions};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use crate::{Cluster, Setup, free_up_port, until};
+use crate::{Capture, Cluster, Process, Setup, free_up_port, until, up_command};
 
 /// Each fixture, with the feature level of the first release that can write it.
 pub const ALL: [(&str, u64); 15] = [
@@ -78,7 +77,7 @@ pub fn setups(fixture: &str, dir: &Path) -> Vec<Setup> {
 
 /// A running `weir up`; stopped when dropped.
 pub struct Up {
-    child: Child,
+    _process: Process,
     port: u16,
     /// What it printed until it was ready.
     pub output: String,
@@ -88,28 +87,15 @@ impl Up {
     pub async fn start(weir: &Path, dir: &Path) -> Up {
         let port = free_up_port();
         let log = dir.join("up.log");
-        let child = Command::new(weir)
-            .args(["up", "--port", &port.to_string(), "--data"])
-            .args([dir.join("data"), dir.join(MANIFEST)])
-            .stdin(Stdio::null())
-            .stdout(std::fs::File::create(&log).expect("the log can be created"))
-            .spawn()
-            .expect("weir can be started");
-        let mut up = Up {
-            child,
+        let mut command = up_command(weir, &dir.join("data"), port);
+        command.arg(dir.join(MANIFEST));
+        let process = Process::spawn_capturing("weir up", &mut command, &log, Capture::Stdout)
+            .signal_on_drop(Signal::INT);
+        Up {
+            output: process.logs("Ctrl-C").await,
             port,
-            output: String::new(),
-        };
-        up.output = until("weir up is ready", async || {
-            let output = std::fs::read_to_string(&log).unwrap_or_default();
-            if output.contains("Ctrl-C") {
-                Ok(output)
-            } else {
-                Err(output)
-            }
-        })
-        .await;
-        up
+            _process: process,
+        }
     }
 
     pub fn url(&self) -> String {
@@ -129,13 +115,6 @@ impl Up {
             options.connect(self.url()).await
         })
         .await
-    }
-}
-
-impl Drop for Up {
-    fn drop(&mut self) {
-        kill_process(Pid::from_child(&self.child), Signal::INT).ok();
-        self.child.wait().ok();
     }
 }
 

@@ -1,69 +1,49 @@
 //! The HTTP side of `weir console`. The `browser` suite tests its pages.
 
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use async_nats::ConnectOptions;
 use async_nats::jetstream::stream::{Config, RetentionPolicy, StorageType};
-use e2e::{Broker, DEADLINE, Setup, until, weir};
+use e2e::{Broker, DEADLINE, Setup, http, until, weir};
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
-use tokio::process::{Child, Command};
-use tokio::time::timeout;
 
 const USERS: &str = r#"accounts { APP: { jetstream: enabled, users: [
     {user: app, password: "p@ss"},
     {user: own, password: secret, permissions: {subscribe: ["_OWN.>"]}},
 ] } }"#;
 
-struct Console {
-    _child: Child,
-    host: String,
-    token: String,
-}
+struct Console(e2e::Console);
 
 impl Console {
     async fn start(broker: &Broker, login: &str, flags: &[&str]) -> Console {
         let url = broker.setup.url().replace("//", &format!("//{login}@"));
-        let mut child = Command::new(weir())
-            .args(["console", "--server", &url])
-            .args(flags)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()
-            .expect("weir can be started");
-        let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
-        let line = timeout(DEADLINE, lines.next_line())
-            .await
-            .expect("it starts");
-        let line = line.expect("output is text").expect("an address");
-        let address = line.strip_prefix("http://").expect("a URL");
-        let (host, token) = address.split_once("/#token=").expect("a token");
-        assert!(host.starts_with("127.0.0.1:"), "{host}");
-        Console {
-            _child: child,
-            host: host.to_owned(),
-            token: token.to_owned(),
-        }
+        let mut command = Command::new(weir());
+        command.args(["console", "--server", &url]).args(flags);
+        let console = e2e::Console::start(command.stderr(Stdio::null())).await;
+        let console = console.expect("it starts");
+        assert!(
+            console.address.starts_with("127.0.0.1:"),
+            "{}",
+            console.address
+        );
+        Console(console)
     }
 
-    /// The status and the whole response.
+    /// The status, and the headers with the body.
     async fn send(&self, request: &str, headers: &[&str]) -> (u16, String) {
-        let mut socket = TcpStream::connect(&self.host).await.expect("it listens");
         let headers = headers.join("\r\n");
         let text = format!("{request} HTTP/1.1\r\n{headers}\r\nconnection: close\r\n\r\n");
-        socket.write_all(text.as_bytes()).await.expect("it reads");
-        let mut response = String::new();
-        let read = timeout(DEADLINE, socket.read_to_string(&mut response))
+        let response = http::send(&self.0.address, &text)
             .await
             .expect("it responds");
-        read.expect("responses are text");
-        (response[9..12].parse().expect("a status"), response)
+        (
+            response.status,
+            response.headers + "\r\n\r\n" + &response.body,
+        )
     }
 
     async fn get(&self, route: &str) -> (u16, Value) {
-        let token = format!("authorization: Bearer {}", self.token);
+        let token = format!("authorization: Bearer {}", self.0.token);
         let request = format!("GET /api/{route}");
         let (status, response) = self.send(&request, &["host: localhost", &token]).await;
         let (_, body) = response.split_once("\r\n\r\n").expect("a body");
@@ -109,9 +89,9 @@ async fn only_same_origin_reads_with_the_token_are_served() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let (broker, _) = broker(&dir).await;
     let console = Console::start(&broker, "app:p%40ss", &[]).await;
-    let host = &format!("host: {}", console.host);
-    let token = &format!("authorization: Bearer {}", console.token);
-    let origin = &format!("origin: http://{}", console.host);
+    let host = &format!("host: {}", console.0.address);
+    let token = &format!("authorization: Bearer {}", console.0.token);
+    let origin = &format!("origin: http://{}", console.0.address);
     let read = "GET /api/streams?account=app";
     let cases: [(&str, &[&str], u16); 12] = [
         (
@@ -138,7 +118,7 @@ async fn only_same_origin_reads_with_the_token_are_served() {
             response.contains("content-security-policy: default-src 'none'"),
             "{response}"
         );
-        assert!(!response.contains("access-control-") && !response.contains(&console.token));
+        assert!(!response.contains("access-control-") && !response.contains(&console.0.token));
     }
     for name in ["", "A.B", "*", "%3E", "A%20B", "A%0D%0APUB"] {
         let route = format!("messages?account=app&stream={name}");

@@ -552,14 +552,6 @@ async fn every_dead_letter_is_copied_once_while_leaders_are_killed() {
 
 #[tokio::test]
 async fn the_example_works_with_weir_up_and_is_exported() {
-    struct Up(std::process::Child);
-    impl Drop for Up {
-        fn drop(&mut self) {
-            let pid = rustix::process::Pid::from_child(&self.0);
-            rustix::process::kill_process(pid, rustix::process::Signal::TERM).ok();
-            self.0.wait().ok();
-        }
-    }
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let example =
         include_str!("../../../examples/dead-letters.yaml").replace("replicas: 3", "replicas: 1");
@@ -576,12 +568,7 @@ async fn the_example_works_with_weir_up_and_is_exported() {
     );
 
     std::fs::write(&file, example).expect("space for a file");
-    let mut up = Command::new(weir());
-    let _up = Up(up
-        .args(&args)
-        .stdout(std::process::Stdio::null())
-        .spawn()
-        .expect("weir can be started"));
+    let _up = e2e::spawn_up(Command::new(weir()).args(&args), &dir.path().join("log"));
     let (server, creds) = (
         format!("127.0.0.1:{port}"),
         data.join("keys/users/default/accountant.creds"),

@@ -66,20 +66,7 @@ fn bytes_below(path: &Path) -> u64 {
 }
 
 fn peak_memory_bytes(broker: &Broker) -> u64 {
-    memory_bytes(broker, "VmHWM:")
-}
-
-/// A field of the process's status.
-pub fn memory_bytes(broker: &Broker, field: &str) -> u64 {
-    let status =
-        std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).expect("it runs");
-    let kib = status
-        .split_whitespace()
-        .skip_while(|word| *word != field)
-        .nth(1);
-    kib.and_then(|kib| kib.parse::<u64>().ok())
-        .expect("a number")
-        * 1024
+    broker.process.memory_bytes("VmHWM")
 }
 
 async fn cluster_with(dir: &Path, options: &str) -> Cluster {

@@ -1,25 +1,16 @@
 //! Applications that know only a password, a token, an NKey or no login: as clients of a Cluster, and as `weir export`.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use async_nats::connection::State;
 use async_nats::{Client, ConnectErrorKind, ConnectOptions};
-use e2e::{Broker, Setup, free_up_port, until, weir};
+use e2e::{Broker, Capture, Process, Setup, free_up_port, until, up_command, weir};
 use nkeys::KeyPair;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 const PASSWORD: &str = r#"p@ss "$word\ ü"#;
-
-struct Up(Child);
-
-impl Drop for Up {
-    fn drop(&mut self) {
-        let pid = rustix::process::Pid::from_child(&self.0);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).ok();
-        self.0.wait().ok();
-    }
-}
 
 /// Two tenants, and a Cluster with these logins.
 fn write_manifests(file: &Path, logins: &[Value], web_subjects: &str) {
@@ -115,14 +106,10 @@ async fn existing_logins_become_the_users_that_the_cluster_names() {
     ];
     write_manifests(&file, &logins, "orders.>");
     let (port, log) = (free_up_port(), dir.path().join("log"));
-    let mut command = Command::new(weir());
-    command.args(["up", "--port", &port.to_string(), "--data"]);
-    command
-        .arg(dir.path().join("data"))
-        .arg(&file)
-        .stdout(Stdio::null());
-    command.stderr(std::fs::File::create(&log).expect("room for a file"));
-    let _up = Up(command.spawn().expect("weir can be started"));
+    let mut command = up_command(weir(), &dir.path().join("data"), port);
+    command.arg(&file).stdout(Stdio::null());
+    let up = Process::spawn_capturing("weir up", &mut command, &log, Capture::Stderr)
+        .signal_on_drop(Signal::TERM);
 
     let url = &format!("127.0.0.1:{port}");
     let password = |user: &str, password: &str| {
@@ -145,18 +132,8 @@ async fn existing_logins_become_the_users_that_the_cluster_names() {
     ] {
         assert_refused(url, wrong).await;
     }
-    let said = until("the unusable entries are reported", async || {
-        let said = std::fs::read_to_string(&log).unwrap_or_default();
-        let expected = [
-            "logins[2]: User/shop/nobody does not exist",
-            "logins[4]: repeats",
-        ];
-        match expected.iter().all(|line| said.contains(line)) {
-            true => Ok(said),
-            false => Err(said),
-        }
-    })
-    .await;
+    up.logs("logins[2]: User/shop/nobody does not exist").await;
+    let said = up.logs("logins[4]: repeats").await;
     assert!(
         !said.contains("s3cret") && !said.contains(PASSWORD),
         "{said}"

@@ -10,8 +10,6 @@ use futures::StreamExt as _;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use crate::link_config::credentials::Authority;
 
@@ -67,24 +65,8 @@ async fn reload(broker: &mut Broker, config: &str) {
     .await;
 }
 
-async fn page(broker: &Broker, path: &str) -> String {
-    let address = ("127.0.0.1", broker.setup.monitor_port);
-    let mut stream = TcpStream::connect(address).await.expect("it listens");
-    let request = format!("GET {path} HTTP/1.0\r\n\r\n");
-    stream
-        .write_all(request.as_bytes())
-        .await
-        .expect("it reads");
-    let mut answer = String::new();
-    stream
-        .read_to_string(&mut answer)
-        .await
-        .expect("it answers");
-    answer.split_once("\r\n\r\n").expect("a body").1.to_owned()
-}
-
 async fn json_page(broker: &Broker, path: &str) -> Value {
-    serde_json::from_str(&page(broker, path).await).expect("JSON")
+    serde_json::from_str(&broker.page(path).await.expect("it answers")).expect("JSON")
 }
 
 /// The only connection that `connz` lists for a query.
@@ -339,7 +321,7 @@ async fn monitoring_shows_devices_and_their_sessions() {
     let shown = connection(&broker, "mqtt_client=sensor&subs=1").await;
     assert_eq!(shown["type"], "mqtt");
     assert_eq!(shown["subscriptions_list"], json!(["rooms.*"]));
-    let metrics = page(&broker, "/metrics").await;
+    let metrics = broker.page("/metrics").await.expect("it answers");
     assert!(
         metrics.contains("weir_mqtt_connections{account=\"A\"} 1\n"),
         "{metrics}"
@@ -357,7 +339,7 @@ async fn monitoring_shows_devices_and_their_sessions() {
         "weir_mqtt_refused_total{account=\"A\",kind=\"session\"} 1",
     ] {
         until(line, async || {
-            let metrics = page(&broker, "/metrics").await;
+            let metrics = broker.page("/metrics").await.expect("it answers");
             let is_there = metrics.lines().any(|one| one == line);
             is_there.then_some(()).ok_or(metrics)
         })

@@ -12,8 +12,6 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::limits::memory_bytes;
-
 const LIMIT_BYTES: u64 = 256 << 20;
 const PAYLOAD_BYTES: usize = 500_000;
 /// Together they are more than the limit.
@@ -427,7 +425,8 @@ impl Site {
             client.message("the next chunk", is_new).await;
         }
         // The kernel can drop the program's own pages, of which a debug build has many.
-        let peak = memory_bytes(&self.broker, "VmHWM:") - memory_bytes(&self.broker, "RssFile:");
+        let peak =
+            self.broker.process.memory_bytes("VmHWM") - self.broker.process.memory_bytes("RssFile");
         println!(
             "after {after:?}: {} MiB, in a cgroup: {}",
             peak >> 20,

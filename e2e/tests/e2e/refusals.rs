@@ -1,9 +1,10 @@
 //! What a broker starts with, what it refuses, and how it explains that.
 
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::{Command, Stdio};
 
-use e2e::{Broker, DEADLINE, Setup, until, weir_server};
-use tokio::process::Command;
+use e2e::{Broker, Capture, DEADLINE, Process, Setup, until, weir_server};
 
 /// Starts a broker that must not start, and returns what it said.
 async fn refusal(setup: Setup) -> String {
@@ -98,14 +99,11 @@ async fn run(dir: &Path, config: &str, flags: &[&str]) -> (bool, String) {
     command
         .current_dir(dir)
         .args(["-c", "server.conf"])
-        .args(flags)
-        .kill_on_drop(true);
-    let output = tokio::time::timeout(DEADLINE, command.output()).await;
-    let output = output.expect(&config).expect("weir-server can be started");
-    (
-        output.status.success(),
-        String::from_utf8_lossy(&output.stderr).into_owned(),
-    )
+        .args(flags);
+    let log = tempfile::NamedTempFile::new().expect("temporary files can be made");
+    command.stdout(Stdio::null());
+    let mut server = Process::spawn_capturing(&config, &mut command, log.path(), Capture::Stderr);
+    (server.exited().await.success(), server.log())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -174,15 +172,11 @@ async fn a_launcher_starts_several_brokers_under_another_name_without_a_store_di
             .current_dir(files.path())
             .env("TMPDIR", files.path())
             .args(["-js", "-a", "127.0.0.1", "-p", &port.to_string()])
-            .args(["-l", log, "--ports_file_dir", "."])
-            .kill_on_drop(true);
-        (
-            command.spawn().expect("weir-server can be started"),
-            port,
-            log,
-        )
+            .args(["-l", log, "--ports_file_dir", "."]);
+        let output = files.path().join(log).with_extension("out");
+        (Process::spawn(log, &mut command, &output), port, log)
     });
-    for (child, port, log) in &brokers {
+    for (process, port, log) in &brokers {
         let connect = async || std::net::TcpStream::connect(("127.0.0.1", *port));
         e2e::within(
             DEADLINE,
@@ -193,7 +187,7 @@ async fn a_launcher_starts_several_brokers_under_another_name_without_a_store_di
         .await;
         let log = std::fs::read_to_string(files.path().join(log)).expect("there is a log");
         assert_says(&log, &["Store Directory"]);
-        let ports = format!("nats-server_{}.ports", child.id().expect("it runs"));
+        let ports = format!("nats-server_{}.ports", process.pid());
         until("the ports file is written", async || {
             files.path().join(&ports).metadata()
         })

@@ -4,14 +4,13 @@ mod up_bridges;
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 
 use async_nats::connection::State;
 use async_nats::{Client, ConnectErrorKind, ConnectOptions};
 use e2e::mqtt::{Connect, Message, Version};
-use e2e::{free_up_port, until, weir};
+use e2e::{free_up_port, spawn_up, until, up_command, weir};
 use futures::future::join_all;
-use rustix::process::{Pid, Signal, kill_process};
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/orders.yaml");
 
@@ -22,16 +21,8 @@ fn up(file: &Path, dir: &Path, port: u16, replicas: &str) -> Output {
 }
 
 fn command(file: &Path, dir: &Path, port: u16, replicas: &str) -> Command {
-    let mut command = bare_command(dir, port);
+    let mut command = up_command(weir(), dir, port);
     command.args(["--replicas", replicas]).arg(file);
-    command
-}
-
-fn bare_command(dir: &Path, port: u16) -> Command {
-    let mut command = Command::new(weir());
-    command
-        .args(["up", "--port", &port.to_string(), "--data"])
-        .arg(dir);
     command
 }
 
@@ -139,44 +130,6 @@ fn what_cannot_be_had_ends_with_the_reasons() {
     assert!(reasons.contains("replicas > 1 not supported"), "{reasons}");
 }
 
-/// A `weir up` that runs until it is dropped.
-struct Running(Child);
-
-impl Running {
-    fn start(file: &Path, dir: &Path, port: u16) -> Running {
-        let child = command(file, dir, port, "3").stdout(Stdio::null()).spawn();
-        Running(child.expect("weir can be started"))
-    }
-
-    /// Standard output and error go to `log`.
-    fn logged(command: &mut Command, log: &Path) -> Running {
-        let log = std::fs::File::create(log).expect("the log can be created");
-        command
-            .stdout(log.try_clone().expect("a descriptor"))
-            .stderr(log);
-        Running(command.spawn().expect("weir can be started"))
-    }
-}
-
-async fn printed(log: &Path, part: &str) -> String {
-    until(part, async || {
-        let log = std::fs::read_to_string(log).unwrap_or_default();
-        if log.contains(part) {
-            Ok(log)
-        } else {
-            Err(log)
-        }
-    })
-    .await
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        kill_process(Pid::from_child(&self.0), Signal::TERM).ok();
-        self.0.wait().ok();
-    }
-}
-
 #[tokio::test]
 async fn old_credentials_are_refused_by_every_broker_and_their_connections_close() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
@@ -222,7 +175,9 @@ async fn old_credentials_are_refused_by_every_broker_and_their_connections_close
     let plain = "accountRef: {name: a}, rotationOverlap: 1s";
     let users = ["deleted", "rotated", "narrowed", "moved"];
     declare(&users.map(|user| (user, plain)));
-    let running = Running::start(&file, dir.path(), port);
+    let log = dir.path().join("log");
+    let start = || spawn_up(&mut command(&file, dir.path(), port, "3"), &log);
+    let running = start();
     let mut old = join_all(users.map(|user| session(user))).await;
     std::fs::remove_file(path("rotated")).expect("the file is there");
     declare(&[
@@ -239,7 +194,7 @@ async fn old_credentials_are_refused_by_every_broker_and_their_connections_close
     old.push(session("rotated").await);
     drop(running);
     declare(&[("deleted", plain), ("narrowed", plain), ("moved", plain)]);
-    let _running = Running::start(&file, dir.path(), port);
+    let _running = start();
     session("deleted").await;
     join_all(old.iter().map(|old| revoked(old))).await;
 }
@@ -264,7 +219,7 @@ fn every_example_works_or_says_what_it_needs() {
             _ => (true, "created"),
         };
         let dir = tempfile::tempdir().expect("temporary directories can be made");
-        let mut command = bare_command(dir.path(), port);
+        let mut command = up_command(weir(), dir.path(), port);
         if name == "bridges" {
             // They use its Account and Stream.
             command.args(["-f", EXAMPLE]);
@@ -280,8 +235,8 @@ fn every_example_works_or_says_what_it_needs() {
 async fn without_a_file_there_is_an_account_with_jetstream() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let (log, port) = (dir.path().join("log"), free_up_port());
-    let _running = Running::logged(&mut bare_command(dir.path(), port), &log);
-    let said = printed(&log, "Ctrl-C").await;
+    let running = spawn_up(&mut up_command(weir(), dir.path(), port), &log);
+    let said = running.logs("Ctrl-C").await;
     assert!(said.contains("default.creds stream add DEMO"), "{said}");
     let jetstream = async_nats::jetstream::new(connect_as("default", dir.path(), port).await);
     let config = async_nats::jetstream::stream::Config {
@@ -325,9 +280,11 @@ async fn a_device_logs_in_as_printed_until_its_password_is_revoked() {
         std::fs::rename(next, &file).expect("the file is replaced");
     };
     declare("Password");
-    let _running = Running::logged(&mut command(&file, dir.path(), port, "1"), &log);
-    printed(&log, "Account/default/b: MQTT needs the stream").await;
-    let said = printed(&log, "mosquitto_sub").await;
+    let running = spawn_up(&mut command(&file, dir.path(), port, "1"), &log);
+    running
+        .logs("Account/default/b: MQTT needs the stream")
+        .await;
+    let said = running.logs("mosquitto_sub").await;
     let (_, flags) = said.split_once("mosquitto_sub").expect("a command");
     let value = |flag| {
         flags
@@ -375,12 +332,15 @@ fn stdin_is_read_and_forgetting_it_later_revokes_nothing() {
         + &document("Account", "a", "")
         + &document("User", "web", "accountRef: {name: a}")
         + "---\napiVersion: v1\nkind: ConfigMap\n";
-    let (succeeded, said) = once(bare_command(dir.path(), port).args(["-f", "-"]), &manifest);
+    let (succeeded, said) = once(
+        up_command(weir(), dir.path(), port).args(["-f", "-"]),
+        &manifest,
+    );
     assert!(succeeded, "{said}");
     for part in ["1 broker\n", "web.creds", "<stdin>:17:1: skipped ConfigMap"] {
         assert!(said.contains(part), "{said}");
     }
-    let (succeeded, said) = once(&mut bare_command(dir.path(), port), "");
+    let (succeeded, said) = once(&mut up_command(weir(), dir.path(), port), "");
     assert!(
         !succeeded && said.contains("User/default/web, which this run would revoke"),
         "{said}"
@@ -402,11 +362,13 @@ async fn a_directory_is_watched_and_an_emptied_file_revokes_nothing() {
         limits: {maxAckPending: 9, maxReplicasPerServer: 9, maxRequestBatch: 9, duplicateWindow: 1d}}";
     let base = document("Cluster", "main", settings) + &document("Account", "a", "");
     std::fs::write(manifests.join("base.yaml"), base).expect("a file");
-    let _running = Running::logged(
-        bare_command(dir.path(), port).arg("-R").arg(&manifests),
+    let running = spawn_up(
+        up_command(weir(), dir.path(), port)
+            .arg("-R")
+            .arg(&manifests),
         &log,
     );
-    printed(&log, "Ctrl-C").await;
+    running.logs("Ctrl-C").await;
 
     let file = manifests.join("users/web.yml");
     std::fs::write(&file, document("User", "web", "accountRef: {name: a}")).expect("a file");
@@ -414,7 +376,7 @@ async fn a_directory_is_watched_and_an_emptied_file_revokes_nothing() {
     assert_eq!(client.server_info().max_payload, 2 << 20);
 
     std::fs::write(&file, "").expect("a file");
-    let said = printed(&log, "the previous manifests stay in effect").await;
+    let said = running.logs("the previous manifests stay in effect").await;
     assert!(
         said.contains("web.yml is empty") && !said.contains("deleted"),
         "{said}"
@@ -422,7 +384,7 @@ async fn a_directory_is_watched_and_an_emptied_file_revokes_nothing() {
     connect_as("web", dir.path(), port).await;
 
     std::fs::remove_file(&file).expect("the file is there");
-    let said = printed(&log, "deleted    User/default/web").await;
+    let said = running.logs("deleted    User/default/web").await;
     assert!(said.contains("removing User/default/web in 5s"), "{said}");
 }
 
@@ -430,7 +392,7 @@ async fn a_directory_is_watched_and_an_emptied_file_revokes_nothing() {
 fn a_port_without_room_for_the_offsets_is_refused_before_anything_is_created() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let data = dir.path().join("data");
-    let (succeeded, said) = once(&mut bare_command(&data, 65_000), "");
+    let (succeeded, said) = once(&mut up_command(weir(), &data, 65_000), "");
     assert!(!succeeded && said.contains("use 1 to 61533"), "{said}");
     assert!(!data.exists());
 }

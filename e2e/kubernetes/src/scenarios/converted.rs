@@ -1,15 +1,12 @@
 //! From the NATS chart and NACK: `weir convert`, an application's old password, and the console.
 
 use std::io::Write as _;
-use std::process::Stdio;
+use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use async_nats::connection::State;
 use async_nats::{ConnectErrorKind, ConnectOptions};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
-use tokio::process::{Child, Command};
 
 use super::Outcome;
 use crate::objects::{CLUSTER, LATER, Objects, SOON, STREAM, wait};
@@ -106,7 +103,7 @@ pub async fn moved_in(world: &mut World) -> anyhow::Result<Outcome> {
     console.shows_all().await;
     kubectl(&["delete", "-n", NAMESPACE, "pod", "main-0"]).await?;
     console.shows_all().await;
-    console.stop().await?;
+    console.stop().await;
     encrypt(&clusters).await?;
     wait(LATER, "the User's Secret has the CA", async || {
         let entries = publishing::entries(&world.client, NAMESPACE, "default-app").await?;
@@ -115,7 +112,7 @@ pub async fn moved_in(world: &mut World) -> anyhow::Result<Outcome> {
     .await;
     let console = wait(LATER, "the console starts with TLS", Console::start).await;
     console.shows_all().await;
-    console.stop().await?;
+    console.stop().await;
     kubectl(&["delete", "namespace", NAMESPACE, "--wait=false"]).await?;
     Ok(Outcome::Passed(
         "converted values and NACK resources apply; an application and a connection log in with the old password, and a new one \
@@ -165,47 +162,28 @@ async fn encrypt(clusters: &Objects) -> anyhow::Result<()> {
     Ok(())
 }
 
-struct Console {
-    child: Child,
-    host: String,
-    token: String,
-}
+struct Console(e2e::Console);
 
 impl Console {
     async fn start() -> anyhow::Result<Console> {
         let mut command = Command::new("kubectl");
         command.args(["weir", "console", "-n", NAMESPACE]);
-        let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-        let mut lines = BufReader::new(child.stdout.take().context("no output")?).lines();
-        let line = lines
-            .next_line()
-            .await?
-            .context("the console did not start")?;
-        let address = line.trim_start_matches("http://").split_once("/#token=");
-        let (host, token) = address.context("no token")?;
-        let (host, token) = (host.to_owned(), token.to_owned());
-        Ok(Console { child, host, token })
+        let console = e2e::Console::start(&mut command).await;
+        console.map(Console).context("the console did not start")
     }
 
     /// With a signal that lets it end its port forward.
-    async fn stop(mut self) -> anyhow::Result<()> {
-        let pid = self.child.id().context("the console has exited")?;
-        crate::programs::run("sh", &["-c", &format!("kill {pid}")]).await?;
-        ensure!(self.child.wait().await?.success(), "the console failed");
-        Ok(())
+    async fn stop(self) {
+        self.0.process.stop().await;
     }
 
     async fn get(&self, route: &str) -> anyhow::Result<Value> {
-        let Console { host, token, .. } = self;
-        let mut socket = TcpStream::connect(host).await?;
+        let e2e::Console { address, token, .. } = &self.0;
         let request = format!(
-            "GET /api/{route} HTTP/1.0\r\nhost: {host}\r\nauthorization: Bearer {token}\r\n\r\n"
+            "GET /api/{route} HTTP/1.0\r\nhost: {address}\r\nauthorization: Bearer {token}\r\n\r\n"
         );
-        socket.write_all(request.as_bytes()).await?;
-        let mut response = String::new();
-        socket.read_to_string(&mut response).await?;
-        let (_, body) = response.split_once("\r\n\r\n").context("no body")?;
-        Ok(serde_json::from_str(body)?)
+        let response = e2e::http::send(address, &request).await?;
+        Ok(serde_json::from_str(&response.body)?)
     }
 
     async fn shows_all(&self) {

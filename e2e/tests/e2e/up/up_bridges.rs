@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use async_nats::jetstream;
 use e2e::free_port;
 use futures::TryStreamExt as _;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::*;
 
@@ -72,7 +73,7 @@ fn mistakes_in_a_bridge_are_reported_with_their_position() {
     ] {
         let line = example.lines().position(|line| line.contains(right));
         let place = format!(":{}:", line.expect("the example has it") + 1);
-        let mut command = bare_command(dir.path(), free_up_port());
+        let mut command = up_command(weir(), dir.path(), free_up_port());
         let (worked, output) = once(command.arg("-"), &example.replace(right, wrong));
         assert!(!worked && !output.contains("hunter2"), "{output}");
         assert!(output.contains(&place) && output.contains(said), "{output}");
@@ -94,13 +95,15 @@ async fn a_missing_program_or_secret_and_a_forbidden_destination_are_explained()
     save(&file, &bridges);
     let mut up = Command::new(program);
     up.args(command(&file, dir.path(), free_up_port(), "1").get_args());
-    let _running = Running::logged(up.env("PATH", ""), &log);
-    printed(&log, "Bridge/default/in: NotInstalled").await;
-    let said = printed(&log, "Bridge/default/out: SecretNotFound").await;
+    let running = spawn_up(up.env("PATH", ""), &log);
+    running.logs("Bridge/default/in: NotInstalled").await;
+    let said = running.logs("Bridge/default/out: SecretNotFound").await;
     assert!(!said.contains("out-bridge.creds"), "{said}");
     let policy = "replicas: 1, bridges: {allowedDestinations: ['*.svc']}";
     save(&file, &(bridges + &document("Cluster", "main", policy)));
-    printed(&log, "Bridge/default/out: DestinationNotAllowed").await;
+    running
+        .logs("Bridge/default/out: DestinationNotAllowed")
+        .await;
 }
 
 /// The processes that run the Bridge whose file is below a directory.
@@ -136,11 +139,11 @@ async fn bridges_follow_the_manifests_and_end_with_weir_up() {
     };
     let start = || {
         let mut up = command(&file, &data, port, "1");
-        Running::logged(up.env("PATH", program.parent().expect("a directory")), &log)
+        spawn_up(up.env("PATH", program.parent().expect("a directory")), &log)
     };
     declare("wrong", "");
     let running = start();
-    printed(&log, "running    Bridge/default/in").await;
+    running.logs("running    Bridge/default/in").await;
     let context = jetstream::new(connect_as("clerk", &data, port).await);
     let publish = async |text: &'static str| {
         let sent = context.publish("orders.new", text.into()).await;
@@ -156,19 +159,19 @@ async fn bridges_follow_the_manifests_and_end_with_weir_up() {
         .await;
     };
     publish("after a wrong token").await;
-    printed(&log, "Bridge/default/out: SinkUnavailable").await;
+    running.logs("Bridge/default/out: SinkUnavailable").await;
     declare("right", "");
     arrives("after a wrong token").await;
 
     let out = processes(&bridges.join("default.out"));
     assert_eq!(out.len(), 1);
     kill_process(out[0], Signal::KILL).expect("it runs");
-    printed(&log, "Bridge/default/out: Exited").await;
+    running.logs("Bridge/default/out: Exited").await;
     publish("after a crash").await;
     arrives("after a crash").await;
 
     declare("right", "paused: true");
-    printed(&log, "Bridge/default/out: Paused").await;
+    running.logs("Bridge/default/out: Paused").await;
     assert_eq!(processes(&bridges.join("default.out")), []);
     publish("after a pause").await;
     declare("right", "");
@@ -187,8 +190,8 @@ async fn bridges_follow_the_manifests_and_end_with_weir_up() {
 
     // Removed while weir up did not run.
     save(&file, &(base() + &inbound(http)));
-    let _running = start();
-    printed(&log, "deleted    Bridge/default/out").await;
+    let running = start();
+    running.logs("deleted    Bridge/default/out").await;
     let context = jetstream::new(connect_as("clerk", &data, port).await);
     assert_eq!(remains(&context).await, (0, 0));
 }

@@ -6,25 +6,21 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use e2e::raw::Client;
-use e2e::{free_port, until, weir_server};
-use parking_lot::Mutex;
-use rustix::process::{Pid, Signal, kill_process};
+use e2e::{Process, free_port, http, release_ports, until, weir_server};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 /// For configurations that have no `accounts` block.
 const ACCOUNTS: &str =
     "accounts { A { users: [{user: a, password: p}] }, B { users: [{user: b, password: p}] } }";
-
-/// Ports of finished labs. A long run would otherwise exhaust those that tests may use.
-static RELEASED: Mutex<Vec<u16>> = Mutex::new(Vec::new());
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
@@ -60,7 +56,7 @@ pub struct Lab {
     pub b: Kind,
     files: RefCell<TempDir>,
     ports: RefCell<BTreeMap<String, u16>>,
-    servers: RefCell<BTreeMap<String, Child>>,
+    servers: RefCell<BTreeMap<String, Process>>,
     notes: RefCell<Vec<String>>,
 }
 
@@ -78,8 +74,7 @@ impl Lab {
 
     pub fn port(&self, name: &str) -> u16 {
         let mut ports = self.ports.borrow_mut();
-        let allocate = || RELEASED.lock().pop().unwrap_or_else(free_port);
-        *ports.entry(name.to_owned()).or_insert_with(allocate)
+        *ports.entry(name.to_owned()).or_insert_with(free_port)
     }
 
     pub fn path(&self, file: &str) -> PathBuf {
@@ -114,18 +109,10 @@ impl Lab {
     /// Starts a server and waits until it accepts clients.
     pub async fn start(&self, kind: Kind, name: &str, config: &str) {
         let log = self.path(&format!("{name}.log"));
-        let log = File::options().append(true).create(true).open(log).unwrap();
-        let child = Command::new(kind.program())
-            .arg("-c")
-            .arg(self.configure(name, config))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn();
-        let replaced = self
-            .servers
-            .borrow_mut()
-            .insert(name.to_owned(), child.unwrap());
+        let mut command = Command::new(kind.program());
+        command.arg("-c").arg(self.configure(name, config));
+        let server = Process::spawn(name, &mut command, &log);
+        let replaced = self.servers.borrow_mut().insert(name.to_owned(), server);
         assert!(replaced.is_none(), "{name} is running already");
         until(&format!("{name} accepts clients"), async || {
             self.assert_running(name);
@@ -137,7 +124,7 @@ impl Lab {
 
     pub fn kill(&self, name: &str) {
         self.assert_running(name);
-        stop(&mut self.servers.borrow_mut().remove(name).unwrap());
+        self.servers.borrow_mut().remove(name);
     }
 
     /// Returns when the server has applied the configuration.
@@ -145,8 +132,7 @@ impl Lab {
         let loaded = async || self.monitor(name, "varz").await["config_load_time"].clone();
         let before = loaded().await;
         self.configure(name, config);
-        let pid = Pid::from_child(&self.servers.borrow()[name]);
-        kill_process(pid, Signal::HUP).unwrap();
+        self.servers.borrow()[name].signal(Signal::HUP);
         until(&format!("{name} reloads"), async || {
             (loaded().await != before).then_some(()).ok_or("not yet")
         })
@@ -157,14 +143,10 @@ impl Lab {
     pub async fn monitor(&self, name: &str, page: &str) -> Value {
         let port = self.port(&format!("{name}.http"));
         let response = until(&format!("{name} serves /{page}"), async || {
-            let mut socket = TcpStream::connect(("127.0.0.1", port)).await?;
-            let request = format!("GET /{page} HTTP/1.0\r\n\r\n");
-            socket.write_all(request.as_bytes()).await?;
-            let mut response = String::new();
-            socket.read_to_string(&mut response).await.map(|_| response)
+            http::get(("127.0.0.1", port), &format!("/{page}")).await
         })
         .await;
-        serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
+        serde_json::from_str(&response.body).unwrap()
     }
 
     pub async fn client(&self, place: &str) -> Client {
@@ -193,10 +175,8 @@ impl Lab {
     }
 
     fn assert_running(&self, name: &str) {
-        let status = self.servers.borrow_mut().get_mut(name).unwrap().try_wait();
-        if let Some(status) = status.unwrap() {
-            panic!("{name} exited with {status}: {}", self.log(name).trim());
-        }
+        let mut servers = self.servers.borrow_mut();
+        servers.get_mut(name).unwrap().assert_running();
     }
 
     pub fn assert_no_server_failed(&self) {
@@ -215,16 +195,9 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        self.servers.get_mut().values_mut().for_each(stop);
-        // Used last, so that the lab's proxies have closed by then.
-        let ports = self.ports.get_mut().values().copied();
-        RELEASED.lock().splice(..0, ports);
+        self.servers.get_mut().clear();
+        release_ports(self.ports.get_mut().values().copied());
     }
-}
-
-fn stop(child: &mut Child) {
-    child.kill().ok();
-    child.wait().ok();
 }
 
 fn read_lossy(path: &Path) -> String {

@@ -33,18 +33,19 @@ pub fn store(server: &Server, count: usize) -> Outcome<()> {
 /// The memory of connected devices; then all lose their connections and reconnect at once, with one attempt each.
 pub fn measure(server: &Server) -> Outcome<[f64; 4]> {
     let port = server.port;
+    let resident_bytes = || server.process.memory_bytes("VmRSS") as f64;
     runtime()?.block_on(async {
         // What the first session costs is not a cost of each.
         arrive(port, COUNT..COUNT + 1, drop).await?;
         tokio::time::sleep(SETTLING).await;
-        let (before, mut connected) = (server.memory_bytes()?, Vec::new());
+        let (before, mut connected) = (resident_bytes(), Vec::new());
         arrive(port, 0..COUNT, |client| connected.push(client)).await?;
         tokio::time::sleep(SETTLING).await;
-        let memory = (server.memory_bytes()? - before) / 1000.0 / COUNT as f64;
+        let memory = (resident_bytes() - before) / 1000.0 / COUNT as f64;
         drop(connected);
         tokio::time::sleep(SETTLING).await;
 
-        let (cpu, started) = (server.cpu_seconds()?, Instant::now());
+        let (cpu, started) = (server.process.cpu_seconds(), Instant::now());
         let attempt = |number| tokio::time::timeout(RECONNECT_TIMEOUT, connect(port, number));
         let attempts = (0..COUNT)
             .map(attempt)
@@ -55,12 +56,12 @@ pub fn measure(server: &Server) -> Outcome<[f64; 4]> {
             .iter()
             .filter(|it| matches!(it, Ok(Ok((_, true)))))
             .count();
-        let cpu = (server.cpu_seconds()? - cpu) * 1e6 / COUNT as f64;
+        let cpu = (server.process.cpu_seconds() - cpu) * 1e6 / COUNT as f64;
         Ok([memory, resumed as f64, started.elapsed().as_secs_f64(), cpu])
     })
 }
 
-fn runtime() -> Outcome<tokio::runtime::Runtime> {
+pub fn runtime() -> Outcome<tokio::runtime::Runtime> {
     Ok(tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?)

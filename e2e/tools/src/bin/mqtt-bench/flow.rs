@@ -37,11 +37,11 @@ pub fn measure(server: &Server, qos: u8) -> Outcome<[f64; 2]> {
     }
     let publisher = connect(server, "publisher")?;
     let (report, progress) = mpsc::channel();
-    let (cpu, started) = (server.cpu_seconds()?, Instant::now());
+    let (cpu, started) = (server.process.cpu_seconds(), Instant::now());
     let receiving = std::thread::spawn(move || receive(subscriber, qos, report));
     let sent = publish(publisher, qos, progress)?;
     let received = receiving.join().map_err(|_| "the subscriber panicked")??;
-    let (cpu, elapsed) = (server.cpu_seconds()? - cpu, started.elapsed());
+    let (cpu, elapsed) = (server.process.cpu_seconds() - cpu, started.elapsed());
     if sent != received {
         return Err(format!("{sent} messages were sent and {received} received").into());
     }

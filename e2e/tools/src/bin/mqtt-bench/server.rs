@@ -1,12 +1,12 @@
 //! A server under test.
 
-use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
+use e2e::Process;
 use tempfile::TempDir;
 
 use crate::Outcome;
+use crate::devices::runtime;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
@@ -28,7 +28,7 @@ impl Kind {
 
 pub struct Server {
     pub port: u16,
-    child: Child,
+    pub process: Process,
     _dir: TempDir,
 }
 
@@ -56,53 +56,13 @@ impl Server {
         let path = dir.path().join("server.conf");
         std::fs::write(&path, config)?;
         let mut command = Command::new(program);
-        command
-            .arg("-c")
-            .arg(path)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
-        let child = command
-            .spawn()
-            .map_err(|error| format!("{program}: {error}"))?;
-        let mut server = Server {
+        command.arg("-c").arg(path);
+        let mut process = Process::spawn(program, &mut command, &dir.path().join("server.log"));
+        runtime()?.block_on(process.listens(port));
+        Ok(Server {
             port,
-            child,
+            process,
             _dir: dir,
-        };
-        let started = Instant::now();
-        while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            if started.elapsed() > e2e::DEADLINE || server.child.try_wait()?.is_some() {
-                return Err(format!("{program} does not listen for MQTT").into());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        Ok(server)
-    }
-
-    /// User and system time so far, which Linux counts in hundredths of a second.
-    pub fn cpu_seconds(&self) -> Outcome<f64> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
-        let fields = stat
-            .rsplit_once(')')
-            .ok_or("no process")?
-            .1
-            .split_whitespace();
-        let ticks: Result<f64, _> = fields.skip(11).take(2).map(str::parse::<f64>).sum();
-        Ok(ticks? / 100.0)
-    }
-
-    /// The resident set.
-    pub fn memory_bytes(&self) -> Outcome<f64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let kib = line.and_then(|line| line.split_whitespace().next());
-        Ok(kib.ok_or("no VmRSS")?.parse::<f64>()? * 1024.0)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.child.kill().ok();
-        self.child.wait().ok();
+        })
     }
 }
