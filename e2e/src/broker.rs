@@ -12,16 +12,16 @@ use crate::{Process, http, ports, weir_server};
 
 /// Where a broker runs.
 #[derive(Clone)]
-pub struct Home {
+pub struct Location {
     /// The address that it listens on.
     pub host: String,
     /// The file of the network namespace that it runs in, if not in that of this process.
     pub network: Option<String>,
 }
 
-impl Default for Home {
+impl Default for Location {
     fn default() -> Self {
-        Home {
+        Location {
             host: "127.0.0.1".to_owned(),
             network: None,
         }
@@ -34,7 +34,7 @@ pub struct Setup {
     pub name: String,
     /// The `weir-server` to run, if not that of this workspace.
     pub program: Option<PathBuf>,
-    pub home: Home,
+    pub location: Location,
     pub store_dir: PathBuf,
     pub client_port: u16,
     pub monitor_port: u16,
@@ -54,7 +54,7 @@ impl Setup {
         Setup {
             name: name.to_owned(),
             program: None,
-            home: Home::default(),
+            location: Location::default(),
             store_dir: dir.join(name),
             client_port: ports::free(),
             monitor_port: ports::free(),
@@ -66,7 +66,7 @@ impl Setup {
     }
 
     pub fn url(&self) -> String {
-        format!("nats://{}:{}", self.home.host, self.client_port)
+        format!("nats://{}:{}", self.location.host, self.client_port)
     }
 
     /// Replaces the further lines with a `jetstream` block that has these options.
@@ -79,7 +79,7 @@ impl Setup {
 
     /// The body of a monitoring page, if the broker answers.
     pub async fn page(&self, path: &str) -> Option<String> {
-        let address = (self.home.host.as_str(), self.monitor_port);
+        let address = (self.location.host.as_str(), self.monitor_port);
         Some(http::get(address, path).await.ok()?.body)
     }
 
@@ -94,7 +94,7 @@ impl Setup {
     }
 
     fn config(&self) -> String {
-        let host = &self.home.host;
+        let host = &self.location.host;
         let mut text = format!(
             "server_name: {:?}\nlisten: \"{host}:{}\"\nhttp: \"{host}:{}\"\n\
              jetstream {{ store_dir: {:?} }}\n\
@@ -130,7 +130,7 @@ impl Broker {
         let files = tempfile::tempdir().expect("temporary directories can be made");
         let config = files.path().join("server.conf");
         std::fs::write(&config, setup.config()).expect("the configuration can be written");
-        let mut command = match (setup.disk_bytes, &setup.home.network) {
+        let mut command = match (setup.disk_bytes, &setup.location.network) {
             (None, None) => Command::new(setup.program()),
             (Some(bytes), _) => on_small_disk(setup.program(), &setup.store_dir, bytes),
             (None, Some(network)) => in_network(setup.program(), network),
@@ -204,14 +204,14 @@ impl Broker {
     }
 
     /// Waits until the process has ended.
-    pub async fn ended(&mut self) -> ExitStatus {
+    pub async fn exited(&mut self) -> ExitStatus {
         self.process.exited().await
     }
 
     /// Ends the process without a warning, as a crash would.
     pub async fn kill(mut self) -> Setup {
         self.signal(Signal::KILL);
-        self.ended().await;
+        self.exited().await;
         self.setup
     }
 

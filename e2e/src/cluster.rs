@@ -7,7 +7,7 @@ use async_nats::jetstream::{self, stream};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::broker::{self, Broker, Home, Setup};
+use crate::broker::{self, Broker, Location, Setup};
 use crate::ports;
 use crate::wait::until;
 
@@ -21,21 +21,26 @@ pub struct Cluster {
 impl Cluster {
     /// What the brokers of a cluster are started with.
     pub fn setups(size: usize, dir: &Path) -> Vec<Setup> {
-        Self::setups_at(&vec![Home::default(); size], dir)
+        Self::setups_at(&vec![Location::default(); size], dir)
     }
 
     /// The same for brokers that run somewhere else.
-    pub fn setups_at(homes: &[Home], dir: &Path) -> Vec<Setup> {
-        let ports: Vec<u16> = homes.iter().map(|_| ports::free()).collect();
-        let both = homes.iter().zip(&ports);
-        let routes = both.map(|(home, port)| format!("{}:{port}", home.host));
+    pub fn setups_at(locations: &[Location], dir: &Path) -> Vec<Setup> {
+        let ports: Vec<u16> = locations.iter().map(|_| ports::free()).collect();
+        let both = locations.iter().zip(&ports);
+        let routes = both.map(|(location, port)| format!("{}:{port}", location.host));
         let routes: Vec<String> = routes.collect();
-        let setup = |(number, (home, own)): (usize, (&Home, &u16))| Setup {
-            home: home.clone(),
+        let setup = |(number, (location, own)): (usize, (&Location, &u16))| Setup {
+            location: location.clone(),
             routes: Some((*own, routes.clone())),
             ..Setup::alone(&format!("n{number}"), dir)
         };
-        homes.iter().zip(&ports).enumerate().map(setup).collect()
+        locations
+            .iter()
+            .zip(&ports)
+            .enumerate()
+            .map(setup)
+            .collect()
     }
 
     /// Starts a cluster and waits until JetStream answers.
@@ -68,7 +73,7 @@ impl Cluster {
         broker.logs("jetstream cluster joined").await;
         self.brokers.push(Some(broker));
         let number = self.brokers.len() - 1;
-        self.says(
+        self.wait_for_safez(
             number,
             &self.setups[number].name,
             &[("current", true.into())],

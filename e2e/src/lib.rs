@@ -26,7 +26,7 @@ mod system;
 pub mod upgrade;
 mod wait;
 
-pub use broker::{Broker, Home, Setup, connect, has_small_disks, is_meta_snapshot_installed};
+pub use broker::{Broker, Location, Setup, connect, has_small_disks, is_meta_snapshot_installed};
 pub use cli::{Console, spawn_up, up_command};
 pub use cluster::{Cluster, cluster_info};
 pub use disk::Disk;

@@ -1,4 +1,4 @@
-//! What operators ask the system account.
+//! Requests to the system account.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::wait::until;
 
 impl Cluster {
-    /// What broker `asked` says relies on `server`.
+    /// The safe-to-stop report of broker `asked` about `server`.
     pub async fn safez(&self, asked: usize, server: &str) -> Result<Value, String> {
         let filter = json!({"server_name": format!("n{asked}"), "exact_match": true});
         let idz = self.system_request(asked, "$SYS.REQ.SERVER.PING.IDZ", filter);
@@ -16,8 +16,8 @@ impl Cluster {
         Ok(answer.await?["data"].clone())
     }
 
-    /// Waits until broker `asked` says all this of a server.
-    pub async fn says(&self, asked: usize, server: &str, expected: &[(&str, Value)]) {
+    /// Waits until that report has these fields.
+    pub async fn wait_for_safez(&self, asked: usize, server: &str, expected: &[(&str, Value)]) {
         let what = format!("n{asked} says {expected:?} of {server}");
         until(&what, async || {
             let page = self.safez(asked, server).await?;
@@ -27,14 +27,14 @@ impl Cluster {
         .await;
     }
 
-    /// Waits until the health of a broker, looked at with these options, is `ok`.
-    pub async fn is_well(&self, asked: usize, options: Value) {
+    /// Waits until a health check with these options passes.
+    pub async fn wait_until_healthy(&self, asked: usize, options: Value) {
         self.has_health(asked, options, json!({"status": "ok", "status_code": 200}))
             .await;
     }
 
-    /// Waits until it is not, for this reason.
-    pub async fn is_unwell(&self, asked: usize, options: Value, error: &str) {
+    /// Waits until it fails with this error.
+    pub async fn wait_until_unhealthy(&self, asked: usize, options: Value, error: &str) {
         let health = json!({"status": "unavailable", "status_code": 503, "error": error});
         self.has_health(asked, options, health).await;
     }
@@ -53,7 +53,7 @@ impl Cluster {
         .await;
     }
 
-    /// Makes a request of the system account; the error that the answer carries is one.
+    /// Sends a request as the system account. An `error` in the response becomes `Err`.
     pub async fn system_request(
         &self,
         asked: usize,

@@ -94,7 +94,7 @@ async fn started(setup: Setup) -> (Broker, Context) {
 async fn refused(setup: Setup, why: &str) {
     let before = fingerprints(&setup.store_dir);
     let mut broker = Broker::spawn(setup);
-    assert!(!broker.ended().await.success());
+    assert!(!broker.exited().await.success());
     assert!(broker.log().contains(why), "{}", broker.log());
     let after = fingerprints(&broker.setup.store_dir);
     assert!(before == after, "something was changed");

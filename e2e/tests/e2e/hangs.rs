@@ -24,7 +24,9 @@ async fn pulls_reach_the_new_leader_while_the_old_one_hangs() {
     for number in (0..3).filter(|number| *number != old) {
         let broker = cluster.broker(number);
         let offline = [("online", false.into())];
-        cluster.says(number, &format!("n{old}"), &offline).await;
+        cluster
+            .wait_for_safez(number, &format!("n{old}"), &offline)
+            .await;
         let client = broker.client().await;
         let context = jetstream::new(client.clone());
         until("a new leader answers", async || {

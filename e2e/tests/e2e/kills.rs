@@ -105,20 +105,24 @@ async fn a_leader_without_a_majority_is_no_sign_of_health() {
         cluster.kill(cluster.number(&replica.name)).await;
     }
     cluster
-        .is_unwell(leader, json!({}), "JetStream stream '$G > S' has no leader")
+        .wait_until_unhealthy(leader, json!({}), "JetStream stream '$G > S' has no leader")
         .await;
     // Three of five are enough for all others.
-    cluster.is_well(leader, json!({"js-meta-only": true})).await;
+    cluster
+        .wait_until_healthy(leader, json!({"js-meta-only": true}))
+        .await;
 
     let others = (0..5).filter(|number| *number != leader && cluster.brokers[*number].is_some());
     for other in others.collect::<Vec<_>>() {
         cluster.kill(other).await;
     }
     let error = "JetStream has not established contact with a meta leader";
-    cluster.is_unwell(leader, json!({}), error).await;
+    cluster.wait_until_unhealthy(leader, json!({}), error).await;
     // Restarting it would help nobody, and clients of core NATS are still served.
     for probe in ["js-enabled-only", "js-server-only"] {
-        cluster.is_well(leader, json!({probe: true})).await;
+        cluster
+            .wait_until_healthy(leader, json!({probe: true}))
+            .await;
     }
 }
 

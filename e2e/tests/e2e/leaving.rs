@@ -40,7 +40,7 @@ async fn leaves(signal: Signal) {
 
     let mut leaver = cluster.brokers[0].take().expect("broker 0 runs");
     leaver.signal(signal);
-    let status = leaver.ended().await;
+    let status = leaver.exited().await;
     assert!(status.success(), "{status}\n{}", leaver.log());
     for name in &led {
         until("another broker leads", async || {
@@ -95,7 +95,7 @@ async fn hands_over_before_it_leaves(signal: Signal) {
 
     let mut leaver = cluster.brokers[0].take().expect("broker 0 runs");
     leaver.signal(signal);
-    let status = leaver.ended().await;
+    let status = leaver.exited().await;
     assert!(status.success(), "{status}\n{}", leaver.log());
     let event = tokio::time::timeout(DEADLINE, elected.next()).await;
     let event = event.unwrap_or_else(|_| panic!("no handover:\n{}", leaver.log()));

@@ -105,7 +105,7 @@ async fn everything_leaves_an_evacuated_broker() {
         ("leaders", json!(0)),
         ("safe", json!(true)),
     ];
-    cluster.says(asked, &leaver, &empty).await;
+    cluster.wait_for_safez(asked, &leaver, &empty).await;
     let names = at_rest(&cluster, "MOVES", 3).await;
     assert!(!names.contains(&leaver), "{leaver} still holds: {names:?}");
     ledger.grows(30).await;
@@ -127,11 +127,11 @@ async fn everything_leaves_an_evacuated_broker() {
 
     evacuate(&leaver, true).await.expect("it is cancelled");
     cluster
-        .says(asked, &leaver, &[("evacuating", json!(false))])
+        .wait_for_safez(asked, &leaver, &[("evacuating", json!(false))])
         .await;
     evacuate(&leaver, false).await.expect("it begins again");
     cluster
-        .says(asked, &leaver, &[("evacuating", json!(true))])
+        .wait_for_safez(asked, &leaver, &[("evacuating", json!(true))])
         .await;
     // The operator takes it away for good, while it runs.
     remove(&cluster, asked, &leaver).await;

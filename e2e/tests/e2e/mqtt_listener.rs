@@ -373,7 +373,7 @@ async fn max_connections_and_lame_duck_mode_apply() {
     broker.signal(Signal::USR2);
     assert_eq!(device.closed().await, Some(SHUTTING_DOWN));
     drop(device);
-    assert!(broker.ended().await.success());
+    assert!(broker.exited().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,7 +9,7 @@ use e2e::{Broker, Capture, DEADLINE, Process, Setup, until, weir_server};
 /// Starts a broker that must not start, and returns what it said.
 async fn refusal(setup: Setup) -> String {
     let mut broker = Broker::spawn(setup);
-    let status = broker.ended().await;
+    let status = broker.exited().await;
     let log = broker.log();
     assert!(!status.success(), "{status}: {log}");
     log

@@ -20,7 +20,7 @@ async fn a_broker_can_be_stopped_only_while_the_others_carry_everything() {
         ("replicas", json!(1)),
     ];
     for server in ["n0", "n1", "n2"] {
-        cluster.says(0, server, &fine).await;
+        cluster.wait_for_safez(0, server, &fine).await;
     }
     let unknown = cluster.safez(0, "n9").await;
     assert!(unknown.is_err(), "{unknown:?}");
@@ -31,20 +31,20 @@ async fn a_broker_can_be_stopped_only_while_the_others_carry_everything() {
         ("blocked", json!(2)),
         ("online", json!(true)),
     ];
-    cluster.says(0, "n2", &needed).await;
-    cluster.says(0, "n0", &needed).await;
+    cluster.wait_for_safez(0, "n2", &needed).await;
+    cluster.wait_for_safez(0, "n0", &needed).await;
     let gone = [
         ("safe", json!(true)),
         ("current", json!(false)),
         ("online", json!(false)),
     ];
-    cluster.says(0, "n1", &gone).await;
+    cluster.wait_for_safez(0, "n1", &gone).await;
 
     let ledger = Ledger::default();
     ledger.publish_all(&context, "kept", 200).await;
     cluster.restart(1).await;
     for server in ["n0", "n1", "n2"] {
-        cluster.says(2, server, &fine).await;
+        cluster.wait_for_safez(2, server, &fine).await;
     }
 }
 
@@ -65,11 +65,11 @@ async fn publishing_goes_on_while_brokers_restart_one_after_the_other() {
     for number in 0..3 {
         let asked = (number + 1) % 3;
         let name = format!("n{number}");
-        cluster.says(asked, &name, &ready).await;
+        cluster.wait_for_safez(asked, &name, &ready).await;
         cluster.stop(number).await;
         ledger.grows(50).await;
         cluster.restart(number).await;
-        cluster.says(asked, &name, &ready).await;
+        cluster.wait_for_safez(asked, &name, &ready).await;
         ledger.grows(50).await;
     }
     // How long it is depends on what else the machine does, so it is shown and not judged.

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use e2e::{Broker, Cluster, Disk, Home, Network, Setup};
+use e2e::{Broker, Cluster, Disk, Location, Network, Setup};
 use rustix::process::Signal;
 use serde_json::Value;
 use storage::fs::SimOptions;
@@ -42,7 +42,7 @@ impl Node {
     pub async fn stop(&mut self, signal: Signal) -> bool {
         self.signal(signal);
         let mut process = self.process.take().expect("it runs");
-        let status = process.ended().await;
+        let status = process.exited().await;
         self.past_logs += &format!("{}--- {status}\n", process.log());
         status.success()
     }
@@ -95,14 +95,14 @@ impl Machine {
         let files = tempfile::tempdir().expect("temporary directories can be made");
         let mut missing = Vec::new();
         let network = isolated.clone().and_then(|()| Network::new(size));
-        let homes = match &network {
-            Ok(_) => (0..size).map(home).collect(),
+        let locations = match &network {
+            Ok(_) => (0..size).map(location).collect(),
             Err(reason) => {
                 missing.push(format!("network faults: {reason}"));
-                vec![Home::default(); size]
+                vec![Location::default(); size]
             }
         };
-        let mut setups = Cluster::setups_at(&homes, files.path());
+        let mut setups = Cluster::setups_at(&locations, files.path());
         let mqtt_ports: Vec<u16> = setups.iter().map(|_| e2e::free_port()).collect();
         for (number, setup) in setups.iter_mut().enumerate() {
             configure(setup, number, size, mqtt_ports[number]);
@@ -147,7 +147,7 @@ impl Machine {
 
     pub fn mqtt_addresses(&self) -> Vec<String> {
         let both = self.setups.iter().zip(&self.mqtt_ports);
-        both.map(|(setup, port)| format!("{}:{port}", setup.home.host))
+        both.map(|(setup, port)| format!("{}:{port}", setup.location.host))
             .collect()
     }
 
@@ -217,8 +217,8 @@ impl Machine {
     }
 }
 
-fn home(number: usize) -> Home {
-    Home {
+fn location(number: usize) -> Location {
+    Location {
         host: Network::address(number),
         network: Some(Network::namespace(number)),
     }
@@ -233,7 +233,7 @@ fn configure(setup: &mut Setup, number: usize, size: usize, mqtt_port: u16) {
     setup.extra += &format!(
         "server_tags: {tags:?}\nmqtt {{ listen: \"{}:{mqtt_port}\", ack_wait: 2s }}\n\
          lame_duck_grace_period: 1s\nlame_duck_duration: 30s\n",
-        setup.home.host
+        setup.location.host
     );
 }
 

@@ -87,7 +87,7 @@ async fn refuses_to_start(name: &str, format: &str, change: impl FnOnce(&Path)) 
     change(&dir.path().join("n0/jetstream"));
     let before = checksums(dir.path());
     let mut broker = Broker::spawn(fixture::setups(name, dir.path()).remove(0));
-    assert!(!broker.ended().await.success());
+    assert!(!broker.exited().await.success());
     assert!(
         broker
             .log()

@@ -166,7 +166,9 @@ async fn full_segment_is_gone(store_dir: &Path) {
 
 /// Leaves one broker with its streams only in its log, while the others will stop with checkpoints.
 async fn vary_replicas(cluster: &mut Cluster) {
-    cluster.says(0, "n2", &[("current", json!(true))]).await;
+    cluster
+        .wait_for_safez(0, "n2", &[("current", json!(true))])
+        .await;
     cluster.kill(2).await;
 }
 

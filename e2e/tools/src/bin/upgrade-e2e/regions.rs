@@ -24,7 +24,9 @@ pub async fn run(released: &Path) {
             brokers.restart(number).await;
             if number != AWAY_SERVER {
                 let current = [("current", json!(true))];
-                brokers.says(number, &format!("n{number}"), &current).await;
+                brokers
+                    .wait_for_safez(number, &format!("n{number}"), &current)
+                    .await;
             }
         }
         level_is_raised(&brokers).await;

@@ -139,7 +139,7 @@ impl Roll<'_> {
         for number in 0..BROKERS {
             let ready = [("safe", json!(true)), ("current", json!(true))];
             self.cluster
-                .says(number, &format!("n{number}"), &ready)
+                .wait_for_safez(number, &format!("n{number}"), &ready)
                 .await;
         }
     }
@@ -219,7 +219,7 @@ impl Roll<'_> {
         let mut setup = self.cluster.setup_mut(2).clone();
         setup.program = Some(self.released.to_owned());
         let mut old = Broker::spawn(setup.clone());
-        assert!(!old.ended().await.success());
+        assert!(!old.exited().await.success());
         let refusal = match self.release.level {
             1 => "needs a newer release",
             _ => "unsupported meta checkpoint format version",
