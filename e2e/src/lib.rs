@@ -1,15 +1,15 @@
-//! End to end tests with real processes.
+//! The test kit: processes, ports and protocol clients. See `docs/internals/testing.md`.
 //!
-//! This library starts `weir-server` processes, loses them in all the ways a process can be lost,
-//! and keeps the books on what was acknowledged. It knows the broker only as its users do: flags,
-//! configuration, log, signals, files and the wire. Start at [`Broker`] and [`Cluster`];
-//! [`Ledger`] says what has to be there in the end, [`linearizability`] whether what clients saw
-//! meanwhile can be.
+//! It knows the broker only as its users do: flags, configuration, log, signals, files and the wire.
+//! Start at [`Broker`] and [`Cluster`]. [`Ledger`] checks that acknowledged messages are stored, and
+//! [`linearizability`] checks the histories of clients.
 
 mod broker;
 mod cli;
 mod cluster;
+mod connection;
 mod disk;
+mod frame;
 pub mod http;
 mod isolation;
 mod ledger;
@@ -29,7 +29,9 @@ mod wait;
 pub use broker::{Broker, Location, Setup, connect, has_small_disks, is_meta_snapshot_installed};
 pub use cli::{Console, spawn_up, up_command};
 pub use cluster::{Cluster, cluster_info};
+pub use connection::{Closed, Connection, Exchange, Transport};
 pub use disk::Disk;
+pub use frame::Frame;
 pub use isolation::isolate;
 pub use ledger::{Ledger, Load, Pause};
 pub use network::{Flow, Network};

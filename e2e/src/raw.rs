@@ -3,43 +3,16 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpStream, tcp::OwnedReadHalf};
+use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
-use crate::{DEADLINE, until};
+pub use crate::frame::Message;
+use crate::{Connection, DEADLINE, Frame, until};
 
 /// How long a fence waits before it is sent again: interest may not have spread yet.
 const FENCE_RETRY: Duration = Duration::from_millis(250);
-
-#[derive(Clone, Debug)]
-pub struct Message {
-    pub subject: Bytes,
-    pub sid: Bytes,
-    pub reply: Bytes,
-    pub headers: Bytes,
-    pub payload: Bytes,
-}
-
-impl Message {
-    pub fn json(&self) -> Value {
-        serde_json::from_slice(&self.payload).unwrap_or_default()
-    }
-
-    /// The values that the most tolerant client library would find.
-    pub fn header(&self, name: &str) -> Vec<String> {
-        let text = String::from_utf8_lossy(&self.headers);
-        let all = text
-            .split(['\r', '\n'])
-            .filter_map(|line| line.split_once(':'));
-        all.filter(|(key, _)| key.trim().eq_ignore_ascii_case(name))
-            .map(|(_, value)| value.trim().to_owned())
-            .collect()
-    }
-}
 
 #[derive(Default)]
 struct Received {
@@ -75,8 +48,7 @@ impl Client {
     }
 
     async fn open(port: u16, user: &str, mut options: Value, is_leaf: bool) -> Client {
-        let socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-        socket.set_nodelay(true).unwrap();
+        let socket = Connection::connect(port).await.into_stream();
         let (reader, mut writer) = socket.into_split();
         let (out, mut outgoing) = mpsc::unbounded_channel::<Vec<u8>>();
         let (log, received) = watch::channel(Received::default());
@@ -87,16 +59,27 @@ impl Client {
         });
         let pongs = out.downgrade();
         tokio::spawn(async move {
-            let (mut reader, mut line) = (BufReader::new(reader), Vec::new());
-            while read(&mut reader, &mut line, &log, is_leaf).await.is_some() {
-                if let (b"PING\r\n", Some(out)) = (&line[..], pongs.upgrade()) {
-                    out.send(b"PONG\r\n".to_vec()).ok();
+            let mut reader = Connection::new(reader).without_deadline();
+            let failure = loop {
+                match reader.read_frame(is_leaf).await {
+                    Ok(Some(Frame::Message(message))) => {
+                        log.send_modify(|log| log.messages.push(message))
+                    }
+                    Ok(Some(Frame::Control(line))) => match line.split_ascii_whitespace().next() {
+                        Some("PING") => {
+                            if let Some(out) = pongs.upgrade() {
+                                out.send(b"PONG\r\n".to_vec()).ok();
+                            }
+                        }
+                        Some("PONG") => log.send_modify(|log| log.pongs += 1),
+                        Some("-ERR") => log.send_modify(|log| log.errors.push(line)),
+                        Some("+OK") => break "sent +OK without verbose".to_owned(),
+                        _ => {}
+                    },
+                    Ok(None) => break "closed".to_owned(),
+                    Err(failure) => break failure,
                 }
-            }
-            let failure = format!(
-                "closed, or sent a broken frame: \"{}\"",
-                line.escape_ascii()
-            );
+            };
             log.send_modify(|log| log.failure = Some(failure));
         });
         let client = Client {
@@ -239,63 +222,6 @@ impl Client {
         assert_eq!(log.failure, None, "the server of {}", self.user);
         find(&log).unwrap()
     }
-}
-
-/// Reads one operation; `None` if there is no well-formed one.
-async fn read(
-    reader: &mut BufReader<OwnedReadHalf>,
-    line: &mut Vec<u8>,
-    log: &watch::Sender<Received>,
-    is_leaf: bool,
-) -> Option<()> {
-    line.clear();
-    reader.read_until(b'\n', line).await.ok()?;
-    let words: Vec<&[u8]> = line
-        .strip_suffix(b"\r\n")?
-        .split(u8::is_ascii_whitespace)
-        .collect();
-    let number = |word| str::from_utf8(word).ok()?.parse::<usize>().ok();
-    let (address, header_len, size) = match &words[..] {
-        [b"MSG", address @ .., size] if !is_leaf => (address, 0, number(size)?),
-        [b"LMSG", address @ .., size] if is_leaf => (address, 0, number(size)?),
-        [b"LS+" | b"LS-", ..] if is_leaf => return Some(()),
-        [b"HMSG", address @ .., header_len, size] => (address, number(header_len)?, number(size)?),
-        [verb @ (b"PING" | b"PONG" | b"INFO" | b"-ERR"), ..] => {
-            log.send_modify(|log| match *verb {
-                b"PONG" => log.pongs += 1,
-                b"-ERR" => log.errors.push(String::from_utf8_lossy(line).into_owned()),
-                _ => {}
-            });
-            return Some(());
-        }
-        _ => return None,
-    };
-    let none = &b""[..];
-    let (subject, sid, reply) = match (is_leaf, address) {
-        (true, &[subject] | &[subject, b"|", _, ..]) => (subject, none, none),
-        (true, &[subject, reply] | &[subject, b"+", reply, _, ..]) => (subject, none, reply),
-        (false, &[subject, sid @ [_, ..]]) => (subject, sid, none),
-        // nats-server may leave an empty word in place of the reply.
-        (false, &[subject, sid @ [_, ..], reply]) => (subject, sid, reply),
-        _ => return None,
-    };
-    if subject.is_empty() {
-        return None;
-    }
-    let mut body = vec![0; size + 2];
-    reader.read_exact(&mut body).await.ok()?;
-    let (headers, payload) = body.strip_suffix(b"\r\n")?.split_at_checked(header_len)?;
-    let [subject, sid, reply, headers, payload] =
-        [subject, sid, reply, headers, payload].map(Bytes::copy_from_slice);
-    let message = Message {
-        subject,
-        sid,
-        reply,
-        headers,
-        payload,
-    };
-    log.send_modify(|log| log.messages.push(message));
-    Some(())
 }
 
 /// A subject that this process has not used yet.

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use async_nats::jetstream::{Context, stream};
 use bytes::Bytes;
-use e2e::{Broker, Cluster, Setup, create_stream, stream_config, until, within};
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use e2e::{Broker, Cluster, Connection, Setup, create_stream, stream_config, until, within};
 
 const MIB: u64 = 1 << 20;
 const MESSAGE_BYTES: u64 = MIB / 4;
@@ -179,16 +178,12 @@ async fn a_broker_stays_within_its_memory_limit() {
     .await;
     let mut stalled = Vec::new();
     for _ in 0..25 {
-        let mut socket = tokio::net::TcpStream::connect(("127.0.0.1", broker.setup.client_port))
-            .await
-            .expect("connected");
-        socket
-            .write_all(format!("CONNECT {{}}\r\nSUB {SUBJECT} 1\r\nPING\r\n").as_bytes())
-            .await
-            .expect("sent");
-        let mut lines = BufReader::new(socket).lines();
-        while lines.next_line().await.expect("read").expect("open") != "PONG" {}
-        stalled.push(lines);
+        let mut subscriber = Connection::connect(broker.setup.client_port).await;
+        subscriber
+            .send(format!("CONNECT {{}}\r\nSUB {SUBJECT} 1\r\n"))
+            .await;
+        subscriber.flush().await;
+        stalled.push(subscriber);
     }
     let context = broker.jetstream().await;
     let stream = create_stream(&context, &config(1, stream::StorageType::Memory)).await;

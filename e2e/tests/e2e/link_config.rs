@@ -6,13 +6,11 @@ mod proxy;
 
 use std::time::Duration;
 
-use e2e::{Broker, Setup, free_port, until};
+use e2e::{Broker, Connection, Setup, free_port, until};
 use futures::StreamExt as _;
 use nkeys::KeyPair;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
 
 use credentials::{Authority, Operator};
 
@@ -85,27 +83,17 @@ async fn crosses(from: &async_nats::Client, to: &async_nats::Client) {
 
 /// Logs in to a leafnode port with these fields in `CONNECT`.
 async fn is_admitted(port: u16, mut fields: Value) -> bool {
-    let stream = TcpStream::connect(("127.0.0.1", port))
-        .await
-        .expect("it listens");
-    let mut lines = BufReader::new(stream).lines();
-    lines.next_line().await.expect("INFO arrives");
+    let mut leaf = Connection::connect(port).await;
+    leaf.line().await;
     let name = KeyPair::new_server().public_key();
     fields["name"] = json!(name);
     fields["server_id"] = json!(name);
-    let login = format!("CONNECT {fields}\r\nPING\r\n");
-    lines
-        .get_mut()
-        .write_all(login.as_bytes())
-        .await
-        .expect("it reads");
+    leaf.send(format!("CONNECT {fields}\r\nPING\r\n")).await;
     loop {
-        let line = tokio::time::timeout(e2e::DEADLINE, lines.next_line()).await;
-        match line.expect("it answers").expect("it answers").as_deref() {
-            Some("PONG") => return true,
-            Some("-ERR 'Authorization Violation'") => return false,
-            Some(_) => {}
-            None => panic!("closed without a verdict on {fields}"),
+        match leaf.line().await.as_str() {
+            "PONG\r\n" => return true,
+            "-ERR 'Authorization Violation'\r\n" => return false,
+            _ => {}
         }
     }
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use e2e::mqtt::{Connect, Message, Version};
 use e2e::raw::{Client, unique};
-use e2e::{Broker, Setup, free_port};
+use e2e::{Broker, Connection, Setup, free_port};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 const LIMIT_BYTES: u64 = 256 << 20;
@@ -124,17 +124,11 @@ impl Site {
 
     /// A connection of the hog that has sent these operations, and reads no more.
     async fn socket(&self, operations: &str) -> TcpStream {
-        let mut socket = TcpStream::connect(("127.0.0.1", self.broker.setup.client_port))
-            .await
-            .unwrap();
+        let mut hog = Connection::connect(self.broker.setup.client_port).await;
         let login = r#"CONNECT {"user":"hog","pass":"p","verbose":false}"#;
-        socket
-            .write_all(format!("{login}\r\n{operations}PING\r\n").as_bytes())
-            .await
-            .unwrap();
-        let mut lines = BufReader::new(&mut socket).lines();
-        while lines.next_line().await.unwrap().unwrap() != "PONG" {}
-        socket
+        hog.send(format!("{login}\r\n{operations}")).await;
+        hog.flush().await;
+        hog.into_stream()
     }
 
     /// A WebSocket connection of the hog that has begun a compressed message; `None` if it is refused.

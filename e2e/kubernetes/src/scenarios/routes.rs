@@ -1,10 +1,9 @@
 //! Brokers authenticate each other, and their CA rotates while a client publishes.
 
 use anyhow::{Context as _, ensure};
+use e2e::Connection;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
 
 use super::Outcome;
 use crate::objects::{CLUSTER, LATER, SOON, wait};
@@ -45,20 +44,13 @@ pub async fn open_brokers(brokers: &[Pod]) -> anyhow::Result<usize> {
 }
 
 async fn is_open(address: &str) -> anyhow::Result<bool> {
-    let mut stream = BufReader::new(TcpStream::connect((address, ROUTE_PORT)).await?);
-    let mut greeting = String::new();
-    stream.read_line(&mut greeting).await?;
+    let mut route = Connection::open((address, ROUTE_PORT)).await?;
+    let greeting = route.skip_to("").await.unwrap_or_default();
     ensure!(greeting.starts_with("INFO "), "{address} says {greeting:?}");
-    stream
-        .write_all(b"CONNECT {\"name\":\"outsider\"}\r\nPING\r\n")
+    route
+        .try_send(b"CONNECT {\"name\":\"outsider\"}\r\nPING\r\n")
         .await?;
-    let mut lines = stream.lines();
-    while let Ok(Some(line)) = lines.next_line().await {
-        if line == "PONG" {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    Ok(route.skip_to("PONG\r\n").await.is_some())
 }
 
 /// Requests a rotation, and deletes the CA's Secret while that is under way.

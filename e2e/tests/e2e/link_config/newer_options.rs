@@ -1,9 +1,7 @@
 //! Options that nats-server 2.15.4 added.
 
 use e2e::raw::Client;
-use e2e::{Broker, free_port, until};
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
+use e2e::{Broker, Connection, free_port, until};
 
 use super::credentials::Operator;
 use super::{RELOADED, Site, listener, reload, remote};
@@ -14,16 +12,10 @@ const HASH_OF_B: &str = "b2oh2L6w";
 
 /// The first line after `INFO` that is no ping. The server may close the connection before it has read all.
 async fn answer(broker: &Broker, operations: String) -> String {
-    let socket = TcpStream::connect(("127.0.0.1", broker.setup.client_port)).await;
-    let mut lines = BufReader::new(socket.unwrap()).lines();
-    lines.next_line().await.expect("INFO arrives");
-    lines.get_mut().write_all(operations.as_bytes()).await.ok();
-    loop {
-        let line = lines.next_line().await.unwrap().expect("it answers");
-        if line != "PING" {
-            return line;
-        }
-    }
+    let mut client = Connection::connect(broker.setup.client_port).await;
+    client.info().await;
+    client.try_send(operations).await.ok();
+    client.line().await.trim_end().to_owned()
 }
 
 fn login(bytes: usize) -> String {

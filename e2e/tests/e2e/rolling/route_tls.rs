@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use e2e::{Broker, Cluster, Ledger, Setup, create_stream, read_stream, stream_config, until};
+use e2e::{
+    Broker, Cluster, Connection, Ledger, Setup, create_stream, read_stream, stream_config, until,
+};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, PublicKeyData};
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
 
 struct Certificate {
     /// `cert_file` and `key_file`.
@@ -73,11 +73,11 @@ async fn reload(broker: &mut Broker, tls: &str) {
 }
 
 /// A plaintext connection to the route port that has read the greeting.
-async fn dial(broker: &Broker) -> BufReader<TcpStream> {
+async fn dial(broker: &Broker) -> Connection {
     let port = broker.setup.routes.as_ref().unwrap().0;
-    let mut stream = BufReader::new(TcpStream::connect(("127.0.0.1", port)).await.unwrap());
-    stream.read_line(&mut String::new()).await.unwrap();
-    stream
+    let mut connection = Connection::connect(port).await;
+    connection.line().await;
+    connection
 }
 
 /// Starts a server without JetStream that dials the first broker.
@@ -167,11 +167,8 @@ async fn a_plaintext_handshake_cannot_outlast_the_reload_that_pins_certificates(
     let as_peer = "PEER {\"cluster\":\"e2e\",\"hello\":{\"weir_node\":\"0000000000000007\"}}\r\n";
     for (stream, text) in [(&mut route, as_route), (&mut peer, as_peer)] {
         // A reset is as good as an orderly close.
-        let closed = async {
-            stream.write_all(text.as_bytes()).await?;
-            stream.read_to_end(&mut Vec::new()).await
-        };
-        let closed = tokio::time::timeout(e2e::DEADLINE, closed).await;
+        stream.try_send(text).await.ok();
+        let closed = tokio::time::timeout(e2e::DEADLINE, stream.rest()).await;
         assert!(closed.is_ok(), "still connected after {text}");
     }
 }

@@ -11,12 +11,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use e2e::raw::Client;
-use e2e::{Process, free_port, http, release_ports, until, weir_server};
+use e2e::{Connection, Process, free_port, http, release_ports, until, weir_server};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 
 /// For configurations that have no `accounts` block.
 const ACCOUNTS: &str =
@@ -116,8 +114,9 @@ impl Lab {
         assert!(replaced.is_none(), "{name} is running already");
         until(&format!("{name} accepts clients"), async || {
             self.assert_running(name);
-            let mut socket = TcpStream::connect(("127.0.0.1", self.port(name))).await?;
-            socket.read_u8().await
+            let mut client = Connection::open(("127.0.0.1", self.port(name))).await?;
+            let info = client.skip_to("INFO ").await;
+            info.ok_or_else(|| std::io::Error::other("closed before INFO"))
         })
         .await;
     }

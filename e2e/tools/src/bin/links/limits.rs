@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use e2e::until;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use e2e::{Connection, until};
+use tokio::net::TcpListener;
 
 use crate::Scenario;
 use crate::gateways::gateway;
@@ -34,13 +33,13 @@ async fn connections(lab: &Lab) {
     })
     .await;
     let _admitted = lab.client("a@hub").await;
-    let socket = TcpStream::connect(("127.0.0.1", lab.port("hub"))).await;
-    let mut lines = BufReader::new(socket.unwrap()).lines();
-    lines.next_line().await.unwrap();
+    let mut refused = Connection::connect(lab.port("hub")).await;
+    refused.info().await;
     let login = b"CONNECT {\"verbose\":false,\"user\":\"a\",\"pass\":\"p\"}\r\nPING\r\n";
-    lines.get_mut().write_all(login).await.unwrap();
-    let answer = lines.next_line().await.unwrap().unwrap_or_default();
-    assert_eq!(answer, "-ERR 'maximum account active connections exceeded'");
+    refused.send(login).await;
+    refused
+        .expect("-ERR 'maximum account active connections exceeded'\r\n")
+        .await;
 }
 
 /// The backlog takes at least 12 s to cross, twice as long as pings may stay unanswered.

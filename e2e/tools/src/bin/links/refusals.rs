@@ -1,9 +1,7 @@
 //! Links that must not come up, and input that must close one.
 
-use e2e::{DEADLINE, until};
+use e2e::{Connection, DEADLINE, until};
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::delivery::Want::{Apart, Each};
@@ -140,18 +138,13 @@ async fn same_cluster(lab: &Lab) {
 
 /// Sends `input` after the server's `INFO`, requires that the server closes, and returns its errors.
 async fn closes(lab: &Lab, address: &str, what: &str, input: &str) -> Vec<String> {
-    let socket = TcpStream::connect(("127.0.0.1", lab.port(address))).await;
-    let (mut socket, mut line, mut errors) =
-        (BufReader::new(socket.unwrap()), Vec::new(), Vec::new());
+    let mut link = Connection::connect(lab.port(address)).await;
+    let mut errors = Vec::new();
     let talk = async {
-        socket.read_until(b'\n', &mut line).await.unwrap();
-        // The server may close before it has read everything.
-        socket.write_all(input.as_bytes()).await.ok();
-        while let Ok(1..) = socket.read_until(b'\n', &mut line).await {
-            if line.starts_with(b"-ERR") {
-                errors.push(String::from_utf8_lossy(&line).trim().to_owned());
-            }
-            line.clear();
+        link.line().await;
+        link.try_send(input).await.ok();
+        while let Some(error) = link.skip_to("-ERR").await {
+            errors.push(error.trim().to_owned());
         }
     };
     let is_closed = timeout(DEADLINE / 3, talk).await.is_ok();
@@ -207,22 +200,14 @@ async fn leaf_input(lab: &Lab) {
 }
 
 /// A link that has logged in and subscribed to `subject`, and then neither reads nor writes.
-async fn raw_leaf(lab: &Lab, subject: &str) -> TcpStream {
+async fn raw_leaf(lab: &Lab, subject: &str) -> Connection {
     let login =
         json!({"user": "a", "pass": "p", "name": "raw", "cluster": "raw", "remote_account": "A"});
-    let mut socket = TcpStream::connect(("127.0.0.1", lab.port("hub.leaf")))
-        .await
-        .unwrap();
-    socket
-        .write_all(format!("CONNECT {login}\r\nLS+ {subject}\r\n").as_bytes())
-        .await
-        .unwrap();
-    socket.write_all(b"PING\r\n").await.unwrap();
-    let mut lines = BufReader::new(&mut socket).lines();
-    let pong =
-        async { while lines.next_line().await.unwrap().expect("the link is open") != "PONG" {} };
-    timeout(DEADLINE, pong).await.expect("the hub answers");
-    socket
+    let mut link = Connection::connect(lab.port("hub.leaf")).await;
+    link.send(format!("CONNECT {login}\r\nLS+ {subject}\r\n"))
+        .await;
+    link.flush().await;
+    link
 }
 
 /// A leafnode that reconnects replaces its old link, which the hub may still take for alive.
