@@ -283,6 +283,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         response.unwrap_or_else(|| panic!("no response to {subject}"))
     }
 
+    /// The same for a response that must be JSON.
+    pub async fn request_json(&mut self, subject: &str, body: &str) -> serde_json::Value {
+        let response = self.request(subject, body).await;
+        assert_eq!(response.subject, "inbox");
+        serde_json::from_slice(&response.payload)
+            .unwrap_or_else(|_| panic!("not JSON: {response:?}"))
+    }
+
     /// Sends operations and collects the output until the server has processed them.
     pub async fn exchange(&mut self, operations: &str) -> Result<Exchange, Closed> {
         // The reason for a failed write may still be readable.

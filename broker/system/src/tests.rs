@@ -1,12 +1,12 @@
 use std::time::Duration;
 
+use e2e::Connection;
 use engine::Running;
 use hub::{AuthFailure, Authenticator, ConnectRequest};
 use identity::{Login, PermissionRules, Permissions, SubjectRules};
 use monitor::ServerFacts;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::*;
@@ -50,6 +50,14 @@ struct Fixture {
 }
 
 impl Fixture {
+    async fn connect(&self) -> Connection {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let hub = self.hub.clone();
+        tokio::spawn(async move { hub.clients.serve(listener).await });
+        Connection::connect(address.port()).await
+    }
+
     fn new() -> Fixture {
         Fixture::with_cluster(None)
     }
@@ -316,31 +324,10 @@ async fn account_endpoints_respond() {
 #[tokio::test]
 async fn users_see_only_their_own_info_and_account() {
     let fixture = Fixture::new();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let hub = fixture.hub.clone();
-    tokio::spawn(async move { hub.clients.serve(listener).await });
-    let mut stream = BufReader::new(TcpStream::connect(address).await.unwrap());
+    let mut client = fixture.connect().await;
     let hello = b"CONNECT {\"user\":\"a\",\"verbose\":false}\r\nSUB inbox 1\r\n";
-    stream.get_mut().write_all(hello).await.unwrap();
-    let mut request = async |subject: &str, body: &str| -> Value {
-        let command = format!("PUB {subject} inbox {}\r\n{body}\r\n", body.len());
-        stream
-            .get_mut()
-            .write_all(command.as_bytes())
-            .await
-            .unwrap();
-        let mut line = String::new();
-        while !line.starts_with("MSG inbox") {
-            line.clear();
-            let read = stream.read_line(&mut line);
-            tokio::time::timeout(TIMEOUT, read).await.unwrap().unwrap();
-        }
-        line.clear();
-        stream.read_line(&mut line).await.unwrap();
-        serde_json::from_str(&line).unwrap()
-    };
-    let user = request("$SYS.REQ.USER.INFO", "").await;
+    client.send(hello).await;
+    let user = client.request_json("$SYS.REQ.USER.INFO", "").await;
     let expected = json!({
         "user": "a",
         "account": "A",
@@ -348,9 +335,13 @@ async fn users_see_only_their_own_info_and_account() {
         "permissions": {"publish": {"allow": ["$SYS.REQ.>"]}, "subscribe": null},
     });
     assert_eq!(user["data"], expected);
-    let own = request("$SYS.REQ.ACCOUNT.PING.CONNZ", r#"{"acc":"$SYS"}"#).await;
+    let own = client
+        .request_json("$SYS.REQ.ACCOUNT.PING.CONNZ", r#"{"acc":"$SYS"}"#)
+        .await;
     assert_eq!(own["data"]["num_connections"], 1);
-    let statz = request("$SYS.REQ.ACCOUNT.PING.STATZ", r#"{"accounts":["$SYS"]}"#).await;
+    let statz = client
+        .request_json("$SYS.REQ.ACCOUNT.PING.STATZ", r#"{"accounts":["$SYS"]}"#)
+        .await;
     assert_eq!(statz["data"]["account_statz"][0]["acc"], "A");
 }
 
@@ -400,20 +391,16 @@ async fn connects_and_disconnects_are_published() {
         .hub
         .router
         .subscribe(SYSTEM, "$SYS.ACCOUNT.>", None, Arc::new(handler));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let hub = fixture.hub.clone();
-    tokio::spawn(async move { hub.clients.serve(listener).await });
     let mut next = async || {
         tokio::time::timeout(TIMEOUT, events.recv())
             .await
             .unwrap()
             .unwrap()
     };
-    let mut stream = TcpStream::connect(address).await.unwrap();
+    let mut client = fixture.connect().await;
     let hello =
         b"CONNECT {\"user\":\"a\",\"name\":\"tester\",\"verbose\":false}\r\nPUB x 2\r\nhi\r\n";
-    stream.write_all(hello).await.unwrap();
+    client.send(hello).await;
     let (subject, event) = next().await;
     assert_eq!(subject, "$SYS.ACCOUNT.A.SERVER.CONNS");
     assert_eq!(event["conns"], 1);
@@ -422,7 +409,7 @@ async fn connects_and_disconnects_are_published() {
     assert_eq!(event["type"], "io.nats.server.advisory.v1.client_connect");
     assert_eq!(event["client"]["user"], "a");
     assert_eq!(event["client"]["name"], "tester");
-    drop(stream);
+    drop(client);
     let (subject, event) = next().await;
     assert_eq!(subject, "$SYS.ACCOUNT.A.DISCONNECT");
     assert_eq!(event["reason"], "Client Closed");
@@ -447,20 +434,10 @@ async fn the_limit_of_an_account_counts_clients_of_other_servers() {
         }
     };
     tokio::time::timeout(TIMEOUT, delivered).await.unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let hub = fixture.hub.clone();
-    tokio::spawn(async move { hub.clients.serve(listener).await });
-    let mut stream = BufReader::new(TcpStream::connect(address).await.unwrap());
+    let mut client = fixture.connect().await;
     let hello = b"CONNECT {\"verbose\":false}\r\n";
-    stream.get_mut().write_all(hello).await.unwrap();
-    let mut line = String::new();
-    while !line.starts_with("-ERR") {
-        line.clear();
-        let read = stream.read_line(&mut line);
-        let read = tokio::time::timeout(TIMEOUT, read).await.unwrap();
-        assert!(read.unwrap() > 0, "closed without an error");
-    }
+    client.send(hello).await;
+    let line = client.skip_to("-ERR").await.expect("an error");
     assert!(line.contains("maximum account active connections exceeded"));
 }
 

@@ -1,18 +1,13 @@
-//! Hubs on free ports, and a client that reads and writes bytes.
+//! Hubs on free ports.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, FutureExt};
 use hub::{AuthFailure, Authenticator, ClusterOptions, ConnectRequest, Hub, Options, RouteUrl};
 use identity::{Login, PermissionRules, Permissions};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
-    time::timeout,
-};
+use tokio::net::{TcpListener, TcpStream};
 
-/// Nothing in these tests takes this long unless it is broken.
-pub const DEADLINE: Duration = Duration::from_secs(60);
+pub use e2e::{Connection as Client, DEADLINE};
 
 /// CONNECT of a modern client library.
 pub const MODERN: &str = concat!(
@@ -157,125 +152,6 @@ pub fn cluster() -> ClusterOptions {
         host: "127.0.0.1".to_owned(),
         auth_timeout: DEADLINE,
         ..ClusterOptions::default()
-    }
-}
-
-const PING: &[u8] = b"PING\r\n";
-
-pub struct Client<S> {
-    stream: S,
-    unread: Vec<u8>,
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
-    pub fn new(stream: S) -> Client<S> {
-        Client {
-            stream,
-            unread: Vec::new(),
-        }
-    }
-
-    pub fn into_stream(self) -> S {
-        self.stream
-    }
-
-    pub async fn send(&mut self, bytes: impl AsRef<[u8]>) {
-        self.stream.write_all(bytes.as_ref()).await.unwrap();
-        self.stream.flush().await.unwrap();
-    }
-
-    async fn fill(&mut self) -> bool {
-        let read = timeout(DEADLINE, self.stream.read_buf(&mut self.unread)).await;
-        let read = read.unwrap_or_else(|_| panic!("no bytes in time, have {:?}", self.text()));
-        matches!(read, Ok(1..))
-    }
-
-    fn text(&self) -> String {
-        String::from_utf8_lossy(&self.unread).into_owned()
-    }
-
-    /// The next bytes are exactly these.
-    pub async fn expect(&mut self, bytes: impl AsRef<[u8]>) {
-        let bytes = bytes.as_ref();
-        self.pass_over_pings(bytes);
-        while self.unread.len() < bytes.len() {
-            if !bytes.starts_with(&self.unread) || !self.fill().await {
-                break;
-            }
-            self.pass_over_pings(bytes);
-        }
-        let expected = String::from_utf8_lossy(bytes);
-        assert!(
-            self.unread.starts_with(bytes),
-            "expected {expected:?}, got {:?}",
-            self.text()
-        );
-        self.unread.drain(..bytes.len());
-    }
-
-    /// The server's own PING comes two seconds after the start, between whatever lines a slow machine is then.
-    fn pass_over_pings(&mut self, expected: &[u8]) {
-        let mut line = 0;
-        while line < expected.len() && line < self.unread.len() {
-            if self.unread[line..].starts_with(PING) && !expected[line..].starts_with(PING) {
-                self.unread.drain(line..line + PING.len());
-                continue;
-            }
-            let end = expected[line..].windows(2).position(|pair| pair == b"\r\n");
-            line = end.map_or(expected.len(), |end| line + end + 2);
-        }
-    }
-
-    /// The connection ends here.
-    pub async fn expect_end(&mut self) {
-        assert_eq!(self.rest().await, "", "bytes before the end");
-    }
-
-    /// All that comes until the end, without PINGs.
-    pub async fn rest(&mut self) -> String {
-        while self.fill().await {}
-        self.text().replace("PING\r\n", "")
-    }
-
-    /// The next line that is no PING.
-    pub async fn line(&mut self) -> String {
-        loop {
-            if let Some(end) = self.unread.windows(2).position(|pair| pair == b"\r\n") {
-                let line: Vec<u8> = self.unread.drain(..end + 2).collect();
-                if line == PING {
-                    continue;
-                }
-                return String::from_utf8(line).unwrap();
-            }
-            assert!(
-                self.fill().await,
-                "the connection ended after {:?}",
-                self.text()
-            );
-        }
-    }
-
-    pub async fn answer_ping(&mut self) {
-        while !self.unread.windows(PING.len()).any(|line| line == PING) {
-            assert!(self.fill().await, "the connection ended");
-        }
-        self.send("PONG\r\n").await;
-    }
-
-    /// The next line is an INFO line.
-    pub async fn info(&mut self) -> serde_json::Value {
-        let line = self.line().await;
-        let json = line
-            .strip_prefix("INFO ")
-            .unwrap_or_else(|| panic!("no INFO: {line:?}"));
-        assert!(json.ends_with(" \r\n"), "{json:?}");
-        serde_json::from_str(json).unwrap()
-    }
-
-    /// Everything sent so far has been acted upon when this returns.
-    pub async fn sync(&mut self) {
-        self.send("PING\r\n").await;
-        self.expect("PONG\r\n").await;
     }
 }
 

@@ -10,12 +10,12 @@ async fn changes_and_lookups_of_subscriptions_are_counted() {
     let server = Server::start().await;
     let mut client = server.client().await;
     for line in ["SUB foo 1", "SUB * 2", "SUB * 3", "UNSUB 3"] {
-        client.send(line).await;
+        client.send(format!("{line}\r\n")).await;
     }
     for _ in 0..4 {
-        client.send("PUB foo 0\r\n").await;
+        client.send("PUB foo 0\r\n\r\n").await;
     }
-    client.settle().await;
+    client.flush().await;
     let counted = json!({
         "num_subscriptions": 2,
         "num_cache": 1,
@@ -83,8 +83,8 @@ async fn an_account_shows_the_answers_that_it_owes() {
         },
     );
     let mut service = server.client().await;
-    service.send("SUB q 1").await;
-    service.settle().await;
+    service.send("SUB q 1\r\n").await;
+    service.flush().await;
     let request = Publish {
         subject: b"q",
         reply: b"inbox",

@@ -27,9 +27,9 @@ async fn pages_are_json_that_any_site_may_read() {
 async fn a_server_of_its_own_can_be_stopped_whenever_its_streams_may_be_away() {
     let server = Server::start_with_jetstream().await;
     let mut client = server.client().await;
-    client.send("SUB inbox 1").await;
+    client.send("SUB inbox 1\r\n").await;
     let created = client
-        .request(
+        .request_json(
             "$JS.API.STREAM.CREATE.S",
             r#"{"name":"S","num_replicas":1}"#,
         )

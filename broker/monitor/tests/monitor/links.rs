@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use crate::pages::check;
-use crate::support::{PATIENCE, Server, named};
+use crate::support::{Server, TIMEOUT, named};
 
 const HOST: &str = "127.0.0.1";
 const PASSWORD: &str = "s3cret";
@@ -23,7 +23,7 @@ async fn listener() -> (TcpListener, u16) {
 
 /// The page, once it meets the condition.
 async fn page_when(server: &Server, path: &str, is_met: impl Fn(&Value) -> bool) -> Value {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let page = server.page(path).await;
         if is_met(&page) {
@@ -94,13 +94,13 @@ async fn a_leafnode_and_its_traffic_show_on_the_hub() {
     let (hub, port) = leaf_hub().await;
     let edge = spoke("edge", port).await;
     let mut subscriber = edge.client().await;
-    subscriber.send("SUB orders 1").await;
+    subscriber.send("SUB orders 1\r\n").await;
     let is_subscribed = |page: &Value| has(&page["leafs"][0]["subscriptions_list"], "orders");
     page_when(&hub, "/leafz?subs=1", is_subscribed).await;
     assert_eq!(hub.page("/accstatz").await["account_statz"][0]["conns"], 0);
     let mut publisher = hub.client().await;
-    publisher.send("PUB orders 5\r\nhello").await;
-    publisher.settle().await;
+    publisher.send("PUB orders 5\r\nhello\r\n").await;
+    publisher.flush().await;
 
     let leafz = hub.page("/leafz?subs=1&acc=A").await;
     check(&leafz, include_str!("golden/leafz_linked.txt"), &[]);
@@ -228,7 +228,7 @@ async fn a_gateway_shows_its_interest_its_traffic_and_its_loss() {
     let (west, port) = cluster("west", None).await;
     let (east, _) = cluster("east", Some(port)).await;
     let mut subscriber = west.client().await;
-    subscriber.send("SUB orders 1\r\nSUB work q 2").await;
+    subscriber.send("SUB orders 1\r\nSUB work q 2\r\n").await;
     let gatewayz = page_when(&east, "/gatewayz?acc_name=A&subs=1", |page| {
         let list = &page["outbound_gateways"]["west"]["accounts"][0]["subscriptions_list"];
         has(list, "orders") && has(list, "work") && page["remotes"][0]["inbound"] == 1
@@ -253,8 +253,8 @@ async fn a_gateway_shows_its_interest_its_traffic_and_its_loss() {
     assert_eq!(east.page("/varz").await["gateway"]["gateways"], configured);
 
     let mut publisher = east.client().await;
-    publisher.send("PUB orders 5\r\nhello").await;
-    publisher.settle().await;
+    publisher.send("PUB orders 5\r\nhello\r\n").await;
+    publisher.flush().await;
     let lines = [
         "weir_gateway_up{gateway=\"west\"} 1",
         "weir_gateway_sent_bytes_total{gateway=\"west\"} 5",

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::support::{Client, Server};
+use crate::support::Server;
 
 /// Every key as a path, `connections[].cid`.
 fn keys(value: &Value, path: &str, found: &mut BTreeSet<String>) {
@@ -58,22 +58,22 @@ pub fn check(page: &Value, golden: &str, differences: &[&str]) {
 }
 
 /// A server with a subscriber on `foo.*`, a stream with messages and a consumer.
-async fn busy() -> (Server, Client) {
+async fn busy() -> (Server, e2e::Connection) {
     let server = Server::start_with_jetstream().await;
     let mut client = server.client().await;
-    client.send("SUB inbox 1").await;
+    client.send("SUB inbox 1\r\n").await;
     let stream = r#"{"name":"S","subjects":["x"],"storage":"file","retention":"limits","num_replicas":1,"allow_direct":true,"duplicate_window":120000000000}"#;
-    let created = client.request("$JS.API.STREAM.CREATE.S", stream).await;
+    let created = client.request_json("$JS.API.STREAM.CREATE.S", stream).await;
     assert_eq!(created["error"], Value::Null, "{created}");
     let consumer = r#"{"stream_name":"S","config":{"durable_name":"C","name":"C","ack_policy":"explicit","deliver_policy":"all","replay_policy":"instant","pause_until":"0001-01-01T00:00:00Z"}}"#;
     let created = client
-        .request("$JS.API.CONSUMER.CREATE.S.C", consumer)
+        .request_json("$JS.API.CONSUMER.CREATE.S.C", consumer)
         .await;
     assert_eq!(created["error"], Value::Null, "{created}");
-    client.request("x", "hello").await;
-    client.send("UNSUB 1").await;
-    client.send("SUB foo.* 2").await;
-    client.settle().await;
+    client.request_json("x", "hello").await;
+    client.send("UNSUB 1\r\n").await;
+    client.send("SUB foo.* 2\r\n").await;
+    client.flush().await;
     (server, client)
 }
 
@@ -145,12 +145,12 @@ async fn jetstream_has_the_keys_that_tools_read() {
 async fn closed_connections_say_when_and_why() {
     let server = Server::start().await;
     let mut client = server.client().await;
-    client.send("SUB foo.* 1").await;
-    client.settle().await;
+    client.send("SUB foo.* 1\r\n").await;
+    client.flush().await;
     let live = server.page("/connz").await;
     let cid = live["connections"][0]["cid"].as_u64().unwrap();
     assert!(server.hub.kick(cid, wire::CloseReason::Kicked));
-    assert_eq!(client.line().await, "");
+    client.expect_end().await;
     // It is closed first and recorded then.
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
     while server.hub.shared.closed_connections().is_empty() {

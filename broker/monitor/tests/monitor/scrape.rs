@@ -8,17 +8,17 @@ use crate::support::Server;
 async fn a_scrape_shows_what_the_server_did() {
     let server = Server::start_with_jetstream().await;
     let mut client = server.client().await;
-    client.send("SUB inbox 1").await;
+    client.send("SUB inbox 1\r\n").await;
     let stream = r#"{"name":"S","subjects":["x"],"storage":"file"}"#;
-    client.request("$JS.API.STREAM.CREATE.S", stream).await;
+    client.request_json("$JS.API.STREAM.CREATE.S", stream).await;
     let consumer = r#"{"stream_name":"S","config":{"durable_name":"C","ack_policy":"explicit"}}"#;
     client
-        .request("$JS.API.CONSUMER.DURABLE.CREATE.S.C", consumer)
+        .request_json("$JS.API.CONSUMER.DURABLE.CREATE.S.C", consumer)
         .await;
     for _ in 0..3 {
-        client.request("x", "hello").await;
+        client.request_json("x", "hello").await;
     }
-    client.settle().await;
+    client.flush().await;
     let (status, headers, page) = server.get("/metrics").await;
     for kind in ["client", "stream", "applier", "api"] {
         let series = format!("weir_busiest_task_cpu_seconds{{kind=\"{kind}\"}}");

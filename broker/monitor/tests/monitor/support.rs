@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{Blocking, BoxFuture, Consensus, Lane, Limits, NodeId, Timing, TransportError};
+use e2e::Connection;
 use engine::bus::{Bus, Incoming, Outgoing};
 use engine::env::{Env, PeerCalls};
 use engine::{Engine, Running};
@@ -18,11 +19,10 @@ use monitor::{JetStreamFacts, ServerFacts, Sources};
 use parking_lot::RwLock;
 use storage::fs::SimFs;
 use storage::wal::{self, Wal};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 
 /// Longest time that anything in these tests may take.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Server {
     pub hub: Arc<Hub>,
@@ -82,12 +82,12 @@ impl Server {
         server
     }
 
-    pub async fn client(&self) -> Client {
-        let stream = TcpStream::connect(self.clients).await.unwrap();
-        let mut client = Client(BufReader::new(stream));
-        assert!(client.line().await.starts_with("INFO "));
-        client.send("CONNECT {\"verbose\":false,\"user\":\"a\",\"name\":\"test\",\"lang\":\"rust\",\"version\":\"1\"}").await;
-        client.settle().await;
+    /// A client of account `A`.
+    pub async fn client(&self) -> Connection {
+        let mut client = Connection::connect(self.clients.port()).await;
+        client.info().await;
+        client.send("CONNECT {\"verbose\":false,\"user\":\"a\",\"name\":\"test\",\"lang\":\"rust\",\"version\":\"1\"}\r\n").await;
+        client.flush().await;
         client
     }
 
@@ -98,17 +98,14 @@ impl Server {
 
     /// The same with any method.
     pub async fn ask(&self, method: &str, path: &str) -> (u16, String, String) {
-        let mut stream = TcpStream::connect(self.http).await.unwrap();
         let request =
             format!("{method} /base{path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut response = String::new();
-        let read = stream.read_to_string(&mut response);
-        tokio::time::timeout(PATIENCE, read).await.unwrap().unwrap();
-        let (head, body) = response.split_once("\r\n\r\n").unwrap();
-        let (status, headers) = head.split_once("\r\n").unwrap();
-        let status = status.split(' ').nth(1).unwrap().parse().unwrap();
-        (status, headers.to_ascii_lowercase(), body.to_owned())
+        let response = e2e::http::send(self.http, &request).await.unwrap();
+        (
+            response.status,
+            response.headers.to_ascii_lowercase(),
+            response.body,
+        )
     }
 
     pub async fn page(&self, path: &str) -> serde_json::Value {
@@ -201,37 +198,6 @@ async fn start_engine(hub: &Arc<Hub>, fs: Arc<SimFs>, wal: Wal) -> Engine {
     engine.start_alone(start).await.unwrap();
     engine.enable_account("A", engine::Allowance::Flat(Default::default()));
     engine
-}
-
-/// A client of account `A`.
-pub struct Client(BufReader<TcpStream>);
-
-impl Client {
-    pub async fn send(&mut self, line: &str) {
-        let line = format!("{line}\r\n");
-        self.0.get_mut().write_all(line.as_bytes()).await.unwrap();
-    }
-
-    pub async fn line(&mut self) -> String {
-        let mut line = String::new();
-        let read = self.0.read_line(&mut line);
-        tokio::time::timeout(PATIENCE, read).await.unwrap().unwrap();
-        line.trim_end().to_owned()
-    }
-
-    /// Returns once the server has read everything sent so far.
-    pub async fn settle(&mut self) {
-        self.send("PING").await;
-        while self.line().await != "PONG" {}
-    }
-
-    /// Sends a request and returns the answer. The client must have subscribed to `inbox`.
-    pub async fn request(&mut self, subject: &str, body: &str) -> serde_json::Value {
-        self.send(&format!("PUB {subject} inbox {}\r\n{body}", body.len()))
-            .await;
-        while !self.line().await.starts_with("MSG inbox") {}
-        serde_json::from_str(&self.line().await).unwrap()
-    }
 }
 
 /// Lets everybody into account `A`.
