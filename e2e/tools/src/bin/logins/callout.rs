@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use crate::Outcome;
 use crate::case::{Case, Credentials, Mode, Response};
-use crate::client::Client;
 use crate::configured::{SECRET, user};
 use crate::jwt::{self, Key, PAST, merged};
 use crate::operator::{Operator, Signer, State, User};
@@ -21,30 +20,32 @@ pub struct Service {
 
 impl Service {
     /// Starts the mode's service, if it has one. It runs until the server stops.
-    pub fn start(server: &Server, mode: &Mode) -> Outcome<Option<Service>> {
+    pub async fn start(server: &Server, mode: &Mode) -> Outcome<Option<Service>> {
         let Some(credentials) = &mode.service else {
             return Ok(None);
         };
-        let mut client =
-            Client::connect(server, "service", credentials)?.ok_or("the service is refused")?;
-        client.exchange("SUB $SYS.REQ.USER.AUTH 1\r\n")?;
+        let login = server.login("service", credentials).await?;
+        let (mut client, _) = login.ok_or("the service is refused")?;
+        client.exchange("SUB $SYS.REQ.USER.AUTH 1\r\n").await?;
         let service = Service {
             asked: Arc::default(),
         };
         let (cases, asked) = (mode.cases.clone(), service.asked.clone());
-        std::thread::spawn(move || -> Outcome<()> {
-            while let Some(message) = client.receive()? {
-                let request = &jwt::claims(&message.payload).unwrap_or_default()["nats"];
+        tokio::spawn(async move {
+            let mut client = client.without_deadline();
+            while let Some(message) = client.message().await {
+                let token = String::from_utf8_lossy(&message.payload);
+                let claims = jwt::claims(&token).unwrap_or_default();
+                let request = &claims["nats"];
                 let name = &request["connect_opts"]["name"];
                 if let Some(case) = cases.iter().find(|case| *name == case.name)
                     && let Some(response) = &case.response
                 {
                     asked.lock().insert(case.name.clone());
                     let jwt = respond(request, response);
-                    client.send(&format!("PUB {} {}\r\n{jwt}\r\n", message.reply, jwt.len()))?;
+                    client.publish(&message.reply, jwt.as_bytes()).await.ok();
                 }
             }
-            Ok(())
         });
         Ok(Some(service))
     }

@@ -7,7 +7,6 @@
 mod callout;
 mod case;
 mod certificates;
-mod client;
 mod configured;
 mod jwt;
 mod operations;
@@ -18,9 +17,9 @@ mod verdict;
 
 use std::path::Path;
 use std::process::ExitCode;
-use std::thread;
 
-use parking_lot::Mutex;
+use futures::future::try_join_all;
+use tokio::sync::Mutex;
 
 use case::{Case, Mode};
 use operations::Allowed;
@@ -28,7 +27,8 @@ use server::Server;
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-fn main() -> Outcome<ExitCode> {
+#[tokio::main]
+async fn main() -> Outcome<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [nats, weir, dir, only @ ..] = arguments.as_slice() else {
         return Err("usage: logins NATS_SERVER WEIR_SERVER DIRECTORY [MODE]".into());
@@ -45,45 +45,40 @@ fn main() -> Outcome<ExitCode> {
     }
     let mut report = verdict::Report::default();
     for mode in &modes {
-        let run = |program: &str, name: &str| {
+        let run = async |program: &str, name: &str| {
             observe(program, mode, &dir.join(&mode.name).join(name))
+                .await
                 .map_err(|error| format!("{name}, {}: {error}", mode.name))
         };
-        let (of_nats, of_weir) = thread::scope(|scope| {
-            let of_nats = scope.spawn(|| run(nats, "nats-server"));
-            let of_weir = run(weir, "weir-server");
-            (of_nats.join().expect("no panic"), of_weir)
-        });
+        let (of_nats, of_weir) = tokio::join!(run(nats, "nats-server"), run(weir, "weir-server"));
         report.compare(mode, &of_nats?, &of_weir?);
     }
     Ok(report.finish(only.is_empty()))
 }
 
 /// What one server allows in each case of a mode.
-fn observe(program: &str, mode: &Mode, dir: &Path) -> Outcome<Vec<Allowed>> {
-    let server = Server::start(program, mode, dir)?;
-    let service = callout::Service::start(&server, mode)?;
+async fn observe(program: &str, mode: &Mode, dir: &Path) -> Outcome<Vec<Allowed>> {
+    let server = Server::start(program, mode, dir).await?;
+    let service = callout::Service::start(&server, mode).await?;
     // Logins overlap, because nats-server refuses some only after a timeout. Operations take turns,
     // because cases share accounts.
     let turn = Mutex::new(());
-    let observe_case = |case: &Case| -> Outcome<Allowed> {
-        let client = client::Client::connect(&server, &case.name, &case.credentials)?;
-        let _turn = turn.lock();
-        let mut allowed = operations::attempt(&server, case, client)?;
+    let observe_case = async |case: &Case| -> Outcome<Allowed> {
+        let client = server.login(&case.name, &case.credentials).await?;
+        let _turn = turn.lock().await;
+        let mut allowed = operations::attempt(&server, case, client).await?;
         if let Some(service) = &service {
             allowed.insert("reach the service".into(), service.was_asked(&case.name));
         }
         Ok(allowed)
     };
-    thread::scope(|scope| {
-        let cases = mode.cases.iter();
-        let running: Vec<_> = cases
-            .map(|case| (case, scope.spawn(|| observe_case(case))))
-            .collect();
-        let results = running.into_iter().map(|(case, thread)| {
-            let result = thread.join().expect("no panic");
-            result.map_err(|error| format!("{}: {error}", case.name).into())
-        });
-        results.collect()
-    })
+    let cases = mode.cases.iter().map(|case| {
+        let observed = observe_case(case);
+        async move {
+            observed
+                .await
+                .map_err(|error| format!("{}: {error}", case.name))
+        }
+    });
+    Ok(try_join_all(cases).await?)
 }

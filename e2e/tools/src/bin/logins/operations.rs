@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use e2e::raw::Message;
+
 use crate::Outcome;
 use crate::case::Case;
-use crate::client::{Client, Message};
-use crate::server::Server;
+use crate::server::{Client, Server};
 use crate::states::BURST_STATE;
 
 const SUBJECTS: [&str; 7] = ["a", "a.a", "a.b", "a.b.c", "b", "b.a", "b.b"];
@@ -21,40 +22,44 @@ pub const CONNECT: &str = "connect";
 pub type Allowed = BTreeMap<String, bool>;
 
 /// Tries every operation; `client` is `None` if its login was refused.
-pub fn attempt(server: &Server, case: &Case, client: Option<Client>) -> Outcome<Allowed> {
+pub async fn attempt(
+    server: &Server,
+    case: &Case,
+    client: Option<(Client, u64)>,
+) -> Outcome<Allowed> {
     let mut allowed = Allowed::from([(CONNECT.to_owned(), client.is_some())]);
-    let Some(mut client) = client else {
+    let Some((mut client, id)) = client else {
         return Ok(allowed);
     };
-    let page = server.page(&format!("/connz?auth=true&cid={}", client.id))?;
+    let page = server.page(&format!("/connz?auth=true&cid={id}")).await?;
     for field in ["jwt", "pass", "auth_token"] {
         if let Some(secret) = case.credentials.fields[field].as_str() {
             let is_shown = !secret.is_empty() && page.contains(&format!("{secret:?}"));
             allowed.insert(format!("read {field} in connz"), is_shown);
         }
     }
-    client.exchange("PUB $SYS.REQ.USER.AUTH 0\r\n\r\n")?;
-    allowed.insert("publish a callout request".into(), client.errors.is_empty());
+    let output = client.exchange("PUB $SYS.REQ.USER.AUTH 0\r\n\r\n").await?;
+    allowed.insert("publish a callout request".into(), output.errors.is_empty());
     // The peer is refused if the whole account is.
-    if let Some(mut peer) = Client::connect(server, "peer", &case.peer)? {
-        peer.exchange("SUB > 1\r\n")?;
-        publish_and_subscribe(&mut client, &mut peer, &mut allowed)?;
-        respond(&mut client, &mut peer, case, &mut allowed)?;
+    if let Some((mut peer, _)) = server.login("peer", &case.peer).await? {
+        peer.exchange("SUB > 1\r\n").await?;
+        publish_and_subscribe(&mut client, &mut peer, &mut allowed).await?;
+        respond(&mut client, &mut peer, case, &mut allowed).await?;
     }
     Ok(allowed)
 }
 
 /// What `to` receives when `from` sends these operations.
-fn relay(from: &mut Client, operations: &str, to: &mut Client) -> Outcome<Vec<Message>> {
-    from.exchange(operations)?;
-    Ok(to.exchange("")?)
+async fn relay(from: &mut Client, operations: &str, to: &mut Client) -> Outcome<Vec<Message>> {
+    from.exchange(operations).await?;
+    Ok(to.exchange("").await?.messages)
 }
 
 fn count(messages: &[Message], subject: &str) -> usize {
     messages.iter().filter(|it| it.subject == subject).count()
 }
 
-fn publish_and_subscribe(
+async fn publish_and_subscribe(
     client: &mut Client,
     peer: &mut Client,
     allowed: &mut Allowed,
@@ -62,15 +67,15 @@ fn publish_and_subscribe(
     let publishes = SUBJECTS
         .map(|subject| format!("PUB {subject} 0\r\n\r\n"))
         .concat();
-    let received = relay(client, &publishes, peer)?;
+    let received = relay(client, &publishes, peer).await?;
     for subject in SUBJECTS {
         allowed.insert(format!("publish {subject}"), count(&received, subject) > 0);
     }
     for filter in SUBSCRIPTIONS {
-        client.exchange(&format!("SUB {filter} 1\r\n"))?;
-        allowed.insert(format!("subscribe {filter}"), client.errors.is_empty());
-        peer.exchange(&publishes)?;
-        let received = client.exchange("UNSUB 1\r\n")?;
+        let output = client.exchange(&format!("SUB {filter} 1\r\n")).await?;
+        allowed.insert(format!("subscribe {filter}"), output.errors.is_empty());
+        peer.exchange(&publishes).await?;
+        let received = client.exchange("UNSUB 1\r\n").await?.messages;
         for subject in SUBJECTS {
             allowed.insert(
                 format!("receive {subject} on {filter}"),
@@ -81,16 +86,16 @@ fn publish_and_subscribe(
     Ok(())
 }
 
-fn respond(
+async fn respond(
     client: &mut Client,
     peer: &mut Client,
     case: &Case,
     allowed: &mut Allowed,
 ) -> Outcome<()> {
-    client.exchange("SUB > 1\r\n")?;
-    relay(peer, "PUB b r.b 0\r\n\r\nPUB a.b r.a.b 0\r\n\r\n", client)?;
+    client.exchange("SUB > 1\r\n").await?;
+    relay(peer, "PUB b r.b 0\r\n\r\nPUB a.b r.a.b 0\r\n\r\n", client).await?;
     for reply in ["r.b", "r.a.b", "r.unasked"] {
-        let received = relay(client, &format!("PUB {reply} 0\r\n\r\n").repeat(3), peer)?;
+        let received = relay(client, &format!("PUB {reply} 0\r\n\r\n").repeat(3), peer).await?;
         for times in 1..=3 {
             allowed.insert(
                 format!("respond {times}x on {reply}"),
@@ -104,9 +109,9 @@ fn respond(
                 .map(|n| format!("{start} burst.{n} 0\r\n\r\n"))
                 .collect()
         };
-        relay(peer, &burst("PUB b"), client)?;
-        let mut received = relay(client, &burst("PUB"), peer)?;
-        received.retain(|message| message.subject.starts_with("burst."));
+        relay(peer, &burst("PUB b"), client).await?;
+        let mut received = relay(client, &burst("PUB"), peer).await?;
+        received.retain(|message| message.subject.starts_with(b"burst."));
         allowed.insert("respond to a burst".into(), received.len() == BURST);
     }
     Ok(())

@@ -1,82 +1,86 @@
-//! A server process on the loopback interface.
+//! A server in one mode, and logins to it.
 
-use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::fs;
 use std::path::Path;
-use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
-use e2e::DEADLINE;
-use serde_json::{Value, json};
+use e2e::{Connection, Process, Transport, free_port, http};
+use serde_json::json;
 
 use crate::Outcome;
-use crate::case::Mode;
+use crate::case::{Credentials, Mode};
 use crate::jwt::merged;
 
+/// Logins are repeated this often if an overloaded machine lets the server's timeout pass.
+const ATTEMPTS_MAX: usize = 5;
+
+pub type Client = Connection<Box<dyn Transport>>;
+
 pub struct Server {
-    process: Child,
-    /// The server's ports file.
-    ports: Value,
+    _process: Process,
+    port: u16,
+    monitor_port: u16,
 }
 
 impl Server {
-    pub fn start(program: &str, mode: &Mode, dir: &Path) -> Outcome<Server> {
+    pub async fn start(program: &str, mode: &Mode, dir: &Path) -> Outcome<Server> {
         fs::create_dir_all(dir)?;
-        let listeners =
-            json!({"host": "127.0.0.1", "port": -1, "http_port": -1, "ports_file_dir": dir});
-        let (config, log) = (dir.join("server.conf"), dir.join("server.log"));
+        let (port, monitor_port) = (free_port(), free_port());
+        let listeners = json!({"host": "127.0.0.1", "port": port, "http_port": monitor_port});
+        let config = dir.join("server.conf");
         fs::write(&config, format!("{:#}\n", merged(listeners, &mode.config)))?;
-        let process = Command::new(program)
-            .arg("-c")
-            .arg(config)
-            .args(&mode.flags)
-            .stderr(File::create(&log)?)
-            .spawn()?;
-        let suffix = format!("_{}.ports", process.id());
-        let mut server = Server {
-            process,
-            ports: Value::Null,
-        };
-        let started = Instant::now();
-        while server.ports.is_null() {
-            if server.process.try_wait()?.is_some() || started.elapsed() > DEADLINE {
-                return Err(format!("did not start: {}", fs::read_to_string(log)?).into());
-            }
-            std::thread::sleep(Duration::from_millis(10));
-            for entry in fs::read_dir(dir)? {
-                let path = entry?.path();
-                if path.to_string_lossy().ends_with(&suffix) {
-                    server.ports = serde_json::from_slice(&fs::read(path)?).unwrap_or_default();
-                }
-            }
-        }
-        Ok(server)
+        let mut command = Command::new(program);
+        command.arg("-c").arg(config).args(&mode.flags);
+        let name = format!("{program}, {}", mode.name);
+        let mut process = Process::spawn(&name, &mut command, &dir.join("server.log"));
+        process.listens(monitor_port).await;
+        process.listens(port).await;
+        Ok(Server {
+            _process: process,
+            port,
+            monitor_port,
+        })
     }
 
-    /// Connects to the listener `nats` or `monitoring`.
-    pub fn dial(&self, listener: &str) -> Outcome<TcpStream> {
-        let url = self.ports[listener][0].as_str().unwrap_or_default();
-        let (_, port) = url.rsplit_once(':').ok_or("no such listener")?;
-        let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port.parse()?))?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(DEADLINE))?;
-        Ok(socket)
+    /// The connection and its id, or `None` if the server refuses the login.
+    pub async fn login(
+        &self,
+        name: &str,
+        credentials: &Credentials,
+    ) -> Outcome<Option<(Client, u64)>> {
+        for _ in 0..ATTEMPTS_MAX {
+            let mut plain = Connection::connect(self.port).await;
+            let info = plain.info().await;
+            if plain.has_buffered_input() {
+                continue;
+            }
+            let id = info["client_id"].as_u64().ok_or("INFO has no client_id")?;
+            let mut client = match &credentials.tls {
+                Some(config) => match plain.start_tls(config.clone()).await {
+                    Ok(encrypted) => encrypted.boxed(),
+                    Err(_) => return Ok(None),
+                },
+                None => plain.boxed(),
+            };
+            let mut fields =
+                json!({"verbose": false, "pedantic": false, "echo": false, "name": name});
+            if let Some(key) = &credentials.key {
+                fields["sig"] = key.sign(info["nonce"].as_str().unwrap_or_default()).into();
+            }
+            let fields = merged(fields, &credentials.fields);
+            match client.exchange(&format!("CONNECT {fields}\r\n")).await {
+                Ok(_) => return Ok(Some((client, id))),
+                Err(closed) if closed.errors.iter().any(|it| it.contains("Timeout")) => {}
+                Err(_) => return Ok(None),
+            }
+        }
+        Err("every login timed out".into())
     }
 
     /// A monitoring page.
-    pub fn page(&self, path: &str) -> Outcome<String> {
-        let mut socket = self.dial("monitoring")?;
-        socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
-        let mut page = String::new();
-        socket.read_to_string(&mut page)?;
-        Ok(page)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.process.kill().ok();
-        self.process.wait().ok();
+    pub async fn page(&self, path: &str) -> Outcome<String> {
+        Ok(http::get(("127.0.0.1", self.monitor_port), path)
+            .await?
+            .body)
     }
 }
