@@ -5,10 +5,10 @@
 //! this CONNECT body, says `ready`, and prints every question before it answers. It also takes messages on
 //! `listening`: a server that knows of interest in that subject knows the service.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use e2e::raw::Message;
+use e2e::{Connection, Frame};
 use identity::jwt::{
     AccountClaims, AuthorizationRequestClaims, AuthorizationResponseClaims, ExternalAuthorization,
     OperatorClaims, OperatorLimits, UserClaims, UserLimits,
@@ -18,7 +18,8 @@ use identity::xkey::XKey;
 
 type Failure = Box<dyn std::error::Error>;
 
-fn main() -> Result<(), Failure> {
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), Failure> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let keys = Keys::new();
@@ -30,9 +31,9 @@ fn main() -> Result<(), Failure> {
             Ok(())
         }
         ["world"] => keys.world(),
-        [address, connect] => keys.serve(address, connect, Mode::Plain),
-        [address, connect, "sealed"] => keys.serve(address, connect, Mode::Sealed),
-        [address, connect, "operator"] => keys.serve(address, connect, Mode::Operator),
+        [address, connect] => keys.serve(address, connect, Mode::Plain).await,
+        [address, connect, "sealed"] => keys.serve(address, connect, Mode::Sealed).await,
+        [address, connect, "operator"] => keys.serve(address, connect, Mode::Operator).await,
         _ => Err(
             "usage: callout keys | callout world | callout ADDRESS CONNECT [sealed|operator]"
                 .into(),
@@ -54,12 +55,6 @@ struct Keys {
     /// The account of users in operator mode.
     place: KeyPair,
     xkey: XKey,
-}
-
-/// One question as it came.
-struct Question {
-    claims: AuthorizationRequestClaims,
-    reply: String,
 }
 
 impl Keys {
@@ -113,69 +108,43 @@ impl Keys {
         Ok(())
     }
 
-    fn serve(&self, address: &str, connect: &str, mode: Mode) -> Result<(), Failure> {
-        let mut stream = TcpStream::connect(address)?;
-        let mut lines = BufReader::new(stream.try_clone()?);
-        let mut line = String::new();
-        lines.read_line(&mut line)?;
-        write!(
-            stream,
-            "CONNECT {connect}\r\nSUB $SYS.REQ.USER.AUTH 1\r\nSUB listening 2\r\nPING\r\n"
-        )?;
-        loop {
-            line.clear();
-            if lines.read_line(&mut line)? == 0 {
-                return Ok(());
-            }
-            let words: Vec<&str> = line.split_ascii_whitespace().collect();
-            match words[..] {
-                ["PING"] => write!(stream, "PONG\r\n")?,
-                ["PONG"] => say("ready"),
-                // Somebody found out that the service is known where they are.
-                ["MSG", "listening", _, _, size] => drop(read(&mut lines, size.parse()?)?),
-                ["MSG", _, _, reply, size] => {
-                    let body = read(&mut lines, size.parse()?)?;
-                    let claims = AuthorizationRequestClaims::decode(&String::from_utf8(body)?)?;
-                    let reply = reply.to_owned();
-                    self.answer(&mut stream, &Question { claims, reply }, mode)?;
+    async fn serve(&self, address: &str, connect: &str, mode: Mode) -> Result<(), Failure> {
+        let mut client = Connection::open(address).await?.without_deadline();
+        client.info().await;
+        let hello =
+            format!("CONNECT {connect}\r\nSUB $SYS.REQ.USER.AUTH 1\r\nSUB listening 2\r\nPING\r\n");
+        client.send(hello).await;
+        while let Some(frame) = client.frame().await {
+            match frame {
+                Frame::Control(line) if line == "PONG\r\n" => println!("ready"),
+                Frame::Control(line) => println!("{}", line.trim()),
+                // A client probes whether its server knows the service.
+                Frame::Message(probe) if probe.subject == "listening" => {}
+                Frame::Message(request) => {
+                    if let Some(response) = self.respond(&request, mode)? {
+                        client.publish(&request.reply, &response).await?;
+                    }
                 }
-                ["HMSG", _, _, reply, headers, size] => {
-                    let body = read(&mut lines, size.parse()?)?;
-                    let (headers, body) = body.split_at(headers.parse()?);
-                    let headers = String::from_utf8_lossy(headers);
-                    let sender = headers.trim().rsplit(' ').next().unwrap_or_default();
-                    say(&format!(
-                        "headers {}",
-                        headers.trim().replace("\r\n", " | ")
-                    ));
-                    let opened = self.xkey.open(body, sender)?;
-                    let claims = AuthorizationRequestClaims::decode(&String::from_utf8(opened)?)?;
-                    let reply = reply.to_owned();
-                    self.answer(&mut stream, &Question { claims, reply }, mode)?;
-                }
-                _ => say(line.trim()),
             }
         }
+        Ok(())
     }
 
-    fn answer(
-        &self,
-        stream: &mut TcpStream,
-        question: &Question,
-        mode: Mode,
-    ) -> Result<(), Failure> {
-        let asked = &question.claims;
+    /// Prints a request and returns the payload of its response, if it gets one.
+    fn respond(&self, request: &Message, mode: Mode) -> Result<Option<Vec<u8>>, Failure> {
+        let mut token = request.payload.to_vec();
+        if !request.headers.is_empty() {
+            let headers = String::from_utf8_lossy(&request.headers);
+            let sender = headers.trim().rsplit(' ').next().unwrap_or_default();
+            println!("headers {}", headers.trim().replace("\r\n", " | "));
+            token = self.xkey.open(&token, sender)?;
+        }
+        let asked = &AuthorizationRequestClaims::decode(&String::from_utf8(token)?)?;
         let body = serde_json::to_string(&asked.body)?;
-        say(&format!(
-            "{} of {} for {}",
-            body, asked.issuer, asked.subject
-        ));
-        say(&format!(
-            "audience {}, named {:?}",
-            asked.audience, asked.name
-        ));
+        println!("{} of {} for {}", body, asked.issuer, asked.subject);
+        println!("audience {}, named {:?}", asked.audience, asked.name);
         let Some(answer) = self.answer_to(asked, mode)? else {
-            return Ok(());
+            return Ok(None);
         };
         let answer = match mode {
             Mode::Sealed | Mode::Operator if asked.body.connect_opts.name != "unsealed" => {
@@ -184,10 +153,7 @@ impl Keys {
             }
             _ => answer.into_bytes(),
         };
-        write!(stream, "PUB {} {}\r\n", question.reply, answer.len())?;
-        stream.write_all(&answer)?;
-        write!(stream, "\r\n")?;
-        Ok(())
+        Ok(Some(answer))
     }
 
     /// The answer; `None` for a user that gets none.
@@ -246,16 +212,4 @@ impl Keys {
         }
         Ok(Some(response.encode(answerer, now_s)?))
     }
-}
-
-fn read(lines: &mut impl Read, size: usize) -> Result<Vec<u8>, Failure> {
-    let mut body = vec![0; size + "\r\n".len()];
-    lines.read_exact(&mut body)?;
-    body.truncate(size);
-    Ok(body)
-}
-
-/// One line, seen at once by whoever reads this program's output.
-fn say(line: &str) {
-    println!("{line}");
 }
