@@ -4,6 +4,7 @@
 //! streams, a stream's leader those about the stream; all others keep silent.
 
 mod account;
+mod admission;
 pub(crate) mod assignment;
 pub(crate) mod audit;
 pub(crate) mod backup;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{BoxFuture, Consensus, NodeId};
+use jetstream::config::Storage;
 use parking_lot::RwLock;
 use storage::fs::FileSystem;
 use storage::wal::Wal;
@@ -54,6 +55,15 @@ pub struct Offer {
     pub max_file_bytes: u64,
     pub max_memory_bytes: u64,
     pub ceilings: Ceilings,
+}
+
+impl Offer {
+    pub fn max_bytes(&self, storage: Storage) -> u64 {
+        match storage {
+            Storage::File => self.max_file_bytes,
+            Storage::Memory => self.max_memory_bytes,
+        }
+    }
 }
 
 /// What a person allows the streams and consumers of this server at most, whatever their accounts

@@ -3,23 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::{Budget, Share};
+use budget::Share;
 use futures::future::join_all;
+use jetstream::ApiError;
 use jetstream::api::Verb;
 use jetstream::api::account::{AccountInfo, AccountLimits, ApiStats, Tier};
-use jetstream::config::{Limits, Storage};
+use jetstream::config::Limits;
 use jetstream::level::API_LEVEL;
 use jetstream::stream::config_memory;
-use jetstream::{ApiError, StreamConfig};
 
 use super::{Job, Outcome};
 use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
 use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::meta_plan::Plan;
 use crate::meta::Promised;
-use crate::meta::allowance::{Allowance, TierUsage, add, replicas_of, total};
+use crate::meta::allowance::{Allowance, TierUsage, add, total};
 use crate::peer::{AccountReport, rpc};
 
 /// How long other servers are waited for.
@@ -121,103 +120,6 @@ async fn report(api: &Arc<Api>, account: &str) -> AccountReport {
     report
 }
 
-/// Whether the account may have any streams of this one's number of replicas.
-pub fn check_tier(
-    accounts: &Accounts,
-    account: &str,
-    config: &StreamConfig,
-) -> Result<(), ApiError> {
-    match allowance_of(accounts, account).of(replicas_of(config)) {
-        Some(_) => Ok(()),
-        None => Err(ApiError::NO_LIMITS),
-    }
-}
-
-/// Whether the buffers of one more stream fit beside the state. In a cluster this server stands for all of them.
-fn has_memory_for_stream(cluster: &Cluster, plan: &Plan<'_>, account: &str) -> bool {
-    /// Measured on idle streams that were written to. Most of it is the Raft group.
-    const REPLICATED_BYTES: u64 = 256 << 10;
-    const STANDALONE_BYTES: u64 = 48 << 10;
-    let each = match cluster.env.is_clustered() {
-        true => REPLICATED_BYTES,
-        false => STANDALONE_BYTES,
-    };
-    let state = &cluster.env.memory.state;
-    let buffers = Budget::new(state.limit().saturating_sub(state.used()));
-    let all = plan.load(cluster.env.node()).replicas.streams;
-    let promises = plan.promises(account).into_values();
-    let own = all.min(promises.map(|tier| tier.streams).sum());
-    let (ours, others) = (buffers.holding(account), buffers.holding(""));
-    ours.set(own as u64 * each);
-    others.set((all - own) as u64 * each);
-    !ours.share().is_exhausted()
-}
-
-/// Whether the account may have this stream, new or in place of `old`.
-pub fn check_room_for_stream(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    plan: &Plan<'_>,
-    account: &str,
-    config: &StreamConfig,
-    old: Option<&StreamConfig>,
-) -> Result<(), ApiError> {
-    let allowance = allowance_of(accounts, account);
-    let replicas = replicas_of(config);
-    let limits = allowance.of(replicas).ok_or(ApiError::NO_LIMITS)?;
-    let mut promises = plan.promises(account);
-    if let Some(old) = old
-        && let Some(tier) = promises.get_mut(&replicas_of(old))
-    {
-        tier.remove(old);
-    }
-    let others = allowance.promised(&promises, replicas);
-    // A stream that changes its tier is not counted as a new one there.
-    if old.is_none() && exceeds(others.streams as u128 + 1, limits.max_streams) {
-        return Err(ApiError::MAXIMUM_STREAMS_LIMIT);
-    }
-    if !config_fits(&cluster.env.memory.state.share(account), config, old)
-        || old.is_none() && !has_memory_for_stream(cluster, plan, account)
-    {
-        return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
-    }
-    let old = old.filter(|old| allowance.counts_together(replicas_of(old), replicas));
-    if limits.max_consumers > 0 && config.max_consumers > limits.max_consumers {
-        return Err(ApiError::MAXIMUM_CONSUMERS_LIMIT);
-    }
-    let wanted = allowance.reservation(config);
-    let (others, limit, server_limit, full) = match config.storage {
-        Storage::File => (
-            others.file_bytes,
-            limits.max_storage,
-            cluster.env.offer().max_file_bytes,
-            ApiError::STORAGE_RESOURCES_EXCEEDED,
-        ),
-        Storage::Memory => (
-            others.memory_bytes,
-            limits.max_memory,
-            cluster.env.offer().max_memory_bytes,
-            ApiError::MEMORY_RESOURCES_EXCEEDED,
-        ),
-    };
-    // A stream without `max_bytes` reserves nothing, but needs some room.
-    if old.is_none() && limit == 0 {
-        return Err(full);
-    }
-    if wanted <= old.map_or(0, |old| allowance.reservation(old)) {
-        return Ok(());
-    }
-    let all = others + u128::from(wanted);
-    if exceeds(all, limit) {
-        return Err(full);
-    }
-    let alone = !cluster.env.is_clustered();
-    if alone && all > u128::from(server_limit) {
-        return Err(full);
-    }
-    Ok(())
-}
-
 /// Whether the account has the memory for a configuration, new or in place of `old`.
 pub(super) fn config_fits<T: serde::Serialize>(share: &Share, new: &T, old: Option<&T>) -> bool {
     config_memory::of(new)
@@ -226,12 +128,8 @@ pub(super) fn config_fits<T: serde::Serialize>(share: &Share, new: &T, old: Opti
             .saturating_add(share.left())
 }
 
-fn exceeds(value: u128, limit: i64) -> bool {
-    u128::try_from(limit).is_ok_and(|limit| value > limit)
-}
-
 /// What an account may use; everything if it is not known.
-fn allowance_of(accounts: &Accounts, account: &str) -> Allowance {
+pub(super) fn allowance_of(accounts: &Accounts, account: &str) -> Allowance {
     let unlimited = || Allowance::Flat(AccountLimits::default());
     accounts.allowance(account).unwrap_or_else(unlimited)
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use consensus::{Group, NodeId};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};
 
 use crate::cluster::Cluster;
@@ -140,8 +139,7 @@ pub fn check_growth(
     let mut staying = replicas.iter().filter(|node| old.is_held_by(**node));
     match config.storage {
         storage if staying.all(|node| candidates.has_room(*node, storage, growth)) => Ok(()),
-        Storage::File => Err(ApiError::STORAGE_RESOURCES_EXCEEDED),
-        Storage::Memory => Err(ApiError::MEMORY_RESOURCES_EXCEEDED),
+        storage => Err(super::admission::insufficient(storage)),
     }
 }
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use jetstream::api::stream::{RestoreRequest, SnapshotRequest, SnapshotResponse};
 use jetstream::api::{ApiRequest, Verb, respond};
-use jetstream::config::{Storage, validate_create};
+use jetstream::config::validate_create;
 use jetstream::level;
 use jetstream::snapshot::Contents;
 use jetstream::{ApiError, StreamConfig};
 
-use super::{Job, Outcome, account, assignment, changes};
+use super::{Job, Outcome, admission, assignment, changes};
 use crate::api::Api;
 use crate::api::backup;
 use crate::cluster::Cluster;
@@ -137,13 +137,10 @@ fn check_room(
     config: &StreamConfig,
     bytes: u64,
 ) -> Result<(), ApiError> {
-    let bytes = i64::try_from(bytes).map_err(|_| match config.storage {
-        Storage::File => ApiError::STORAGE_RESOURCES_EXCEEDED,
-        Storage::Memory => ApiError::MEMORY_RESOURCES_EXCEEDED,
-    })?;
+    let bytes = i64::try_from(bytes).map_err(|_| admission::insufficient(config.storage))?;
     let filled = StreamConfig {
         max_bytes: config.max_bytes.max(bytes),
         ..config.clone()
     };
-    account::check_room_for_stream(cluster, accounts, plan, account, &filled, None)
+    admission::check(cluster, accounts, plan, account, &filled, None)
 }

@@ -14,7 +14,7 @@ use jetstream::level;
 use jetstream::{ApiError, StreamConfig};
 
 use super::streams::gathered_info;
-use super::{Job, Outcome, account, assignment, offline};
+use super::{Job, Outcome, account, admission, assignment, offline};
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
 use crate::cluster::accounts::Accounts;
@@ -99,10 +99,23 @@ fn propose_new(
     request: &ApiRequest<'_>,
 ) -> Result<New, ApiError> {
     let (config, pedantic) = checked_config(job, request)?;
-    account::check_tier(accounts, &job.account, &config)?;
+    admission::check_tier(accounts, &job.account, &config)?;
     let mut plan = cluster.meta.plan();
     let context = context(cluster, accounts, &plan, &job.account, &config, pedantic);
-    let config = validate_create(&config, &context)?;
+    let validated = validate_create(&config, &context);
+    // A standalone nats-server reports the account's quota before its limit for one stream.
+    if !cluster.env.is_clustered() && validated == Err(ApiError::STREAM_MAX_STREAM_BYTES_EXCEEDED) {
+        let old = plan.stream(&job.account, &config.name).map(|it| it.config);
+        admission::check(
+            cluster,
+            accounts,
+            &plan,
+            &job.account,
+            &config,
+            old.as_ref(),
+        )?;
+    }
+    let config = validated?;
     if let Some(existing) = plan.stream(&job.account, &config.name) {
         let created_ns = existing.created_ns;
         return match existing.config == config {
@@ -110,7 +123,7 @@ fn propose_new(
             false => Err(ApiError::STREAM_NAME_EXIST),
         };
     }
-    account::check_room_for_stream(cluster, accounts, &plan, &job.account, &config, None)?;
+    admission::check(cluster, accounts, &plan, &job.account, &config, None)?;
     let stream = assignment::assign(cluster, &plan, &job.account, config)?;
     let command = MetaCommand::AddStream {
         stream: Box::new(stream),
@@ -189,7 +202,7 @@ fn propose_update(
     let context = context(cluster, accounts, &plan, &job.account, &config, pedantic);
     let config = validate_update(&old.config, &config, &context)?;
     let before = Some(&old.config);
-    account::check_room_for_stream(cluster, accounts, &plan, &job.account, &config, before)?;
+    admission::check(cluster, accounts, &plan, &job.account, &config, before)?;
     let limits = &config.consumer_limits;
     if *limits != old.config.consumer_limits && checked != Some(limits) {
         return Ok(Update::LimitsConsumers(Box::new(old), limits.clone()));
@@ -209,7 +222,12 @@ fn propose_update(
     }
     let replicas = match moves {
         false => old.replicas.clone(),
-        true => assignment::place(cluster, &plan, &config, &keep)?,
+        true => match assignment::place(cluster, &plan, &config, &keep) {
+            Err(_) if keep.len() < old.replicas.len() => {
+                return Err(ApiError::INSUFFICIENT_RESOURCES);
+            }
+            placed => placed?,
+        },
     };
     assignment::check_growth(cluster, &plan, &old, &config, &replicas)?;
     let origin = Origin::of(&old);

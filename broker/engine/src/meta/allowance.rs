@@ -54,7 +54,9 @@ impl Allowance {
 
     /// Bytes that a stream's `max_bytes` takes of its limit.
     pub fn reservation(&self, config: &StreamConfig) -> u64 {
-        max_bytes(config).saturating_mul(self.weight(replicas_of(config)))
+        let bytes = max_bytes(config).saturating_mul(self.weight(replicas_of(config)));
+        // The highest quota admits any one stream.
+        bytes.min(i64::MAX.unsigned_abs())
     }
 
     /// What was promised to streams that share limits with those of this number of replicas.

@@ -93,6 +93,10 @@ impl Promised {
         }
     }
 
+    pub fn bytes(mut self, storage: Storage) -> u128 {
+        *self.bytes_of(storage)
+    }
+
     fn bytes_of(&mut self, storage: Storage) -> &mut u128 {
         match storage {
             Storage::File => &mut self.file_bytes,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::is_default;
+use crate::config::Storage;
 
 /// Limits of an account; -1 means none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -17,6 +18,16 @@ pub struct AccountLimits {
     pub memory_max_stream_bytes: i64,
     pub storage_max_stream_bytes: i64,
     pub max_bytes_required: bool,
+}
+
+impl AccountLimits {
+    /// The quota for one storage type.
+    pub fn max_bytes(&self, storage: Storage) -> i64 {
+        match storage {
+            Storage::File => self.max_storage,
+            Storage::Memory => self.max_memory,
+        }
+    }
 }
 
 impl Default for AccountLimits {

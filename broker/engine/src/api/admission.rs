@@ -1,0 +1,262 @@
+//! Decides whether an account may have a stream. Creations, restores, updates and scaling all pass through [`check`].
+
+use budget::Budget;
+use jetstream::config::Storage;
+use jetstream::{ApiError, StreamConfig};
+
+use super::account::{allowance_of, config_fits};
+use crate::cluster::Cluster;
+use crate::cluster::accounts::Accounts;
+use crate::cluster::meta_plan::Plan;
+use crate::meta::Promises;
+use crate::meta::allowance::{Allowance, max_bytes, replicas_of};
+
+/// A stream that is admitted.
+#[derive(Debug, PartialEq, Eq)]
+enum Admitted {
+    Fits,
+    /// nats-server refuses it, but deployments of earlier releases rely on it. Publishes are still limited.
+    Overcommits(&'static str),
+}
+
+/// The storage of a standalone server. In a cluster, placement checks that of each server.
+#[derive(Clone, Copy)]
+struct Capacity {
+    limit: u64,
+    /// By the other streams of all accounts.
+    reserved: u128,
+}
+
+/// Whether the account has a tier for the stream's number of replicas.
+pub fn check_tier(
+    accounts: &Accounts,
+    account: &str,
+    config: &StreamConfig,
+) -> Result<(), ApiError> {
+    match allowance_of(accounts, account).of(replicas_of(config)) {
+        Some(_) => Ok(()),
+        None => Err(ApiError::NO_LIMITS),
+    }
+}
+
+/// Whether the account may have this stream, new or in place of `old`. Pending proposals count.
+pub fn check(
+    cluster: &Cluster,
+    accounts: &Accounts,
+    plan: &Plan<'_>,
+    account: &str,
+    config: &StreamConfig,
+    old: Option<&StreamConfig>,
+) -> Result<(), ApiError> {
+    let env = &cluster.env;
+    let mut others = plan.promises(account);
+    if let Some(old) = old
+        && let Some(tier) = others.get_mut(&replicas_of(old))
+    {
+        tier.remove(old);
+    }
+    let server = (!env.is_clustered()).then(|| {
+        let reserved = plan.load(env.node()).replicas.bytes(config.storage);
+        Capacity {
+            limit: env.offer().max_bytes(config.storage),
+            reserved: reserved.saturating_sub(old.map_or(0, max_bytes).into()),
+        }
+    });
+    let admitted = decide(
+        &allowance_of(accounts, account),
+        &others,
+        server,
+        config,
+        old,
+    )?;
+    if !config_fits(&env.memory.state.share(account), config, old)
+        || old.is_none() && !has_memory_for_stream(cluster, plan, account)
+    {
+        return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
+    }
+    if let Admitted::Overcommits(reason) = admitted {
+        tracing::warn!(
+            account,
+            stream = config.name,
+            reason,
+            "JetStream storage is overcommitted"
+        );
+    }
+    Ok(())
+}
+
+/// `others` are the reservations of the account's other streams. The checks are in nats-server's order.
+fn decide(
+    allowance: &Allowance,
+    others: &Promises,
+    server: Option<Capacity>,
+    config: &StreamConfig,
+    old: Option<&StreamConfig>,
+) -> Result<Admitted, ApiError> {
+    let replicas = replicas_of(config);
+    let limits = allowance.of(replicas).ok_or(ApiError::NO_LIMITS)?;
+    let others = allowance.promised(others, replicas);
+    let is_at_stream_limit = limits.max_streams > 0 && others.streams as i64 >= limits.max_streams;
+    if old.is_none() && is_at_stream_limit {
+        return Err(ApiError::MAXIMUM_STREAMS_LIMIT);
+    }
+    if limits.max_consumers > 0 && config.max_consumers > limits.max_consumers {
+        return Err(ApiError::MAXIMUM_CONSUMERS_LIMIT);
+    }
+
+    let quota = u128::try_from(limits.max_bytes(config.storage)).unwrap_or(u128::MAX);
+    let limit = server.map_or(quota, |server| quota.min(server.limit.into()));
+    let in_tier = old.filter(|old| allowance.counts_together(replicas_of(old), replicas));
+    let wanted = allowance.reservation(config);
+    let grows = wanted > in_tier.map_or(0, |old| allowance.reservation(old));
+    let reserved = others.bytes(config.storage);
+    if grows && reserved + u128::from(wanted) > limit {
+        return Err(insufficient(config.storage));
+    }
+
+    // A scale-up into another tier is admitted like a new stream. A scale-down needs only its reservation.
+    let is_added = in_tier.is_none() && old.is_none_or(|old| replicas_of(old) < replicas);
+    if is_added && is_at_stream_limit {
+        return Err(ApiError::MAXIMUM_STREAMS_LIMIT);
+    }
+    if is_added && limit == 0 {
+        return Err(insufficient(config.storage));
+    }
+    if is_added && reserved >= quota {
+        return Ok(Admitted::Overcommits(
+            "other streams have reserved the account's whole quota",
+        ));
+    }
+    let needed = u128::from(wanted.max(1));
+    if (is_added || grows) && server.is_some_and(|it| it.reserved + needed > u128::from(it.limit)) {
+        return Ok(Admitted::Overcommits(
+            "the streams of all accounts need more than the server has",
+        ));
+    }
+    Ok(Admitted::Fits)
+}
+
+/// The error for a reservation that does not fit.
+pub(super) fn insufficient(storage: Storage) -> ApiError {
+    match storage {
+        Storage::File => ApiError::STORAGE_RESOURCES_EXCEEDED,
+        Storage::Memory => ApiError::MEMORY_RESOURCES_EXCEEDED,
+    }
+}
+
+/// Whether the buffers of one more stream fit beside the state. In a cluster this server stands for all of them.
+fn has_memory_for_stream(cluster: &Cluster, plan: &Plan<'_>, account: &str) -> bool {
+    /// Measured on idle streams that were written to. Most of it is the Raft group.
+    const REPLICATED_BYTES: u64 = 256 << 10;
+    const STANDALONE_BYTES: u64 = 48 << 10;
+    let each = match cluster.env.is_clustered() {
+        true => REPLICATED_BYTES,
+        false => STANDALONE_BYTES,
+    };
+    let state = &cluster.env.memory.state;
+    let buffers = Budget::new(state.limit().saturating_sub(state.used()));
+    let all = plan.load(cluster.env.node()).replicas.streams;
+    let promises = plan.promises(account).into_values();
+    let own = all.min(promises.map(|tier| tier.streams).sum());
+    let (ours, others) = (buffers.holding(account), buffers.holding(""));
+    ours.set(own as u64 * each);
+    others.set((all - own) as u64 * each);
+    !ours.share().is_exhausted()
+}
+
+#[cfg(test)]
+mod tests {
+    use jetstream::api::account::AccountLimits;
+
+    use super::*;
+
+    const FULL: Result<Admitted, ApiError> = Err(ApiError::STORAGE_RESOURCES_EXCEEDED);
+    const TOO_MANY: Result<Admitted, ApiError> = Err(ApiError::MAXIMUM_STREAMS_LIMIT);
+
+    fn limits(max_streams: i64, max_storage: i64) -> AccountLimits {
+        AccountLimits {
+            max_streams,
+            max_storage,
+            ..AccountLimits::default()
+        }
+    }
+
+    fn stream(num_replicas: i64, max_bytes: i64) -> StreamConfig {
+        StreamConfig {
+            num_replicas,
+            max_bytes,
+            storage: Storage::File,
+            ..StreamConfig::default()
+        }
+    }
+
+    fn reservations(streams: &[StreamConfig]) -> Promises {
+        let mut all = Promises::new();
+        for stream in streams {
+            all.entry(replicas_of(stream)).or_default().add(stream);
+        }
+        all
+    }
+
+    #[test]
+    fn scaling_is_checked_in_the_new_tier() {
+        let tiers = [(1, limits(1, 100)), (2, limits(1, 0)), (3, limits(1, 100))];
+        let tiers = Allowance::Tiered(tiers.into());
+        let others = reservations(&[stream(1, 50), stream(3, 50)]);
+        let scale = |from, to, bytes| {
+            decide(
+                &tiers,
+                &others,
+                None,
+                &stream(to, bytes),
+                Some(&stream(from, bytes)),
+            )
+        };
+        assert_eq!(scale(1, 2, -1), FULL);
+        assert_eq!(scale(1, 3, 51), FULL);
+        assert_eq!(scale(1, 3, 50), TOO_MANY);
+        assert_eq!(scale(1, 5, -1), Err(ApiError::NO_LIMITS));
+        assert_eq!(scale(3, 1, 51), FULL);
+        assert_eq!(scale(3, 1, 50), Ok(Admitted::Fits));
+    }
+
+    #[test]
+    fn a_lowered_limit_refuses_only_growth() {
+        let (flat, others) = (limits(1, 10).into(), reservations(&[stream(1, 50)]));
+        let resize = |to| decide(&flat, &others, None, &stream(1, to), Some(&stream(1, 50)));
+        assert_eq!(resize(50), Ok(Admitted::Fits));
+        assert_eq!(resize(51), FULL);
+    }
+
+    #[test]
+    fn a_stream_without_a_reservation_needs_some_storage() {
+        let others = reservations(&[stream(1, 50)]);
+        let create =
+            |limits: AccountLimits| decide(&limits.into(), &others, None, &stream(1, -1), None);
+        assert_eq!(create(limits(0, 51)), Ok(Admitted::Fits));
+        assert!(matches!(
+            create(limits(0, 50)),
+            Ok(Admitted::Overcommits(_))
+        ));
+        assert_eq!(create(limits(0, 0)), FULL);
+        assert_eq!(create(limits(1, 0)), TOO_MANY);
+    }
+
+    #[test]
+    fn a_standalone_server_limits_each_account_and_reports_their_sum() {
+        let create = |limit, reserved, bytes| {
+            let server = Some(Capacity { limit, reserved });
+            decide(
+                &limits(-1, -1).into(),
+                &Promises::new(),
+                server,
+                &stream(1, bytes),
+                None,
+            )
+        };
+        assert_eq!(create(100, 60, 40), Ok(Admitted::Fits));
+        assert!(matches!(create(100, 60, 41), Ok(Admitted::Overcommits(_))));
+        assert_eq!(create(100, 0, 101), FULL);
+        assert_eq!(create(0, 0, -1), FULL);
+    }
+}
