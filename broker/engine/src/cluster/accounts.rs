@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use jetstream::api::account::AccountLimits;
+use jetstream::config::Storage;
 use parking_lot::RwLock;
 
 use super::Cluster;
@@ -71,6 +72,20 @@ impl Accounts {
     pub fn allowance(&self, name: &str) -> Option<Allowance> {
         let accounts = self.by_name.read();
         accounts.get(name)?.allowance.clone()
+    }
+
+    /// The sum of all quotas for a storage type. Unlimited ones count as zero.
+    pub(crate) fn total_quota(&self, storage: Storage) -> u64 {
+        let bytes = |limits: &AccountLimits| u64::try_from(limits.max_bytes(storage)).unwrap_or(0);
+        let accounts = self.by_name.read();
+        let quotas = accounts.values().map(|account| match &account.allowance {
+            None => 0,
+            Some(Allowance::Flat(limits)) => bytes(limits),
+            Some(Allowance::Tiered(tiers)) => {
+                tiers.values().map(bytes).fold(0, u64::saturating_add)
+            }
+        });
+        quotas.fold(0, u64::saturating_add)
     }
 
     /// Whether there is such an account, with or without JetStream.

@@ -4,10 +4,12 @@
 //! whose limits or usage elsewhere have changed.
 
 mod ledger;
+mod overcommit;
 mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use consensus::NodeId;
 use jetstream::config::Storage;
@@ -22,6 +24,7 @@ use crate::meta::allowance::{self, TierUsage, UsageByAccount, replicas_of};
 use crate::replica::Replica;
 use crate::replica::quota::{Quota, Share};
 use ledger::{Ledger, StreamUsage};
+use overcommit::Overcommit;
 use reports::{Report, Reporter};
 
 const STORAGES: [Storage; 2] = [Storage::File, Storage::Memory];
@@ -41,6 +44,8 @@ pub(crate) struct Quotas {
     of_accounts: Mutex<BTreeMap<String, AccountQuotas>>,
     /// The accounts whose quotas the next update recomputes.
     stale: Mutex<BTreeSet<String>>,
+    /// Some limits have changed since [`Overcommit::check`].
+    has_new_limits: AtomicBool,
     files: Arc<Quota>,
     memory: Arc<Quota>,
 }
@@ -59,6 +64,7 @@ impl Quotas {
             elsewhere: Mutex::default(),
             of_accounts: Mutex::default(),
             stale: Mutex::default(),
+            has_new_limits: AtomicBool::new(false),
             files: Arc::default(),
             memory: Arc::default(),
         })
@@ -92,6 +98,7 @@ impl Quotas {
 
     /// Puts an account's new limits into force.
     pub(super) fn apply_limits(&self, account: &str) {
+        self.has_new_limits.store(true, Ordering::Release);
         for local in self.cluster.registry.of_account(account) {
             self.connect(&local.replica);
         }
@@ -209,6 +216,7 @@ impl Quotas {
 #[derive(Default)]
 pub(super) struct UsageTracker {
     reporter: Reporter,
+    overcommit: Overcommit,
     /// The other clusters whose usage counted at the last update.
     clusters: Vec<String>,
     /// Storage types whose capacity was exhausted at the last update.
@@ -239,6 +247,7 @@ impl UsageTracker {
             quotas.recompute(&account, here);
         }
         self.update_capacity(quotas);
+        self.overcommit.check(quotas);
         self.reporter
             .report(&quotas.cluster, &mut quotas.ledger.lock());
     }
