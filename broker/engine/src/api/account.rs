@@ -1,5 +1,6 @@
 //! What an account uses and may use.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,9 +53,13 @@ pub async fn info(api: &Arc<Api>, job: &Job) -> Outcome {
         Allowance::Flat(limits) => info.total.limits = limits.clone(),
         Allowance::Tiered(tiers) => {
             info.total.limits = NO_LIMITS_AT_ALL;
-            let shown = tiers.iter().map(|(replicas, limits)| {
+            // A tier that was removed is shown for as long as it is in use.
+            let promises = api.cluster.meta.plan().promises(&job.account);
+            let in_use = promises.keys().chain(usage.keys());
+            let all: BTreeSet<&u64> = tiers.keys().chain(in_use).collect();
+            let shown = all.into_iter().map(|replicas| {
                 let mut tier = tier(&api.cluster.meta, job, &usage, |of| of == *replicas);
-                tier.limits = limits.clone();
+                tier.limits = tiers.get(replicas).cloned().unwrap_or(NO_LIMITS_AT_ALL);
                 (format!("R{replicas}"), tier)
             });
             info.tiers = shown.collect();

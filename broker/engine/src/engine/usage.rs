@@ -76,10 +76,8 @@ impl Quotas {
         let (replicas, storage) =
             replica.read(|it| (replicas_of(it.config()), it.config().storage));
         let mut all = self.of_accounts.lock();
-        let tier = self
-            .accounts
-            .allowance(&account)
-            .and_then(|it| it.tier(replicas));
+        let allowance = self.accounts.allowance(&account);
+        let tier = allowance.as_ref().and_then(|it| it.tier(replicas));
         let (quotas, key) = (
             all.entry(account.clone()).or_default(),
             (tier, storage == Storage::File),
@@ -89,6 +87,7 @@ impl Quotas {
             room: quotas.entry(key).or_default().clone(),
             server: self.of_server(storage).clone(),
             replicas,
+            lacks_tier: allowance.is_some_and(|it| it.of(replicas).is_none()),
         });
         drop(all);
         if is_new {

@@ -100,7 +100,7 @@ impl Proposal {
                     ));
                 }
                 if !share.is_allowed(bytes + machine.size_of(message)) {
-                    return Err(ApiError::ACCOUNT_RESOURCES_EXCEEDED);
+                    return Err(share.refusal());
                 }
                 bytes += machine.size_of(message);
                 Ok(())

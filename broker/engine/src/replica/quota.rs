@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use jetstream::ApiError;
+
 /// What streams that share limits may still store in memory or in files, every replica counted.
 /// It is set from time to time to what all servers report, and in between follows what streams
 /// that are led here store and remove.
@@ -53,6 +55,8 @@ pub struct Share {
     pub server: Arc<Quota>,
     /// How often each byte counts.
     pub replicas: u64,
+    /// The account no longer has limits for this number of replicas.
+    pub lacks_tier: bool,
 }
 
 impl Share {
@@ -78,6 +82,14 @@ impl Share {
     /// Whether this many bytes more may be stored.
     pub fn fits(&self, bytes: u64) -> bool {
         !self.is_used_up() && self.is_allowed(bytes)
+    }
+
+    /// The error for a write that [`Share::is_allowed`] refuses.
+    pub fn refusal(&self) -> ApiError {
+        match self.lacks_tier {
+            true => ApiError::NO_LIMITS,
+            false => ApiError::ACCOUNT_RESOURCES_EXCEEDED,
+        }
     }
 
     /// Whether the account may store this many bytes more.

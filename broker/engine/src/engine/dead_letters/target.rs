@@ -50,7 +50,7 @@ fn admit(replica: &Replica, batch: &DeadLetterBatch) -> Result<(), ApiError> {
     if share.is_used_up() {
         Err(ApiError::INSUFFICIENT_RESOURCES)
     } else if !share.is_allowed(bytes) {
-        Err(ApiError::ACCOUNT_RESOURCES_EXCEEDED)
+        Err(share.refusal())
     } else if memory.is_exhausted() && (needs_memory || memory.is_overdrawn()) {
         Err(ApiError::MEMORY_RESOURCES_EXCEEDED)
     } else if replica.is_full() {
