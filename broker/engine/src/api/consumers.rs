@@ -177,8 +177,15 @@ fn prepare(
     let mut config = body.config;
     let mut in_flight = lock.changes_in_flight();
     let replicas = replica.read(|machine| config.replicas(machine.config()));
-    let limits = limits(cluster, accounts, replica, replicas, body.pedantic);
+    let mut limits = limits(cluster, accounts, replica, replicas, body.pedantic);
+    let tier = account::allowance_of(accounts, &replica.account()).tier(replicas);
     replica.read(|machine| {
+        if let Some(tier) = tier {
+            let outside = machine
+                .consumers()
+                .own_len_outside_tier(machine.config(), tier);
+            limits.consumers_in_other_tiers = outside as u64;
+        }
         let name = config.name.clone();
         let existing = machine.consumers().get(&name);
         let others = machine.competing_consumers(&name, &config);
@@ -316,6 +323,7 @@ pub fn limits(
         account_max_ack_pending: of_account.max_ack_pending.max(0),
         max_request_batch: of_server.max_request_batch,
         account_max_consumers: of_account.max_consumers.max(0),
+        consumers_in_other_tiers: 0,
         default_max_consumers: of_server.max_consumers,
         clustered: cluster.env.is_clustered(),
         pedantic,

@@ -28,6 +28,12 @@ impl Engine {
         let mut accounts = self.accounts().by_name.write();
         let account = accounts.entry(name.to_owned()).or_default();
         let has_new_limits = account.allowance != allowance;
+        if has_new_limits && allowance.as_ref().is_some_and(|it| it.of(1).is_none()) {
+            tracing::warn!(
+                account = name,
+                "account has no R1 tier, so its limits do not cover consumers with one replica"
+            );
+        }
         account.allowance = allowance;
         account.imports = imports;
         if covers(&account.imports, "$JS.API.INFO") {

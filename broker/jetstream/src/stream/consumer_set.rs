@@ -121,6 +121,17 @@ impl ConsumerSet {
         })
     }
 
+    /// As [`ConsumerSet::own_len`], without those that have this replica count.
+    pub fn own_len_outside_tier(&self, stream: &StreamConfig, replicas: u64) -> usize {
+        let others = self
+            .replica_counts(stream)
+            .filter(|(of, _)| *of != replicas);
+        let copying = self
+            .copying()
+            .filter(|(_, it)| it.config.replicas(stream) != replicas);
+        others.map(|(_, count)| count).sum::<usize>() - copying.count()
+    }
+
     /// Those that share a subject with `filters`, in the order of their names.
     pub(super) fn overlapping(&self, filters: &Filters) -> BTreeMap<&String, &Consumer> {
         let ids = filters

@@ -38,6 +38,8 @@ pub struct CreateLimits {
     pub max_request_batch: i64,
     /// Most consumers of one stream by the account's limits.
     pub account_max_consumers: i64,
+    /// The stream's consumers that do not count towards `account_max_consumers`.
+    pub consumers_in_other_tiers: u64,
     /// Most consumers of one stream if neither the stream nor the account sets a limit.
     pub default_max_consumers: i64,
     /// Whether this server belongs to a cluster, so that consumers can have replicas.
@@ -371,19 +373,17 @@ fn check_direct(config: &ConsumerConfig) -> Result<(), ApiError> {
 }
 
 fn check_room(stream: &StreamFacts<'_>, limits: &CreateLimits) -> Result<(), ApiError> {
-    let mut most = stream.config.max_consumers;
-    let account = limits.account_max_consumers;
-    if most <= 0 || (account > 0 && account < most) {
-        most = account;
-    }
-    if most <= 0 {
-        most = limits.default_max_consumers;
-    }
-    match u64::try_from(most) {
-        Ok(most) if most > 0 && stream.consumer_count >= most => {
-            Err(ApiError::MAXIMUM_CONSUMERS_LIMIT)
-        }
-        _ => Ok(()),
+    let of_account = limits.account_max_consumers;
+    let of_stream = match stream.config.max_consumers {
+        ..=0 if of_account <= 0 => limits.default_max_consumers,
+        most => most,
+    };
+    let reaches = |count: u64, most: i64| most > 0 && count >= most.unsigned_abs();
+    let all = stream.consumer_count;
+    let in_tier = all.saturating_sub(limits.consumers_in_other_tiers);
+    match reaches(all, of_stream) || reaches(in_tier, of_account) {
+        true => Err(ApiError::MAXIMUM_CONSUMERS_LIMIT),
+        false => Ok(()),
     }
 }
 
