@@ -257,7 +257,7 @@ async fn refresh_origins(federation: &Arc<Federation>, account: &str, config: &S
 }
 
 pub(super) fn no_such_place(federation: &Arc<Federation>, cluster: &str) -> ApiError {
-    let refusal = placement::Refusal::Cluster;
+    let refusal = placement::Refusal::default();
     match federation.is_member(cluster) {
         true => ApiError::cluster_no_peers(format_args!("{refusal}, {}", unreachable(cluster))),
         false => {

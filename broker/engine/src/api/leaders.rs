@@ -9,7 +9,7 @@ use jetstream::config::Placement;
 
 use super::{Job, Outcome};
 use crate::cluster::Cluster;
-use crate::cluster::placement::tags_match;
+use crate::cluster::placement::tag_mismatch;
 use crate::leader::LocalStream;
 use crate::router::publishes;
 
@@ -98,7 +98,7 @@ fn target(
                 return false;
             };
             let named = placement.preferred.is_empty() || placement.preferred == server.name;
-            named && tags_match(&server.tags, &placement.tags)
+            named && tag_mismatch(&server.tags, &placement.tags).is_none()
         })
     };
     let preferred = &placement.preferred;

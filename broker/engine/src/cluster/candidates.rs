@@ -1,6 +1,6 @@
 //! The servers that may get replicas, with their reservations. Each placement counts towards the next.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use consensus::NodeId;
 use jetstream::StreamConfig;
@@ -9,7 +9,7 @@ use jetstream::config::Storage;
 use crate::cluster::Cluster;
 use crate::cluster::membership::Standing;
 use crate::cluster::meta_plan::Plan;
-use crate::cluster::placement::{Candidate, Refusal, Wanted, place, tags_match, unique_value};
+use crate::cluster::placement::{Candidate, Refusal, Spread, Wanted, place, tag_mismatch};
 use crate::meta::{Assignment, Load, MetaState};
 
 /// The servers' state after all placements so far.
@@ -102,7 +102,7 @@ impl Candidates {
     ) -> Result<Vec<NodeId>, Refusal> {
         let placement = config.placement.clone().unwrap_or_default();
         if !placement.cluster.is_empty() && placement.cluster != self.cluster {
-            return Err(Refusal::Cluster);
+            return Err(Refusal::default());
         }
         let bytes = u64::try_from(config.max_bytes).unwrap_or(0);
         let wanted = Wanted {
@@ -164,7 +164,7 @@ impl Candidates {
 pub fn fitting(meta: &MetaState, unique_tag: Option<&str>, stream: &Assignment) -> Vec<NodeId> {
     let placement = stream.config.placement.as_ref();
     let tags = placement.map_or(&[][..], |placement| &placement.tags);
-    let mut used = BTreeSet::new();
+    let mut spread = Spread::new(unique_tag, tags);
     let replicas = stream.replicas.iter().copied();
     replicas
         .filter(|node| {
@@ -172,10 +172,8 @@ pub fn fitting(meta: &MetaState, unique_tag: Option<&str>, stream: &Assignment) 
                 return false;
             };
             !meta.is_evacuating(*node)
-                && tags_match(&server.tags, tags)
-                && unique_tag.is_none_or(|prefix| {
-                    unique_value(&server.tags, prefix).is_some_and(|value| used.insert(value))
-                })
+                && tag_mismatch(&server.tags, tags).is_none()
+                && spread.insert(&server.tags)
         })
         .collect()
 }
@@ -223,6 +221,7 @@ mod tests {
     use jetstream::config::Placement;
 
     use super::*;
+    use crate::cluster::placement::Reason;
     use crate::meta::{MetaCommand, ServerFacts};
 
     fn cluster(servers: &[(u64, &str)]) -> MetaState {
@@ -314,7 +313,7 @@ mod tests {
         }
         assert_eq!(chosen, [1, 2, 1, 2, 1, 2]);
         let full = candidates.place(&stream(&[9], &[]).config, &[]);
-        assert_eq!(full, Err(Refusal::Storage));
+        assert_eq!(full, Err(Reason::Storage.into()));
         let elsewhere = StreamConfig {
             placement: Some(Placement {
                 cluster: "D".into(),
@@ -322,6 +321,6 @@ mod tests {
             }),
             ..StreamConfig::default()
         };
-        assert_eq!(candidates.place(&elsewhere, &[]), Err(Refusal::Cluster));
+        assert_eq!(candidates.place(&elsewhere, &[]), Err(Refusal::default()));
     }
 }

@@ -6,8 +6,13 @@
 //! majority of its replicas is enough for now: the others may be on servers that are away, if there are no better ones.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use consensus::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// A server with this tag gets no streams.
+const EXCLUDE_TAG: &str = "!jetstream";
 
 /// A server as placement sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,92 +48,105 @@ pub struct Wanted<'a> {
     pub can_wait: bool,
 }
 
-/// Why no placement was found; the text is what a client reads after code 10005.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    #[error("no suitable peers for placement")]
-    Cluster,
-    #[error("no suitable peers for placement, {offline} of {known} peers offline")]
-    Offline { offline: usize, known: usize },
-    #[error("no suitable peers for placement, tags not matched ['{}']", tags.join("', '"))]
-    Tags { tags: Vec<String> },
-    #[error("no suitable peers for placement, insufficient storage")]
+/// Why a server was passed over, in the order in which nats-server lists the reasons.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reason {
+    Offline,
+    ExcludeTag,
     Storage,
-    #[error("no suitable peers for placement, max_ha_assets limit ({most}) reached")]
-    Full { most: usize },
-    #[error("no suitable peers for placement, server tag '{prefix}' not unique")]
-    NotUnique { prefix: String },
-    #[error(
-        "no suitable peers for placement, peer count is {known}, requested replica count is {wanted}"
-    )]
-    TooFew { known: usize, wanted: usize },
+    NotUnique,
+    MaxHaAssets,
+    MissingTag(String),
+    UnwantedTag(String),
+}
+
+/// Why no placement was found; the text is nats-server's for error 10005. Empty if there are just too few servers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal(pub BTreeSet<Reason>);
+
+impl From<Reason> for Refusal {
+    fn from(reason: Reason) -> Refusal {
+        Refusal([reason].into())
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("no suitable peers for placement")?;
+        let (mut missing, mut unwanted) = (Vec::new(), Vec::new());
+        for reason in &self.0 {
+            match reason {
+                Reason::Offline => f.write_str(", peer offline")?,
+                Reason::ExcludeTag => f.write_str(", exclude tag set")?,
+                Reason::Storage => f.write_str(", insufficient storage")?,
+                Reason::NotUnique => f.write_str(", server tag not unique")?,
+                Reason::MaxHaAssets => f.write_str(", miscellaneous issue")?,
+                Reason::MissingTag(tag) => missing.push(tag.as_str()),
+                Reason::UnwantedTag(tag) => unwanted.push(tag.as_str()),
+            }
+        }
+        for (label, tags) in [("not matched", missing), ("excluded", unwanted)] {
+            if !tags.is_empty() {
+                write!(f, ", tags {label} ['{}']", tags.join("', '"))?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Picks `wanted.replicas` servers, best first.
 pub fn place(candidates: &[Candidate], wanted: &Wanted<'_>) -> Result<Vec<NodeId>, Refusal> {
-    let candidates: Vec<&Candidate> = candidates.iter().filter(|c| !c.evacuating).collect();
-    if candidates.len() < wanted.replicas {
-        return Err(Refusal::TooFew {
-            known: candidates.len(),
-            wanted: wanted.replicas,
-        });
+    let mut ranked: Vec<&Candidate> = candidates.iter().filter(|c| !c.evacuating).collect();
+    if ranked.len() < wanted.replicas {
+        return Err(Refusal::default());
     }
-    // A replica that is away for a while is no reason to build another one.
-    let present = |c: &&Candidate| c.online || wanted.keep.contains(&c.node);
-    let online: Vec<&Candidate> = candidates.iter().copied().filter(present).collect();
-    let away = Refusal::Offline {
-        offline: candidates.len() - online.len(),
-        known: candidates.len(),
-    };
-    let eligible = if wanted.can_wait {
-        &candidates
-    } else {
-        &online
-    };
-    if eligible.len() < wanted.replicas {
-        return Err(away);
-    }
-    let tagged: Vec<&Candidate> = eligible
-        .iter()
-        .copied()
-        .filter(|c| tags_match(&c.tags, wanted.tags))
-        .collect();
-    if tagged.len() < wanted.replicas {
-        return Err(Refusal::Tags {
-            tags: wanted.tags.to_vec(),
-        });
-    }
-    let mut roomy: Vec<&Candidate> = tagged
-        .into_iter()
-        .filter(|c| wanted.keep.contains(&c.node) || c.free_bytes >= wanted.bytes)
-        .collect();
-    if roomy.len() < wanted.replicas {
-        return Err(Refusal::Storage);
-    }
-    if wanted.replicas > 1 && wanted.max_replicated > 0 {
-        let most = wanted.max_replicated;
-        roomy.retain(|c| wanted.keep.contains(&c.node) || c.replicated < most);
-        if roomy.len() < wanted.replicas {
-            return Err(Refusal::Full { most });
+    ranked.sort_by(|a, b| rank(a, wanted.keep).cmp(&rank(b, wanted.keep)));
+    let mut spread = Spread::new(wanted.unique_tag, wanted.tags);
+    let (mut chosen, mut reasons) = (Vec::<&Candidate>::new(), BTreeSet::new());
+    for candidate in ranked {
+        if chosen.len() == wanted.replicas {
+            break;
+        }
+        if let Some(reason) = objection(candidate, wanted) {
+            reasons.insert(reason);
+        } else if chosen.iter().any(|other| other.name == candidate.name) {
+            // Two stores with one name are one server, in the middle of a replacement.
+            reasons.insert(Reason::Offline);
+        } else if spread.insert(&candidate.tags) {
+            chosen.push(candidate);
+        } else {
+            reasons.insert(Reason::NotUnique);
         }
     }
-    roomy.sort_by(|a, b| rank(a, wanted.keep).cmp(&rank(b, wanted.keep)));
-    // Two stores with one name are one server, in the middle of a replacement.
-    let mut names = BTreeSet::new();
-    roomy.retain(|candidate| names.insert(&candidate.name));
-    if roomy.len() < wanted.replicas {
-        return Err(away);
+    if chosen.len() == wanted.replicas {
+        let present = chosen
+            .iter()
+            .filter(|c| c.online || wanted.keep.contains(&c.node));
+        if present.count() > wanted.replicas / 2 {
+            return Ok(chosen.iter().map(|c| c.node).collect());
+        }
+        reasons.insert(Reason::Offline);
     }
-    let chosen = pick_unique(&roomy, wanted);
-    if chosen.len() < wanted.replicas {
-        let prefix = wanted.unique_tag.unwrap_or_default().to_owned();
-        return Err(Refusal::NotUnique { prefix });
+    Err(Refusal(reasons))
+}
+
+/// Why a server cannot hold a replica, whichever others do.
+fn objection(candidate: &Candidate, wanted: &Wanted<'_>) -> Option<Reason> {
+    let mismatch = tag_mismatch(&candidate.tags, wanted.tags);
+    // A replica that is offline for a while is no reason to build another one.
+    if mismatch.is_some() || wanted.keep.contains(&candidate.node) {
+        mismatch
+    } else if candidate.free_bytes < wanted.bytes {
+        Some(Reason::Storage)
+    } else if wanted.replicas > 1
+        && wanted.max_replicated > 0
+        && candidate.replicated >= wanted.max_replicated
+    {
+        Some(Reason::MaxHaAssets)
+    } else {
+        (!candidate.online && !wanted.can_wait).then_some(Reason::Offline)
     }
-    let is_present = |node: &&NodeId| online.iter().any(|c| c.node == **node);
-    if chosen.iter().filter(is_present).count() <= wanted.replicas / 2 {
-        return Err(away);
-    }
-    Ok(chosen)
 }
 
 type Rank<'a> = (
@@ -152,39 +170,45 @@ fn rank<'a>(candidate: &'a Candidate, keep: &[NodeId]) -> Rank<'a> {
     )
 }
 
-/// Whether a server with the tags `have` may hold what asks for `wanted`.
-pub fn tags_match(have: &[String], wanted: &[String]) -> bool {
+/// The first reason why a server with the tags `have` may not hold a stream that asks for `wanted`.
+pub fn tag_mismatch(have: &[String], wanted: &[String]) -> Option<Reason> {
     let has = |tag: &str| have.iter().any(|t| t.eq_ignore_ascii_case(tag));
-    let open_to_jetstream = !has("!jetstream");
-    open_to_jetstream
-        && wanted.iter().all(|tag| match tag.strip_prefix('!') {
-            Some(unwanted) => !has(unwanted),
-            None => has(tag),
-        })
-}
-
-/// The tag of a server that may not occur twice among the replicas of a stream.
-pub fn unique_value(tags: &[String], prefix: &str) -> Option<String> {
-    let tag = tags.iter().find(|tag| tag.starts_with(prefix));
-    tag.map(|tag| tag.to_ascii_lowercase())
-}
-
-fn pick_unique(ranked: &[&Candidate], wanted: &Wanted<'_>) -> Vec<NodeId> {
-    let mut used = BTreeSet::new();
-    let mut chosen = Vec::with_capacity(wanted.replicas);
-    for candidate in ranked {
-        if chosen.len() == wanted.replicas {
-            break;
-        }
-        if let Some(prefix) = wanted.unique_tag {
-            let value = unique_value(&candidate.tags, prefix);
-            if !value.is_some_and(|value| used.insert(value)) {
-                continue;
-            }
-        }
-        chosen.push(candidate.node);
+    if has(EXCLUDE_TAG) {
+        return Some(Reason::ExcludeTag);
     }
-    chosen
+    wanted.iter().find_map(|tag| match tag.strip_prefix('!') {
+        Some(unwanted) => has(unwanted).then(|| Reason::UnwantedTag(unwanted.to_owned())),
+        None => (!has(tag)).then(|| Reason::MissingTag(tag.clone())),
+    })
+}
+
+/// The values of `unique_tag` that a stream's replicas have taken.
+pub struct Spread<'a> {
+    prefix: Option<&'a str>,
+    taken: BTreeSet<String>,
+}
+
+impl<'a> Spread<'a> {
+    /// A stream whose tags ask for one value, such as a zone, is not spread.
+    pub fn new(unique_tag: Option<&'a str>, wanted: &[String]) -> Self {
+        Spread {
+            prefix: unique_tag.filter(|prefix| unique_value(wanted, prefix).is_none()),
+            taken: BTreeSet::new(),
+        }
+    }
+
+    /// Takes the value in a server's tags. False if it has none, or that is taken.
+    pub fn insert(&mut self, tags: &[String]) -> bool {
+        let Some(prefix) = self.prefix else {
+            return true;
+        };
+        unique_value(tags, prefix).is_some_and(|value| self.taken.insert(value))
+    }
+}
+
+fn unique_value(tags: &[String], prefix: &str) -> Option<String> {
+    let mut tags = tags.iter().map(|tag| tag.to_ascii_lowercase());
+    tags.find(|tag| tag.starts_with(prefix))
 }
 
 #[cfg(test)]
@@ -209,6 +233,43 @@ mod tests {
     }
 
     #[test]
+    fn a_refusal_lists_the_reason_of_each_server() {
+        let servers = [
+            server(1, &["ssd", "old"], 0, 10),
+            server(2, &[], 0, 10),
+            server(3, &["ssd"], 0, 1),
+            server(4, &["ssd", EXCLUDE_TAG], 0, 10),
+        ];
+        let wanted = Wanted {
+            replicas: 1,
+            tags: &strings(&["ssd", "!old"]),
+            bytes: 5,
+            ..Wanted::default()
+        };
+        assert_eq!(
+            place(&servers, &wanted).unwrap_err().to_string(),
+            "no suitable peers for placement, exclude tag set, insufficient storage, \
+             tags not matched ['ssd'], tags excluded ['old']"
+        );
+    }
+
+    #[test]
+    fn a_stream_that_names_its_zone_is_not_spread() {
+        let servers = [server(1, &["az:a"], 0, 10), server(2, &["az:a"], 0, 10)];
+        let with_tag = |tag| {
+            let wanted = Wanted {
+                replicas: 2,
+                tags: &strings(&[tag]),
+                unique_tag: Some("az:"),
+                ..Wanted::default()
+            };
+            place(&servers, &wanted)
+        };
+        assert!(with_tag("az:a").is_ok());
+        assert_eq!(with_tag("!az:b"), Err(Reason::NotUnique.into()));
+    }
+
+    #[test]
     fn two_stores_with_one_name_are_one_server() {
         let former = Candidate {
             name: "s1".to_owned(),
@@ -221,10 +282,7 @@ mod tests {
             can_wait: true,
             ..Wanted::default()
         };
-        assert!(matches!(
-            place(&servers, &wanted),
-            Err(Refusal::Offline { .. })
-        ));
+        assert_eq!(place(&servers, &wanted), Err(Reason::Offline.into()));
     }
 
     #[test]
@@ -284,7 +342,7 @@ mod tests {
         };
         assert_eq!(
             place(&servers, &wanted),
-            Err(Refusal::Tags { tags: none.clone() })
+            Err(Reason::MissingTag("gpu".into()).into())
         );
     }
 
@@ -306,12 +364,7 @@ mod tests {
             unique_tag: Some("az:"),
             ..Wanted::default()
         };
-        assert_eq!(
-            place(&servers, &wanted),
-            Err(Refusal::NotUnique {
-                prefix: "az:".into()
-            })
-        );
+        assert_eq!(place(&servers, &wanted), Err(Reason::NotUnique.into()));
     }
 
     #[test]
@@ -326,7 +379,7 @@ mod tests {
             bytes: 10,
             ..Wanted::default()
         };
-        assert_eq!(place(&servers, &wanted), Err(Refusal::Storage));
+        assert_eq!(place(&servers, &wanted), Err(Reason::Storage.into()));
         let keep = [NodeId(1)];
         let wanted = Wanted {
             replicas: 2,
@@ -340,13 +393,7 @@ mod tests {
             replicas: 3,
             ..Wanted::default()
         };
-        assert_eq!(
-            place(&servers, &wanted),
-            Err(Refusal::Offline {
-                offline: 1,
-                known: 3
-            })
-        );
+        assert_eq!(place(&servers, &wanted), Err(Reason::Offline.into()));
     }
 
     #[test]
@@ -372,10 +419,7 @@ mod tests {
         let kept_first = vec![NodeId(3), NodeId(2), NodeId(1)];
         assert_eq!(place(&servers, &more), Ok(kept_first));
         servers[1].online = false;
-        let refusal = Refusal::Offline {
-            offline: 2,
-            known: 3,
-        };
+        let refusal = Refusal::from(Reason::Offline);
         assert_eq!(place(&servers, &wanted(3)), Err(refusal));
         assert_eq!(place(&servers, &wanted(1)), Ok(vec![NodeId(3)]));
     }
@@ -395,7 +439,7 @@ mod tests {
         };
         assert_eq!(
             place(&servers, &wanted(2, &[])),
-            Err(Refusal::Full { most: 5 })
+            Err(Reason::MaxHaAssets.into())
         );
         let kept = place(&servers, &wanted(2, &[NodeId(3)]));
         assert_eq!(kept, Ok(vec![NodeId(3), NodeId(2)]));
@@ -423,12 +467,6 @@ mod tests {
             ..Wanted::default()
         };
         let refused = place(&servers, &wanted);
-        assert_eq!(
-            refused,
-            Err(Refusal::TooFew {
-                known: 2,
-                wanted: 3
-            })
-        );
+        assert_eq!(refused, Err(Refusal::default()));
     }
 }

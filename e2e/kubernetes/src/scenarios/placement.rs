@@ -65,7 +65,7 @@ pub async fn too_few_zones(world: &World) -> anyhow::Result<String> {
     kubectl(&["apply", "-f", &manifest]).await?;
     let refused = streams.says(SOON, "everywhere", "Stalled", "RefusedByBroker");
     let refusal = refused.await;
-    ensure!(refusal.contains(UNIQUE_TAG), "{refusal}");
+    ensure!(refusal.contains("server tag not unique"), "{refusal}");
     streams.delete("everywhere").await?;
     streams.gone("everywhere").await;
     Ok(refusal)

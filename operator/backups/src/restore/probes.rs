@@ -8,8 +8,12 @@ use crate::format::new_id;
 
 /// The reservation of a probe stream, for accounts that require one.
 const PROBE_BYTES: i64 = 1024;
-/// Placement errors that the deletion of the replaced stream may end.
-const CAPACITY_ERRORS: [&str; 2] = ["max_ha_assets", "insufficient storage"];
+/// Placement errors that the deletion of the replaced stream may end. The first stands for `max_ha_assets`, which 0.1.0 names.
+const CAPACITY_ERRORS: [&str; 3] = [
+    "miscellaneous issue",
+    "max_ha_assets",
+    "insufficient storage",
+];
 
 /// The part of a configuration that decides where a stream goes. `None` if any server will do.
 pub(super) fn placement_of(config: &Value) -> Option<Value> {
@@ -37,8 +41,7 @@ pub(super) async fn refusal_to_place(account: &Account, placement: &Value) -> Op
         ..
     }) = created.as_ref().err().and_then(anyhow::Error::downcast_ref)
     {
-        let is_capacity = CAPACITY_ERRORS.iter().any(|it| description.contains(it));
-        return (*error_code == codes::NO_SUITABLE_PEERS && !is_capacity)
+        return (*error_code == codes::NO_SUITABLE_PEERS && !lacks_only_capacity(description))
             .then(|| description.clone());
     }
     if let Err(error) = account.api.delete_stream(&name).await {
@@ -46,4 +49,26 @@ pub(super) async fn refusal_to_place(account: &Account, placement: &Value) -> Op
         client::progress::say(&account.name, warning);
     }
     None
+}
+
+/// A refusal lists the reasons of all servers. Any other reason may remain after the deletion.
+fn lacks_only_capacity(refusal: &str) -> bool {
+    let is_capacity = |reason: &str| CAPACITY_ERRORS.iter().any(|it| reason.starts_with(it));
+    refusal
+        .split_once(", ")
+        .is_some_and(|(_, reasons)| reasons.split(", ").all(is_capacity))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lack_of_capacity_does_not_hide_another_reason() {
+        let check =
+            |reasons| lacks_only_capacity(&format!("no suitable peers for placement{reasons}"));
+        assert!(check(", insufficient storage, miscellaneous issue"));
+        assert!(!check(", insufficient storage, tags not matched ['ssd']"));
+        assert!(!check(""));
+    }
 }

@@ -245,6 +245,14 @@ impl Layout {
             tag.strip_prefix('!')
                 .map_or_else(|| has(tag), |tag| !has(tag))
         };
+        // Brokers do not spread a stream that asks for one value, such as a zone.
+        let unique_tag = self.unique_tag.as_ref().filter(|prefix| {
+            let prefix = prefix.to_ascii_lowercase();
+            !stream
+                .tags
+                .iter()
+                .any(|tag| tag.to_ascii_lowercase().starts_with(&prefix))
+        });
         let is_apart = |prefix: &String| {
             let value = |broker: &str| {
                 tags(broker)
@@ -257,7 +265,7 @@ impl Layout {
         !stream.holders.iter().any(|holder| holder == to)
             && !has("!jetstream")
             && stream.tags.iter().all(matches)
-            && self.unique_tag.as_ref().is_none_or(is_apart)
+            && unique_tag.is_none_or(is_apart)
     }
 }
 
