@@ -177,6 +177,27 @@ async fn the_replicas_of_a_lost_broker_are_rebuilt_elsewhere() {
     ledger.check(&read_stream(&context, "REBUILT").await);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_broker_without_a_replacement_is_not_listed() {
+    for is_running in [true, false] {
+        let mut cluster = Cluster::start(3).await;
+        let context = cluster.jetstream().await;
+        create_stream(&context, &stream_config("S", 3)).await;
+        cluster.settled(&context, "S").await;
+        if !is_running {
+            cluster.stop(2).await;
+        }
+        remove(&cluster, 0, "n2").await;
+        until("two brokers are listed", async || {
+            match holders(&cluster, "S").await? {
+                (names, _) if names == ["n0", "n1"] => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await;
+    }
+}
+
 /// Has a running broker carry other tags.
 fn retag(cluster: &mut Cluster, number: usize, tags: &str) {
     let broker = cluster.brokers[number].as_mut().expect("the broker runs");

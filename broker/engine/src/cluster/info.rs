@@ -42,7 +42,16 @@ pub fn cluster_info(cluster: &Arc<Cluster>, local: &LocalStream) -> Option<Clust
         .group()
         .map(Group::members)
         .unwrap_or_default();
-    let others = assignment.holders().filter(|node| Some(*node) != leader);
+    // A removed server stays assigned until another can replace it, which `desired` reports.
+    let is_steady = leader.is_some() && assignment.moving.is_none();
+    let is_removed = |node| {
+        is_steady
+            && !cluster.is_online(node)
+            && !cluster.meta.read(|meta| meta.servers().contains_key(&node))
+    };
+    let others = assignment
+        .holders()
+        .filter(|node| Some(*node) != leader && !is_removed(*node));
     let replicas = others.map(|node| {
         let status = known.iter().find(|local| local.node == node);
         let votes = members.voters.contains(&node);
