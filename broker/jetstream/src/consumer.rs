@@ -28,7 +28,7 @@ pub use config::{
     AckPolicy, ConsumerConfig, CopyingStream, CreateLimits, DeliverPolicy, PriorityPolicy,
     ReplayPolicy, StreamFacts, validate_create, validate_update,
 };
-pub use delivery::{Delivery, End, Setup, Step};
+pub use delivery::{Delivery, End, PullSnapshot, Setup, Step};
 pub use info::{ConsumerInfo, DeadLetterInfo, LiveInfo, PriorityGroupState, SequenceInfo};
 pub use progress::{Fact, Progress};
 pub use request::PullRequest;

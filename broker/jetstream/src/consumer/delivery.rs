@@ -16,6 +16,7 @@ mod priority;
 mod pulls;
 mod push;
 mod redelivery;
+mod text;
 mod upkeep;
 
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use choice::{Candidate, MAX_RUN_SKIPS, Wait};
 pub use dead_letters::MAX_DEAD_LETTERS_WAITING;
 use pace::Pace;
 use priority::Load;
+pub use pulls::PullSnapshot;
 use pulls::{Offer, Pulls, Receiver};
 use push::Push;
 use redelivery::Redelivery;
@@ -74,6 +76,8 @@ pub enum Step {
 pub enum End {
     ConsumerDeleted,
     LeadershipChange,
+    /// A leader change that the client does not expect. Its pulls expire early, so that it pulls again without an error.
+    Interrupted,
     ServerShutdown,
 }
 
@@ -345,7 +349,7 @@ impl Delivery {
         .min()
     }
 
-    /// Says goodbye to waiting clients. The delivery is of no use afterwards.
+    /// Ends the waiting pulls with a status.
     pub fn end(&mut self, end: End, out: &mut Vec<Action>) {
         if let Mode::Pull(pulls) = &mut self.mode {
             pulls.end(end, out);
@@ -384,6 +388,7 @@ impl Delivery {
         }
         if let Mode::Pull(pulls) = &mut self.mode {
             pulls.pinning.end("admin", &self.config, out);
+            pulls.has_changed = true;
         }
         true
     }

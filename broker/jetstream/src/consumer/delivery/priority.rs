@@ -5,6 +5,7 @@
 //! requests are served by their priority, which the order of the queue sees to.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::config::source::short_hash;
 use crate::consumer::action::{Action, Advisory};
@@ -17,7 +18,7 @@ const MAX_PRIORITY: i64 = 9;
 const PIN_ID_LENGTH: usize = 22;
 
 /// What a request asks of its group.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Terms {
     min_pending: u64,
     min_ack_pending: u64,
@@ -32,7 +33,8 @@ impl Terms {
         Terms {
             min_pending: request.min_pending,
             min_ack_pending: request.min_ack_pending,
-            pin_id: request.id.clone(),
+            // A longer id matches no pin either.
+            pin_id: request.id.chars().take(PIN_ID_LENGTH + 1).collect(),
             priority: match config.priority_policy {
                 PriorityPolicy::Prioritized => request.priority,
                 _ => 0,
@@ -82,8 +84,9 @@ pub(super) fn refusal(request: &PullRequest, config: &ConsumerConfig) -> Option<
 }
 
 /// The client that alone is served now.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Pin {
+    #[serde(with = "super::text")]
     pub(super) id: Bytes,
     pub(super) since_ns: i64,
     until_ns: i64,
@@ -100,6 +103,11 @@ pub(super) struct Pinning {
 impl Pinning {
     pub(super) fn pin(&self) -> Option<&Pin> {
         self.pin.as_ref()
+    }
+
+    /// Keeps the pin of an earlier leader.
+    pub(super) fn restore(&mut self, pin: Option<Pin>) {
+        self.pin = pin;
     }
 
     pub(super) fn is(&self, id: &str) -> bool {

@@ -1,8 +1,11 @@
 //! Pull requests that wait for messages.
 
+mod snapshot;
+
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::consumer::action::Action;
 use crate::consumer::config::{ConsumerConfig, PriorityPolicy};
@@ -14,17 +17,24 @@ use crate::duration;
 use super::End;
 use super::priority::{self, Load, Pinning, Terms};
 
+pub use snapshot::PullSnapshot;
+
 /// After a sweep of a full queue that freed nothing, the next one waits this long for each queued
 /// request. This bounds the share of time spent on sweeps at any queue length.
 const SWEEP_BACKOFF_NS: i64 = 2_000;
 /// Most requests that wait at one consumer, whatever it is configured to.
 const MAX_WAITING: usize = 100_000;
+/// Deliveries ask for a new snapshot only this often for each pull, and only of a short queue. Beyond that, a crash ends
+/// the pulls.
+const SNAPSHOTS_PER_PULL: u8 = 8;
+const SNAPSHOT_QUEUE_MAX: usize = 4;
 
 /// While the account is short of memory, no request joins a queue that takes this much.
 const SHORT_OF_MEMORY_BYTES: usize = 4096;
 
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Waiting {
+    #[serde(with = "super::text")]
     reply: Bytes,
     /// Messages still to be sent.
     batch: u64,
@@ -60,6 +70,10 @@ pub(super) struct Pulls {
     /// A full queue is not swept before this time.
     next_sweep_ns: i64,
     pub(super) pinning: Pinning,
+    /// The last [`PullSnapshot`] no longer describes the queue.
+    pub(super) has_changed: bool,
+    /// Deliveries that may still ask for a snapshot before the next pull arrives.
+    snapshot_credit: u8,
 }
 
 /// Where a message goes.
@@ -96,6 +110,15 @@ impl Waiting {
     fn send(self, status: &str, out: &mut Vec<Action>) {
         let headers = status::with_pending(status, self.batch, self.bytes.unwrap_or(0));
         send(self.reply, headers, out);
+    }
+
+    fn end(self, end: End, out: &mut Vec<Action>) {
+        match end {
+            End::ConsumerDeleted => send(self.reply, status::line(status::CONSUMER_DELETED), out),
+            End::LeadershipChange => send(self.reply, status::line(status::LEADERSHIP_CHANGE), out),
+            End::Interrupted => self.send(status::REQUEST_TIMEOUT, out),
+            End::ServerShutdown => self.send(status::SERVER_SHUTDOWN, out),
+        }
     }
 
     fn is_expired(&self, now_ns: i64) -> bool {
@@ -222,6 +245,12 @@ impl Pulls {
             heartbeat_due_ns: after(request.idle_heartbeat_ns),
             terms,
         };
+        self.insert(waiting);
+    }
+
+    fn insert(&mut self, waiting: Waiting) {
+        self.has_changed = true;
+        self.snapshot_credit = SNAPSHOTS_PER_PULL;
         self.no_wait += usize::from(waiting.no_wait);
         self.reply_bytes += waiting.reply.len();
         self.deadline_ns = [self.deadline_ns, waiting.deadline_ns()]
@@ -331,6 +360,7 @@ impl Pulls {
                     && self.pinning.pin().is_none()
                 {
                     front.terms.pin_id = self.pinning.begin(now_ns, offer.seed, offer.config, out);
+                    self.has_changed = true;
                 }
                 let to = front.reply.clone();
                 self.pinning.refresh(now_ns, offer.config);
@@ -352,6 +382,10 @@ impl Pulls {
         if front.batch > 0 {
             if front.idle_heartbeat_ns > 0 {
                 front.heartbeat_due_ns = Some(now_ns.saturating_add(front.idle_heartbeat_ns));
+            }
+            if self.snapshot_credit > 0 && (!front.is_predictable() || self.waiting.len() > 1) {
+                self.snapshot_credit -= 1;
+                self.has_changed |= self.waiting.len() <= SNAPSHOT_QUEUE_MAX;
             }
             if self.waiting.len() > 1
                 && let Some(front) = self.waiting.pop_front()
@@ -436,23 +470,13 @@ impl Pulls {
     }
 
     pub(super) fn end(&mut self, end: End, out: &mut Vec<Action>) {
-        self.remove_if(
-            |_| true,
-            |waiting| match end {
-                End::ConsumerDeleted => {
-                    send(waiting.reply, status::line(status::CONSUMER_DELETED), out);
-                }
-                End::LeadershipChange => {
-                    send(waiting.reply, status::line(status::LEADERSHIP_CHANGE), out);
-                }
-                End::ServerShutdown => waiting.send(status::SERVER_SHUTDOWN, out),
-            },
-        );
+        self.remove_if(|_| true, |waiting| waiting.end(end, out));
         self.deadline_ns = None;
     }
 
     fn pop(&mut self) -> Option<Waiting> {
         let front = self.waiting.pop_front()?;
+        self.has_changed = true;
         self.no_wait -= usize::from(front.no_wait);
         self.reply_bytes -= front.reply.len();
         if self.waiting.is_empty() {
@@ -474,6 +498,7 @@ impl Pulls {
             .into_iter()
             .partition(is_over);
         self.waiting = rest;
+        self.has_changed = true;
         self.no_wait = self
             .waiting
             .iter()

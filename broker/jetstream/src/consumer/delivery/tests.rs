@@ -2,6 +2,7 @@
 
 mod acks;
 mod dead_letters;
+mod handover;
 mod harness;
 mod interleavings;
 mod priorities;

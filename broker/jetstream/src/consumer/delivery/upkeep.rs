@@ -87,8 +87,9 @@ impl Delivery {
         });
         self.next_seq = self.state.next_seq();
         self.redelivery = Redelivery::new(&self.config, &self.state);
-        if let Mode::Push(push) = &mut self.mode {
-            push.restart();
+        match &mut self.mode {
+            Mode::Push(push) => push.restart(),
+            Mode::Pull(pulls) => pulls.has_changed = true,
         }
         self.last_delivered_ns = None;
         self.last_acked_ns = None;
@@ -114,6 +115,7 @@ impl Delivery {
             // Whoever was pinned by the old rules asks again by the new ones.
             Mode::Pull(pulls) if config.priority_policy != self.config.priority_policy => {
                 pulls.pinning = Default::default();
+                pulls.has_changed = true;
             }
             Mode::Pull(_) => {}
         }
