@@ -51,9 +51,12 @@ impl Delivery {
     /// The consumer comes from an earlier leader. A mirror or source has to learn the new [epoch](crate::lineage) before it
     /// gets more messages: Weir then asks for its consumer again, and other servers answer the flow control request.
     pub fn take_over(&mut self, now_ns: i64) {
-        if let Mode::Push(push) = &mut self.mode
-            && (self.config.sourcing || push.acknowledges)
-        {
+        let Mode::Push(push) = &mut self.mode else {
+            return;
+        };
+        // The client may have waited for a whole interval already, and gives up after two.
+        push.heartbeat_due_ns = now_ns.saturating_add(push.idle_heartbeat_ns / 10);
+        if self.config.sourcing || push.acknowledges {
             push.fence(now_ns);
         }
     }
