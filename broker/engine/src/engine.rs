@@ -235,7 +235,7 @@ impl Engine {
         if self.env().is_clustered() {
             tasks.spawn(membership::run(cluster()));
             tasks.spawn(exclusion::run(cluster()));
-            tasks.spawn(waiting_pulls::run(cluster()));
+            tasks.spawn(waiting_pulls::run(self.api.router.clone()));
             tasks.spawn(recovery::streams::run(cluster(), self.api.losses.clone()));
         }
         tasks.spawn(archiving::run(cluster()));

@@ -10,6 +10,7 @@ mod consumer_lock;
 mod consumers;
 mod copying;
 mod direct;
+pub(crate) mod handover;
 pub(crate) mod inbox;
 mod interest;
 mod order;
@@ -47,7 +48,7 @@ pub use consumers::{Consumers, nobody_listens};
 pub use copying::Copying;
 pub use direct::{GetHandler, TO_LEADER};
 pub use stream::LocalStream;
-pub use subscriptions::{DIRECT_GROUP, Requests};
+pub use subscriptions::{DIRECT_GROUP, Requests, ack_subjects};
 pub(crate) use updates::Update;
 
 use consumers::Rest;
@@ -78,6 +79,8 @@ pub struct Leadership {
     mailbox: Arc<Mailbox>,
     /// The others are being asked whether this replica still leads.
     is_renewing: AtomicBool,
+    /// Held during a leadership transfer.
+    transfer: tokio::sync::Mutex<()>,
 
     pub(crate) order: order::Order,
     /// Present if the stream holds an account's MQTT sessions.
@@ -89,9 +92,14 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// At most so many waiting pull requests of each consumer where they may have changed since the last call.
-    pub fn waiting_pulls(&self, most: usize) -> Vec<(String, Vec<crate::peer::Reader>)> {
-        crate::blocking::lock(&self.consumers).take_readers(most)
+    /// Reports for the consumers whose waiting pulls have changed since the last call.
+    pub(crate) fn waiting_pulls(&self, local: &LocalStream) -> Vec<crate::peer::WaitingPulls> {
+        crate::blocking::lock(&self.consumers).take_reports(local)
+    }
+
+    /// Whether the next leader has the waiting pulls.
+    pub(crate) fn is_handed_over(&self) -> bool {
+        crate::blocking::lock(&self.consumers).is_handed_over()
     }
 
     /// Waits until consumers have dead letters to copy, and returns their names. Cancel safe.
@@ -144,7 +152,7 @@ impl Leadership {
     ) -> T {
         let mut messages = Vec::new();
         let outcome = self.with_consumers(replica, |consumers| {
-            consumers.requests(replica, self.inbox.take_requests(), &mut messages);
+            consumers.requests(replica, &self.inbox, &mut messages);
             work(consumers)
         });
         if !messages.is_empty() {
@@ -223,8 +231,8 @@ impl Leader {
     /// Ends the leadership. Unproposed publishes are deferred to the next leader; unhandled requests are returned.
     pub fn stop(self, why: End) -> Vec<inbox::Request> {
         drop(self.subscriptions);
-        let requests = self.leadership.inbox.take_requests();
         self.local.end_leadership(why);
+        let requests = self.leadership.inbox.take_requests();
         self.outbox.leave_over(&self.local.replica);
         let batches = std::iter::repeat_with(|| self.leadership.inbox.take_batch());
         batches
@@ -254,6 +262,7 @@ fn begin(local: &LocalStream) -> Arc<Leadership> {
         copying: Mutex::default(),
 
         is_renewing: AtomicBool::new(false),
+        transfer: tokio::sync::Mutex::default(),
 
         order: order::Order::new(local.replica.env.is_clustered()),
         mqtt_stats: Mutex::default(),
@@ -363,7 +372,7 @@ fn round(replica: &Arc<Replica>, leadership: &Arc<Leadership>, outbox: &mut Outb
         traces::rehearse(replica, rehearsal, &mut messages);
     }
     let rest = leadership.with_consumers(replica, |consumers| {
-        consumers.requests(replica, leadership.inbox.take_requests(), &mut messages);
+        consumers.requests(replica, &leadership.inbox, &mut messages);
         let rest = match outbox.has_room() {
             true => consumers.run(replica, &mut messages),
             false => Rest::Nothing,
@@ -378,7 +387,11 @@ fn round(replica: &Arc<Replica>, leadership: &Arc<Leadership>, outbox: &mut Outb
     if rest == Rest::Unconfirmed {
         renew_lease(replica, leadership);
     }
-    rest == Rest::More || !outbox.is_blocked() && !leadership.inbox.is_empty()
+    let has_input = || match rest {
+        Rest::Suspended => leadership.inbox.waiting().0 > 0,
+        _ => !leadership.inbox.is_empty(),
+    };
+    rest == Rest::More || !outbox.is_blocked() && has_input()
 }
 
 /// Sends what consumers deliver. What reaches nobody is delivered to the next reader at once.

@@ -6,7 +6,9 @@ mod hello;
 mod replies;
 pub mod rpc;
 
-pub use forwarded::{BatchId, Forwarded, ForwardedRequest, Reader, RequestKey, WaitingPulls};
+pub use forwarded::{
+    BatchId, Forwarded, ForwardedRequest, PullReport, Reader, RequestKey, WaitingPulls,
+};
 pub use hello::{Hello, Lineage};
 pub use replies::{AccountReport, DeadLetterReceipt, Exclusion, GroupReports, LogEnd, MessageCopy};
 pub use rpc::{Request, Rpc, UnsupportedRpc};

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::NodeId;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
 use crate::bus::{Bus, SubscriptionId};
@@ -47,6 +47,8 @@ pub struct Router {
     pub queue: RequestQueue,
     parking: Arc<parking::Parking>,
     awaiting_interest: Arc<Semaphore>,
+    /// Wakes the task that reports [`waiting_pulls`].
+    pulls_changed: Arc<Notify>,
     pub proposed: proposed::Proposed,
 }
 
@@ -57,6 +59,7 @@ impl Router {
             cluster,
             parking: parking::Parking::new(),
             awaiting_interest: Arc::new(Semaphore::new(AWAITING_INTEREST_MAX)),
+            pulls_changed: Arc::default(),
             proposed: proposed::Proposed::default(),
         })
     }

@@ -42,7 +42,12 @@ pub async fn step_down(
         Ok(target) => target,
         Err(error) => return error.into(),
     };
-    let outcome = hand_over(group, target, request.verb).await;
+    let consumer = (request.verb == Verb::ConsumerLeaderStepDown).then_some(request.consumer);
+    let transfer = match target {
+        Some(target) => local.transfer_leader(target, consumer).await,
+        None => group.transfer_leader(None).await,
+    };
+    let outcome = respond(transfer, request.verb);
     if matches!(outcome, Outcome::Response(_)) {
         // An elected leader first commits an entry. Until then the client's next request would find nobody.
         publishes::until_successor_serves(local).await;
@@ -65,11 +70,14 @@ pub async fn meta_step_down(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
         Ok(target) => target,
         Err(error) => return error.into(),
     };
-    hand_over(&group, target, Verb::MetaLeaderStepDown).await
+    respond(
+        group.transfer_leader(target).await,
+        Verb::MetaLeaderStepDown,
+    )
 }
 
-async fn hand_over(group: &Group, target: Option<NodeId>, verb: Verb) -> Outcome {
-    match group.transfer_leader(target).await {
+fn respond(transfer: Result<NodeId, ChangeError>, verb: Verb) -> Outcome {
+    match transfer {
         // A group of one has nobody to hand over to and stays as it is, as clients expect.
         Ok(_) | Err(ChangeError::NoTarget) => Outcome::respond(verb, &SUCCESS),
         Err(error) => ApiError::raft_general(error).into(),

@@ -14,17 +14,15 @@ pub async fn hand_over_all(cluster: &Arc<Cluster>) {
         return;
     }
     hand_over_meta(cluster).await;
-    let led = cluster
-        .registry
-        .all()
-        .into_iter()
-        .filter(|local| local.replica.is_leader());
-    let groups: Vec<Group> = led
-        .filter_map(|local| local.replica.group().cloned())
-        .collect();
-    futures::stream::iter(groups)
-        .for_each_concurrent(TRANSFERS_AT_ONCE, |group| async move {
-            hand_over(cluster, &group).await
+    let mut led = cluster.registry.all();
+    led.retain(|local| local.replica.is_leader());
+    futures::stream::iter(led)
+        .for_each_concurrent(TRANSFERS_AT_ONCE, |local| async move {
+            if let Some(group) = local.replica.group()
+                && let Some(target) = successor(cluster, group, |_| true)
+            {
+                log_failure(group, local.transfer_leader(target, None).await);
+            }
         })
         .await;
 }
@@ -33,25 +31,22 @@ pub async fn hand_over_all(cluster: &Arc<Cluster>) {
 pub async fn hand_over_meta(cluster: &Arc<Cluster>) {
     if cluster.meta.is_leader()
         && let Some(group) = cluster.meta.group()
+        && let Some(target) = successor(cluster, &group, |_| true)
     {
-        hand_over(cluster, &group).await;
+        log_failure(&group, group.transfer_leader(Some(target)).await);
     }
 }
 
-/// Hands a group over to one of the replicas that can take it; which one differs by group, so that
-/// many leaderships spread over several servers.
-pub(crate) async fn hand_over(cluster: &Arc<Cluster>, group: &Group) {
-    let Some(target) = successor(cluster, group, |_| true) else {
-        return;
-    };
-    match group.transfer_leader(Some(target)).await {
+fn log_failure(group: &Group, transfer: Result<NodeId, ChangeError>) {
+    match transfer {
         // The others are shutting down too.
         Ok(_) | Err(ChangeError::NoTarget) => {}
         Err(error) => tracing::warn!(group = %group.id(), %error, "leadership transfer failed"),
     }
 }
 
-/// A replica that may lead next: current, connected, voting, not evacuated, and `accepted`.
+/// A replica that may lead next: current, connected, voting, not evacuated, and `accepted`. The choice differs by group, so
+/// that many leaderships spread over several servers.
 pub fn successor(
     cluster: &Cluster,
     group: &Group,

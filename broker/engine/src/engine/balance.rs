@@ -73,7 +73,7 @@ pub(super) async fn spread_leaderships(
         {
             continue;
         }
-        if group.transfer_leader(Some(next)).await.is_ok() {
+        if local.transfer_leader(next, None).await.is_ok() {
             let replicas = local.replica.assignment.read().replicas.clone();
             for (node, (own, theirs)) in &mut led {
                 *own = own.saturating_sub(usize::from(replicas.contains(node)));

@@ -174,7 +174,11 @@ async fn write_members(cluster: &Arc<Cluster>, group: &Group, assignment: &Assig
         let next = succession::successor(cluster, group, stays)
             .or_else(|| succession::any_successor(cluster, group, stays));
         let next = next.ok_or(ChangeError::NoTarget)?;
-        group.transfer_leader(Some(next)).await.map(|_| false)
+        let local = cluster
+            .registry
+            .of_group(assignment.group)
+            .ok_or(ChangeError::Closed)?;
+        local.transfer_leader(next, None).await.map(|_| false)
     };
     change.await.unwrap_or_else(|error| {
         let (account, stream) = assignment.key();

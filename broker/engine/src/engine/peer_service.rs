@@ -88,12 +88,12 @@ impl Engine {
             Request::ForwardRequest(rpc) => rpc.reply(api.router.accept(&rpc.request)),
             Request::WasExecuted(rpc) => rpc.reply(api.router.has_executed(&rpc.request)),
             Request::ReportPulls(rpc) => {
-                waiting_pulls::note(&cluster.registry, rpc.told.clone());
+                waiting_pulls::note(&cluster.registry, from, rpc.told.clone());
                 rpc.reply(())
             }
             Request::PullsDismissed(rpc) => {
                 if let Some(local) = local(rpc.group) {
-                    local.remote_pulls.clear();
+                    local.remote_pulls.clear(from);
                 }
                 rpc.reply(())
             }

@@ -68,7 +68,7 @@ pub(super) async fn migrate(cluster: &Arc<Cluster>, uplinks: &Uplinks) {
             let group = local.replica.group()?;
             let next = succession::successor(cluster, group, |node| linked.contains(&node))?;
             Some(async move {
-                if group.transfer_leader(Some(next)).await.is_ok() {
+                if local.transfer_leader(next, None).await.is_ok() {
                     let (stream, to) = (local.replica.key().1, cluster.server_name(next));
                     tracing::info!(
                         account,

@@ -2,6 +2,7 @@
 
 mod actions;
 mod dead_letters;
+mod handover;
 mod inactivity;
 mod loads;
 mod pauses;
@@ -10,6 +11,7 @@ mod round;
 mod source;
 mod upkeep;
 
+use handover::Phase;
 pub use requests::nobody_listens;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -58,10 +60,8 @@ pub struct Consumers {
     /// Consumers whose progress may not be applied yet.
     unapplied: Queue,
     deadlines: BTreeSet<(i64, u32)>,
-    /// Consumers that clients have asked for messages, until the other replicas know who still waits.
-    asked: BTreeSet<String>,
-    /// Those where somebody waited then.
-    with_readers: BTreeSet<String>,
+    reports: handover::Reports,
+    phase: Phase,
     /// Confirmations of acknowledgements and resets, due when the progress collected with them is committed.
     confirmations: Vec<Outgoing>,
     /// Consumers that do not deliver until a request that creates or updates them is answered.
@@ -122,6 +122,8 @@ pub enum Rest {
     /// There is more, once it is certain that no other replica leads: that one would know of
     /// acknowledgements for what seems overdue here.
     Unconfirmed,
+    /// Deliveries and requests wait for the outcome of a leadership transfer.
+    Suspended,
 }
 
 struct Consumer {
@@ -290,8 +292,7 @@ impl Consumers {
         if self.all.is_empty() {
             replica.read(|machine| machine.store().set_journaling(false));
         }
-        self.asked.remove(name);
-        self.asked.extend(self.with_readers.get(name).cloned());
+        self.reports.consumer_deleted(name);
         let mut actions = Vec::new();
         consumer.delivery.end(End::ConsumerDeleted, &mut actions);
         actions::perform(
@@ -394,6 +395,7 @@ impl Consumers {
     pub fn collect(&mut self, replica: &Replica, into: &mut Collected) {
         let now_ns = std::cell::LazyCell::new(|| replica.now_ns());
         let is_due = !self.confirmations.is_empty()
+            || self.is_suspended()
             || self
                 .deferred_until_ns
                 .is_some_and(|due_ns| due_ns <= *now_ns);
@@ -429,7 +431,7 @@ impl Consumers {
 
     /// When there is work even if nothing arrives.
     pub fn next_deadline(&self) -> Option<i64> {
-        if self.all.is_empty() {
+        if self.all.is_empty() || self.is_suspended() {
             return None;
         }
         let timers = [self.deadlines.first(), self.inactivity_checks.first()];
@@ -444,11 +446,16 @@ impl Consumers {
         )
     }
 
-    /// Says goodbye to waiting clients.
+    /// Ends the waiting pulls, unless the next leader has them.
     pub fn end(&mut self, replica: &Replica, why: End, out: &mut Vec<Outgoing>) {
-        let mut actions = Vec::new();
+        let (stream, mut actions) = (replica.config(), Vec::new());
         for id in Vec::from_iter(self.all.ids()) {
             if let Some((_, mut consumer)) = self.all.remove(id) {
+                let why = match why {
+                    End::LeadershipChange if self.is_handed_over() => continue,
+                    End::LeadershipChange => handover::interruption(&consumer.delivery, &stream),
+                    why => why,
+                };
                 consumer.delivery.end(why, &mut actions);
             }
         }

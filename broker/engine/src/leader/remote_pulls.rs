@@ -1,59 +1,126 @@
-//! The pull requests that wait at a leader on another server, which the next leader has to tell.
+//! The pulls that wait at a stream's leader, as another replica knows them.
 
 use std::collections::BTreeMap;
 
+use consensus::NodeId;
 use parking_lot::Mutex;
 
-use crate::peer::Reader;
+use crate::peer::WaitingPulls;
 
-/// What a replica knows of the leader's readers, by consumer.
 #[derive(Default)]
-pub struct RemotePulls(Mutex<BTreeMap<String, Vec<Reader>>>);
+pub struct RemotePulls(Mutex<Known>);
+
+#[derive(Default)]
+struct Known {
+    leader: Option<NodeId>,
+    /// Of the last reports that this replica sent.
+    serial: u64,
+    /// Older reports are outdated, by a new term or by final reports.
+    oldest_version: (u64, u64),
+    by_consumer: BTreeMap<String, WaitingPulls>,
+}
 
 impl RemotePulls {
-    pub fn note(&self, consumer: String, readers: Vec<Reader>) {
+    /// The version of the next reports that this replica sends. It follows the clock, because a term can outlast a restart.
+    pub fn next_version(&self, term: u64, now_ns: i64) -> (u64, u64) {
         let mut known = self.0.lock();
-        match readers.is_empty() {
-            true => known.remove(&consumer),
-            false => known.insert(consumer, readers),
+        known.serial = now_ns.unsigned_abs().max(known.serial + 1);
+        (term, known.serial)
+    }
+
+    pub fn note(&self, leader: NodeId, waiting: WaitingPulls) {
+        let mut known = self.0.lock();
+        if let Some(report) = &waiting.report {
+            let last = known
+                .by_consumer
+                .get(&waiting.consumer)
+                .and_then(|it| it.report.as_ref());
+            if report.version < last.map_or(known.oldest_version, |it| it.version) {
+                return;
+            }
+            let oldest = if report.is_final {
+                report.version
+            } else {
+                (report.version.0, 0)
+            };
+            if oldest > known.oldest_version {
+                known.oldest_version = oldest;
+                known
+                    .by_consumer
+                    .retain(|_, it| it.report.as_ref().is_some_and(|it| it.version >= oldest));
+            }
+        }
+        known.leader = Some(leader);
+        match waiting.is_empty() {
+            true => known.by_consumer.remove(&waiting.consumer),
+            false => known.by_consumer.insert(waiting.consumer.clone(), waiting),
         };
     }
 
-    /// The leader has told them itself that it leads no more.
-    pub fn clear(&self) {
-        self.0.lock().clear();
+    /// Forgets the pulls that this leader has reported.
+    pub fn clear(&self, leader: NodeId) {
+        let mut known = self.0.lock();
+        if known.leader == Some(leader) {
+            known.by_consumer.clear();
+        }
     }
 
-    pub fn take(&self, now_ns: i64) -> Vec<Reader> {
-        let known = std::mem::take(&mut *self.0.lock());
-        let waits = |reader: &Reader| reader.expires_ns.is_none_or(|expires| expires > now_ns);
-        known.into_values().flatten().filter(waits).collect()
+    pub fn take(&self, is_wanted: impl Fn(&WaitingPulls) -> bool) -> Vec<WaitingPulls> {
+        let mut known = self.0.lock();
+        let (taken, rest): (BTreeMap<_, _>, _) = std::mem::take(&mut known.by_consumer)
+            .into_iter()
+            .partition(|(_, waiting)| is_wanted(waiting));
+        known.by_consumer = rest;
+        taken.into_values().collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peer::{PullReport, Reader};
 
-    fn reader(reply: &str, expires_ns: Option<i64>) -> Reader {
-        let reply = reply.to_owned();
-        Reader { reply, expires_ns }
+    fn waiting(consumer: &str, version: (u64, u64), is_final: bool) -> WaitingPulls {
+        WaitingPulls {
+            group: 1,
+            consumer: consumer.to_owned(),
+            readers: vec![Reader {
+                reply: "r".to_owned(),
+                expires_ns: None,
+            }],
+            report: Some(PullReport {
+                version,
+                is_final,
+                pulls: Default::default(),
+            }),
+        }
     }
 
     #[test]
-    fn who_still_waits_is_known_once() {
-        let readers = RemotePulls::default();
-        readers.note(
-            "a".into(),
-            vec![reader("old", Some(5)), reader("new", None)],
-        );
-        readers.note("b".into(), vec![reader("late", Some(11))]);
-        readers.note("c".into(), vec![reader("served", None)]);
-        readers.note("c".into(), Vec::new());
-        assert_eq!(
-            readers.take(10),
-            [reader("new", None), reader("late", Some(11))]
-        );
-        assert_eq!(readers.take(10), []);
+    fn only_current_reports_are_kept_and_taken_once() {
+        let served = WaitingPulls {
+            readers: Vec::new(),
+            ..waiting("a", (2, 6), false)
+        };
+        for (next, expected) in [
+            (waiting("b", (2, 6), false), "ab"),
+            (waiting("b", (2, 4), false), "ab"),
+            (waiting("b", (1, 9), false), "a"),
+            (waiting("b", (2, 6), true), "b"),
+            (waiting("b", (3, 1), false), "b"),
+            (served, ""),
+        ] {
+            let pulls = RemotePulls::default();
+            pulls.note(NodeId(1), waiting("a", (2, 5), false));
+            pulls.note(NodeId(1), next);
+            pulls.clear(NodeId(2));
+            let names: String = pulls
+                .take(|_| true)
+                .into_iter()
+                .map(|it| it.consumer)
+                .collect();
+            assert_eq!(names, expected);
+            assert_eq!(pulls.take(|_| true), []);
+        }
     }
 }

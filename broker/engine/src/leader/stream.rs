@@ -18,6 +18,8 @@ pub struct LocalStream {
 
     pub(crate) gets: Gets,
     pub(crate) remote_pulls: RemotePulls,
+    /// Cloned by each pull or ack that is buffered for the next leader.
+    pub(crate) buffered: Arc<()>,
     pub(crate) updates: PendingUpdates,
 }
 
@@ -28,6 +30,7 @@ impl LocalStream {
             replica,
             leadership: Mutex::default(),
             remote_pulls: RemotePulls::default(),
+            buffered: Arc::default(),
             updates: PendingUpdates::default(),
         })
     }
@@ -42,6 +45,7 @@ impl LocalStream {
         self.leadership()
             .is_none_or(|leadership| leadership.inbox.is_empty())
             && self.replica.is_settled()
+            && Arc::strong_count(&self.buffered) == 1
     }
 
     /// Tells waiting clients why they get nothing more from this server.

@@ -27,6 +27,24 @@ pub struct Subscriptions {
 /// The group of all who answer direct gets of one stream.
 pub const DIRECT_GROUP: &str = "_sys_";
 
+/// Both forms of the stream's ack subjects. They are exact, so that permission for one consumer reaches no other.
+pub fn ack_subjects(replica: &Replica) -> [String; 2] {
+    let (stream, scope) = (replica.key().1, scope(replica));
+    [
+        format!("$JS.ACK.{stream}.*.*.*.*.*.*"),
+        format!("$JS.ACK.{scope}{stream}.*.*.*.*.*.>"),
+    ]
+}
+
+/// `<domain>.<account hash>.`, which precedes the stream in the long form of a subject.
+pub(super) fn scope(replica: &Replica) -> String {
+    let domain = match replica.env.options.domain.as_str() {
+        "" => "_",
+        domain => domain,
+    };
+    format!("{domain}.{}.", short_hash(replica.account().as_bytes()))
+}
+
 impl Drop for Subscriptions {
     fn drop(&mut self) {
         for (_, id) in self.subjects.drain(..) {
@@ -45,21 +63,9 @@ impl Subscriptions {
         let replica = &local.replica;
         let bus = replica.env.bus.clone();
         let (account, stream) = replica.key();
-        // Exact forms: permission for `$JS.ACK.<stream>.<consumer>.>` must not reach any other consumer.
-        let domain = match replica.env.options.domain.as_str() {
-            "" => "_",
-            domain => domain,
-        };
-        let hash = short_hash(account.as_bytes());
-        let kinds = [
-            (RequestKind::Ack, format!("$JS.ACK.{stream}.*.*.*.*.*.*")),
-            (
-                RequestKind::Ack,
-                format!("$JS.ACK.{domain}.{hash}.{stream}.*.*.*.*.*.>"),
-            ),
-            (RequestKind::FlowControl, format!("$JS.FC.{stream}.>")),
-        ];
-        let requests = kinds.into_iter().map(|(kind, subject)| {
+        let acks = ack_subjects(replica).map(|subject| (RequestKind::Ack, subject));
+        let flow_control = [(RequestKind::FlowControl, format!("$JS.FC.{stream}.>"))];
+        let requests = acks.into_iter().chain(flow_control).map(|(kind, subject)| {
             bus.subscribe(&account, &subject, Requests::new(&bus, leadership, kind))
         });
         let requests = requests.collect();

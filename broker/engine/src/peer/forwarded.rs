@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use jetstream::consumer::PullSnapshot;
 use serde::{Deserialize, Serialize};
 
 use crate::bus::Incoming;
@@ -71,7 +72,31 @@ pub struct WaitingPulls {
     /// Of the stream.
     pub(crate) group: u64,
     pub(crate) consumer: String,
+    /// Empty from feature level 3.
     pub(crate) readers: Vec<Reader>,
+    /// Only from feature level 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) report: Option<PullReport>,
+}
+
+impl WaitingPulls {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.readers.is_empty() && self.report.as_ref().is_none_or(|it| it.pulls.is_empty())
+    }
+
+    pub(crate) fn pull_count(&self) -> usize {
+        self.readers.len() + self.report.as_ref().map_or(0, |it| it.pulls.pull_count())
+    }
+}
+
+/// A consumer's waiting pulls, with all that the next leader needs to continue them.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PullReport {
+    /// The leader's term and a serial number, which order the reports of one stream.
+    pub(crate) version: (u64, u64),
+    /// The leader has suspended its deliveries for a transfer. The reports of this version replace all earlier ones.
+    pub(crate) is_final: bool,
+    pub(crate) pulls: PullSnapshot,
 }
 
 /// A pull request that waits.

@@ -175,7 +175,8 @@ rpcs! {
         batch: Option<BatchId>,
         messages: Vec<Forwarded>,
     } -> bool;
-    /// Forwards pull requests that arrived during an election. True if the callee leads and takes them.
+    /// Forwards pulls that arrived during an election, and from feature level 3 also acks.
+    /// True if the callee leads and takes them.
     "pulls": ForwardPulls { group: u64, requests: Vec<Forwarded> } -> bool;
     /// The log index that a linearizable read of a stream must see; `None` unless the callee is its leader. Only from
     /// feature level 3.

@@ -1,21 +1,22 @@
 //! Pull requests while a stream has no leader.
 //!
 //! A client that is told that nobody is there asks again only when it has missed heartbeats, half a minute later. So the replicas
-//! keep what comes until one of them leads, and pass it on.
+//! keep what comes until one of them leads, and pass it on. After a transfer, the former leader does the same with acks.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetstream::consumer::AckVerb;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::lookup::stream_leader;
-use super::{Listening, RETRY, Router, offer, reply};
+use super::{Listening, RETRY, Router, offer, publishes, reply};
 use crate::bus::{Handler, Incoming, Outgoing};
 use crate::leader::nobody_listens;
-use crate::leader::{LocalStream, Requests};
+use crate::leader::{LocalStream, Requests, ack_subjects};
 use crate::replica::Replica;
 
 use crate::leader::inbox::{Request, RequestKind};
@@ -24,6 +25,10 @@ use crate::peer::{Forwarded, rpc};
 
 /// Requests that wait for a leader; clients ask again for what comes on top.
 const WAITING_MAX: usize = 10_000;
+/// The room that acks leave for pulls.
+const RESERVED_FOR_PULLS: usize = 2_000;
+/// How long acks may still reach a former leader once its successor serves.
+const ACK_LINGER: Duration = Duration::from_millis(100);
 /// Requests that are passed on together.
 const BATCH: usize = 256;
 /// How long a request waits until its client is told that nobody is there.
@@ -41,7 +46,7 @@ pub(super) fn pull_subject(stream: &str) -> String {
 
 /// Takes pull requests from now on until the stream has had a leader for a moment.
 pub struct PullBuffer {
-    waiting: mpsc::Sender<Parked>,
+    hold: Arc<Hold>,
     task: JoinHandle<()>,
     local: Arc<LocalStream>,
 }
@@ -49,6 +54,7 @@ pub struct PullBuffer {
 struct Parked {
     request: Forwarded,
     since: Instant,
+    _buffered: Arc<()>,
 }
 
 impl PullBuffer {
@@ -63,52 +69,102 @@ impl PullBuffer {
         }
         let (waiting, requests) = mpsc::channel(WAITING_MAX);
         let (account, stream) = local.replica.key();
-        let handler = Arc::new(Hold(waiting.clone()));
+        let hold = Arc::new(Hold {
+            waiting,
+            buffered: Arc::downgrade(&local.buffered),
+        });
         let bus = local.replica.env.bus.clone();
-        let id = bus.subscribe_in_group(&account, &pull_subject(&stream), PULL_GROUP, handler);
+        let id = bus.subscribe_in_group(&account, &pull_subject(&stream), PULL_GROUP, hold.clone());
         let listening = Listening { bus, ids: vec![id] };
         let task = task_cpu::spawn(
             "follower",
             run(router.clone(), local.clone(), listening, requests),
         );
         PullBuffer {
-            waiting,
+            hold,
             task,
             local: local.clone(),
         }
     }
 
     fn works(&self) -> bool {
-        !self.waiting.is_closed()
+        !self.hold.waiting.is_closed()
     }
 
     /// Keeps a request that came too late for a leader here.
     pub fn hold(&self, request: Request) {
-        hold(&self.waiting, request);
+        self.hold.push(request);
+    }
+
+    /// Also takes the stream's acks, until the other servers send them to the next leader.
+    pub fn hold_late_acks(&self, router: &Router) {
+        let local = self.local.clone();
+        if local.replica.read(|machine| machine.consumers().is_empty()) {
+            return;
+        }
+        let (bus, account) = (local.replica.env.bus.clone(), local.replica.account());
+        let ids = ack_subjects(&local.replica)
+            .map(|subject| bus.subscribe(&account, &subject, self.hold.clone()));
+        let listening = Listening {
+            bus,
+            ids: ids.into(),
+        };
+        router.cluster.tasks.spawn(async move {
+            publishes::until_successor_serves(&local).await;
+            sleep(ACK_LINGER).await;
+            drop(listening);
+        });
     }
 }
 
 impl Drop for PullBuffer {
     fn drop(&mut self) {
         // Once it takes nothing more it ends by itself, when everything is passed on.
-        if self.works() && !has_moved(&self.local.replica) {
+        if self.works() && !self.local.replica.has_ended() {
             self.task.abort();
         }
     }
 }
 
-struct Hold(mpsc::Sender<Parked>);
+struct Hold {
+    waiting: mpsc::Sender<Parked>,
+    buffered: Weak<()>,
+}
 
 impl Handler for Hold {
     fn deliver(&self, message: &Incoming<'_>) {
-        hold(&self.0, Request::new(RequestKind::Pull, message));
+        let kind = kind_of(message.subject);
+        // The next leader may get the same ack directly, and these two would take effect twice.
+        let is_repeatable = || {
+            !matches!(
+                AckVerb::parse(message.payload),
+                AckVerb::Next(_) | AckVerb::Nak { .. }
+            )
+        };
+        if kind == RequestKind::Pull || is_repeatable() {
+            self.push(Request::new(kind, message));
+        }
     }
 }
 
-fn hold(waiting: &mpsc::Sender<Parked>, request: Request) {
-    let request = request.into_forwarded();
-    let since = Instant::now();
-    waiting.try_send(Parked { request, since }).ok();
+impl Hold {
+    fn push(&self, request: Request) {
+        if request.kind == RequestKind::Pull || self.waiting.capacity() > RESERVED_FOR_PULLS {
+            let parked = Parked {
+                request: request.into_forwarded(),
+                since: Instant::now(),
+                _buffered: self.buffered.upgrade().unwrap_or_default(),
+            };
+            self.waiting.try_send(parked).ok();
+        }
+    }
+}
+
+fn kind_of(subject: &[u8]) -> RequestKind {
+    match subject.starts_with(wire::reserved::ACK) {
+        true => RequestKind::Ack,
+        false => RequestKind::Pull,
+    }
 }
 
 async fn run(
@@ -122,19 +178,16 @@ async fn run(
     let mut parked = Vec::new();
     loop {
         tokio::select! {
-                    biased;
-                    () = local.replica.ended() => match has_moved(&local.replica) {
-         true => break,
-         false => return,
-        },
-                    // The sender lives as long as the replica.
-                    _ = roles.changed() => end = Instant::now() + LINGER,
-                    _ = requests.recv_many(&mut parked, BATCH) => place(&router, &local, &mut parked).await,
-                    () = sleep_until(end) => match local.replica.leader() {
-                        Some(_) if !local.replica.read(|machine| machine.is_frozen()) => break,
-                        _ => end = Instant::now() + LINGER,
-                    },
-                }
+            biased;
+            () = local.replica.ended() => break,
+            // The sender lives as long as the replica.
+            _ = roles.changed() => end = Instant::now() + LINGER,
+            _ = requests.recv_many(&mut parked, BATCH) => place(&router, &local, &mut parked).await,
+            () = sleep_until(end) => match local.replica.leader() {
+                Some(_) if !local.replica.read(|machine| machine.is_frozen()) => break,
+                _ => end = Instant::now() + LINGER,
+            },
+        }
     }
     drop(listening);
     requests.close();
@@ -207,10 +260,13 @@ pub fn take(router: &Router, local: &LocalStream, requests: &[Forwarded]) -> boo
         return false;
     };
     let account = local.replica.account();
-    let pulls: Arc<dyn Handler> =
-        Requests::new(&local.replica.env.bus, &leadership, RequestKind::Pull);
     for request in requests {
-        reply::take(router, &pulls, &request.as_incoming(&account));
+        let handler: Arc<dyn Handler> = Requests::new(
+            &local.replica.env.bus,
+            &leadership,
+            kind_of(&request.subject),
+        );
+        reply::take(router, &handler, &request.as_incoming(&account));
     }
     true
 }

@@ -12,6 +12,7 @@ use crate::bus::{Handler, Incoming};
 use crate::leader::LocalStream;
 use crate::leader::inbox::RequestKind;
 use crate::leader::{GetHandler, Leader, Leadership, Requests, TO_LEADER};
+use crate::level::Level;
 
 pub struct StreamRoutes {
     router: Arc<Router>,
@@ -57,10 +58,7 @@ impl StreamRoutes {
             ids.extend(subjects.map(|subject| {
                 bus.subscribe(&account, &subject, handler(GetHandler::new(&self.local)))
             }));
-            self.router.cluster.tasks.spawn(waiting_pulls::invite(
-                self.local.clone(),
-                leadership.clone(),
-            ));
+            waiting_pulls::resume(&self.router, &self.local, leadership);
         }
         self.to_leader = Some(Listening { bus, ids });
         publishes::forward(&self.local, &mut self.in_doubt).await;
@@ -73,14 +71,24 @@ impl StreamRoutes {
         if has_successor {
             self.buffer_pulls();
         }
+        let is_handed_over = leader.leadership().is_handed_over();
+        let forwards_acks = self.local.replica.env.level.get() >= Level::V3;
+        let buffer = self.pulls.as_ref().filter(|_| has_successor);
+        if let Some(buffer) = buffer.filter(|_| is_handed_over) {
+            buffer.hold_late_acks(&self.router);
+        }
         self.to_leader = None;
         let requests = leader.stop(why).into_iter();
-        if let Some(pulls) = self.pulls.as_ref().filter(|_| has_successor) {
+        if let Some(buffer) = buffer {
             requests
-                .filter(|request| request.kind == RequestKind::Pull)
-                .for_each(|request| pulls.hold(request));
+                .filter(|it| {
+                    it.kind == RequestKind::Pull || (forwards_acks && it.kind == RequestKind::Ack)
+                })
+                .for_each(|request| buffer.hold(request));
         }
-        waiting_pulls::dismissed(&self.router.cluster, &self.local.replica);
+        if !is_handed_over {
+            waiting_pulls::dismissed(&self.router.cluster, &self.local);
+        }
     }
 
     /// Directs everything to the leader on another server, once there is one. Never ends.

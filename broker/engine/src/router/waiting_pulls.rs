@@ -1,7 +1,7 @@
-//! Who waits for messages at the leader of a stream, as the other replicas know it.
+//! Reports the pulls that wait at a stream's leader to the other replicas, so that the next leader can continue them.
 //!
-//! A leader that is killed cannot tell its readers to ask the next one: they would wait until they miss its heartbeats, half a
-//! minute later. So the next leader tells them. Requests that are served at once are never written down: under load this costs nothing.
+//! A leader that is killed cannot hand them over, and their clients would wait until they miss its heartbeats. Pulls that are
+//! served at once are never reported.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,122 +9,119 @@ use std::time::Duration;
 
 use consensus::NodeId;
 use jetstream::consumer::status;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::OFFER_TIMEOUT;
+use super::{OFFER_TIMEOUT, Router};
 use crate::activity::Duty;
 use crate::bus::Outgoing;
-use crate::cluster::Cluster;
-use crate::cluster::Registry;
-use crate::leader::Leadership;
-use crate::leader::LocalStream;
+use crate::cluster::{Cluster, Registry};
+use crate::leader::handover::report_requests;
+use crate::leader::{Leadership, LocalStream};
 use crate::peer::{Rpc, WaitingPulls, rpc};
-use crate::replica::Replica;
 
-/// Time between two messages to the other replicas about who waits.
-const TELL_EVERY: Duration = Duration::from_millis(250);
-/// Readers of one consumer that are told; those on top notice by themselves that they wait in vain.
-const READERS_MAX: usize = 1000;
-/// Readers in one message to another server.
-const MESSAGE_READERS_MAX: usize = 10_000;
-/// How long a former leader has to say that it has told its readers itself.
-const COURTESY: Duration = Duration::from_millis(200);
+/// Time between two rounds of reports while pulls keep changing.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+/// Rounds that are sent without delay after a quiet period.
+const REPORT_BURST: u32 = 32;
+/// How long a former leader has to report that it has ended its pulls itself.
+const DISMISSAL_WAIT: Duration = Duration::from_millis(200);
 
-/// Takes note of what the leaders of streams say.
-pub fn note(registry: &Registry, told: Vec<WaitingPulls>) {
-    for waiting in told {
-        if let Some(replica) = registry.of_group(waiting.group) {
-            replica.remote_pulls.note(waiting.consumer, waiting.readers);
+/// Stores a leader's reports.
+pub fn note(registry: &Registry, leader: NodeId, reports: Vec<WaitingPulls>) {
+    for waiting in reports {
+        if let Some(local) = registry.of_group(waiting.group) {
+            local.remote_pulls.note(leader, waiting);
         }
     }
 }
 
-/// Keeps the other replicas of what this server leads informed. Never ends.
-pub async fn run(cluster: Arc<Cluster>) {
+/// Sends the reports of the streams that this server leads. Never ends.
+pub async fn run(router: Arc<Router>) {
+    // When the whole burst is available again.
+    let mut refilled = Instant::now();
     loop {
-        tokio::time::sleep(TELL_EVERY).await;
-        for (node, told) in news(&cluster.registry) {
-            for part in parts(told) {
-                tell(&cluster, node, rpc::ReportPulls { told: part });
+        if timeout(REPORT_INTERVAL, router.pulls_changed.notified())
+            .await
+            .is_ok()
+        {
+            let now = Instant::now();
+            refilled = refilled.max(now) + REPORT_INTERVAL;
+            if let Some(delay) = (refilled - now).checked_sub(REPORT_INTERVAL * REPORT_BURST) {
+                sleep(delay).await;
+            }
+        }
+        for (node, reports) in changes(&router.cluster.registry) {
+            for request in report_requests(reports) {
+                send(&router.cluster, node, request);
             }
         }
     }
 }
 
-fn news(registry: &Registry) -> BTreeMap<NodeId, Vec<WaitingPulls>> {
-    let mut news: BTreeMap<NodeId, Vec<WaitingPulls>> = BTreeMap::new();
+fn changes(registry: &Registry) -> BTreeMap<NodeId, Vec<WaitingPulls>> {
+    let mut changes: BTreeMap<NodeId, Vec<WaitingPulls>> = BTreeMap::new();
     for local in registry.due(Duty::ReportPulls) {
-        let (group, others) = others(&local.replica);
+        let others = local.other_replicas();
         let Some(leadership) = local.leadership().filter(|_| !others.is_empty()) else {
             continue;
         };
-        for (consumer, readers) in leadership.waiting_pulls(READERS_MAX) {
+        for waiting in leadership.waiting_pulls(&local) {
             for node in &others {
-                news.entry(*node).or_default().push(WaitingPulls {
-                    group,
-                    consumer: consumer.clone(),
-                    readers: readers.clone(),
-                });
+                changes.entry(*node).or_default().push(waiting.clone());
             }
         }
     }
-    news
+    changes
 }
 
-/// The stream's group, and who has replicas of it besides this server.
-fn others(replica: &Replica) -> (u64, Vec<NodeId>) {
-    let here = replica.env.node();
-    let assignment = replica.assignment.read();
-    let others = assignment.holders().filter(|node| *node != here);
-    (assignment.group, others.collect())
-}
-
-fn parts(told: Vec<WaitingPulls>) -> Vec<Vec<WaitingPulls>> {
-    let (mut parts, mut count) = (vec![Vec::new()], 0);
-    for waiting in told {
-        count += waiting.readers.len();
-        if count > MESSAGE_READERS_MAX {
-            count = waiting.readers.len();
-            parts.push(Vec::new());
-        }
-        parts.last_mut().expect("there is one").push(waiting);
-    }
-    parts
-}
-
-fn tell(cluster: &Cluster, node: NodeId, request: impl Rpc<Reply = ()> + 'static) {
+fn send(cluster: &Cluster, node: NodeId, request: impl Rpc<Reply = ()> + 'static) {
     let call = rpc::call(&*cluster.env.peers, node, &request, OFFER_TIMEOUT);
     cluster.tasks.spawn(async move {
         call.await;
     });
 }
 
-/// On a leader that has just told its readers that it leads no more: nobody else has to.
-pub fn dismissed(cluster: &Arc<Cluster>, replica: &Replica) {
-    let (group, others) = others(replica);
-    for node in others {
-        tell(cluster, node, rpc::PullsDismissed { group });
+/// On a former leader that has ended its pulls: keeps the next one from continuing them.
+pub fn dismissed(cluster: &Cluster, local: &LocalStream) {
+    local.remote_pulls.clear(cluster.env.node());
+    let group = local.replica.assignment.read().group;
+    for node in local.other_replicas() {
+        send(cluster, node, rpc::PullsDismissed { group });
     }
 }
 
-/// On a new leader: has the readers of the former one ask here, if that one is silent.
-pub async fn invite(local: Arc<LocalStream>, leadership: Arc<Leadership>) {
-    tokio::time::sleep(COURTESY).await;
+/// On a new leader, before its first round: continues the pulls of the previous one.
+pub fn resume(router: &Router, local: &Arc<LocalStream>, leadership: &Arc<Leadership>) {
+    let replica = &local.replica;
+    let statuses = leadership.with_consumers(replica, |consumers| {
+        consumers.resume_pulls(local, router.pulls_changed.clone())
+    });
+    replica.env.bus.publish(&replica.account(), &statuses);
+    router
+        .cluster
+        .tasks
+        .spawn(end_without_snapshot(local.clone(), leadership.clone()));
+}
+
+/// Ends the pulls that were reported below feature level 3, which has only their reply subjects.
+async fn end_without_snapshot(local: Arc<LocalStream>, leadership: Arc<Leadership>) {
+    sleep(DISMISSAL_WAIT).await;
     if !local
         .leadership()
         .is_some_and(|now| Arc::ptr_eq(&now, &leadership))
     {
         return;
     }
-    let readers = local.remote_pulls.take(local.replica.now_ns()).into_iter();
-    let headers = status::line(status::LEADERSHIP_CHANGE);
-    let invitations = readers.map(|reader| Outgoing {
-        headers: headers.clone(),
-        ..Outgoing::new(reader.reply, "")
-    });
-    let invitations: Vec<Outgoing> = invitations.collect();
-    local
-        .replica
-        .env
-        .bus
-        .publish(&local.replica.account(), &invitations);
+    let (replica, now_ns) = (&local.replica, local.replica.now_ns());
+    let reports = local.remote_pulls.take(|it| it.report.is_none());
+    let statuses: Vec<Outgoing> = reports
+        .into_iter()
+        .flat_map(|waiting| waiting.readers)
+        .filter(|reader| reader.expires_ns.is_none_or(|at_ns| at_ns > now_ns))
+        .map(|reader| Outgoing {
+            headers: status::line(status::LEADERSHIP_CHANGE),
+            ..Outgoing::new(reader.reply, "")
+        })
+        .collect();
+    replica.env.bus.publish(&replica.account(), &statuses);
 }

@@ -57,7 +57,7 @@ async fn next(inbox: &mut Inbox, patience: Duration) -> Option<String> {
 }
 
 #[test]
-fn who_waits_at_a_killed_leader_is_told_to_ask_the_next_one() {
+fn a_pull_at_a_killed_leader_is_served_by_the_next_one() {
     play(async |cluster| {
         let mut client = client(cluster, "one");
         let lost = prepare(cluster, &mut client).await;
@@ -69,9 +69,7 @@ fn who_waits_at_a_killed_leader_is_told_to_ask_the_next_one() {
         pull(&mut client, other, &inbox);
         tokio::time::sleep(A_MOMENT).await;
         cluster.crash(lost).await;
-        let told = next(&mut inbox, SOON).await.expect("somebody says so");
-        assert!(told.contains("409 Leadership Change"), "{told}");
-        pull(&mut client, other, &inbox);
+        assert_eq!(next(&mut inbox, SOON).await, None);
         publish(&mut client).await;
         assert_eq!(next(&mut inbox, SOON).await.as_deref(), Some("x"));
     });
@@ -135,7 +133,7 @@ fn who_asks_while_nobody_leads_is_served_by_the_next_leader() {
             tokio::time::sleep(A_MOMENT).await;
             // The response would come only once the successor serves.
             client
-                .api("STREAM.LEADER.STEPDOWN.S", &json!({}), Duration::ZERO)
+                .api("CONSUMER.LEADER.STEPDOWN.S.C", &json!({}), Duration::ZERO)
                 .await;
             let told = next(&mut inbox, SOON).await.expect("somebody says so");
             assert!(told.contains("409 Leadership Change"), "{told}");

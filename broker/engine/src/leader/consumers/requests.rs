@@ -9,20 +9,19 @@ use wire::headers::Builder;
 
 use super::Consumers;
 use crate::bus::Outgoing;
-use crate::leader::inbox::{Request, RequestKind};
-use crate::peer::Reader;
+use crate::leader::inbox::{Inbox, Request, RequestKind};
 use crate::replica::Replica;
 
 /// Acknowledgements handled under one lock of the stream.
 const ACKS_PER_LOCK_MAX: usize = 256;
 
 impl Consumers {
-    /// Hands clients' requests to their consumers.
-    pub fn requests(&mut self, replica: &Replica, requests: Vec<Request>, out: &mut Vec<Outgoing>) {
-        if self.has_ended {
+    /// Hands clients' requests to their consumers. During a transfer they stay in the inbox, for the next leader.
+    pub fn requests(&mut self, replica: &Replica, inbox: &Inbox, out: &mut Vec<Outgoing>) {
+        if self.has_ended || self.is_suspended() {
             return;
         }
-        let mut requests = requests.into_iter();
+        let mut requests = inbox.take_requests().into_iter();
         while let Some(request) = requests.next() {
             match request.kind {
                 RequestKind::Pull => self.pull(replica, request, out),
@@ -52,9 +51,6 @@ impl Consumers {
             delivery.pull(now_ns, &request.payload, reply, source, &mut actions)
         });
         self.perform(replica, id, actions, out);
-        if !self.asked.contains(name) {
-            self.asked.insert(name.to_owned());
-        }
     }
 
     /// Also takes the acknowledgements for the same consumer that directly follow.
@@ -132,29 +128,6 @@ impl Consumers {
         });
         // A push consumer now counts as unbound. If its subscription still exists, no watch fires.
         self.polled.insert(id);
-    }
-
-    /// Who waits at the consumers that were asked since the last call, if that is news.
-    pub(crate) fn take_readers(&mut self, most: usize) -> Vec<(String, Vec<Reader>)> {
-        let asked = std::mem::take(&mut self.asked);
-        let mut news = Vec::new();
-        for consumer in asked {
-            let delivery = self.delivery(&consumer);
-            let waiting = delivery.into_iter().flat_map(|delivery| delivery.waiting());
-            let readers = waiting.take(most).filter_map(|(reply, expires_ns)| {
-                let reply = std::str::from_utf8(reply).ok()?.to_owned();
-                Some(Reader { reply, expires_ns })
-            });
-            let readers: Vec<Reader> = readers.collect();
-            let is_known = self.with_readers.remove(&consumer);
-            if !readers.is_empty() {
-                self.with_readers.insert(consumer.clone());
-            }
-            if is_known || !readers.is_empty() {
-                news.push((consumer, readers));
-            }
-        }
-        news
     }
 
     fn flow_control(&mut self, replica: &Replica, request: &Request) {

@@ -62,6 +62,9 @@ struct Run {
 impl Consumers {
     /// Runs the deliveries that have something to do. The caller sends what is left in `out`.
     pub fn run(&mut self, replica: &Arc<Replica>, out: &mut Vec<Outgoing>) -> Rest {
+        if self.is_suspended() {
+            return Rest::Suspended;
+        }
         let now_ns = replica.now_ns();
         self.check_time(replica, now_ns);
         self.finish_loads();
@@ -204,6 +207,9 @@ impl Consumers {
                 self.deadlines.remove(&(old_ns, id));
             }
             self.deadlines.extend(due_ns.map(|due_ns| (due_ns, id)));
+        }
+        if consumer.delivery.take_pulls_changed() {
+            self.reports.pulls_changed(&run.entry.0);
         }
         self.all.restore(id, run.entry);
         self.tell_end_of_pause(replica, id, now_ns, out);
