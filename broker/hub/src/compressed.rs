@@ -14,7 +14,7 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use wire::route::{block, compression::Level, s2};
 
-use crate::stream::{AsyncStream, StreamMemory};
+use crate::stream::{AsyncStream, StreamMemory, Tcp};
 
 /// Buffer space reserved for one read, in bytes.
 const READ_BYTES: usize = 64 * 1024;
@@ -67,8 +67,6 @@ pub(crate) struct Compressed {
     framing: Framing,
     /// Received blocks, the last of which may be incomplete.
     input: BytesMut,
-    /// Bytes have arrived since [`Compressed::take_progress`].
-    has_progress: bool,
     /// Content of the last block, and how much of it was read.
     content: Vec<u8>,
     read: usize,
@@ -85,7 +83,6 @@ impl Compressed {
             level,
             framing: Framing::Blocks,
             input: BytesMut::from(early),
-            has_progress: false,
             content: Vec::new(),
             read: 0,
             output: Vec::new(),
@@ -100,11 +97,6 @@ impl Compressed {
             output: s2::IDENTIFIER.to_vec(),
             ..Compressed::new(stream, early, level)
         }
-    }
-
-    /// Whether bytes arrived since the last call. On a slow link a whole block takes long.
-    pub fn take_progress(&mut self) -> bool {
-        std::mem::take(&mut self.has_progress)
     }
 
     /// Writes the rest of the outgoing block.
@@ -127,6 +119,10 @@ impl AsyncStream for Compressed {
     fn memory(&self) -> StreamMemory {
         let bytes = self.input.capacity() + self.content.capacity() + self.output.capacity();
         self.stream.memory().with_buffered(bytes)
+    }
+
+    fn tcp(&mut self) -> Option<&mut Tcp> {
+        self.stream.tcp()
     }
 }
 
@@ -173,7 +169,6 @@ impl AsyncRead for Compressed {
             if ready!(read)? == 0 {
                 return Poll::Ready(Ok(()));
             }
-            this.has_progress = true;
         }
     }
 }
@@ -247,11 +242,13 @@ mod tests {
     async fn part_of_a_block_counts_as_progress() {
         let mut block = Vec::new();
         block::pack(&[7; 1000], Level::Fast, &mut block);
-        let (mut near, far) = tokio::io::duplex(1000);
+        let (far, mut near) = Tcp::pair().await;
         near.write_all(&block[..block.len() - 1]).await.unwrap();
+        far.stream.readable().await.unwrap();
         let mut reader = Compressed::new(Box::new(far), b"", CurrentLevel::new(Level::Fast));
         assert!(futures::FutureExt::now_or_never(reader.read_u8()).is_none());
-        assert!(reader.take_progress() && !reader.take_progress());
+        let tcp = reader.tcp().unwrap();
+        assert!(tcp.take_has_read() && !tcp.take_has_read());
     }
 
     #[tokio::test]

@@ -37,12 +37,13 @@ pub(crate) use self::memory::InboundBudget;
 use self::{
     memory::Charges,
     pacing::READ_BYTES_MAX,
-    socket::{Plain, read_some, write_through},
+    socket::{read_some, write_through},
 };
 use crate::{
     linger::{self, OpenConnection},
     panics::PanicCounter,
     shared::Shared,
+    stream::{AsyncStream, Tcp},
     transport::Transport,
 };
 
@@ -119,7 +120,7 @@ enum Turn {
 /// A new connection and the source that its task reads from: the plain socket or a transport.
 pub(crate) struct Endpoint {
     pub connection: Arc<Connection>,
-    socket: Option<Arc<Plain>>,
+    socket: Option<Arc<Tcp>>,
     transport: Option<Transport>,
 }
 
@@ -129,7 +130,7 @@ impl Endpoint {
         socket: Option<TcpStream>,
         transport: Option<Transport>,
     ) -> Endpoint {
-        let socket = socket.map(|socket| Arc::new(Plain(socket)));
+        let socket = socket.map(|socket| Arc::new(Tcp::new(socket)));
         new.socket = socket.clone().map(|socket| socket as Arc<dyn Socket>);
         Endpoint {
             connection: Connection::new(new),
@@ -142,7 +143,7 @@ impl Endpoint {
 pub(crate) struct Driver<P> {
     connection: Arc<Connection>,
     protocol: P,
-    socket: Option<Arc<Plain>>,
+    socket: Option<Arc<Tcp>>,
     transport: Option<Transport>,
     /// The beginning of an operation whose rest has not arrived.
     leftover: Vec<u8>,
@@ -204,7 +205,7 @@ impl<P: Protocol> Driver<P> {
         // All output is written. The kernel delivers it even if this process exits now.
         drop(self.open);
         self.connection.release();
-        let socket = self.socket.and_then(Arc::into_inner).map(|plain| plain.0);
+        let socket = self.socket.and_then(Arc::into_inner).map(|tcp| tcp.stream);
         if !is_peer_unreachable(self.connection.close_reason()) {
             // Boxed, to keep the future of a live connection small.
             let end = Box::pin(close_gracefully(socket, self.transport));
@@ -313,6 +314,13 @@ impl<P: Protocol> Driver<P> {
         if signals & signal::REFRESH_LIMITS != 0 {
             self.protocol.refresh_limits();
         }
+        if signals & signal::RETRY_WRITE != 0 {
+            if let Some(tcp) = &self.socket {
+                tcp.retry_writes();
+            } else if let Some(tcp) = self.transport_socket() {
+                tcp.retry_writes();
+            }
+        }
         if signals & signal::REAUTHENTICATE != 0 {
             if signals & signal::EVENTS != 0 {
                 self.connection.signal(signal::EVENTS);
@@ -341,8 +349,10 @@ impl<P: Protocol> Driver<P> {
                 self.process_leftover()
             } else {
                 let read = self.read(cx);
-                if let Some(Transport::Compressed(compressed)) = &mut self.transport
-                    && compressed.take_progress()
+                // Links only: a proxy's WebSocket pings must not keep a dead client alive.
+                if read.is_pending()
+                    && self.connection.liveness.is_some()
+                    && self.transport_socket().is_some_and(Tcp::take_has_read)
                 {
                     self.record_activity();
                 }
@@ -369,6 +379,10 @@ impl<P: Protocol> Driver<P> {
         Poll::Pending
     }
 
+    fn transport_socket(&mut self) -> Option<&mut Tcp> {
+        self.transport.as_mut()?.tcp()
+    }
+
     fn close_on_io_error(&self, reason: CloseReason, error: &io::Error) {
         let reason = match error.kind() {
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => CloseReason::ClientClosed,
@@ -385,7 +399,7 @@ impl<P: Protocol> Driver<P> {
             let ready = self
                 .socket
                 .as_ref()
-                .map(|socket| socket.0.poll_write_ready(cx));
+                .map(|socket| socket.poll_write_ready(cx));
             match ready {
                 Some(Poll::Ready(ready)) => ready?,
                 Some(Poll::Pending) | None => return Ok(()),
@@ -547,7 +561,7 @@ enum Step {
 /// `socket`.
 async fn unless_closed(
     connection: &Connection,
-    socket: Option<&Plain>,
+    socket: Option<&Tcp>,
     login: impl Future<Output = Result<(), Next>>,
 ) -> Result<(), Next> {
     let closed = poll_fn(|cx| {
@@ -560,7 +574,7 @@ async fn unless_closed(
     let abandoned = async {
         tokio::time::sleep(ABANDONED_LOGIN).await;
         match socket {
-            Some(Plain(socket)) if socket.peek(&mut [0]).await.unwrap_or(0) == 0 => {}
+            Some(tcp) if tcp.stream.peek(&mut [0]).await.unwrap_or(0) == 0 => {}
             _ => std::future::pending().await,
         }
     };

@@ -5,7 +5,7 @@
 
 use std::{
     cell::RefCell,
-    io::{self, BufRead, ErrorKind, IoSlice, Write},
+    io::{self, BufRead, ErrorKind, Write},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -26,7 +26,7 @@ use tokio_rustls::{
 
 use crate::{
     linger,
-    stream::{AsyncStream, StreamMemory},
+    stream::{AsyncStream, StreamMemory, Tcp},
 };
 
 /// Bytes read from a socket at once.
@@ -46,7 +46,7 @@ thread_local! {
 
 /// A socket with a completed TLS handshake.
 pub(crate) struct Encrypted {
-    socket: TcpStream,
+    socket: Tcp,
     session: Connection,
     /// Received ciphertext whose plaintext did not fit into the caller's buffer.
     unread: Vec<u8>,
@@ -85,7 +85,7 @@ impl Encrypted {
     fn new(socket: TcpStream, mut session: Connection) -> Encrypted {
         session.set_buffer_limit(Some(WRITE_BYTES));
         Encrypted {
-            socket,
+            socket: Tcp::new(socket),
             session,
             unread: Vec::new(),
             unwritten: 0,
@@ -128,7 +128,7 @@ impl Encrypted {
             }
             if let Err(error) = self.session.process_new_packets() {
                 // Send the alert if that is possible without blocking.
-                let _ = self.session.write_tls(&mut Sink(&self.socket));
+                let _ = self.session.write_tls(&mut self.socket);
                 return Err(io::Error::new(ErrorKind::InvalidData, error));
             }
             self.take_decrypted(buf)?;
@@ -152,7 +152,7 @@ impl Encrypted {
     fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.wants_write() {
             ready!(self.socket.poll_write_ready(cx))?;
-            match self.session.write_tls(&mut Sink(&self.socket)) {
+            match self.session.write_tls(&mut self.socket) {
                 Ok(0) => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
                 Ok(written) => self.unwritten = self.unwritten.saturating_sub(written),
                 Err(error)
@@ -170,6 +170,10 @@ impl AsyncStream for Encrypted {
             idle: SESSION_BYTES,
             buffered: self.unread.capacity() + self.unwritten,
         }
+    }
+
+    fn tcp(&mut self) -> Option<&mut Tcp> {
+        Some(&mut self.socket)
     }
 }
 
@@ -239,23 +243,6 @@ pub(crate) fn peer_of(session: &rustls::CommonState) -> PeerTls {
         version,
         cipher: cipher.replacen("TLS13_", "TLS_", 1),
         certificates: certificates.iter().map(|der| der.to_vec()).collect(),
-    }
-}
-
-/// Writes to a socket that may be full.
-struct Sink<'a>(&'a TcpStream);
-
-impl Write for Sink<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
-    }
-
-    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.0.try_write_vectored(pieces)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 

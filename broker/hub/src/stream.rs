@@ -1,13 +1,22 @@
 //! A byte stream of any transport.
 
+mod tcp;
+
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
 };
 
+pub(crate) use self::tcp::Tcp;
+
 /// A socket with any layers above it.
 pub trait AsyncStream: AsyncRead + AsyncWrite + Unpin + Send {
     fn memory(&self) -> StreamMemory;
+
+    /// The socket below the layers, if the connection's driver watches its progress.
+    fn tcp(&mut self) -> Option<&mut Tcp> {
+        None
+    }
 }
 
 /// The bytes that the layers of a stream hold.
@@ -37,6 +46,10 @@ impl AsyncStream for TcpStream {
 impl<S: AsyncStream> AsyncStream for tokio_rustls::client::TlsStream<S> {
     fn memory(&self) -> StreamMemory {
         self.get_ref().0.memory()
+    }
+
+    fn tcp(&mut self) -> Option<&mut Tcp> {
+        self.get_mut().0.tcp()
     }
 }
 

@@ -12,7 +12,7 @@ use wire::CloseReason;
 use crate::{
     compressed::Compressed,
     encrypted::Encrypted,
-    stream::{AsyncStream, StreamMemory},
+    stream::{AsyncStream, StreamMemory, Tcp},
     websocket::WebSocket,
 };
 
@@ -45,6 +45,15 @@ impl AsyncStream for Transport {
             Transport::WebSocket(websocket) => websocket.memory(),
             Transport::Compressed(compressed) => compressed.memory(),
             Transport::Tunnelled(stream) => stream.memory(),
+        }
+    }
+
+    fn tcp(&mut self) -> Option<&mut Tcp> {
+        match self {
+            Transport::Tls(tls) => tls.tcp(),
+            Transport::WebSocket(websocket) => websocket.tcp(),
+            Transport::Compressed(compressed) => compressed.tcp(),
+            Transport::Tunnelled(stream) => stream.tcp(),
         }
     }
 }

@@ -15,7 +15,7 @@ use wire::CloseReason;
 
 use routing::{claimed::CookieLogin, connection::PeerTls};
 
-use crate::stream::{AsyncStream, StreamMemory};
+use crate::stream::{AsyncStream, StreamMemory, Tcp};
 
 /// Bytes read from the socket at once.
 const READ_BYTES: usize = 16 * 1024;
@@ -222,6 +222,10 @@ impl AsyncStream for WebSocket {
     fn memory(&self) -> StreamMemory {
         let bytes = self.unread.capacity() + self.frames.capacity() + self.reader.memory_bytes();
         self.stream.memory().with_buffered(bytes)
+    }
+
+    fn tcp(&mut self) -> Option<&mut Tcp> {
+        self.stream.tcp()
     }
 }
 

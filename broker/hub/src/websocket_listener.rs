@@ -24,7 +24,7 @@ use crate::{
     mqtt::{self, Mqtt},
     options::{Cookies, WebSocketOptions},
     shared::{Phase, Shared},
-    stream::AsyncStream,
+    stream::{AsyncStream, Tcp},
     websocket::{Masking, Parameters, Upgraded, WebSocket},
 };
 use routing::{Router, rate::Rate};
@@ -155,7 +155,7 @@ async fn perform_handshake(
     stream: TcpStream,
 ) -> Result<(Service, Upgraded), HandshakeError> {
     let (mut stream, tls): (Box<dyn AsyncStream>, _) = match &options.tls {
-        None => (Box::new(stream), None),
+        None => (Box::new(Tcp::new(stream)), None),
         Some(tls) => {
             let stream = Encrypted::accept(stream, &tls.config).await?;
             let peer_tls = Box::new(stream.peer());

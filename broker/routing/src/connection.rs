@@ -42,6 +42,8 @@ pub mod signal {
     pub const REFRESH_LIMITS: u8 = 4;
     /// Events are queued for the connection's protocol.
     pub const EVENTS: u8 = 8;
+    /// The socket has been full for a while, and may have room that the kernel has not reported.
+    pub const RETRY_WRITE: u8 = 16;
 }
 
 /// Bits of [`Connection::set_trait`].

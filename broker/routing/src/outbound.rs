@@ -268,6 +268,11 @@ impl Outbound {
         }
     }
 
+    /// The socket accepted bytes that a transport had buffered.
+    pub fn note_progress(&mut self) {
+        self.blocked_since = self.blocked_since.map(|_| Instant::now());
+    }
+
     /// The start of the write deadline, if the socket is full. It restarts when a chunk is fully written or with any
     /// progress, depending on `timeout`.
     pub fn stuck_since(&self, timeout: WriteTimeout) -> Option<Instant> {

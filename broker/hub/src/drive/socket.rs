@@ -8,34 +8,24 @@ use std::{
 };
 
 use bytes::BufMut;
-use routing::{
-    connection::{Connection, Socket},
-    outbound::Writer,
-    protocol_log,
-};
+use routing::{connection::Connection, outbound::Writer, protocol_log};
 use tokio::{
     io::{AsyncReadExt, AsyncWrite, Interest},
     net::TcpStream,
 };
 
-use crate::transport::Transport;
+use crate::{
+    stream::{AsyncStream, Tcp},
+    transport::Transport,
+};
 
 /// A shorter read has drained the socket, and no more data is on its way yet. After a larger read, more data often
 /// arrives while it is processed.
 const SHORT_READ_BYTES: usize = 4 * 1024;
 
-/// A socket without a transport, to which publishers write directly.
-pub(super) struct Plain(pub TcpStream);
-
-impl Socket for Plain {
-    fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
-    }
-}
-
 /// Reads at least one byte. The end of the stream is an error here.
 pub(super) fn read_some(
-    socket: Option<&Plain>,
+    socket: Option<&Tcp>,
     transport: &mut Option<Transport>,
     buf: &mut impl BufMut,
     cx: &mut Context<'_>,
@@ -49,7 +39,7 @@ pub(super) fn read_some(
         });
     }
     loop {
-        let outcome = socket.map(|Plain(socket)| {
+        let outcome = socket.map(|Tcp { stream: socket, .. }| {
             ready!(socket.poll_read_ready(cx))?;
             Poll::Ready(read_ready(socket, buf))
         });
@@ -110,6 +100,9 @@ pub(super) fn write_through(
         match poll {
             Poll::Ready(result) => drop(result?),
             Poll::Pending => {
+                if transport.tcp().is_some_and(Tcp::take_has_written) {
+                    connection.out.lock().note_progress();
+                }
                 connection.deadlines_changed();
                 return Ok(());
             }

@@ -12,7 +12,7 @@ use std::{
 use parking_lot::Mutex;
 use routing::{
     Router, batch,
-    connection::{Connection, traits},
+    connection::{Connection, signal, traits},
     delivery::OriginKind,
     liveness::{Liveness, Sample, Timeouts},
 };
@@ -43,6 +43,11 @@ const ROUTE_PING_INTERVAL: Duration = Duration::from_secs(30);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// A busy connection is not pinged, unless its round trip was measured longer ago than this.
 const RTT_STALE: Duration = Duration::from_secs(3600);
+/// A socket that has been full for this long is written again at every tick.
+const WRITE_RETRY: Duration = Duration::from_millis(500);
+/// Write deadlines that a link may take while its peer is heard. A proxy on a slow path reopens its receive window in
+/// steps of 64 KiB or more, so the socket accepts nothing for long although data flows.
+const LIVE_LINK_DEADLINES: u32 = 9;
 /// Longest pause between two client disconnects in lame duck mode.
 const DRAIN_PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -130,6 +135,16 @@ impl Policy {
         }
     }
 
+    /// How long a full socket is tolerated.
+    fn write_limit(&self, is_live_link: bool) -> Duration {
+        match self.write_timeout {
+            WriteTimeout::Retry if is_live_link => {
+                self.write_deadline.saturating_mul(LIVE_LINK_DEADLINES)
+            }
+            _ => self.write_deadline,
+        }
+    }
+
     /// The probe timeouts. `None` if ordinary pings apply, as they do when they are more frequent than probes.
     fn probing(&self) -> Option<Timeouts> {
         let intervals = self.ping_max.saturating_add(1);
@@ -183,8 +198,8 @@ fn next_check(client: &Connection, policy: &Policy) -> Option<std::time::Instant
     };
     let age = liveness.min(Duration::from_millis(client.deadline_ms()));
     let stuck_since = client.out.lock().stuck_since(policy.write_timeout);
-    let write_deadline = stuck_since.and_then(|since| since.checked_add(policy.write_deadline));
-    write_deadline
+    let write_check = stuck_since.map(|since| since + policy.write_deadline.min(WRITE_RETRY));
+    write_check
         .into_iter()
         .chain(client.started_at.checked_add(age))
         .min()
@@ -237,11 +252,17 @@ fn check(connection: &Arc<Connection>, policy: &Policy) {
         return;
     }
     let stuck_since = connection.out.lock().stuck_since(policy.write_timeout);
-    if stuck_since.is_some_and(|since| since.elapsed() > policy.write_deadline) {
-        connection.close(CloseReason::SlowConsumerWriteDeadline);
-        return;
-    }
     let age = connection.started_at.elapsed();
+    if let Some(stuck_for) = stuck_since.map(|since| since.elapsed()) {
+        let is_live_link =
+            connection.liveness.is_some() && age < silent_for(connection, policy.write_deadline);
+        if stuck_for > policy.write_limit(is_live_link) {
+            return connection.close(CloseReason::SlowConsumerWriteDeadline);
+        }
+        if stuck_for >= WRITE_RETRY {
+            connection.signal(signal::RETRY_WRITE);
+        }
+    }
     if age >= Duration::from_millis(connection.deadline_ms()) {
         let expires_with_account = {
             let facts = connection.facts.lock();

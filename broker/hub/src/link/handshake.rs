@@ -33,7 +33,7 @@ use crate::{
     encrypted::{self, Encrypted},
     options::ClientTls,
     shared::Shared,
-    stream::AsyncStream,
+    stream::{AsyncStream, Tcp},
     transport::Transport,
     websocket::{Masking, Parameters, Upgraded, WebSocket},
 };
@@ -50,7 +50,7 @@ enum Stream {
 impl Stream {
     fn boxed(self) -> Box<dyn AsyncStream> {
         match self {
-            Stream::Plain(socket) => Box::new(socket),
+            Stream::Plain(socket) => Box::new(Tcp::new(socket)),
             Stream::Layered(transport) => Box::new(transport),
         }
     }

@@ -29,7 +29,7 @@ use crate::{
     encrypted::Encrypted,
     options::ClusterOptions,
     shared::Phase,
-    stream::AsyncStream,
+    stream::{AsyncStream, Tcp},
     transport::Transport,
 };
 
@@ -61,7 +61,7 @@ impl Io {
 
     pub fn into_stream(self) -> Box<dyn AsyncStream> {
         match self {
-            Io::Plain(stream) => Box::new(stream),
+            Io::Plain(stream) => Box::new(Tcp::new(stream)),
             Io::Tls(stream) => stream,
         }
     }
