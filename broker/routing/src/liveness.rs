@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Pings without a pong; no more are sent.
+/// Unanswered pings that are timed separately. Further ones are only counted.
 const UNANSWERED_MAX: usize = 64;
 /// The slowest link that is allowed for: 32 kbit/s.
 const BYTES_PER_SECOND_MIN: u64 = 4000;
@@ -35,10 +35,18 @@ pub struct Sample {
     pub is_blocked: bool,
 }
 
+/// Consecutive pings, described by the first.
+#[derive(Debug, Clone, Copy)]
+struct Pings {
+    sent: Duration,
+    /// Bytes that the connection had queued before it.
+    offset: u64,
+    count: u32,
+}
+
 #[derive(Debug, Default)]
 pub struct Liveness {
-    /// When each was sent, and how many bytes the connection had queued before it.
-    unanswered: VecDeque<(Duration, u64)>,
+    unanswered: VecDeque<Pings>,
     /// Bytes that a pong has shown to have arrived.
     confirmed_bytes: u64,
     pings_received: u32,
@@ -50,13 +58,17 @@ pub struct Liveness {
 }
 
 impl Liveness {
-    /// Records a ping that follows `offset` bytes. False if it must not be sent.
-    pub fn send_ping(&mut self, now: Duration, offset: u64) -> bool {
-        let has_room = self.unanswered.len() < UNANSWERED_MAX;
-        if has_room {
-            self.unanswered.push_back((now, offset));
+    /// Records a ping that follows `offset` bytes.
+    pub fn send_ping(&mut self, now: Duration, offset: u64) {
+        let is_full = self.unanswered.len() >= UNANSWERED_MAX;
+        match self.unanswered.back_mut() {
+            Some(last) if is_full => last.count = last.count.saturating_add(1),
+            _ => self.unanswered.push_back(Pings {
+                sent: now,
+                offset,
+                count: 1,
+            }),
         }
-        has_room
     }
 
     pub fn note_ping(&mut self) {
@@ -65,7 +77,16 @@ impl Liveness {
 
     /// Returns the round trip of the ping that this answers.
     pub fn note_pong(&mut self, now: Duration) -> Option<Duration> {
-        let (sent, offset) = self.unanswered.pop_front()?;
+        let oldest = self.unanswered.front_mut()?;
+        oldest.count -= 1;
+        let Pings {
+            sent,
+            offset,
+            count,
+        } = *oldest;
+        if count == 0 {
+            self.unanswered.pop_front();
+        }
         self.confirmed_bytes = offset;
         self.has_answered = true;
         Some(now.saturating_sub(sent))
@@ -78,7 +99,7 @@ impl Liveness {
     pub fn is_dead(&mut self, sample: Sample, timeouts: Timeouts) -> bool {
         let oldest = self.unanswered.front().copied();
         if sample.last_received != self.last_received {
-            let waited = oldest.map(|(sent, _)| sample.now.saturating_sub(sent));
+            let waited = oldest.map(|ping| sample.now.saturating_sub(ping.sent));
             self.delay = sample.rtt.max(waited.unwrap_or_default());
             self.last_received = sample.last_received;
             self.silence = Duration::ZERO;
@@ -92,7 +113,7 @@ impl Liveness {
                 self.silence = Duration::ZERO;
                 return false;
             }
-            let ahead = oldest.map_or(0, |(_, offset)| offset.saturating_sub(self.confirmed_bytes));
+            let ahead = oldest.map_or(0, |ping| ping.offset.saturating_sub(self.confirmed_bytes));
             limit += Duration::from_secs(ahead / BYTES_PER_SECOND_MIN);
         }
         self.silence >= limit.min(timeouts.silence_max)
@@ -133,7 +154,8 @@ mod tests {
         (1..600).find(|second| {
             let now = Duration::from_secs(*second);
             queued += u64::from(*second == BURST_AT) * path.burst_bytes;
-            if second % 2 == 0 && liveness.send_ping(now, queued) {
+            if second % 2 == 0 {
+                liveness.send_ping(now, queued);
                 pings.push_back(queued);
             }
             if *second < path.dies_at {
@@ -156,6 +178,19 @@ mod tests {
             };
             liveness.is_dead(sample, TIMEOUTS)
         })
+    }
+
+    #[test]
+    fn pongs_match_their_pings_after_a_long_backlog() {
+        let mut liveness = Liveness::default();
+        for _ in 0..1000 {
+            liveness.send_ping(SECOND, 0);
+        }
+        assert_eq!(liveness.unanswered.len(), UNANSWERED_MAX);
+        assert!((0..999).all(|_| liveness.note_pong(SECOND).is_some()));
+        liveness.send_ping(2 * SECOND, 0);
+        let round_trips = [(); 3].map(|()| liveness.note_pong(3 * SECOND));
+        assert_eq!(round_trips, [Some(2 * SECOND), Some(SECOND), None]);
     }
 
     #[test]

@@ -318,10 +318,9 @@ fn probe(connection: &Arc<Connection>, liveness: &Mutex<Liveness>, mut timeouts:
         true => connection.out.lock().front_offset(),
         false => connection.out.lock().offset(),
     };
-    if liveness.lock().send_ping(now, offset) {
-        connection.set_trait(traits::PINGED, true);
-        ping(connection);
-    }
+    liveness.lock().send_ping(now, offset);
+    connection.set_trait(traits::PINGED, true);
+    ping(connection);
 }
 
 /// The age at which a connection will have been silent for this long.
