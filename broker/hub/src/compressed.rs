@@ -1,5 +1,7 @@
 //! A compressed stream between two servers.
 
+mod block_size;
+
 use std::{
     io::{self, ErrorKind},
     pin::{Pin, pin},
@@ -8,12 +10,14 @@ use std::{
         atomic::{AtomicBool, AtomicU8, Ordering},
     },
     task::{Context, Poll, ready},
+    time::Instant,
 };
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use wire::route::{block, compression::Level, s2};
 
+use self::block_size::{BlockSize, SMALL_BYTES};
 use crate::stream::{AsyncStream, StreamMemory, Tcp};
 
 /// Buffer space reserved for one read, in bytes.
@@ -65,6 +69,7 @@ pub(crate) struct Compressed {
     stream: Box<dyn AsyncStream>,
     level: Arc<CurrentLevel>,
     framing: Framing,
+    block_size: BlockSize,
     /// Received blocks, the last of which may be incomplete.
     input: BytesMut,
     /// Content of the last block, and how much of it was read.
@@ -82,6 +87,7 @@ impl Compressed {
             stream,
             level,
             framing: Framing::Blocks,
+            block_size: BlockSize::new(Instant::now()),
             input: BytesMut::from(early),
             content: Vec::new(),
             read: 0,
@@ -181,10 +187,15 @@ impl AsyncWrite for Compressed {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         ready!(this.poll_drain(cx))?;
+        let bytes = match bytes.len() {
+            ..=SMALL_BYTES => bytes,
+            length => &bytes[..length.min(this.block_size.limit(Instant::now()))],
+        };
         let taken = match this.framing {
             Framing::Blocks => block::pack(bytes, this.level.get(), &mut this.output),
             Framing::S2 => s2::pack(bytes, this.level.get(), &mut this.output),
         };
+        this.block_size.record(taken, this.output.len());
         // Write as much as possible now; the rest is written before the next block or on flush.
         match this.poll_drain(cx) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
