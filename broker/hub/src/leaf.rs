@@ -2,11 +2,12 @@
 //!
 //! - `leaf` (here): the table of links, and the interface of [`Leaves`].
 //! - [`accept`] and [`solicit`]: the two sides of the handshake; [`remotes`]: the dial tasks.
-//! - [`session`]: the protocol of one link; [`establish`]: binding it to an account.
+//! - [`session`]: the protocol of one link; [`establish`]: binding it to an account; [`replace`]: reconnects.
 
 mod accept;
 mod establish;
 mod remotes;
+mod replace;
 mod session;
 mod solicit;
 
@@ -30,7 +31,7 @@ use routing::{
 };
 use wire::{ServerInfo, encode};
 
-use self::remotes::Remote;
+use self::{remotes::Remote, replace::Identity};
 
 use crate::{
     address::split,
@@ -62,9 +63,6 @@ struct Table {
     /// The accepted links, so that a reconnecting server replaces its old one.
     by_identity: HashMap<Identity, u64>,
 }
-
-/// Name, cluster and account of the remote server, and the local account.
-type Identity = [String; 4];
 
 #[derive(Clone)]
 struct Established {
@@ -282,6 +280,10 @@ impl Leaves {
 impl ClusterObserver for Leaves {
     fn advertise(&self, own: &mut Advertisements) {
         own.leaf_urls = self.own_urls();
+    }
+
+    fn leaf_connected(&self, identity: &str) {
+        self.close_if_dead(identity);
     }
 
     fn cluster_changed(self: Arc<Self>, change: ClusterChange) {

@@ -86,6 +86,8 @@ pub(crate) enum ClusterChange {
 pub(crate) trait ClusterObserver: Send + Sync {
     fn advertise(&self, _own: &mut Advertisements) {}
     fn cluster_changed(self: Arc<Self>, change: ClusterChange);
+    /// A leafnode has connected to another server of the cluster.
+    fn leaf_connected(&self, _identity: &str) {}
 }
 
 /// All routes of this server.

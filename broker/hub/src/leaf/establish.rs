@@ -18,13 +18,12 @@ use routing::{
 use wire::{CloseReason, ConnectOptions, Error, ServerInfo, SubjectPermission, encode};
 
 use super::{
-    Established, Identity,
+    Established, replace,
     session::{Bound, LeafSession, Role},
 };
 
 use crate::{
     auth::AuthFailure,
-    close::disconnect,
     drive::Protocol,
     link::jetstream::leaf_filter,
     link::{LinkSession, RemoteServer},
@@ -311,18 +310,10 @@ impl LeafSession {
             has_headers: peer.has_headers && !leaves.shared.limits().no_header_support,
             reply_hash: Hash::default(),
         });
-        let identity = [
-            &peer.server.name,
-            &peer.server.cluster,
-            &peer.account,
-            account.name(),
-        ]
-        .map(str::to_owned);
         let identity =
-            (response.is_some() && !peer.server.name.is_empty() && !peer.account.is_empty())
-                .then_some(identity);
+            response.and_then(|_| replace::identity(&peer.server, &peer.account, account.name()));
         if let Some(identity) = &identity {
-            self.replace(identity, &account);
+            leaves.replace(identity, connection.id, &account);
         }
         if let Some(response) = response {
             connection.send(0, |out| encode::info(out, response));
@@ -357,21 +348,6 @@ impl LeafSession {
         }));
         self.announce_established();
         Ok(())
-    }
-
-    /// Closes the same server's previous link, which may have failed without this side noticing.
-    fn replace(&self, identity: &Identity, account: &Account) {
-        let mut table = self.leaves.table.lock();
-        let old = table
-            .by_identity
-            .insert(identity.clone(), self.connection.id);
-        let old = old.and_then(|id| Some(table.links.get(&id)?.link.clone()));
-        drop(table);
-        if let Some(old) = old {
-            let reason = CloseReason::DuplicateRemoteLeafNode;
-            account.detach_leaf(&old);
-            disconnect(&old.connection, &refuse(reason.name(), reason), reason);
-        }
     }
 }
 

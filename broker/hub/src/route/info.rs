@@ -58,6 +58,8 @@ pub(super) struct PeerInfo {
     pub pool: Pool,
     /// The assignment of this connection, as announced by the server that dialled.
     pub assignment: Assignment,
+    /// The identity of a leafnode that has just connected to it. Such an INFO has no other news.
+    pub new_leaf: Option<String>,
 }
 
 /// A server's advertisements of its leafnode and gateway listeners.
@@ -88,6 +90,8 @@ struct Extension {
     pool: Pool,
     #[serde(rename = "share", skip_serializing_if = "Option::is_none")]
     assignment: Option<Assignment>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    new_leaf: Option<String>,
 }
 
 impl PeerInfo {
@@ -129,6 +133,7 @@ impl PeerInfo {
             links: extension.links,
             pool: extension.pool,
             assignment: extension.assignment.unwrap_or_default(),
+            new_leaf: extension.new_leaf,
         })
     }
 }
@@ -171,14 +176,21 @@ impl Routes {
 
     /// Like [`Routes::info`], with the assignment that the first INFO of an outbound connection includes.
     pub(super) fn info_with(&self, assignment: Option<&Assignment>) -> Vec<u8> {
+        self.encode_info(Extension {
+            assignment: assignment.cloned(),
+            ..Extension::default()
+        })
+    }
+
+    /// Completes `extension` with this server's state.
+    fn encode_info(&self, extension: Extension) -> Vec<u8> {
         let mut info = self.shared.base_info();
         let port = self.port.load(Ordering::Relaxed) as u16;
         let mut extension = Extension {
             extra: self.extra.lock().clone(),
             links: self.own_advertisements(),
             pool: self.wanted_pool(),
-            assignment: assignment.cloned(),
-            ..Extension::default()
+            ..extension
         };
         if let Some(cluster) = self.options() {
             info.cluster = cluster.name.clone();
@@ -223,11 +235,23 @@ impl Routes {
 
     /// Sends the current INFO to every peer.
     pub(crate) fn announce(self: &Arc<Self>) {
+        self.broadcast(Extension::default());
+    }
+
+    /// Notifies every peer of a leafnode that has connected to this server. Older releases see an ordinary INFO.
+    pub(crate) fn announce_leaf(&self, identity: &str) {
+        self.broadcast(Extension {
+            new_leaf: Some(identity.to_owned()),
+            ..Extension::default()
+        });
+    }
+
+    fn broadcast(&self, extension: Extension) {
         let routes = self.first_connections();
         if routes.is_empty() {
             return;
         }
-        let json = self.info();
+        let json = self.encode_info(extension);
         batch::run(|| {
             for route in &routes {
                 route.send(json.len(), |out| info_line(out, &json));

@@ -413,6 +413,12 @@ impl RouteSession {
     }
 
     fn update(&mut self, info: PeerInfo) {
+        if let Some(identity) = &info.new_leaf {
+            for observer in self.routes.observers() {
+                observer.leaf_connected(identity);
+            }
+            return;
+        }
         let Some((known, _)) = &mut self.peer else {
             return;
         };

@@ -408,6 +408,20 @@ async fn a_reconnecting_leafnode_replaces_its_stale_link() {
 }
 
 #[tokio::test]
+async fn a_leafnode_replaces_its_dead_link_to_another_server() {
+    let first = Server::in_cluster("H1", "hub", &[]).await;
+    let settings = first.accept_leaves(|_| {}).await;
+    let connect = r#"{"name":"edge","remote_account":"$G"}"#;
+    let mut dead = bound_leaf(&settings, connect).await;
+    dead.send("LS+ work q 1\r\n").await;
+    let second = Server::in_cluster("H2", "hub", &[&first]).await;
+    second.learns("work").await;
+    let _fresh = raw_leaf(&second.accept_leaves(|_| {}).await, connect).await;
+    assert_eq!(error_of(dead).await, "Duplicate Remote LeafNode Connection");
+    eventually("its interest is withdrawn", || !second.has_interest("work")).await;
+}
+
+#[tokio::test]
 async fn a_leafnode_moves_to_a_discovered_server() {
     let first = Server::in_cluster("H1", "hub", &[]).await;
     let second = Server::in_cluster("H2", "hub", &[&first]).await;
