@@ -109,6 +109,9 @@ pub struct ServerInfo {
     /// The version of Weir's additions to the leafnode and gateway protocols; 0 for nats-server.
     #[serde(skip_serializing_if = "is_zero")]
     pub weir_link: u64,
+    /// The most bytes of headers and payload that a hub accepts in one message on this leafnode link.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub weir_max_message: Option<usize>,
 }
 
 impl ServerInfo {

@@ -35,6 +35,7 @@ mod info;
 pub mod leaf;
 mod lexer;
 pub mod mqtt;
+pub mod oversized;
 pub mod proxy;
 pub mod reserved;
 pub mod route;
