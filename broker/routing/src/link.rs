@@ -13,7 +13,13 @@ pub mod message;
 mod mqtt;
 pub mod subscriptions;
 
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::HashSet,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use parking_lot::Mutex;
 
@@ -62,6 +68,8 @@ pub enum Dialect {
         /// Every server of a clustered spoke has the same mappings and imports, and must not each get the message. They
         /// announce those subjects as this queue group.
         ingress_group: Option<Box<[u8]>>,
+        /// The peer closes the link at a message with more bytes of headers and payload.
+        max_message: AtomicUsize,
     },
     Gateway {
         /// The name of this server's cluster.
@@ -97,6 +105,20 @@ impl Link {
         match self.dialect {
             Dialect::Leaf { is_trusted, .. } => is_trusted,
             Dialect::Route { .. } | Dialect::Gateway { .. } => true,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn max_message(&self) -> usize {
+        match &self.dialect {
+            Dialect::Leaf { max_message, .. } => max_message.load(Ordering::Relaxed),
+            Dialect::Route { .. } | Dialect::Gateway { .. } => usize::MAX,
+        }
+    }
+
+    pub fn set_max_message(&self, bytes: usize) {
+        if let Dialect::Leaf { max_message, .. } = &self.dialect {
+            max_message.store(bytes, Ordering::Relaxed);
         }
     }
 

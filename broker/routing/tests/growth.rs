@@ -69,6 +69,7 @@ fn leafnode(router: &Router) -> Arc<Link> {
             is_trusted: false,
             is_isolated: true,
             ingress_group: None,
+            max_message: usize::MAX.into(),
         },
         filter: Default::default(),
         has_headers: true,

@@ -19,7 +19,7 @@ use wire::{CloseReason, ConnectOptions, Error, ServerInfo, SubjectPermission, en
 
 use super::{
     Established, replace,
-    session::{Bound, LeafSession, Role},
+    session::{Bound, LeafSession, Role, implied_message_limit, message_limit},
 };
 
 use crate::{
@@ -39,6 +39,7 @@ struct Peer {
     account: String,
     kind: LinkKind,
     has_headers: bool,
+    max_message: usize,
     is_isolated: bool,
     /// Its permissions, expressed like a client's.
     rules: PermissionRules,
@@ -84,6 +85,11 @@ impl LeafSession {
             remote_account: account.name().to_owned(),
             acc_is_sys: account.name() == self.leaves.router.system_account(),
             connect_info: true,
+            weir_max_message: Some(message_limit(
+                &login,
+                &account,
+                &self.leaves.shared.limits(),
+            )),
             ..self.leaves.info()
         };
         let denied = options.deny_pub.iter().take(DENIES_MAX);
@@ -109,6 +115,7 @@ impl LeafSession {
                 LinkKind::Spoke
             },
             has_headers: options.headers,
+            max_message: usize::MAX,
             is_isolated: options.isolate,
             rules,
         };
@@ -145,6 +152,9 @@ impl LeafSession {
                 LinkKind::Hub
             },
             has_headers: info.headers,
+            max_message: granted
+                .weir_max_message
+                .unwrap_or_else(|| implied_message_limit(info)),
             is_isolated: settings.isolate,
             // This side's import permissions are the peer's publish permissions.
             rules: PermissionRules {
@@ -296,6 +306,7 @@ impl LeafSession {
                 is_trusted: response.is_none() && peer.kind == LinkKind::Hub,
                 is_isolated,
                 ingress_group: ingress_group.map(Into::into),
+                max_message: peer.max_message.into(),
             },
             filter: Filter {
                 permissions,
@@ -345,6 +356,7 @@ impl LeafSession {
             account,
             link,
             identity,
+            announced_limit: response.and_then(|info| info.weir_max_message),
         }));
         self.announce_established();
         Ok(())
@@ -390,7 +402,7 @@ fn rules(
 }
 
 /// Major, minor and patch number. A missing or non-numeric part counts as 0.
-fn version(text: &str) -> [u64; 3] {
+pub(super) fn version(text: &str) -> [u64; 3] {
     let mut numbers = text.trim_start_matches('v').split(['.', '-', '+']);
     std::array::from_fn(|_| {
         numbers

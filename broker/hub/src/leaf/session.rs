@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use identity::Login;
 use routing::{
     account::Account,
     batch,
@@ -13,12 +14,13 @@ use routing::{
     snapshot::{ClosedRecord, snapshot},
 };
 use wire::{
-    CloseReason, ConnectOptions, Error, ServerInfo, leaf,
+    CloseReason, ConnectOptions, Error, ServerInfo, encode, leaf,
     route::{self, CONTROL_LINE_FACTOR, Interest, Op, Parsed},
 };
 
 use super::{
     Identity, Negotiated,
+    establish::version,
     remotes::{MISCONFIGURED_DELAY, Remote},
 };
 
@@ -27,6 +29,7 @@ use crate::{
     drive::{Driver, InboundBudget, Next, Protocol},
     link::{self, Handshake, LinkSession},
     login::max_payload,
+    options::Limits,
     shared::{ClientEvent, Phase},
 };
 
@@ -36,6 +39,26 @@ pub(super) const ESTABLISH_TIMEOUT: Duration = Duration::from_secs(10);
 const PAYLOAD_SLACK_BYTES: usize = 64 * 1024;
 /// Subscriptions of one accepted leafnode where no configured limit is lower.
 const SUBSCRIPTIONS_MAX: usize = 1_000_000;
+/// The first nats-server that is known to apply `max_payload` to leafnodes. Earlier ones announce it but may accept more.
+const LIMITING_VERSION: [u64; 3] = [2, 15, 0];
+
+/// The largest message that an accepted leafnode may send.
+pub(super) fn message_limit(login: &Login, account: &Account, server: &Limits) -> usize {
+    match max_payload(login, Some(account), server) {
+        allowed if allowed == server.max_payload => allowed + PAYLOAD_SLACK_BYTES,
+        allowed => allowed,
+    }
+}
+
+/// The same for a hub that announces only its `max_payload`: nats-server, or an older release.
+pub(super) fn implied_message_limit(hub: &ServerInfo) -> usize {
+    match usize::try_from(hub.max_payload) {
+        Ok(0) | Err(_) => usize::MAX,
+        Ok(bytes) if hub.weir_link > 0 => bytes + PAYLOAD_SLACK_BYTES,
+        Ok(_) if version(&hub.version) < LIMITING_VERSION => usize::MAX,
+        Ok(bytes) => bytes,
+    }
+}
 
 pub(super) enum Role {
     Accepted,
@@ -64,6 +87,8 @@ pub(super) struct Bound {
     pub account: Arc<Account>,
     pub link: Arc<Link>,
     pub identity: Option<Identity>,
+    /// The message limit that an accepted leafnode was last sent.
+    pub announced_limit: Option<usize>,
     pub subscriptions: RemoteSubscriptions,
     pub inbound: Inbound,
     /// Present for a leafnode that dialled this server.
@@ -164,6 +189,9 @@ impl LeafSession {
         };
         let info = link::parse_info(json)?;
         remote.discover(&info);
+        if let (Some(bound), Some(limit)) = (&self.bound, info.weir_max_message) {
+            bound.link.set_max_message(limit);
+        }
         match info.connect_info && self.bound.is_none() {
             true => self.establish_solicited(&info),
             false => Ok(()),
@@ -270,7 +298,7 @@ impl Protocol for LeafSession {
     fn refresh_limits(&mut self) {
         let server = self.leaves.shared.limits();
         self.max_control_line = server.max_control_line.saturating_mul(CONTROL_LINE_FACTOR);
-        let Some(bound) = &self.bound else {
+        let Some(bound) = &mut self.bound else {
             return;
         };
         let facts = self.connection.facts.lock();
@@ -280,13 +308,7 @@ impl Protocol for LeafSession {
             self.max_subscriptions = usize::MAX;
             return;
         };
-        let allowed = max_payload(login, Some(&bound.account), &server);
-        self.max_payload = allowed
-            + if allowed == server.max_payload {
-                PAYLOAD_SLACK_BYTES
-            } else {
-                0
-            };
+        self.max_payload = message_limit(login, &bound.account, &server);
         let limits = [
             login
                 .limits
@@ -300,6 +322,14 @@ impl Protocol for LeafSession {
             .flatten()
             .min()
             .unwrap_or(SUBSCRIPTIONS_MAX);
+        drop(facts);
+        if bound.announced_limit.replace(self.max_payload) != Some(self.max_payload) {
+            let info = ServerInfo {
+                weir_max_message: Some(self.max_payload),
+                ..self.leaves.info()
+            };
+            self.connection.send(0, |out| encode::info(out, &info));
+        }
     }
 
     fn stalls_on_slow_consumers(&self) -> bool {
@@ -368,5 +398,27 @@ impl LeafSession {
             .shared
             .notify_watcher(|| ClientEvent::Connected(connected));
         self.leaves.shared.notify_link_change();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_is_implied_only_for_hubs_that_apply_it() {
+        for (version, weir_link, limit) in [
+            ("2.10.29", 0, usize::MAX),
+            ("2.15.3", 0, 1000),
+            ("2.15.2", 1, 1000 + PAYLOAD_SLACK_BYTES),
+        ] {
+            let hub = ServerInfo {
+                version: version.to_owned(),
+                weir_link,
+                max_payload: 1000,
+                ..ServerInfo::default()
+            };
+            assert_eq!(implied_message_limit(&hub), limit, "{version}");
+        }
     }
 }

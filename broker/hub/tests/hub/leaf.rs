@@ -459,3 +459,28 @@ async fn a_leafnode_that_goes_silent_is_closed_as_stale() {
     let error = tokio::time::timeout(DEADLINE, error_of(leaf)).await;
     assert_eq!(error.unwrap(), "Stale Connection");
 }
+
+#[tokio::test]
+async fn a_message_above_the_hubs_limit_is_dropped_and_the_link_stays() {
+    let mut small = options("HUB");
+    small.limits.max_payload = 1024;
+    let hub = Server::with(small, Users::default()).await;
+    let edge = Server::named("EDGE").await;
+    let heard = hub.hear("up.*", None);
+    edge.solicit(&[&hub.accept_leaves(|_| {}).await]);
+    edge.learns("up.large").await;
+    let mut client = edge.modern().await;
+    let large = format!("PUB up.large 100000\r\n{}\r\n", "x".repeat(100_000));
+    client.send(&large).await;
+    client.send("PUB up.small 0\r\n\r\n").await;
+    assert_eq!(heard.until("up.small").await, ["up.small"]);
+
+    // A round trip after the reload ensures that the edge has the new limit.
+    hub.hub.set_limits(options("HUB").limits);
+    edge.hear("there", None);
+    hub.learns("there").await;
+    hub.hear("back", None);
+    edge.learns("back").await;
+    client.send(&large).await;
+    heard.until("up.large").await;
+}

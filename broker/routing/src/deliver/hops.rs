@@ -1,7 +1,7 @@
 //! Forwards a message on links: once per link, with the queue groups that were chosen for it.
 
 use smallvec::SmallVec;
-use wire::Field;
+use wire::{Field, oversized::Oversized};
 
 use super::{LINE_OVERHEAD_BYTES, MaybeTrace, Message, line_size};
 use crate::{
@@ -11,7 +11,10 @@ use crate::{
         link_traffic::{self, Direction},
     },
     connection::traits,
-    link::{Link, message::encode},
+    link::{
+        Link,
+        message::{encode, warn_oversized},
+    },
     policy::LinkKind,
     sharing::StreamLink,
     subscription::Sub,
@@ -147,6 +150,9 @@ fn send_on<F: MaybeTrace>(message: &Message<'_>, link: &Link, queues: &[&[u8]], 
         ..*message
     });
     let message = marked.as_ref().unwrap_or(message);
+    if message.body.len() > link.max_message() {
+        return refuse_oversized(message, link, queues);
+    }
     if let (Some(reply), true) = (message.reply, connection.has_trait(traits::REPLIES)) {
         connection.grant_reply(&reply);
     }
@@ -173,5 +179,32 @@ fn send_on<F: MaybeTrace>(message: &Message<'_>, link: &Link, queues: &[&[u8]], 
         Direction::Outbound,
         message.body.len(),
     );
+    true
+}
+
+/// Drops a message at which the peer would close the link. The receiver of a consumer gets a notice in its place.
+#[cold]
+fn refuse_oversized(message: &Message<'_>, link: &Link, queues: &[&[u8]]) -> bool {
+    warn_oversized(link, message);
+    let Some(reply) = message.reply.filter(|_| message.is_from_consumer()) else {
+        return false;
+    };
+    let oversized = Oversized {
+        size: message.body.len(),
+        limit: link.max_message(),
+        ack_subject: &reply,
+    };
+    let headers = oversized.to_headers();
+    let notice = Message {
+        shown: None,
+        reply: None,
+        header_len: headers.len(),
+        body: &headers,
+        ..*message
+    };
+    if link.has_headers {
+        send_on(&notice, link, queues, super::NoTrace);
+    }
+    // It counts as a delivery, so that the consumer repeats it at its usual pace.
     true
 }

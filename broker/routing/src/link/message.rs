@@ -242,6 +242,19 @@ pub(super) fn warn_unroutable(account: &str, what: &str) {
     }
 }
 
+pub(crate) fn warn_oversized(link: &Link, message: &Message<'_>) {
+    if WARNINGS.allows(WARNINGS_PER_SECOND) {
+        tracing::warn!(
+            account = message.account.name(),
+            subject = ?String::from_utf8_lossy(&message.shown.unwrap_or(message.subject)),
+            lid = link.connection.id,
+            "message of {} bytes not sent on a leafnode link: the remote server's maximum payload allows {}",
+            message.body.len(),
+            link.max_message(),
+        );
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
