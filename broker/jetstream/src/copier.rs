@@ -27,6 +27,7 @@ mod request;
 #[cfg(test)]
 mod restore_tests;
 mod setup;
+mod silence;
 mod stall;
 #[cfg(test)]
 mod tests;
@@ -78,6 +79,12 @@ pub enum Send {
     },
     /// An empty request that leaves the subscriptions as they are. Its answer is for [`Copier::probed`].
     Probe { subject: String, reply: String },
+    /// Like a probe, but any answer is for [`Copier::ping_returned`].
+    Ping {
+        subject: String,
+        reply: String,
+        payload: &'static str,
+    },
     /// An empty message that tells the origin to go on, and where it needs to know what is stored.
     FlowControl { subject: Bytes, headers: Bytes },
 }
@@ -135,6 +142,7 @@ pub struct Copier {
     /// The origin waits for an answer here.
     flow_control: Option<FlowControl>,
     stall: Stall,
+    ping: Option<silence::Ping>,
     retry_ns: i64,
     /// Where the stream last refused a message, and the pause after that.
     refused: Option<(u64, i64)>,
@@ -199,6 +207,7 @@ impl Copier {
             waiting_bytes: 0,
             flow_control: None,
             stall: Stall::default(),
+            ping: None,
             retry_ns: RETRY_NS.0,
             refused: None,
             origin: Knowledge::default(),
@@ -303,8 +312,11 @@ impl Copier {
                 self.lose(now_ns, "the origin's JetStream API does not answer");
             }
             Phase::Following { silent_at_ns, .. } if *silent_at_ns <= now_ns => {
-                self.patience.silence_expired();
-                self.lose(now_ns, "no message or heartbeat arrives from the origin");
+                if self.setup.is_external() {
+                    self.handle_silence(now_ns, &mut token, out);
+                } else {
+                    self.retry(now_ns);
+                }
             }
             _ => {}
         }
@@ -341,6 +353,7 @@ impl Copier {
 
     /// A message that came to the deliver subject.
     pub fn message(&mut self, now_ns: i64, delivered: Delivered) {
+        self.end_silence();
         let Phase::Following {
             consumer_seq,
             silent_at_ns,
@@ -583,6 +596,7 @@ impl Copier {
         self.waiting.clear();
         self.waiting_bytes = 0;
         self.flow_control = None;
+        self.ping = None;
         self.watch = Watch::default();
         self.origin.has_info = false;
         self.seen_seq = self.handed.seq;

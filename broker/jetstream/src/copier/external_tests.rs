@@ -77,6 +77,17 @@ impl Rig {
         assert!(self.follows());
     }
 
+    fn receives(&mut self, stream_seq: u64, consumer_seq: u64) {
+        let reply = format!("$JS.ACK.O.C.1.{stream_seq}.{consumer_seq}.1.9").into();
+        self.copier.message(
+            self.now_ns,
+            Delivered {
+                reply,
+                ..Delivered::default()
+            },
+        );
+    }
+
     fn follows(&self) -> bool {
         self.copier.deliver_subject().is_some()
     }
@@ -200,6 +211,7 @@ fn timeouts_grow_on_a_slow_link_and_recover() {
     let mut rig = Rig::new(true, 0, "");
     rig.agrees();
     rig.wait();
+    rig.copier.ping_returned(rig.now_ns);
     rig.asks(CREATE);
     rig.wait();
     rig.asks(CREATE);
@@ -218,4 +230,23 @@ fn timeouts_grow_on_a_slow_link_and_recover() {
         );
     }
     assert_eq!(rig.copier.next_deadline() - rig.now_ns, SILENCE_NS.0);
+}
+
+#[test]
+fn messages_in_flight_on_a_slow_link_are_awaited() {
+    let mut rig = Rig::new(true, 0, "");
+    rig.agrees();
+    while rig.now_ns < 300 * HEARTBEAT_NS {
+        let expected = if rig.now_ns == 0 { INFO } else { CREATE };
+        assert!(matches!(&rig.wait()[..], [Send::Ping { subject, .. }] if subject == expected));
+    }
+    assert!(rig.error().contains("no message or heartbeat"));
+    rig.receives(1, 1);
+    rig.copier.ping_returned(rig.now_ns);
+    assert!(rig.follows() && rig.copier.has_stretch());
+    assert_eq!(rig.error(), "");
+
+    // An origin that never answers is given up in the end.
+    assert!((0..20).any(|_| rig.wait().is_empty()));
+    rig.asks(CREATE);
 }

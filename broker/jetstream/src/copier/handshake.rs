@@ -98,6 +98,7 @@ impl Copier {
         self.patience.link_changed();
         let until_ns = match self.phase {
             _ if !is_reachable => return self.lose_link(now_ns),
+            Phase::Following { .. } if self.ping.is_some() => return self.wake_at(now_ns),
             Phase::Following { .. } => return,
             Phase::Waiting { .. } => now_ns,
             // The request may have gone to a link that was dead. Its answer counts until the next one is sent.
@@ -144,7 +145,7 @@ impl Copier {
         ))
     }
 
-    fn failure(&self, reason: &str) -> ApiError {
+    pub(super) fn failure(&self, reason: &str) -> ApiError {
         match self.setup.is_mirror {
             true => ApiError::mirror_consumer_setup_failed(reason),
             false => ApiError::source_consumer_setup_failed(reason),

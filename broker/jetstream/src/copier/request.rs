@@ -133,6 +133,20 @@ pub(super) fn probe(setup: &Setup, token: &str) -> Send {
     }
 }
 
+/// Asks for the stream info. Permissions may drop that silently, so a repetition is a malformed request for the consumer,
+/// which the origin refuses.
+pub(super) fn ping(setup: &Setup, token: &str, is_repeated: bool) -> Send {
+    let (subject, payload) = match is_repeated {
+        false => (info_subject(setup), ""),
+        true => (setup.request_subject(), "ping"),
+    };
+    Send::Ping {
+        subject,
+        reply: format!("$JSC.R.{token}"),
+        payload,
+    }
+}
+
 fn info_subject(setup: &Setup) -> String {
     setup.api_subject(&format!("STREAM.INFO.{}", setup.source.name))
 }

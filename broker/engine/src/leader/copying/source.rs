@@ -29,8 +29,8 @@ pub(super) struct Source {
     arrived: Arc<Arrived>,
     answers: Option<Subscription>,
     deliveries: Option<Subscription>,
-    /// The reply subject of the last probe, and the subscription to it.
-    probe: Option<(String, Subscription)>,
+    /// The reply subjects of the last probe and the last ping, with their subscriptions.
+    probes: Vec<(Expected, String, Subscription)>,
     /// A batch that the log did not take.
     held: Option<Copied>,
     in_flight: usize,
@@ -53,14 +53,16 @@ struct Received {
 enum Input {
     Answer { headers: Bytes, payload: Bytes },
     Probed { headers: Bytes, payload: Bytes },
+    Pong,
     Message(Delivered),
 }
 
 /// What a subscription is for.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 enum Expected {
     Answer,
     Probed,
+    Pong,
     Message,
 }
 
@@ -78,7 +80,7 @@ impl Source {
             arrived: Arc::default(),
             answers: None,
             deliveries: None,
-            probe: None,
+            probes: Vec::new(),
             held: None,
             in_flight: 0,
             reachability: None,
@@ -158,6 +160,7 @@ impl Source {
                     self.copier.answer(now_ns, &headers, &payload);
                 }
                 Input::Probed { headers, payload } => self.copier.probed(&headers, &payload),
+                Input::Pong => self.copier.ping_returned(now_ns),
                 Input::Message(delivered) => self.copier.message(now_ns, delivered),
             }
         }
@@ -188,7 +191,19 @@ impl Source {
                     ..Outgoing::new(subject, "")
                 },
                 Send::Probe { subject, reply } => {
-                    self.probe(replica, waker, subject, reply);
+                    if !self.probe(replica, waker, subject, reply, "", Expected::Probed) {
+                        self.copier.probe_undelivered();
+                    }
+                    continue;
+                }
+                Send::Ping {
+                    subject,
+                    reply,
+                    payload,
+                } => {
+                    if !self.probe(replica, waker, subject, reply, payload, Expected::Pong) {
+                        self.copier.ping_returned(replica.now_ns());
+                    }
                     continue;
                 }
                 Send::Request {
@@ -199,7 +214,7 @@ impl Source {
                 } => {
                     // What still comes for an earlier request must not be taken for an answer.
                     self.arrived = Arc::default();
-                    (self.deliveries, self.probe) = (None, None);
+                    (self.deliveries, self.probes) = (None, Vec::new());
                     self.answers = Some(self.listen(replica, waker, &reply, Expected::Answer));
                     Outgoing {
                         reply: Some(reply.into()),
@@ -225,19 +240,33 @@ impl Source {
         }
     }
 
-    fn probe(&mut self, replica: &Replica, waker: &Waker, subject: String, reply: String) {
-        if self.probe.as_ref().is_none_or(|(last, _)| *last != reply) {
-            let answers = self.listen(replica, waker, &reply, Expected::Probed);
-            self.probe = Some((reply.clone(), answers));
+    /// Sends a probe or a ping. Returns whether it reached anybody.
+    fn probe(
+        &mut self,
+        replica: &Replica,
+        waker: &Waker,
+        subject: String,
+        reply: String,
+        payload: &'static str,
+        expected: Expected,
+    ) -> bool {
+        if !self.probes.iter().any(|(_, last, _)| *last == reply) {
+            self.probes.retain(|(kind, ..)| *kind != expected);
+            let answers = self.listen(replica, waker, &reply, expected);
+            self.probes.push((expected, reply.clone(), answers));
         }
         let request = Outgoing {
             reply: Some(reply.into()),
-            ..Outgoing::new(without_domain(&replica.env.options.domain, subject), "")
+            ..Outgoing::new(
+                without_domain(&replica.env.options.domain, subject),
+                payload,
+            )
         };
-        let missed = replica.env.bus.deliver(&replica.account(), &[request]);
-        if !missed.is_empty() {
-            self.copier.probe_undelivered();
-        }
+        replica
+            .env
+            .bus
+            .deliver(&replica.account(), &[request])
+            .is_empty()
     }
 
     fn listen(
@@ -335,6 +364,7 @@ impl Handler for Receive {
         arrived.inputs.push(match self.expected {
             Expected::Answer => Input::Answer { headers, payload },
             Expected::Probed => Input::Probed { headers, payload },
+            Expected::Pong => Input::Pong,
             Expected::Message => Input::Message(Delivered {
                 subject: Bytes::copy_from_slice(message.subject),
                 reply: Bytes::copy_from_slice(message.reply.unwrap_or_default()),
