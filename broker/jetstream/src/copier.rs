@@ -21,6 +21,7 @@ mod history_tests;
 mod lineage;
 mod message;
 mod origin;
+mod oversized;
 mod patience;
 mod predecessor;
 mod request;
@@ -142,6 +143,7 @@ pub struct Copier {
     /// The origin waits for an answer here.
     flow_control: Option<FlowControl>,
     stall: Stall,
+    blocked: Option<oversized::Blocked>,
     ping: Option<silence::Ping>,
     retry_ns: i64,
     /// Where the stream last refused a message, and the pause after that.
@@ -207,6 +209,7 @@ impl Copier {
             waiting_bytes: 0,
             flow_control: None,
             stall: Stall::default(),
+            blocked: None,
             ping: None,
             retry_ns: RETRY_NS.0,
             refused: None,
@@ -262,7 +265,9 @@ impl Copier {
 
     /// Why nothing is copied at the moment.
     pub fn error(&self) -> Option<&ApiError> {
-        self.error.as_ref()
+        self.error
+            .as_ref()
+            .or(self.blocked.as_ref().map(|it| &it.error))
     }
 
     /// Whether the source began again with a recreated origin since this was last asked.
@@ -312,7 +317,10 @@ impl Copier {
                 self.lose(now_ns, "the origin's JetStream API does not answer");
             }
             Phase::Following { silent_at_ns, .. } if *silent_at_ns <= now_ns => {
-                if self.setup.is_external() {
+                if self.is_pausing() {
+                    self.retry_ns = RETRY_NS.0;
+                    self.retry(now_ns);
+                } else if self.setup.is_external() {
                     self.handle_silence(now_ns, &mut token, out);
                 } else {
                     self.retry(now_ns);
@@ -353,6 +361,9 @@ impl Copier {
 
     /// A message that came to the deliver subject.
     pub fn message(&mut self, now_ns: i64, delivered: Delivered) {
+        if self.is_pausing() {
+            return self.discard(now_ns, &delivered);
+        }
         self.end_silence();
         let Phase::Following {
             consumer_seq,
@@ -421,10 +432,14 @@ impl Copier {
                 (is_next, Some((token, delivered)))
             }
             Kind::NewLeader => return self.ask_new_leader(now_ns),
+            Kind::Oversized(notice) => return self.block(now_ns, notice),
             Kind::Other => return,
         };
         if !is_next {
             return self.retry(now_ns);
+        }
+        if self.blocked.is_some() && (reached > self.handed.seq || self.lag == 0) {
+            self.blocked = None;
         }
         if let Some(doubt) = self.doubt {
             let message = copy.map(|(token, _)| (token.stream_seq, token.time_ns));
@@ -583,7 +598,7 @@ impl Copier {
             lag: self.lag + self.waiting.len() as u64,
             seq: if self.setup.is_mirror { 0 } else { copied_seq },
             active_ns: heard.map_or(-1, |ago_ns| ago_ns.max(0)),
-            error: self.error.clone(),
+            error: self.error().cloned(),
             filter_subject: source.filter_subject.clone(),
             subject_transforms: source.subject_transforms.clone(),
             gap: None,
@@ -597,6 +612,9 @@ impl Copier {
         self.waiting_bytes = 0;
         self.flow_control = None;
         self.ping = None;
+        if let Some(blocked) = &mut self.blocked {
+            blocked.is_pausing = false;
+        }
         self.watch = Watch::default();
         self.origin.has_info = false;
         self.seen_seq = self.handed.seq;

@@ -250,3 +250,37 @@ fn messages_in_flight_on_a_slow_link_are_awaited() {
     assert!((0..20).any(|_| rig.wait().is_empty()));
     rig.asks(CREATE);
 }
+
+#[test]
+fn an_oversized_message_stalls_the_copy_after_those_before_it() {
+    let oversized = wire::oversized::Oversized {
+        size: 2000,
+        limit: 1000,
+        ack_subject: b"$JS.ACK.O.C.1.2.2.1.8",
+    };
+    let notice = Delivered {
+        headers: oversized.to_headers().into(),
+        ..Delivered::default()
+    };
+    let mut rig = Rig::new(true, 0, "");
+    rig.agrees();
+    rig.receives(1, 1);
+    for pause in [1, 2, 4, 8, 16] {
+        rig.copier.message(rig.now_ns, notice.clone());
+        rig.receives(3, 3);
+        while rig.copier.take_stretch(usize::MAX).is_some() {}
+        assert_eq!(rig.copier.handed.seq, 1);
+        assert_eq!(
+            rig.copier.next_deadline() - rig.now_ns,
+            pause * HEARTBEAT_NS
+        );
+        assert_eq!(rig.wait(), []);
+        rig.agrees();
+        assert!(
+            rig.error()
+                .contains("message 2 of the origin has 2000 bytes")
+        );
+    }
+    rig.receives(2, 1);
+    assert_eq!(rig.error(), "");
+}

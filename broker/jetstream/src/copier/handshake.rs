@@ -98,7 +98,9 @@ impl Copier {
         self.patience.link_changed();
         let until_ns = match self.phase {
             _ if !is_reachable => return self.lose_link(now_ns),
-            Phase::Following { .. } if self.ping.is_some() => return self.wake_at(now_ns),
+            Phase::Following { .. } if self.ping.is_some() || self.is_pausing() => {
+                return self.wake_at(now_ns);
+            }
             Phase::Following { .. } => return,
             Phase::Waiting { .. } => now_ns,
             // The request may have gone to a link that was dead. Its answer counts until the next one is sent.

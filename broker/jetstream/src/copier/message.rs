@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 use wire::headers::{Builder, SERVICE_REPLY};
+use wire::oversized::Oversized;
 
 use super::Delivered;
 use crate::consumer::ack::{AckSubject, AckToken};
 use crate::consumer::status::NEW_LEADER_HEADER;
 
 /// What a message that arrived is.
-pub(super) enum Kind {
+pub(super) enum Kind<'a> {
     Message(AckToken),
     FlowControl,
     Heartbeat {
@@ -19,16 +20,21 @@ pub(super) enum Kind {
     },
     /// The origin has another leader than the one that was asked.
     NewLeader,
+    /// A link could not carry the next message.
+    Oversized(Oversized<'a>),
     /// Nothing that a consumer sends.
     Other,
 }
 
-pub(super) fn kind(delivered: &Delivered) -> Kind {
+pub(super) fn kind(delivered: &Delivered) -> Kind<'_> {
     if let Some(ack) = AckSubject::parse(&delivered.reply) {
         return Kind::Message(ack.token);
     }
     if wire::headers::get(&delivered.headers, NEW_LEADER_HEADER).is_some() {
         return Kind::NewLeader;
+    }
+    if let Some(notice) = Oversized::from_headers(&delivered.headers) {
+        return Kind::Oversized(notice);
     }
     match wire::headers::status(&delivered.headers) {
         Some(status) if status.code == 100 && is_flow_control(&delivered.reply) => {
