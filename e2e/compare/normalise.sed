@@ -47,7 +47,7 @@ s/ +/ /g
 s/^ //
 s/ $//
 # The columns of `server list`: connections, subscriptions, routes, memory, CPU.
-s/^(│ nX │[^│]*│ 127 │ 2\.15\.2 │ yes │).*/\1 NUMBERS/
+s/^(│ nX │[^│]*│ 127 │ 2\.15\.3 │ yes │).*/\1 NUMBERS/
 s/^│ │ [01] │ [0-9]+ │ │ [0-9]+ │.*/│ TOTALS/
 # The columns of `server report`.
 s/^(│ nX\*? │( tour)? │ [0-9]+ │ [0-9]+ │ [0-9]+ │ [0-9.]+ [KMi]*B │ [0-9.]+ [KMi]*B │ [0-9.]+ [KMi]*B │) [0-9]+ │/\1 REQUESTS │/

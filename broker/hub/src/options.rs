@@ -110,7 +110,7 @@ impl Default for ServerMetadata {
         ServerMetadata {
             server_id: String::new(),
             server_name: String::new(),
-            version: "2.15.2".to_owned(),
+            version: "2.15.3".to_owned(),
             git_commit: None,
             go: "go1.26.8".to_owned(),
             host: "0.0.0.0".to_owned(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// The JetStream API level this server implements.
 pub const API_LEVEL: u32 = 5;
 /// The nats-server version whose API this server speaks.
-pub const VERSION: &str = "2.15.2";
+pub const VERSION: &str = "2.15.3";
 
 /// Metadata with such keys are written by servers, not by people.
 const PREFIX: &str = "_nats.";

@@ -150,7 +150,7 @@ mod tests {
             };
             complete(&mut options, &[operator]).is_ok()
         };
-        assert!(check("2.15.2") && check("2.9.30") && check("1.99"));
+        assert!(check("2.15.3") && check("2.9.30") && check("1.99"));
         assert!(!check("2.16.0") && !check("3.0.0") && !check("new"));
     }
 

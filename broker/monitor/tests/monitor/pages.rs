@@ -1,4 +1,4 @@
-//! The JSON keys of every page against those of nats-server 2.15.2 in the same situation.
+//! The JSON keys of every page against those of nats-server 2.15 in the same situation.
 
 use std::collections::BTreeSet;
 

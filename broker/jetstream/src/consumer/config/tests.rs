@@ -46,7 +46,7 @@ fn defaults_are_those_that_clients_read_back() {
                 r#"{"durable_name":"D1","name":"D1","deliver_policy":"all","ack_policy":"explicit","#,
                 r#""ack_wait":30000000000,"max_deliver":-1,"replay_policy":"instant","#,
                 r#""max_waiting":512,"max_ack_pending":1000,"num_replicas":0,"#,
-                r#""metadata":{"_nats.level":"5","_nats.req.level":"0","_nats.ver":"2.15.2"}}"#,
+                r#""metadata":{"_nats.level":"5","_nats.req.level":"0","_nats.ver":"2.15.3"}}"#,
             ),
         ),
         (
@@ -55,7 +55,7 @@ fn defaults_are_those_that_clients_read_back() {
                 r#"{"name":"E1","deliver_policy":"all","ack_policy":"none","max_deliver":-1,"#,
                 r#""replay_policy":"instant","max_waiting":512,"inactive_threshold":5000000000,"#,
                 r#""num_replicas":0,"#,
-                r#""metadata":{"_nats.level":"5","_nats.req.level":"0","_nats.ver":"2.15.2"}}"#,
+                r#""metadata":{"_nats.level":"5","_nats.req.level":"0","_nats.ver":"2.15.3"}}"#,
             ),
         ),
         (
@@ -68,7 +68,7 @@ fn defaults_are_those_that_clients_read_back() {
                 r#""ack_wait":30000000000,"max_deliver":-1,"filter_subject":"s.*","#,
                 r#""replay_policy":"instant","max_ack_pending":1000,"deliver_subject":"x.y","#,
                 r#""inactive_threshold":5000000000,"num_replicas":0,"#,
-                r#""metadata":{"_nats.level":"5","_nats.req.level":"0","_nats.ver":"2.15.2"}}"#,
+                r#""metadata":{"_nats.level":"5","_nats.req.level":"0","_nats.ver":"2.15.3"}}"#,
             ),
         ),
         (
@@ -82,7 +82,7 @@ fn defaults_are_those_that_clients_read_back() {
                 r#""ack_wait":1000000000,"max_deliver":5,"backoff":[1000000000,2000000000],"#,
                 r#""replay_policy":"instant","max_waiting":512,"max_ack_pending":1000,"#,
                 r#""inactive_threshold":5000000000,"num_replicas":0,"metadata":{"_nats.level":"5","#,
-                r#""_nats.req.level":"1","_nats.ver":"2.15.2","a":"b"},"#,
+                r#""_nats.req.level":"1","_nats.ver":"2.15.3","a":"b"},"#,
                 r#""pause_until":"2030-01-01T00:00:00Z"}"#,
             ),
         ),

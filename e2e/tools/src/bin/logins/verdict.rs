@@ -31,9 +31,6 @@ const STRICTER: &[Stricter] = &[
     },
     Stricter {
         cells: &[
-            "callout, configured / wrong network / connect",
-            "key / wrong network / connect",
-            "key / malformed network / connect",
             "key / all revoked / connect",
             "scoped key / unknown time zone / connect",
             "version 1 / wrong connection type / connect",
