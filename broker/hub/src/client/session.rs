@@ -10,7 +10,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use routing::{
     account::Account,
-    connection::Connection,
+    connection::{Connection, traits},
     deliver::{MaybeTrace, Message, NoTrace},
     ingress::{self, Sender},
     protocol_log, reserved,
@@ -424,6 +424,8 @@ impl Session {
             return;
         }
         self.has_sent_connect_info = true;
+        // Not before the first PONG: nats.go fails to connect if an INFO precedes it.
+        self.connection.set_trait(traits::ASYNC_INFO, true);
         let info = self.clients.connect_info(&self.connection);
         self.connection
             .send(SHORT_BYTES, |out| encode::info(out, &info));

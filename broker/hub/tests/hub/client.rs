@@ -554,3 +554,17 @@ async fn another_advertised_address_is_told_at_once() {
     assert_eq!(info["host"], "example.com");
     assert_eq!(info["port"], 999);
 }
+
+#[tokio::test]
+async fn a_topology_change_during_the_login_is_announced_after_the_first_pong() {
+    let server = Server::member("NA", &[]).await;
+    let mut client = server.connect().await;
+    client.send("CONNECT {\"protocol\":1}\r\n").await;
+    client.expect("+OK\r\n").await;
+    server.hub.set_advertised(hub::Advertised {
+        address: Some("localhost:1".to_owned()),
+        no_advertise: false,
+    });
+    client.sync().await;
+    assert_eq!(client.info().await["host"], "localhost");
+}

@@ -125,8 +125,10 @@ impl Session {
         self.no_responders = options.no_responders;
         self.async_info = options.protocol >= 1;
         self.limits.headers = headers;
-        self.connection
-            .set_trait(traits::ASYNC_INFO, self.async_info);
+        self.connection.set_trait(
+            traits::ASYNC_INFO,
+            self.async_info && self.has_sent_connect_info,
+        );
         self.connection.set_trait(traits::HEADERS, headers);
         self.connection.set_trait(traits::ECHO, options.echo);
     }
