@@ -17,7 +17,8 @@ pub struct Mapping {
     pub destinations: Vec<Destination>,
 }
 
-/// The destination of a share of the messages. Any share that the weights leave over keeps its subject.
+/// The destination of a share of the messages. Any share that the weights leave over keeps its subject, or is
+/// dropped if the source itself is one of the destinations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Destination {
     pub subject: String,
@@ -68,6 +69,7 @@ struct Compiled {
     source: Vec<u8>,
     /// Each with the sum of the weights up to and including its own.
     destinations: Vec<(u32, Transform)>,
+    drops_rest: bool,
 }
 
 impl Router {
@@ -121,7 +123,8 @@ impl Account {
             .map_or(Vec::new(), |written| written.to_vec())
     }
 
-    /// The mapped subject, which a weighted mapping may leave unchanged this time; `None` if no mapping applies.
+    /// The mapped subject, which a weighted mapping may leave unchanged this time; `None` if no mapping applies. It is
+    /// empty if the message is to be dropped.
     #[inline]
     pub fn mapped(&self, subject: &[u8]) -> Option<Vec<u8>> {
         let mappings = self.mappings.compiled.load();
@@ -139,6 +142,7 @@ fn compile(mapping: &Mapping, cluster: Option<&str>) -> Result<Compiled, Mapping
     if chosen.is_empty() {
         chosen = of(None);
     }
+    let drops_rest = chosen.iter().any(|it| it.subject == mapping.source);
     let mut sum = 0;
     let mut destinations = Vec::new();
     for destination in chosen {
@@ -155,19 +159,20 @@ fn compile(mapping: &Mapping, cluster: Option<&str>) -> Result<Compiled, Mapping
     Ok(Compiled {
         source: mapping.source.clone().into_bytes(),
         destinations,
+        drops_rest,
     })
 }
 
 fn mapped(table: &Table, subject: &[u8], random: u64) -> Option<Vec<u8>> {
     let first = table.by_source.matching(subject).flatten().min()?;
     let mapping = &table.mappings[*first as usize];
-    let (all, _) = mapping.destinations.last().filter(|(all, _)| *all > 0)?;
+    let (all, _) = mapping.destinations.last()?;
     let ticket = (random % u64::from(WHOLE)) as u32;
-    if ticket >= *all {
-        return Some(subject.to_vec());
+    match mapping.destinations.iter().find(|(sum, _)| ticket < *sum) {
+        Some((_, transform)) => transform.apply(subject, random / u64::from(WHOLE)),
+        None if mapping.drops_rest => Some(Vec::new()),
+        None => (*all > 0).then(|| subject.to_vec()),
     }
-    let (_, transform) = mapping.destinations.iter().find(|(sum, _)| ticket < *sum)?;
-    transform.apply(subject, random / u64::from(WHOLE))
 }
 
 #[cfg(test)]
@@ -237,6 +242,19 @@ mod tests {
         }
         let elsewhere = compiled("a", vec![to("east", 100, Some("east"))], None);
         assert_eq!(text(&elsewhere, "a", 7), None);
+    }
+
+    #[test]
+    fn a_mapping_to_its_own_source_drops_the_rest() {
+        for (source, weight) in [("a.x", 80), ("a.x", 0), ("a.>", 30), ("a.>", 100)] {
+            let mappings = compiled(source, vec![to(source, weight, None)], None);
+            for random in 0..100 {
+                let expected = if random < weight { "a.x" } else { "" };
+                assert_eq!(text(&mappings, "a.x", random.into()).unwrap(), expected);
+            }
+        }
+        let elsewhere = vec![to("a", 50, Some("east")), to("b", 50, None)];
+        assert_eq!(text(&compiled("a", elsewhere, None), "a", 99).unwrap(), "a");
     }
 
     #[test]

@@ -131,11 +131,9 @@ impl Host for BrokerHost {
         let Some(membership) = &self.membership else {
             return false;
         };
-        // A mapping function may produce an empty subject.
+        // A mapping has dropped the message, which is no violation.
         if subject.is_empty() {
-            return self.deny(&Error::PublishDenied {
-                subject: String::new(),
-            });
+            return false;
         }
         match membership.sender.authorize(subject, non_empty(reply)) {
             Ok(()) => true,

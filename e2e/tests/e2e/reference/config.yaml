@@ -579,7 +579,7 @@
   block: true
   options:
     destination, dest: [string, required, "Subject to map to. It may use functions such as `{{wildcard(1)}}`."]
-    weight: [percentage, required, Share of messages. The weights of a mapping add up to at most 100 per cluster.]
+    weight: [percentage, required, Share of messages. The weights of a mapping add up to at most 100 per cluster. The rest is dropped if the source is one of the destinations and otherwise keeps its subject.]
     cluster: [string, all, Cluster in which this destination applies.]
 
 - title: Message tracing
