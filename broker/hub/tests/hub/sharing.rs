@@ -407,3 +407,26 @@ async fn what_is_published_goes_where_its_subject_is_mapped() {
             .is_err()
     );
 }
+
+#[tokio::test]
+async fn a_literal_subject_can_be_imported_under_a_wildcard() {
+    let server = start().await;
+    let widen = |kind| {
+        share(
+            &server,
+            export(kind, "out.*"),
+            import(kind, "out.jobs", Some("in.*")),
+        )
+    };
+    let (mut a, mut b) = (login(&server, "a").await, login(&server, "b").await);
+    widen(ShareKind::Stream);
+    a.send("SUB in.x 7\r\n").await;
+    a.sync().await;
+    b.send("PUB out.x 2\r\nno\r\nPUB out.jobs 2\r\nhi\r\nSUB out.* 1\r\n")
+        .await;
+    b.sync().await;
+    a.expect("MSG in.* 7 2\r\nhi\r\n").await;
+    widen(ShareKind::Service);
+    a.send("PUB in.y inbox 2\r\nhi\r\n").await;
+    request(&mut b, "out.jobs", "hi").await;
+}

@@ -172,7 +172,11 @@ impl Router {
         import: &Import,
         export: &Export,
     ) -> Option<Binding> {
+        let has_wildcards = |name: &str| !subject::is_literal(name.as_bytes());
+        let is_widened =
+            !has_wildcards(&import.subject) && import.local.as_deref().is_some_and(has_wildcards);
         let read = match import.kind {
+            _ if is_widened => Renaming::of_literal,
             ShareKind::Stream => Renaming::new,
             ShareKind::Service => Renaming::of_service,
         };

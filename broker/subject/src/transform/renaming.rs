@@ -24,6 +24,20 @@ impl Renaming {
         Ok(Renaming { there, back })
     }
 
+    /// Lets every subject of the filter `to` stand for the literal subject `from`, whose new name is the filter itself.
+    pub fn of_literal(from: &str, to: &str) -> Result<Renaming, TransformError> {
+        let constant = |source: &str, destination: &str| {
+            Transform::new(source, "").map(|transform| Transform {
+                destination: Some(vec![Function::Literal(destination.to_owned())]),
+                ..transform
+            })
+        };
+        Ok(Renaming {
+            there: constant(from, to)?,
+            back: constant(to, from)?,
+        })
+    }
+
     /// The same, but that the first number in `to` says which wildcard of `to` is the first one of `from`, and so on. It
     /// matters where three change places or more: nats-server reads the names of imported services this way, of streams
     /// the other.
