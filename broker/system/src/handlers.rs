@@ -40,6 +40,12 @@ pub(super) async fn respond(shared: &Shared, request: &Request) -> Option<Vec<u8
             server_response(sources, &server, endpoint, &request.body).await
         }
         RequestKind::Command(command) => Ok(Some(execute(shared, &server, command, &request.body))),
+        // An account with that name must not see the others.
+        RequestKind::OwnAccount(AccountEndpoint::Statz)
+            if request.target_account == ALL_ACCOUNTS =>
+        {
+            Ok(None)
+        }
         RequestKind::Account(endpoint) | RequestKind::OwnAccount(endpoint) => account_response(
             sources,
             &server,

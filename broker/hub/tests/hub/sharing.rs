@@ -430,3 +430,45 @@ async fn a_literal_subject_can_be_imported_under_a_wildcard() {
     a.send("PUB in.y inbox 2\r\nhi\r\n").await;
     request(&mut b, "out.jobs", "hi").await;
 }
+
+#[tokio::test]
+async fn the_system_account_exports_each_accounts_own_reports_by_default() {
+    let server = start().await;
+    let router = &server.hub.router;
+    let is_active = |exporter: &str, report: &str| {
+        let import = Import {
+            account: exporter.to_owned(),
+            ..import(
+                ShareKind::Service,
+                &format!("$SYS.REQ.ACCOUNT.{report}"),
+                None,
+            )
+        };
+        router.account("A");
+        router.set_sharing(
+            "A",
+            Sharing {
+                imports: vec![import.clone()],
+                exports: Vec::new(),
+            },
+        );
+        router.export_behind("A", &import).is_some()
+    };
+    for report in ["B.CONNZ", "*.CONNZ", "PING.STATZ", "A.SUBSZ", "A.*"] {
+        assert!(!is_active("$SYS", report), "{report}");
+    }
+    assert!(!is_active("B", "A.CONNZ"));
+    assert!(is_active("$SYS", "A.STATZ") && is_active("$SYS", "A.CONNZ"));
+    let private = Export {
+        access: Access::Accounts(Vec::new()),
+        ..export(ShareKind::Service, "$SYS.REQ.>")
+    };
+    router.set_sharing(
+        "$SYS",
+        Sharing {
+            imports: Vec::new(),
+            exports: vec![private],
+        },
+    );
+    assert!(!is_active("$SYS", "A.CONNZ"));
+}

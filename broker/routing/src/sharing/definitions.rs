@@ -7,7 +7,11 @@ use std::{
 
 use subject::{FilterIndex, work};
 
-use super::{Export, Import, Sharing};
+use super::{Access, Export, Import, ResponseKind, ShareKind, Sharing};
+
+/// The services that the system account exports by default, each to the account that the wildcard names.
+const SYSTEM_SERVICES: [&str; 2] = ["$SYS.REQ.ACCOUNT.*.CONNZ", "$SYS.REQ.ACCOUNT.*.STATZ"];
+const SYSTEM_SERVICE_ACCESS: Access = Access::TokenPosition(4);
 
 /// The imports of one account from another.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -120,6 +124,33 @@ impl Definitions {
     pub(super) fn imports(&self, pair: &Pair) -> impl Iterator<Item = &Import> {
         let positions = self.pairs.get(pair).into_iter().flatten();
         positions.map(|at| &self.accounts[&pair.importer].sharing.imports[*at])
+    }
+
+    /// The default export that allows an import from the system account. An explicit export that covers it replaces it.
+    pub(super) fn authorize_system(
+        &self,
+        importer: &str,
+        import: &Import,
+        now_s: i64,
+    ) -> Option<Export> {
+        let defaults = SYSTEM_SERVICES.map(|subject| Export {
+            kind: ShareKind::Service,
+            subject: subject.to_owned(),
+            access: SYSTEM_SERVICE_ACCESS,
+            responses: ResponseKind::Stream,
+            response_threshold: Export::RESPONSE_THRESHOLD,
+            latency: None,
+            allow_trace: false,
+        });
+        let export = defaults
+            .into_iter()
+            .find(|it| it.allows(importer, import, now_s))?;
+        let is_replaced = self.get(&import.account).exports.iter().any(|it| {
+            it.kind == import.kind
+                && subject::is_subset(import.subject.as_bytes(), it.subject.as_bytes())
+        });
+        // In these subjects, `PING` stands for all accounts.
+        (!is_replaced && importer != "PING").then_some(export)
     }
 
     /// The export that allows an import: the one of exactly its subject, or else the first.

@@ -128,10 +128,13 @@ impl Router {
         let mut old = VecDeque::from(links.remove(&pair.exporter).unwrap_or_default());
         let mut new = Vec::new();
         for import in definitions.imports(pair) {
-            let Some(terms) = definitions
+            let mut allowed = definitions
                 .authorize(&pair.importer, import, now_s())
-                .map(terms)
-            else {
+                .map(terms);
+            if allowed.is_none() && pair.exporter == self.system_account() {
+                allowed = definitions.authorize_system(&pair.importer, import, now_s());
+            }
+            let Some(terms) = allowed else {
                 tracing::debug!(
                     account = pair.importer,
                     exporter = import.account,
