@@ -332,7 +332,7 @@ async fn users_see_only_their_own_info_and_account() {
         "user": "a",
         "account": "A",
         "account_name": "A",
-        "permissions": {"publish": {"allow": ["$SYS.REQ.>"]}, "subscribe": null},
+        "permissions": {"publish": {"allow": ["$SYS.REQ.>"]}, "subscribe": {}},
     });
     assert_eq!(user["data"], expected);
     let own = client

@@ -24,8 +24,8 @@ pub struct UserInfo {
 
 #[derive(Debug, Serialize)]
 struct Permissions {
-    publish: Option<Subjects>,
-    subscribe: Option<Subjects>,
+    publish: Subjects,
+    subscribe: Subjects,
     #[serde(skip_serializing_if = "Option::is_none")]
     responses: Option<Responses>,
 }
@@ -78,14 +78,11 @@ fn permissions(rules: &PermissionRules) -> Permissions {
     }
 }
 
-fn subjects(rules: &SubjectRules) -> Option<Subjects> {
-    if rules.allow.is_none() && rules.deny.is_empty() {
-        return None;
-    }
-    Some(Subjects {
+fn subjects(rules: &SubjectRules) -> Subjects {
+    Subjects {
         allow: rules.allow.clone().unwrap_or_default(),
         deny: rules.deny.clone(),
-    })
+    }
 }
 
 fn responses(rules: ResponseRules) -> Responses {
@@ -116,7 +113,7 @@ mod tests {
         let actual = serde_json::to_value(permissions(&rules)).unwrap();
         let expected = serde_json::json!({
             "publish": {"allow": ["foo.>"]},
-            "subscribe": null,
+            "subscribe": {},
             "responses": {"max": 3, "ttl": 5},
         });
         assert_eq!(actual, expected);
