@@ -14,7 +14,7 @@ use websocket::{
 };
 
 use crate::{
-    accept::{Io, record_bound_port},
+    accept::{Io, record_bound_port, speaks_tls, write_and_close},
     client::{Clients, Greeting},
     drive::Driver,
     encrypted::Encrypted,
@@ -152,11 +152,16 @@ impl WebSockets {
 async fn perform_handshake(
     websockets: &WebSockets,
     options: &WebSocketOptions,
-    stream: TcpStream,
+    mut stream: TcpStream,
 ) -> Result<(Service, Upgraded), HandshakeError> {
     let (mut stream, tls): (Box<dyn AsyncStream>, _) = match &options.tls {
         None => (Box::new(Tcp::new(stream)), None),
         Some(tls) => {
+            // A port probe sends nothing.
+            if stream.peek(&mut [0]).await? > 0 && !speaks_tls(&stream).await {
+                write_and_close(&mut stream, upgrade::refuse(Refusal::NotTls).as_bytes()).await;
+                return Err(Refusal::NotTls.into());
+            }
             let stream = Encrypted::accept(stream, &tls.config).await?;
             let peer_tls = Box::new(stream.peer());
             (Box::new(stream), Some(peer_tls))

@@ -39,6 +39,8 @@ pub struct Upgrade {
 pub enum Refusal {
     #[error("malformed HTTP request")]
     NotHttp,
+    #[error("Client sent an HTTP request to an HTTPS server.")]
+    NotTls,
     #[error("request headers exceed {MAX_HEAD_BYTES} bytes")]
     TooLong,
     #[error("request method must be GET")]

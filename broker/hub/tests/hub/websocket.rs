@@ -364,3 +364,22 @@ async fn who_does_not_log_in_has_a_time_of_its_own() {
     peer.info().await;
     peer.expect("-ERR 'Authentication Timeout'\r\n").await;
 }
+
+#[tokio::test]
+async fn plain_http_on_a_tls_port_gets_status_400() {
+    let tls = hub::TlsOptions {
+        config: crate::tls::configs().0,
+        verify: false,
+        timeout: DEADLINE,
+        handshake_first: hub::HandshakeFirst::Yes,
+        allow_non_tls: false,
+        connection_rate_limit: None,
+    };
+    let websocket = WebSocketOptions {
+        tls: Some(tls),
+        ..WebSocketOptions::default()
+    };
+    let (_server, address) = start(websocket, Users::default()).await;
+    let (_, head) = Peer::ask(address, "").await;
+    assert!(head.starts_with("HTTP/1.1 400 "), "{head}");
+}
