@@ -9,10 +9,10 @@ use routing::{
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_rustls::rustls::pki_types::ServerName;
-use wire::{CloseReason, ConnectOptions, route::encode};
+use wire::{ConnectOptions, Error, route::encode};
 
 use super::{
     info::{PeerInfo, info_line},
@@ -24,6 +24,7 @@ use super::{
 use super::Routes;
 use crate::{
     accept::record_bound_port,
+    close,
     compressed::{Compressed, CurrentLevel},
     drive::{Driver, Endpoint},
     encrypted::Encrypted,
@@ -303,11 +304,11 @@ async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
     let limit = routes
         .options()
         .map_or(Duration::ZERO, |cluster| cluster.auth_timeout);
-    match timeout(limit, greet(&routes, stream)).await {
-        Ok(Ok((io, buffer, line_len))) if buffer.starts_with(peer::VERB) => {
+    match read_first_line(&routes, stream, limit).await {
+        Ok((io, buffer, line_len)) if buffer.starts_with(peer::VERB) => {
             routes.accept_peer_stream(&buffer, line_len, io, peer).await;
         }
-        Ok(Ok((io, mut first_line, line_len))) => {
+        Ok((io, mut first_line, line_len)) => {
             let early = first_line.split_off(line_len);
             let level = routes.level_for(&first_line);
             let (connection, driver) = routes.start_route(Candidate {
@@ -321,34 +322,49 @@ async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
             tokio::spawn(enforce_handshake_timeout(connection, limit));
             driver.run().await;
         }
-        Ok(Err(error)) => tracing::debug!(%peer, %error, "route handshake failed"),
-        Err(_) => tracing::debug!(%peer, "route handshake timed out"),
+        Err(error) => tracing::debug!(%peer, %error, "route handshake failed"),
     }
 }
 
-/// Sends INFO, encrypts if configured, and reads until the first line is complete.
-async fn greet(routes: &Routes, mut stream: TcpStream) -> io::Result<(Io, Vec<u8>, usize)> {
+/// Greets a peer and reads until its first line is complete. A peer that exceeds `limit` is sent an error.
+async fn read_first_line(
+    routes: &Routes,
+    stream: TcpStream,
+    limit: Duration,
+) -> io::Result<(Io, Vec<u8>, usize)> {
+    let started = Instant::now();
+    let mut io = timeout(limit, greet(routes, stream)).await??;
+    let mut buffer = Vec::new();
+    let remaining = limit.saturating_sub(started.elapsed());
+    let Ok(line_len) = timeout(remaining, io.read_line(&mut buffer)).await else {
+        let mut line = Vec::new();
+        wire::encode::err(
+            &mut line,
+            &Error::AuthenticationTimeout.text().unwrap_or_default(),
+        );
+        timeout(limit, io.write(&line)).await??;
+        return Err(io::ErrorKind::TimedOut.into());
+    };
+    Ok((io, buffer, line_len?))
+}
+
+/// Sends INFO, and encrypts if configured.
+async fn greet(routes: &Routes, mut stream: TcpStream) -> io::Result<Io> {
     let _ = stream.set_nodelay(true);
     let mut line = Vec::new();
     info_line(&mut line, &routes.info());
     stream.write_all(&line).await?;
     let tls = routes.options().and_then(|cluster| cluster.tls.clone());
-    let mut io = match tls {
-        Some(tls) => {
-            let stream = Encrypted::accept(stream, &tls.server).await?;
-            Io::Tls(Box::new(stream))
-        }
+    Ok(match tls {
+        Some(tls) => Io::Tls(Box::new(Encrypted::accept(stream, &tls.server).await?)),
         None => Io::Plain(stream),
-    };
-    let mut buffer = Vec::new();
-    let line_len = io.read_line(&mut buffer).await?;
-    Ok((io, buffer, line_len))
+    })
 }
 
 /// Closes a route whose peer does not complete the handshake within `limit`.
 async fn enforce_handshake_timeout(connection: Arc<Connection>, limit: Duration) {
     sleep(limit).await;
     if !connection.has_trait(traits::INTRODUCED) {
-        connection.close(CloseReason::AuthenticationTimeout);
+        close::fail(&connection, Error::AuthenticationTimeout);
     }
 }

@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{
     routes::meshed,
-    support::{DEADLINE, Server, Users, cluster, eventually, options},
+    support::{Client, DEADLINE, Server, Users, cluster, eventually, options},
 };
 
 /// `secret`.
@@ -104,4 +104,22 @@ async fn who_would_not_be_let_in_any_more_has_to_go() {
     assert!(end.is_empty());
     b.hub.routes.reconfigure(guarded("new"));
     meshed(&[&a, &b]).await;
+}
+
+#[tokio::test]
+async fn a_silent_route_is_sent_the_timeout_error() {
+    let mut options = options("NA");
+    options.cluster = Some(ClusterOptions {
+        auth_timeout: std::time::Duration::from_millis(100),
+        ..cluster()
+    });
+    let server = Server::with(options, Users::default()).await;
+    let stream = tokio::net::TcpStream::connect(server.routes.unwrap())
+        .await
+        .unwrap();
+    let sent = Client::new(stream).rest().await;
+    assert!(
+        sent.ends_with("-ERR 'Authentication Timeout'\r\n"),
+        "{sent}"
+    );
 }

@@ -650,7 +650,8 @@ async fn a_connection_that_never_introduces_itself_is_dropped() {
         client.send(words).await;
         // The time may be up before the PING is read.
         let rest = client.rest().await;
-        assert!(matches!(&*rest, "" | "PONG\r\n"), "{rest:?}");
+        let error = rest.strip_prefix("PONG\r\n").unwrap_or(&rest);
+        assert_eq!(error, "-ERR 'Authentication Timeout'\r\n");
     }
 }
 
