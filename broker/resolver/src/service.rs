@@ -14,6 +14,7 @@ use monitor::Sources;
 use monitor::statsz::{self, ServerInfo};
 use pki::now_s;
 use serde::Serialize;
+use settings::placeholders::{self, Scope};
 use tokio::sync::{Notify, mpsc};
 
 use super::source::Source;
@@ -328,6 +329,15 @@ impl ClaimsService {
             return Err((subject.clone(), reason));
         }
         let known = self.resolver.jwts.read().get(subject).cloned();
+        // Mappings that an earlier release accepted must not block other changes, such as revocations.
+        if known
+            .as_ref()
+            .is_none_or(|known| known.claims.body.mappings != claims.body.mappings)
+        {
+            claims
+                .check_mappings(|text| placeholders::expand(text, Scope::Account(subject)))
+                .map_err(|fault| (subject.clone(), format!("{} - {fault}", texts.invalid)))?;
+        }
         if known.is_some_and(|known| known.supersedes(&claims, Replace::UnlessOlder)) {
             return Err(failed(
                 subject,

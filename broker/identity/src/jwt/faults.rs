@@ -1,6 +1,8 @@
 //! What makes claims unusable although they are signed. Servers refuse such a token as a whole, whatever
 //! the time.
 
+use std::collections::BTreeSet;
+
 use super::{
     AccountClaims, ActivationClaims, Export, ExportKind, ExternalAuthorization, Import, NO_LIMIT,
     OperatorLimits, Permission, UserClaims, UserLimits, WeightedMapping,
@@ -46,6 +48,30 @@ impl AccountClaims {
         let is_known = matches!(traffic, "" | "system" | "owner");
         faults.note(!is_known, format!("unknown cluster traffic {traffic:?}"));
         faults.0
+    }
+
+    /// Checks that the mappings can be applied. Only a push is refused for this, so that a stored JWT still loads.
+    /// `expand` resolves the placeholders of a subject.
+    pub fn check_mappings(
+        &self,
+        expand: impl Fn(&str) -> Result<String, String>,
+    ) -> Result<(), String> {
+        for (source, destinations) in &self.body.mappings {
+            let source = expand(source).map_err(|error| format!("mapping {source:?}: {error}"))?;
+            let mut seen = BTreeSet::new();
+            for destination in destinations {
+                let invalid = |error: String| {
+                    format!("mapping {source:?} -> {:?}: {error}", destination.subject)
+                };
+                let to = expand(&destination.subject).map_err(invalid)?;
+                subject::Transform::new(&source, &to)
+                    .map_err(|error| invalid(error.to_string()))?;
+                if !seen.insert((&destination.cluster, to.clone())) {
+                    return Err(format!("mapping {source:?}: duplicate entry for {to:?}"));
+                }
+            }
+        }
+        Ok(())
     }
 }
 

@@ -64,7 +64,7 @@ pub(super) fn validate(account: &Account, to: References) -> Result<ValidatedAcc
         default_permissions: default_permissions(spec.default_permissions.as_ref()),
         description: spec.description.clone().unwrap_or_default(),
         exports: spec.exports.iter().map(export).collect(),
-        mappings: spec.mappings.iter().map(mapping).collect(),
+        mappings: valid_mappings(&place.id.name, &spec.mappings),
         ..jwt::Account::default()
     };
     Ok(ValidatedAccount {
@@ -188,14 +188,57 @@ pub(crate) fn export_kind(type_: ExchangeType) -> jwt::ExportKind {
     }
 }
 
-fn mapping(mapping: &Mapping) -> (String, Vec<jwt::WeightedMapping>) {
-    let destinations = mapping.destinations.iter();
-    let weighted = destinations.map(|destination| jwt::WeightedMapping {
-        subject: destination.subject.clone(),
-        weight: destination.weight.unwrap_or_default(),
-        cluster: destination.cluster.clone().unwrap_or_default(),
+/// Leaves out the mappings that brokers refuse, so that they do not block the account and its revocations.
+fn valid_mappings(
+    account: &str,
+    mappings: &[Mapping],
+) -> BTreeMap<String, Vec<jwt::WeightedMapping>> {
+    let valid = mappings.iter().map(mapping).filter(|mapping| {
+        let mut claims = jwt::AccountClaims::new("");
+        claims.body.mappings = [mapping.clone()].into();
+        claims
+            .check_mappings(with_sample_hash)
+            .inspect_err(|error| tracing::warn!(account, "ignoring invalid {error}"))
+            .is_ok()
     });
-    (mapping.subject.clone(), weighted.collect())
+    valid.collect()
+}
+
+/// Replaces the placeholder for which brokers insert the hash of the account's key.
+fn with_sample_hash(subject: &str) -> Result<String, String> {
+    let tokens = subject
+        .split('.')
+        .map(|token| match token.to_ascii_lowercase().as_str() {
+            "{{account-hash()}}" => Ok("00000000"),
+            other if other.starts_with("{{account-hash") => {
+                Err(format!("{token} is not available"))
+            }
+            _ => Ok(token),
+        });
+    Ok(tokens.collect::<Result<Vec<_>, _>>()?.join("."))
+}
+
+/// Repeated destinations are merged, because brokers refuse them.
+fn mapping(mapping: &Mapping) -> (String, Vec<jwt::WeightedMapping>) {
+    let mut weighted: Vec<jwt::WeightedMapping> = Vec::new();
+    for destination in &mapping.destinations {
+        let next = jwt::WeightedMapping {
+            subject: destination.subject.clone(),
+            weight: destination.weight.unwrap_or_default(),
+            cluster: destination.cluster.clone().unwrap_or_default(),
+        };
+        match weighted
+            .iter_mut()
+            .find(|it| it.subject == next.subject && it.cluster == next.cluster)
+        {
+            // A weight of 0 stands for 100.
+            Some(first) if first.weight > 0 && next.weight > 0 => {
+                first.weight = first.weight.saturating_add(next.weight)
+            }
+            _ => weighted.push(next),
+        }
+    }
+    (mapping.subject.clone(), weighted)
 }
 
 fn limits(account: &Account) -> jwt::OperatorLimits {
@@ -261,4 +304,36 @@ pub(super) fn claims(
             ttl: limit(Some(responses.expires.as_nanos())),
         }),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_invalid_mappings_are_left_out() {
+        let mappings =
+            [("a.*", "b.$2"), ("c.*", "{{account-hash()}}.$1")].map(|(from, to)| Mapping {
+                subject: from.to_owned(),
+                destinations: vec![api::account::Destination {
+                    subject: to.to_owned(),
+                    ..Default::default()
+                }],
+            });
+        assert!(valid_mappings("shop", &mappings).keys().eq(["c.*"]));
+    }
+
+    #[test]
+    fn repeated_mapping_destinations_are_merged() {
+        let destinations = [None, Some("east"), None].map(|cluster| api::account::Destination {
+            subject: "b".to_owned(),
+            weight: Some(30),
+            cluster: cluster.map(str::to_owned),
+        });
+        let (_, merged) = mapping(&Mapping {
+            subject: "a".to_owned(),
+            destinations: destinations.into(),
+        });
+        assert_eq!(Vec::from_iter(merged.iter().map(|it| it.weight)), [60, 30]);
+    }
 }

@@ -197,3 +197,27 @@ fn whitespace_is_refused_wherever_it_could_reach_the_wire() {
         }
     }
 }
+
+#[test]
+fn repeated_and_invalid_mapping_destinations_fail_only_a_push() {
+    let check = |destinations: [(&str, &str); 2]| {
+        let mut claims = account();
+        let destinations = destinations.map(|(subject, cluster)| WeightedMapping {
+            subject: subject.to_owned(),
+            weight: 50,
+            cluster: cluster.to_owned(),
+        });
+        claims
+            .body
+            .mappings
+            .insert("a.*".to_owned(), destinations.into());
+        assert_eq!(claims.faults(), [""; 0]);
+        claims.check_mappings(|subject| Ok(subject.to_owned()))
+    };
+    assert_eq!(check([("b.$1", "east"), ("b.$1", "west")]), Ok(()));
+    assert_eq!(
+        check([("b", ""), ("b", "")]).unwrap_err(),
+        r#"mapping "a.*": duplicate entry for "b""#
+    );
+    assert!(check([("b", ""), ("b.$2", "")]).is_err());
+}
