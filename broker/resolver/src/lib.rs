@@ -313,9 +313,9 @@ impl Resolver {
             bail!("not trusted");
         }
         let accounts = request.body.strings("accounts");
-        if accounts.is_empty() || !accounts.iter().all(|name| is_account(name)) {
-            bail!("malformed request");
-        }
+        let accounts = accounts
+            .filter(|names| names.iter().all(|name| is_account(name)))
+            .context("malformed request")?;
         if accounts.iter().any(|account| account == system_account) {
             bail!("not allowed to delete system account");
         }

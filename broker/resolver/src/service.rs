@@ -249,6 +249,7 @@ impl ClaimsService {
             return;
         }
         tracing::info!("Using bootstrapping system account");
+        self.resolver.poll(&claims.subject).await;
         while !is_known() {
             if !self.sleep_while_active(BOOTSTRAP_INTERVAL).await {
                 return;
@@ -316,7 +317,9 @@ impl ClaimsService {
         if account.is_some_and(|account| account != subject) {
             return Err(failed(account_label, &"subject does not match jwt content"));
         }
-        if !self.backend.is_full() && !self.resolver.jwts.read().contains_key(subject) {
+        let is_used =
+            *subject == self.system_account || self.resolver.jwts.read().contains_key(subject);
+        if !self.backend.is_full() && !is_used {
             return Ok((subject.clone(), texts.skipped.to_owned()));
         }
         let faults = claims.faults();

@@ -183,7 +183,16 @@ impl Servers {
             .get()
             .and_then(|attachment| attachment.sources.upgrade());
         let others = sources.map_or(0, |sources| sources.other_servers());
-        if others == 0 {
+        let subject = format!("$SYS.REQ.ACCOUNT.{account}.CLAIMS.LOOKUP");
+        // A client of the system account, such as an account server, may respond too.
+        let matches = hub
+            .router
+            .account(system_account)
+            .matches(subject.as_bytes());
+        let subscribers = matches.plain().count() + matches.queues().count();
+        let own = usize::from(self.responds_locally);
+        let expected = own + others.max(usize::from(subscribers > own));
+        if expected == own {
             bail!("account jwt not found");
         }
         let (sender, mut responses) = mpsc::channel(MAX_QUEUED_RESPONSES);
@@ -197,7 +206,6 @@ impl Servers {
         let subscription = hub
             .router
             .subscribe(system_account, &inbox, None, Arc::new(handler));
-        let subject = format!("$SYS.REQ.ACCOUNT.{account}.CLAIMS.LOOKUP");
         let publish = Publish {
             subject: subject.as_bytes(),
             reply: inbox.as_bytes(),
@@ -205,7 +213,6 @@ impl Servers {
         };
         hub.router
             .publish(&hub.router.account(system_account), &publish);
-        let expected = others + usize::from(self.responds_locally);
         let first = async {
             // Servers without the JWT send an empty response.
             for _ in 0..expected {

@@ -131,6 +131,7 @@ async fn operators_delete_accounts() {
         delete(&request(&operator(), &malformed)),
         refused("malformed request")
     );
+    assert_eq!(delete(&request(&operator(), &[])), Ok(0));
     let system = delete(&request(&operator(), &[account(99)]));
     assert_eq!(system, refused("not allowed to delete system account"));
     assert_eq!(delete(&request(&operator(), &[account(2)])), Ok(1));
@@ -282,4 +283,28 @@ async fn utc_offsets_follow_the_time_zone() {
     assert_eq!(offset("UTC", winter), Some(0));
     assert!(offset("", winter).is_some());
     assert_eq!(offset("Nowhere/Land", winter), None);
+}
+
+#[tokio::test]
+async fn a_lone_server_looks_accounts_up_with_a_system_client() {
+    for kind in [DirectoryKind::Cache, DirectoryKind::Full] {
+        let dir = tempfile::tempdir().unwrap();
+        let resolver = open(directory(&dir, kind)).await.unwrap();
+        let (hub, _) = member("N1", &resolver).await;
+        assert!(!resolver.fetch(&account(2)).await);
+        let router = hub.router.clone();
+        let respond = move |request: &hub::Delivery<'_>| {
+            let jwt = jwt(2, 0, |_| {});
+            let response = hub::Publish {
+                subject: request.reply,
+                payload: jwt.as_bytes(),
+                ..hub::Publish::default()
+            };
+            router.publish(request.account, &response);
+        };
+        let subject = format!("$SYS.REQ.ACCOUNT.{}.CLAIMS.LOOKUP", account(2));
+        hub.router
+            .subscribe(&account(99), &subject, None, Arc::new(respond));
+        assert!(resolver.fetch(&account(2)).await);
+    }
 }

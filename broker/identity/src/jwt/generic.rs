@@ -14,13 +14,9 @@ use crate::nkey::Kind;
 pub struct Generic(pub BTreeMap<String, Value>);
 
 impl Generic {
-    /// The list of texts under a name; what is not text is left out.
-    pub fn strings(&self, name: &str) -> Vec<String> {
-        let list = self.0.get(name).and_then(Value::as_array);
-        list.into_iter()
-            .flatten()
-            .filter_map(|item| item.as_str().map(str::to_owned))
-            .collect()
+    /// The list of strings under a name; `None` if there is anything else.
+    pub fn strings(&self, name: &str) -> Option<Vec<String>> {
+        Vec::deserialize(self.0.get(name)?).ok()
     }
 }
 

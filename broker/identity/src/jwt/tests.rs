@@ -251,7 +251,13 @@ fn free_claims_need_no_kind() {
     let mut nameless = payload(&token);
     nameless["nats"] = serde_json::json!({"accounts": ["A"], "version": 2});
     let read = GenericClaims::decode(&forge(&operator, HEADER, &nameless));
-    assert_eq!(read.expect("it is read").body.strings("accounts"), ["A"]);
+    assert_eq!(
+        read.expect("it is read")
+            .body
+            .strings("accounts")
+            .expect("a list"),
+        ["A"]
+    );
     let account = key(Kind::Account, 1);
     let claims = UserClaims::new(&key(Kind::User, 2).public_key());
     let token = claims.encode(&account, NOW_S).expect("it encodes");
