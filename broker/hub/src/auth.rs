@@ -66,6 +66,10 @@ pub struct ConnectRequest {
 pub enum AuthFailure {
     /// `Authorization Violation`.
     Violation,
+    /// `Authorization Violation`, with its own close reason.
+    ProxyRequired,
+    /// `Authorization Violation`, with its own close reason.
+    ProxyNotTrusted,
     /// The user no longer exists: `Authorization Violation`. An established connection is closed without an error line.
     UnknownUser,
     /// `Authorization Violation`, or `User Authentication Revoked` on an established connection.
@@ -89,6 +93,8 @@ impl From<AuthFailure> for wire::Error {
             | AuthFailure::UserExpired
             | AuthFailure::AccountExpired => wire::Error::AuthorizationViolation,
             AuthFailure::AccountConnections => wire::Error::MaxAccountConnections,
+            AuthFailure::ProxyRequired => wire::Error::ProxyRequired,
+            AuthFailure::ProxyNotTrusted => wire::Error::ProxyNotTrusted,
             AuthFailure::Timeout => wire::Error::AuthenticationTimeout,
         }
     }

@@ -302,6 +302,8 @@ fn close_code(reason: CloseReason) -> CloseCode {
         AuthenticationTimeout
         | AuthenticationFailure
         | AuthenticationExpired
+        | ProxyRequired
+        | ProxyNotTrusted
         | Revocation
         | MissingAccount
         | SlowConsumerPendingBytes

@@ -22,7 +22,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use wire::{CloseReason, ConnectOptions};
+use wire::ConnectOptions;
 
 use self::admission::Context;
 pub use self::aliases::{Alias, Presented};
@@ -170,7 +170,7 @@ pub enum AuthError {
     Source,
     #[error("user may not connect at this time of day")]
     TimeOfDay,
-    #[error("user must connect through a trusted proxy")]
+    #[error("proxy connection required")]
     ProxyRequired,
     #[error("proxy is not trusted")]
     ProxyNotTrusted,
@@ -188,15 +188,6 @@ impl AuthError {
         match self {
             AuthError::UnknownAccount(account) | AuthError::AccountTime(account) => Some(account),
             _ => None,
-        }
-    }
-
-    /// Under which reason monitoring lists the connection.
-    pub fn close_reason(&self) -> CloseReason {
-        match self {
-            AuthError::ProxyRequired => CloseReason::ProxyRequired,
-            AuthError::ProxyNotTrusted => CloseReason::ProxyNotTrusted,
-            _ => CloseReason::AuthenticationFailure,
         }
     }
 }

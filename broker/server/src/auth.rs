@@ -274,6 +274,8 @@ fn failure(error: &AuthError) -> AuthFailure {
         AuthError::UserRevoked { .. } => AuthFailure::UserRevoked,
         AuthError::UserTime => AuthFailure::UserExpired,
         AuthError::AccountTime(_) => AuthFailure::AccountExpired,
+        AuthError::ProxyRequired => AuthFailure::ProxyRequired,
+        AuthError::ProxyNotTrusted => AuthFailure::ProxyNotTrusted,
         AuthError::Overloaded => AuthFailure::Timeout,
         _ => AuthFailure::Violation,
     }

@@ -210,14 +210,11 @@ fn publish_disconnect(shared: &Shared, connection: &ConnectionSnapshot) {
         "" => client.acc.clone(),
         tag => tag.to_owned(),
     };
-    if connection.reason == Some(CloseReason::AuthenticationFailure) {
+    let is_auth_error = connection.reason.is_some_and(CloseReason::is_auth_error);
+    if is_auth_error {
         publish_auth_error(shared, &client, connection);
     }
     let account_subject = format!("$SYS.ACCOUNT.{}.DISCONNECT", client.acc);
-    let is_auth_error = matches!(
-        connection.reason,
-        Some(CloseReason::AuthenticationFailure | CloseReason::AuthenticationTimeout)
-    );
     let server_subject = is_auth_error.then(|| subject(shared, "CLIENT.AUTH.ERR"));
     for subject in server_subject.into_iter().chain([account_subject]) {
         if shared.hub.router.has_interest(&shared.system, &subject) {

@@ -18,6 +18,13 @@ pub enum Error {
     HeadersNotNegotiated,
     #[error("authorization violation")]
     AuthorizationViolation,
+    #[error("proxy connection required")]
+    ProxyRequired,
+    #[error("proxy is not trusted")]
+    ProxyNotTrusted,
+    /// The client sent `-ERR`.
+    #[error("the client reported an error")]
+    ReportedByClient,
     #[error("authentication timeout")]
     AuthenticationTimeout,
     #[error("user authentication expired")]
@@ -90,10 +97,15 @@ impl Error {
             Error::UnknownOperation => "Unknown Protocol Operation",
             Error::MaxControlLine => "maximum control line exceeded",
             Error::MaxPayload => "Maximum Payload Violation",
-            Error::Malformed { .. } | Error::HeadersNotNegotiated | Error::SlowConsumer => {
+            Error::Malformed { .. }
+            | Error::HeadersNotNegotiated
+            | Error::ReportedByClient
+            | Error::SlowConsumer => {
                 return None;
             }
-            Error::AuthorizationViolation => "Authorization Violation",
+            Error::AuthorizationViolation | Error::ProxyRequired | Error::ProxyNotTrusted => {
+                "Authorization Violation"
+            }
             Error::AuthenticationTimeout => "Authentication Timeout",
             Error::UserExpired => "User Authentication Expired",
             Error::AccountExpired => "Account Authentication Expired",
@@ -177,6 +189,9 @@ impl Error {
             Error::MaxControlLine => CloseReason::MaxControlLineExceeded,
             Error::MaxPayload => CloseReason::MaxPayloadExceeded,
             Error::AuthorizationViolation => CloseReason::AuthenticationFailure,
+            Error::ProxyRequired => CloseReason::ProxyRequired,
+            Error::ProxyNotTrusted => CloseReason::ProxyNotTrusted,
+            Error::ReportedByClient => CloseReason::ParseError,
             Error::AuthenticationTimeout => CloseReason::AuthenticationTimeout,
             Error::UserExpired | Error::AccountExpired => CloseReason::AuthenticationExpired,
             Error::UserRevoked => CloseReason::Revocation,
@@ -267,6 +282,16 @@ close_reasons! {
     // For these two it has no reason of its own.
     SessionStoreUnavailable = "MQTT Session Store Unavailable",
     SessionQuotaExceeded = "MQTT Quota Exceeded",
+}
+
+impl CloseReason {
+    /// Whether the connection's credentials were refused.
+    pub fn is_auth_error(self) -> bool {
+        matches!(
+            self,
+            Self::AuthenticationFailure | Self::ProxyRequired | Self::ProxyNotTrusted
+        )
+    }
 }
 
 #[cfg(test)]

@@ -265,7 +265,7 @@ impl Session {
                 return Ok(Some(Next::Login(Box::new(options))));
             }
             Op::Info(_) | Op::Ok => {}
-            Op::Err(_) => return Err(Error::Malformed { verb: "-ERR" }),
+            Op::Err(_) => return Err(Error::ReportedByClient),
         }
         Ok(None)
     }

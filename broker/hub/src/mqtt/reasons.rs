@@ -18,6 +18,8 @@ pub(super) fn for_device(closed: CloseReason) -> Option<Error> {
         AuthenticationExpired => Reason::MaximumConnectTime,
         AuthenticationFailure
         | AuthenticationTimeout
+        | ProxyRequired
+        | ProxyNotTrusted
         | Revocation
         | MissingAccount
         | TlsHandshakeError => Reason::NotAuthorized,

@@ -46,10 +46,12 @@ impl Shared {
 /// The log text of an error: nats-server's where it has its own, because operators and their alerts search for it.
 fn text(error: &Error, claimed: &Claimed) -> String {
     match error {
-        Error::AuthorizationViolation if claimed.name().is_empty() => {
-            "authentication error".to_owned()
+        Error::AuthorizationViolation | Error::ProxyRequired | Error::ProxyNotTrusted => {
+            match claimed.name() {
+                "" => "authentication error".to_owned(),
+                _ => format!("authentication error - {claimed}"),
+            }
         }
-        Error::AuthorizationViolation => format!("authentication error - {claimed}"),
         Error::PublishDenied { subject } => format!("Publish Violation - Subject {subject:?}"),
         Error::ReplyDenied { reply } => format!("Publish Violation - Reply {reply:?}"),
         Error::SubscribeDenied {

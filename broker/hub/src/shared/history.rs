@@ -71,6 +71,15 @@ impl KindCounters {
     }
 }
 
+/// Port probes, which close without a CONNECT, cause no event.
+fn has_disconnect_event(connection: &Connection) -> bool {
+    use CloseReason::{ClientClosed, ReadError, WriteError};
+    !matches!(
+        connection.close_reason(),
+        ClientClosed | ReadError | WriteError
+    ) || connection.facts.lock().introduced
+}
+
 impl Shared {
     /// The last closed connections, oldest first.
     pub fn closed_connections(&self) -> Vec<ConnectionSnapshot> {
@@ -93,7 +102,7 @@ impl Shared {
             protocol_log::name(connection),
             reason.name()
         );
-        if connection.facts.lock().introduced {
+        if has_disconnect_event(connection) {
             self.notify_watcher(|| ClientEvent::Disconnected(snapshot.clone()));
         }
         self.add_to_totals(connection, reason);
@@ -104,7 +113,7 @@ impl Shared {
     pub(crate) fn record_closed_leaf(&self, connection: &Connection, closed_record: ClosedRecord) {
         let reason = connection.close_reason();
         let snapshot = closed(connection, reason, closed_record);
-        if connection.facts.lock().introduced {
+        if has_disconnect_event(connection) {
             self.notify_watcher(|| ClientEvent::Disconnected(snapshot.clone()));
         }
         self.add_to_totals(connection, reason);

@@ -269,7 +269,7 @@ async fn clients_on_other_servers_count_too() {
 }
 
 /// Answers with whatever login is put here.
-struct Changing(Mutex<Result<Login, AuthFailure>>);
+pub struct Changing(pub Mutex<Result<Login, AuthFailure>>);
 
 impl Default for Changing {
     fn default() -> Changing {
@@ -277,7 +277,7 @@ impl Default for Changing {
     }
 }
 
-struct Shared(Arc<Changing>);
+pub struct Shared(pub Arc<Changing>);
 
 impl Authenticator for Shared {
     fn auth_required(&self) -> bool {

@@ -2,6 +2,7 @@
 
 mod admission;
 mod client;
+mod close_reasons;
 mod compression;
 mod fan_out;
 mod gateway;

@@ -243,8 +243,4 @@ fn connection_kinds_and_proxies() {
     assert!(login(&rules, proxied(signed_nonce(&proxy))).is_ok());
     let foreign = login(&rules, proxied(signed_nonce(&key(Kind::Server, 8))));
     assert_eq!(foreign.err(), Some(AuthError::ProxyNotTrusted));
-    assert_eq!(
-        AuthError::ProxyNotTrusted.close_reason(),
-        CloseReason::ProxyNotTrusted
-    );
 }
