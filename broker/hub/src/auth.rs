@@ -72,6 +72,8 @@ pub enum AuthFailure {
     ProxyNotTrusted,
     /// The user no longer exists: `Authorization Violation`. An established connection is closed without an error line.
     UnknownUser,
+    /// An established connection has to log in again. It is closed without an error line.
+    ScopeChanged,
     /// `Authorization Violation`, or `User Authentication Revoked` on an established connection.
     UserRevoked,
     /// `Authorization Violation`, or `User Authentication Expired` on an established connection.
@@ -95,6 +97,7 @@ impl From<AuthFailure> for wire::Error {
             AuthFailure::AccountConnections => wire::Error::MaxAccountConnections,
             AuthFailure::ProxyRequired => wire::Error::ProxyRequired,
             AuthFailure::ProxyNotTrusted => wire::Error::ProxyNotTrusted,
+            AuthFailure::ScopeChanged => wire::Error::ScopeChanged,
             AuthFailure::Timeout => wire::Error::AuthenticationTimeout,
         }
     }

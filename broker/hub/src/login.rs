@@ -37,6 +37,7 @@ pub(crate) async fn authenticate(
     options: &ConnectOptions,
     login: Option<Login>,
 ) -> Result<Login, AuthFailure> {
+    let scope_before = login.as_ref().map(|login| login.scope_hash);
     let mut options = options.clone();
     let request = {
         let facts = connection.facts.lock();
@@ -56,7 +57,11 @@ pub(crate) async fn authenticate(
             login,
         }
     };
-    shared.authenticator().authenticate(request).await
+    let login = shared.authenticator().authenticate(request).await?;
+    match scope_before.is_none_or(|before| before == login.scope_hash) {
+        true => Ok(login),
+        false => Err(AuthFailure::ScopeChanged),
+    }
 }
 
 /// Records an authenticated user that was rejected, so that the disconnect event names its account.

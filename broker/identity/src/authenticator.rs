@@ -19,6 +19,7 @@ mod scope;
 mod time_and_place;
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -589,6 +590,11 @@ impl Authenticator {
         let proxy = proxies.find(|proxy| !signature.is_empty() && signs(proxy))?;
         Some(proxy)
     }
+}
+
+/// For detecting changes within one process.
+fn hash_of(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 impl From<jwt::Error> for AuthError {

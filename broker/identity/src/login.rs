@@ -25,6 +25,8 @@ pub struct Login {
     pub nkey: Option<String>,
     /// The key that signed the user's token, when there is one.
     pub issuer: Option<String>,
+    /// Identifies the contents of that key's scope, if it has one.
+    pub scope_hash: Option<u64>,
     /// The name in the user's token.
     pub name_tag: String,
     /// The tags in the user's token.
@@ -99,6 +101,7 @@ impl Login {
             account_expires_at_s: None,
             nkey: None,
             issuer: None,
+            scope_hash: None,
             name_tag: String::new(),
             tags: Vec::new(),
             public_jwt: None,

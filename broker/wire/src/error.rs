@@ -22,6 +22,9 @@ pub enum Error {
     ProxyRequired,
     #[error("proxy is not trusted")]
     ProxyNotTrusted,
+    /// The client is not told, so that it reconnects.
+    #[error("the scope of the user's signing key changed")]
+    ScopeChanged,
     /// The client sent `-ERR`.
     #[error("the client reported an error")]
     ReportedByClient,
@@ -99,6 +102,7 @@ impl Error {
             Error::MaxPayload => "Maximum Payload Violation",
             Error::Malformed { .. }
             | Error::HeadersNotNegotiated
+            | Error::ScopeChanged
             | Error::ReportedByClient
             | Error::SlowConsumer => {
                 return None;
@@ -188,7 +192,9 @@ impl Error {
             }
             Error::MaxControlLine => CloseReason::MaxControlLineExceeded,
             Error::MaxPayload => CloseReason::MaxPayloadExceeded,
-            Error::AuthorizationViolation => CloseReason::AuthenticationFailure,
+            Error::AuthorizationViolation | Error::ScopeChanged => {
+                CloseReason::AuthenticationFailure
+            }
             Error::ProxyRequired => CloseReason::ProxyRequired,
             Error::ProxyNotTrusted => CloseReason::ProxyNotTrusted,
             Error::ReportedByClient => CloseReason::ParseError,

@@ -57,3 +57,21 @@ async fn disconnect_events_have_the_reasons_of_nats_server() {
         assert_eq!(timeout(DEADLINE, reasons.recv()).await, Ok(Some(reason)));
     }
 }
+
+#[tokio::test]
+async fn a_changed_scope_closes_its_users_without_an_error() {
+    let scoped = |hash| Login {
+        scope_hash: Some(hash),
+        ..Login::unrestricted("A", "u")
+    };
+    let next = Arc::new(Changing(Ok(scoped(1)).into()));
+    let server = Server::with(options("NAUTH"), Shared(next.clone())).await;
+    let mut client = server.modern().await;
+    *next.0.lock() = Ok(scoped(2));
+    server.hub.reauthenticate("A");
+    client.expect_end().await;
+    assert_eq!(
+        server.first_close_reason().await,
+        Some("Authentication Failure")
+    );
+}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::admission::{Candidate, Context, Proof};
 use super::scope::expand;
-use super::{AuthError, Authenticator, ConnectionKind, OwnKey};
+use super::{AuthError, Authenticator, ConnectionKind, OwnKey, hash_of};
 use crate::jwt::{AccountClaims, NO_LIMIT, UserClaims, UserLimits};
 use crate::{Limits, Login, Permissions, Rates};
 
@@ -212,6 +212,9 @@ fn candidate<'a>(
         account_expires_at_s: account.and_then(|account| account.expires_at_s),
         nkey: Some(user.subject.clone()),
         issuer: Some(account.map_or(name, |_| &user.issuer).clone()),
+        scope_hash: account
+            .and_then(|account| account.signer(&user.issuer)?)
+            .map(|scope| hash_of(serde_json::to_vec(scope).ok())),
         name_tag: user.name.clone(),
         tags: user.tags.clone(),
         public_jwt: is_public.then(|| context.attempt.options.jwt.as_str().into()),

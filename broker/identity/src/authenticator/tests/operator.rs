@@ -587,3 +587,23 @@ fn only_the_holder_of_its_key_is_the_management_user() {
     assert!(!bearer.is_management && !bearer.has_direct_api);
     assert_eq!(bearer.limits.max_payload, Some(100));
 }
+
+#[test]
+fn the_scope_hash_changes_only_with_the_scope() {
+    let hash = |subs, connections| {
+        let (mut world, signer) = (World::new(), key(Kind::Account, 9));
+        let scope = UserScope::new(
+            &signer.public_key(),
+            UserLimits {
+                subs,
+                ..UserLimits::unlimited()
+            },
+        );
+        world.account.body.signing_keys = vec![SigningKey::Scoped(Box::new(scope))];
+        world.account.body.limits.conn = connections;
+        let login = world.login_as(&scoped_user(&world), &signer);
+        login.expect("a login").scope_hash
+    };
+    assert_eq!(hash(1, 1), hash(1, 2));
+    assert_ne!(hash(1, 1), hash(2, 1));
+}
