@@ -17,6 +17,8 @@ use crate::{CalloutGrant, Login};
 pub const SUBJECT: &str = "$SYS.REQ.USER.AUTH";
 /// The prefix of the subjects on which services respond.
 pub const INBOX_PREFIX: &str = "$SYS._INBOX.AUTH.";
+/// Covers those subjects, and the ones that nats-server uses.
+const INBOXES: &str = "$SYS._INBOX.>";
 /// Who the question's token is for.
 pub const AUDIENCE: &str = "nats-authorization-request";
 /// The header that tells with which key a question was sealed.
@@ -184,14 +186,19 @@ impl Authenticator {
         accounts: &dyn AccountLookup,
     ) -> Result<Login, AuthError> {
         let context = self.context(attempt, accounts)?;
-        let (mut login, _) = self.verify_user(&grant.user, Origin::Callout, context)?;
+        let (mut login, account) = self.verify_user(&grant.user, Origin::Callout, context)?;
         // The user's key is a throwaway, so monitoring shows a name if there is one.
-        let name = Some(std::mem::take(&mut login.name_tag)).filter(|name| !name.is_empty());
+        let name = Some(login.name_tag.clone()).filter(|name| !name.is_empty());
         if let Some(name) = name.or_else(|| shown_name(attempt)) {
             login.user = name;
         }
         login.callout = Some(grant.clone());
-        Ok(confined(login, &grant.service_account))
+        if login.account == grant.service_account
+            || account.is_some_and(|it| it.body.authorization.is_enabled())
+        {
+            login.permissions = confined(&login.permissions);
+        }
+        Ok(login)
     }
 
     fn read_answer(
@@ -284,16 +291,13 @@ fn shown_name(attempt: &Attempt<'_>) -> Option<String> {
     named.or_else(|| (!options.auth_token.is_empty()).then(|| REDACTED.to_owned()))
 }
 
-/// Users that the service places in its own account may not read or answer the logins of others either.
-fn confined(mut login: Login, account: &str) -> Login {
-    if login.account == account {
-        let subjects = [SUBJECT.to_owned(), format!("{INBOX_PREFIX}>")];
-        let mut rules = login.permissions.rules().cloned().unwrap_or_default();
-        rules.publish.deny.extend(subjects.clone());
-        rules.subscribe.deny.extend(subjects);
-        login.permissions = Permissions::new(rules);
-    }
-    login
+/// Users that are placed in the account of any service may not read or answer the logins of others.
+fn confined(permissions: &Permissions) -> Permissions {
+    let subjects = [SUBJECT, INBOXES].map(str::to_owned);
+    let mut rules = permissions.rules().cloned().unwrap_or_default();
+    rules.publish.deny.extend(subjects.clone());
+    rules.subscribe.deny.extend(subjects);
+    Permissions::new(rules)
 }
 
 /// Users of the service's account may not ask in the server's place.

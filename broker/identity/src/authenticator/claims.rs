@@ -177,13 +177,12 @@ fn candidate<'a>(
         }
         (_, true) => Proof::Waived,
     };
-    let of_connection = match origin {
-        // nats-server ignores the payload and subscription limits of callout users, so services leave them at zero.
-        Origin::Callout => of_account,
-        Origin::Client | Origin::Sentinel | Origin::Password => {
-            limits_of(limits.payload, limits.subs).stricter(of_account)
-        }
+    // nats-server ignored the limits of callout users before 2.15.3, so older services leave them at zero.
+    let own = |limit| match (origin, limit) {
+        (Origin::Callout, 0) => NO_LIMIT,
+        _ => limit,
     };
+    let of_connection = limits_of(own(limits.payload), own(limits.subs)).stricter(of_account);
     let is_public = origin == Origin::Client && matches!(proof, Proof::Signature(_));
     let managed = granted.filter(|granted| {
         let is_client = context.attempt.kind == ConnectionKind::Standard;

@@ -158,7 +158,16 @@ fn a_service_lets_users_in() {
     let login = world.login().expect("a login");
     assert_eq!((login.account.as_str(), login.user.as_str()), ("A", "Ann"));
     assert_eq!(login.expires_at_s, Some(NOW_S + 5));
-    assert_eq!(login.limits, crate::Limits::default());
+    assert_eq!(login.name_tag, "Ann");
+    assert_eq!(
+        (login.limits.max_subscriptions, login.limits.max_payload),
+        (Some(2), Some(10))
+    );
+    world.user.body.limits = UserLimits::default();
+    assert_eq!(
+        world.login().expect("a login").limits,
+        crate::Limits::default()
+    );
     // Nobody asks the service but the server.
     assert!(!login.permissions.can_publish(callout::SUBJECT.as_bytes()));
     assert!(login.permissions.can_publish(b"other"));
@@ -365,4 +374,18 @@ fn the_service_cannot_place_users_in_an_expired_account() {
     let mut world = World::operator();
     Arc::make_mut(&mut world.accounts.0[1]).expires_at_s = Some(NOW_S);
     assert!(matches!(world.login(), Err(AuthError::AccountTime(_))));
+}
+
+#[test]
+fn a_user_placed_in_another_services_account_cannot_read_its_logins() {
+    let mut world = World::operator();
+    Arc::make_mut(&mut world.accounts.0[1])
+        .body
+        .authorization
+        .auth_users = vec![key(Kind::User, 9).public_key()];
+    let permissions = world.login().expect("a login").permissions;
+    for subject in [callout::SUBJECT, &format!("{}a.b", callout::INBOX_PREFIX)] {
+        assert!(!permissions.can_publish(subject.as_bytes()));
+        assert!(!permissions.can_subscribe(subject.as_bytes(), None));
+    }
 }
