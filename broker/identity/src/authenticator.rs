@@ -179,8 +179,6 @@ pub enum AuthError {
     AccountChosen,
     #[error("auth callout: {0}")]
     Service(String),
-    #[error("account {0:?} is not an allowed account of the auth callout")]
-    AccountNotAllowed(String),
 }
 
 impl AuthError {

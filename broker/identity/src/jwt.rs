@@ -253,8 +253,16 @@ impl<B: Body> Claims<B> {
 
     /// Whether the claims are valid at this time.
     pub fn is_valid_at(&self, now_s: i64) -> bool {
-        self.expires_at_s.is_none_or(|expires| now_s <= expires)
-            && self.not_before_s.is_none_or(|begin| now_s >= begin)
+        self.time_fault_at(now_s).is_none()
+    }
+
+    /// Why the claims are not valid at this time, in nats-server's words.
+    pub(crate) fn time_fault_at(&self, now_s: i64) -> Option<&'static str> {
+        if self.expires_at_s.is_some_and(|end| now_s > end) {
+            return Some("claim is expired");
+        }
+        let is_early = self.not_before_s.is_some_and(|begin| now_s < begin);
+        is_early.then_some("claim is not yet valid")
     }
 
     fn from_token(token: Token<B>) -> Claims<B> {

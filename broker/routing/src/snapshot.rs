@@ -146,9 +146,10 @@ impl Router {
         leaf.map(|leaf| snapshot(&leaf))
     }
 
-    /// Records that an account's auth callout refused a client, and why.
+    /// Records that an account's auth callout refused a client or leafnode, and why.
     pub fn note_refusal(&self, cid: u64, account: &str, reason: &str) {
         let client = self.clients.lock().get(&cid).cloned();
+        let client = client.or_else(|| self.leaf_connections.lock().get(&cid).cloned());
         if let Some(client) = client {
             let mut facts = client.facts.lock();
             facts.refused_by = account.into();

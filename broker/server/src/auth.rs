@@ -136,13 +136,13 @@ impl Gate {
         request: &ConnectRequest,
     ) -> Result<Login, AuthError> {
         let called = self.callouts.call(delegation, request).await;
+        let certificate = CertificateIdentity::default();
+        let attempt = attempt(request, &certificate);
         let outcome = match called {
             Err(error) => Err(AuthError::Service(error.to_string())),
             Ok(response) => {
                 let server = self.callouts.server();
                 let answer = self.callouts.answer(&response, &server);
-                let certificate = CertificateIdentity::default();
-                let attempt = attempt(request, &certificate);
                 let accept =
                     || authenticator.accept(delegation, &answer, &attempt, &*self.accounts);
                 match accept() {
@@ -152,8 +152,9 @@ impl Gate {
             }
         };
         if let Err(error) = &outcome {
-            let account = &delegation.account;
-            self.callouts.note_refusal(request.cid, account, error);
+            let reason = delegation.reason(error, &attempt);
+            self.callouts
+                .note_refusal(request.cid, &delegation.account, &reason);
         }
         outcome
     }

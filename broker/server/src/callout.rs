@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use hub::{ConnectRequest, Delivery, Hub, Publish};
+use identity::authenticator::ConnectionKind;
 use identity::authenticator::callout::{
     AUDIENCE, Answer, Delegation, INBOX_PREFIX, REDACTED, SUBJECT, XKEY_HEADER,
 };
-use identity::authenticator::{AuthError, ConnectionKind};
 use identity::jwt::{
     AskingClient, AskingServer, AuthorizationRequest, AuthorizationRequestClaims, PresentedOptions,
     PresentedTls,
@@ -123,13 +123,9 @@ impl Callouts {
     }
 
     /// Records a refusal, so that the operators of the service in `account` are notified of it.
-    pub fn note_refusal(&self, cid: u64, account: &str, reason: &AuthError) {
+    pub fn note_refusal(&self, cid: u64, account: &str, reason: &str) {
         if let Some(hub) = self.hub.get().and_then(Weak::upgrade) {
-            let reason = match reason {
-                AuthError::Service(reason) => reason.clone(),
-                reason => reason.to_string(),
-            };
-            hub.router.note_refusal(cid, account, &reason);
+            hub.router.note_refusal(cid, account, reason);
         }
     }
 

@@ -4,12 +4,14 @@
 //! made for this question alone. The answer is a token of the service's, and in it one of the user
 //! that the client becomes.
 
+mod response;
+
 use std::sync::Arc;
 
-use super::claims::{Origin, account_of};
+use super::claims::Origin;
 use super::{AccountLookup, Attempt, AuthError, Authenticator, GLOBAL_ACCOUNT};
 use crate::Permissions;
-use crate::jwt::{AccountClaims, AuthorizationResponseClaims, UserClaims};
+use crate::jwt::AccountClaims;
 use crate::xkey::XKey;
 use crate::{CalloutGrant, Login};
 
@@ -25,10 +27,6 @@ pub const AUDIENCE: &str = "nats-authorization-request";
 pub const XKEY_HEADER: &str = "Nats-Server-Xkey";
 /// What people see in place of a secret.
 pub const REDACTED: &str = "[REDACTED]";
-/// How tokens begin, and sealed ones do not.
-const TOKEN_START: &[u8] = b"eyJ";
-/// The allowed account that stands for all.
-const ANY_ACCOUNT: &str = "*";
 
 /// The service that decides, as the configuration says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -151,17 +149,11 @@ impl Authenticator {
         attempt: &Attempt<'_>,
         accounts: &dyn AccountLookup,
     ) -> Result<Login, AuthError> {
-        let user = self.read_answer(delegation, answer, attempt.now_s)?;
+        let user = delegation
+            .read_user(answer, attempt.now_s)
+            .map_err(AuthError::Service)?;
         if delegation.lacks_proxy {
             return Err(AuthError::ProxyRequired);
-        }
-        if user.subject != answer.user {
-            return Err(AuthError::Service(
-                "user JWT does not match the requested user".into(),
-            ));
-        }
-        if let Some(service) = &delegation.claims {
-            check_allowed_account(service, account_of(&user))?;
         }
         let grant = Arc::new(CalloutGrant {
             user,
@@ -170,8 +162,8 @@ impl Authenticator {
         self.verify_grant(&grant, attempt, accounts)
             .map_err(|error| match error {
                 // An invalid user is the service's fault, not the client's.
-                AuthError::UserTime | AuthError::UserToken(_) | AuthError::Permissions(_) => {
-                    AuthError::Service(error.to_string())
+                AuthError::UserToken(_) | AuthError::Permissions(_) => {
+                    AuthError::Service(delegation.reason(&error, attempt))
                 }
                 error => error,
             })
@@ -200,86 +192,12 @@ impl Authenticator {
         }
         Ok(login)
     }
-
-    fn read_answer(
-        &self,
-        delegation: &Delegation,
-        answer: &Answer<'_>,
-        now_s: i64,
-    ) -> Result<UserClaims, AuthError> {
-        let service = |reason: &str| AuthError::Service(reason.to_owned());
-        if answer.bytes.is_empty() {
-            return Err(service("empty response"));
-        }
-        let opened = match &delegation.xkey {
-            Some(sender) if !answer.bytes.starts_with(TOKEN_START) => {
-                let opened = answer.xkey.open(answer.bytes, sender);
-                Some(opened.map_err(|error| AuthError::Service(error.to_string()))?)
-            }
-            _ => None,
-        };
-        let bytes = opened.as_deref().unwrap_or(answer.bytes);
-        let token = std::str::from_utf8(bytes).map_err(|_| service("response is not a JWT"))?;
-        let response = AuthorizationResponseClaims::decode(token.trim_end())
-            .map_err(|error| AuthError::Service(error.to_string()))?;
-        if !response.is_sound_at(now_s) {
-            return Err(service("response is expired or has invalid claims"));
-        }
-        if response.subject != answer.user {
-            return Err(service(
-                "response subject does not match the requested user",
-            ));
-        }
-        if response.audience != answer.server {
-            return Err(service("response audience does not match this server"));
-        }
-        // Whoever sealed it has the service's own key.
-        if opened.is_none() {
-            self.check_signer(delegation, &response)?;
-        }
-        if !response.body.error.is_empty() {
-            let reason = response.body.error;
-            return Err(AuthError::Service(format!(
-                "Auth callout service returned an error: {reason}"
-            )));
-        }
-        Ok(UserClaims::decode(&response.body.jwt)?)
-    }
-
-    fn check_signer(
-        &self,
-        delegation: &Delegation,
-        response: &AuthorizationResponseClaims,
-    ) -> Result<(), AuthError> {
-        let issuer = &response.issuer;
-        let account = &response.body.issuer_account;
-        let known = match &delegation.claims {
-            Some(claims) => {
-                (account.is_empty() || *account == claims.subject)
-                    && claims.signer(issuer).is_some()
-            }
-            None => *issuer == delegation.subject,
-        };
-        match known {
-            true => Ok(()),
-            false => Err(AuthError::UnknownSigner(issuer.clone())),
-        }
-    }
 }
 
 impl Callout {
     /// Whether the service is asked about users of this account that have proved to be themselves.
     fn decides_for(&self, account: &str) -> bool {
         self.allowed_accounts.is_empty() || self.allowed_accounts.iter().any(|name| name == account)
-    }
-}
-
-/// Whether a service may place users in an account.
-fn check_allowed_account(service: &AccountClaims, name: &str) -> Result<(), AuthError> {
-    let allowed = &service.body.authorization.allowed_accounts;
-    match name == service.subject || allowed.iter().any(|key| key == name || key == ANY_ACCOUNT) {
-        true => Ok(()),
-        false => Err(AuthError::AccountNotAllowed(name.to_owned())),
     }
 }
 

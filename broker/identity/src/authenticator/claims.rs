@@ -93,10 +93,6 @@ impl Authenticator {
 
     /// Without operators, only the callout's issuer signs users, and their audience is the account.
     fn check_configured_issuer(&self, user: &UserClaims) -> Result<(), AuthError> {
-        if !user.body.issuer_account.is_empty() {
-            let reason = "issuer_account is only valid in operator mode";
-            return Err(AuthError::UserToken(reason.to_owned()));
-        }
         let callout = self.rules.callout.as_ref();
         if callout.is_none_or(|callout| callout.issuer != user.issuer) {
             return Err(AuthError::UnknownSigner(user.issuer.clone()));

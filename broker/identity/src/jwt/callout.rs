@@ -124,16 +124,23 @@ impl Body for AuthorizationResponse {
 }
 
 impl Claims<AuthorizationResponse> {
-    /// Whether the parts fit each other and the time is right.
-    pub fn is_sound_at(&self, now_s: i64) -> bool {
+    /// The first reason why the response is invalid, in nats-server's words.
+    pub fn fault_at(&self, now_s: i64) -> Option<&'static str> {
         let AuthorizationResponse {
             jwt,
             error,
             issuer_account,
         } = &self.body;
-        Kind::Server.is_public_key(&self.audience)
-            && jwt.is_empty() != error.is_empty()
-            && (issuer_account.is_empty() || Kind::Account.is_public_key(issuer_account))
-            && self.is_valid_at(now_s)
+        if !Kind::Server.is_public_key(&self.audience) {
+            Some("Audience must be a server public key")
+        } else if jwt.is_empty() && error.is_empty() {
+            Some("Error or Jwt is required")
+        } else if !jwt.is_empty() && !error.is_empty() {
+            Some("Only Error or Jwt can be set")
+        } else if !issuer_account.is_empty() && !Kind::Account.is_public_key(issuer_account) {
+            Some("issuer_account is not an account public key")
+        } else {
+            self.time_fault_at(now_s)
+        }
     }
 }

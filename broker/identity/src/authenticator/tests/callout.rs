@@ -131,6 +131,11 @@ impl World {
         )
     }
 
+    fn reason(&self) -> String {
+        let error = self.login().expect_err("refused");
+        self.delegation().reason(&error, &attempt(&self.options))
+    }
+
     fn login(&self) -> Result<Login, AuthError> {
         self.accept(&self.answer())
     }
@@ -224,13 +229,6 @@ fn answers_that_are_no_good() {
             "change {at}"
         );
     }
-    let strangers: [fn(&mut World); 2] = [
-        |world| world.issuer = key(Kind::Account, 9),
-        |world| world.signer = key(Kind::Account, 9),
-    ];
-    for stranger in strangers {
-        assert!(matches!(refuse(stranger), AuthError::UnknownSigner(_)));
-    }
     let nowhere = |world: &mut World| world.user.audience = "C".to_owned();
     assert!(matches!(refuse(nowhere), AuthError::UnknownAccount(_)));
     let proxied = |world: &mut World| world.user.body.limits.proxy_required = true;
@@ -259,7 +257,7 @@ fn sealed_answers_need_no_other_proof() {
     };
     world.issuer = key(Kind::Account, 9);
     assert!(world.accept(&seal(&service, &world.answer())).is_ok());
-    assert!(matches!(world.login(), Err(AuthError::UnknownSigner(_))));
+    assert_eq!(world.reason(), "Auth callout signing key is unknown");
     let stranger = seal(&XKey::from_entropy([4; 32]), &world.answer());
     assert!(is_service_error(world.accept(&stranger)));
 }
@@ -281,10 +279,7 @@ fn operators_accounts_delegate() {
     // An account that the service may not choose.
     world.signer = key(Kind::Account, 3);
     world.user.body.issuer_account = String::new();
-    assert!(matches!(
-        world.login(),
-        Err(AuthError::AccountNotAllowed(_))
-    ));
+    assert!(world.reason().contains("not permitted as valid account"));
     // Not a key of the account.
     world.user.body.issuer_account = place;
     assert!(matches!(world.login(), Err(AuthError::UnknownSigner(_))));
@@ -388,4 +383,41 @@ fn a_user_placed_in_another_services_account_cannot_read_its_logins() {
         assert!(!permissions.can_publish(subject.as_bytes()));
         assert!(!permissions.can_subscribe(subject.as_bytes(), None));
     }
+}
+
+#[test]
+fn refusals_have_the_reasons_of_nats_server() {
+    let check = |change: fn(&mut World), expected: &str| {
+        let mut world = World::configured();
+        change(&mut world);
+        assert!(world.reason().contains(expected), "{}", world.reason());
+    };
+    check(
+        |it| it.issuer = key(Kind::Account, 9),
+        "Auth callout signing key is unknown",
+    );
+    check(
+        |it| it.signer = key(Kind::Account, 9),
+        "Wrong issuer for auth callout response on account \"A\"",
+    );
+    check(
+        |it| it.response.audience = key(Kind::Server, 9).public_key(),
+        "is not for server",
+    );
+    check(
+        |it| it.response.subject = key(Kind::User, 9).public_key(),
+        "is not for expected user",
+    );
+    check(
+        |it| it.response.expires_at_s = Some(1),
+        "had validation errors: claim is expired",
+    );
+    check(
+        |it| it.user.expires_at_s = Some(1),
+        "Error validating user JWT: claim is expired",
+    );
+    check(
+        |it| it.user.body.limits.proxy_required = true,
+        "Proxy connection required",
+    );
 }
