@@ -74,6 +74,8 @@ pub struct ServerMetadata {
     pub server_id: String,
     /// Stable name; the same as `server_id` if none is configured.
     pub server_name: String,
+    /// As configured. A server can have one without a cluster port.
+    pub cluster_name: String,
     /// The nats-server version whose behaviour is matched.
     pub version: String,
     pub git_commit: Option<String>,
@@ -110,6 +112,7 @@ impl Default for ServerMetadata {
         ServerMetadata {
             server_id: String::new(),
             server_name: String::new(),
+            cluster_name: String::new(),
             version: "2.15.3".to_owned(),
             git_commit: None,
             go: "go1.26.8".to_owned(),

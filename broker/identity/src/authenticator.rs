@@ -130,6 +130,8 @@ pub enum AuthError {
     Refused,
     #[error("too many logins wait for a password hash")]
     Overloaded,
+    #[error("maximum account active connections exceeded")]
+    AccountFull,
     #[error("unknown user")]
     UnknownUser,
     #[error("user JWT is required in operator mode")]

@@ -231,15 +231,24 @@ impl Account {
 
     /// Counts a client, if the cluster-wide limit allows it. As in nats-server, this server's leafnodes count too.
     pub fn join(&self) -> Result<(), wire::Error> {
-        let max = usize::try_from(self.limits().max_connections).unwrap_or(usize::MAX);
         let has_memory = self.has_memory();
-        let before = self.connections.fetch_add(1, Ordering::Relaxed) + self.remote_clients.total();
+        let before = self.connections.fetch_add(1, Ordering::Relaxed);
         self.memory.add(CONNECTION_BYTES);
-        if !has_memory || max != usize::MAX && before + self.leaf_count() >= max {
+        if !has_memory || self.is_full_with(before) {
             self.leave();
             return Err(wire::Error::MaxAccountConnections);
         }
         Ok(())
+    }
+
+    /// Whether another client would exceed the connection limit.
+    pub fn is_full(&self) -> bool {
+        self.is_full_with(self.connections.load(Ordering::Relaxed))
+    }
+
+    fn is_full_with(&self, local_clients: usize) -> bool {
+        usize::try_from(self.limits().max_connections)
+            .is_ok_and(|max| local_clients + self.remote_clients.total() + self.leaf_count() >= max)
     }
 
     /// Undoes [`Account::join`].

@@ -135,6 +135,15 @@ impl Gate {
         delegation: &Delegation,
         request: &ConnectRequest,
     ) -> Result<Login, AuthError> {
+        // A configured user whose account is full is refused without asking the service.
+        if let Some(login) = &delegation.verified
+            && !authenticator.is_operator_mode()
+            && !request.kind.is_leafnode()
+            && request.login.is_none()
+            && self.callouts.is_full(&login.account)
+        {
+            return Err(AuthError::AccountFull);
+        }
         let called = self.callouts.call(delegation, request).await;
         let certificate = CertificateIdentity::default();
         let attempt = attempt(request, &certificate);
@@ -277,6 +286,7 @@ fn failure(error: &AuthError) -> AuthFailure {
         AuthError::AccountTime(_) => AuthFailure::AccountExpired,
         AuthError::ProxyRequired => AuthFailure::ProxyRequired,
         AuthError::ProxyNotTrusted => AuthFailure::ProxyNotTrusted,
+        AuthError::AccountFull => AuthFailure::AccountConnections,
         AuthError::Overloaded => AuthFailure::Timeout,
         _ => AuthFailure::Violation,
     }
@@ -287,6 +297,9 @@ mod tests {
     use std::task::Poll;
 
     use futures::poll;
+    use identity::authenticator::callout::{Callout, SUBJECT};
+    use identity::authenticator::{GLOBAL_ACCOUNT, Rules, SharedSecret};
+    use identity::jwt::AuthorizationRequestClaims;
     use identity::nkey::{KeyPair, Kind};
     use settings::Options;
 
@@ -338,6 +351,50 @@ mod tests {
         // The blocking pool has one thread, so this runs after every task spawned before it.
         tokio::task::spawn_blocking(|| ()).await.unwrap();
         matches!(poll!(&mut login), Poll::Ready(Err(_)))
+    }
+
+    #[tokio::test]
+    async fn a_callout_names_the_cluster_and_is_skipped_for_a_full_account() {
+        let gate = gate("secret").await;
+        let issuer = KeyPair::from_entropy(Kind::Account, [1; 32]).public_key();
+        let rules = Rules {
+            shared: Some(SharedSecret::Token("secret".to_owned())),
+            callout: Some(Callout {
+                issuer,
+                account: "AUTH".to_owned(),
+                ..Callout::default()
+            }),
+            ..Rules::default()
+        };
+        gate.rules.store(Arc::new(Authenticator::new(rules)));
+        let mut options = hub::Options::default();
+        options.server.cluster_name = "east".to_owned();
+        options.limits.auth_timeout = std::time::Duration::ZERO;
+        let hub = hub::Hub::new(options, Arc::new(hub::AllowAll));
+        gate.callouts.attach(&hub);
+        let (sender, clusters) = std::sync::mpsc::channel();
+        let service = move |request: &hub::Delivery<'_>| {
+            let claims =
+                AuthorizationRequestClaims::decode(str::from_utf8(request.payload()).unwrap());
+            sender.send(claims.unwrap().body.server.cluster).unwrap();
+        };
+        hub.router
+            .subscribe("AUTH", SUBJECT, None, Arc::new(service));
+        let mut request = anonymous_request();
+        request.options.auth_token = "secret".to_owned();
+        for (max_connections, expected) in [
+            (1, AuthFailure::Violation),
+            (0, AuthFailure::AccountConnections),
+        ] {
+            let limits = hub::AccountLimits {
+                max_connections,
+                ..Default::default()
+            };
+            hub.update_account(GLOBAL_ACCOUNT, &limits);
+            let outcome = hub::Authenticator::authenticate(&gate, request.clone()).await;
+            assert_eq!(outcome.err(), Some(expected));
+        }
+        assert_eq!(Vec::from_iter(clusters.try_iter()), ["east"]);
     }
 
     #[test]

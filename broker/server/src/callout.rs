@@ -129,6 +129,13 @@ impl Callouts {
         }
     }
 
+    /// Whether an account has reached its connection limit.
+    pub fn is_full(&self, account: &str) -> bool {
+        let hub = self.hub.get().and_then(Weak::upgrade);
+        let account = hub.and_then(|hub| hub.router.existing_account(account));
+        account.is_some_and(|account| account.is_full())
+    }
+
     /// The public key of this server.
     pub fn server(&self) -> String {
         self.server_key.public_key()
@@ -168,7 +175,7 @@ impl Callouts {
         claims.body = AuthorizationRequest {
             server: self.asking_server(hub, delegation),
             user_nkey: user.to_owned(),
-            client_info: asking_client(request),
+            client_info: asking_client(delegation, request),
             connect_opts: presented_options(delegation, request),
             client_tls: presented_tls(request),
         };
@@ -191,15 +198,12 @@ impl Callouts {
 
     fn asking_server(&self, hub: &Hub, delegation: &Delegation) -> AskingServer {
         let options = hub.shared.options();
-        let cluster = options.cluster.as_ref();
         AskingServer {
             name: options.server.server_name.clone(),
             host: hub.shared.client_address().0,
             id: options.server.server_id.clone(),
             version: options.server.version.clone(),
-            cluster: cluster
-                .map(|cluster| cluster.name.clone())
-                .unwrap_or_default(),
+            cluster: hub.shared.cluster_name(),
             tags: self.tags.read().clone(),
             xkey: match delegation.xkey {
                 Some(_) => self.xkey(),
@@ -237,16 +241,22 @@ impl Drop for PendingGuard<'_> {
     }
 }
 
-fn asking_client(request: &ConnectRequest) -> AskingClient {
+fn asking_client(delegation: &Delegation, request: &ConnectRequest) -> AskingClient {
     let options = &request.options;
     let user = [&options.nkey, &options.user];
-    let user = user.into_iter().find(|name| !name.is_empty());
+    let verified = delegation.verified.as_deref();
+    let user = user
+        .into_iter()
+        .chain(verified.map(|login| &login.user))
+        .find(|name| !name.is_empty());
     let redacted = (!options.auth_token.is_empty()).then(|| REDACTED.to_owned());
     AskingClient {
         host: request.peer.ip().to_string(),
         id: request.cid,
         user: user.cloned().or(redacted).unwrap_or_default(),
         name: options.name.clone(),
+        tags: verified.map_or(Vec::new(), |login| login.tags.clone()),
+        name_tag: verified.map_or(String::new(), |login| login.name_tag.clone()),
         kind: match request.kind.is_leafnode() {
             true => "Leafnode".to_owned(),
             false => "Client".to_owned(),

@@ -23,6 +23,7 @@ pub fn hub_options(
             .clone()
             .unwrap_or_else(|| server_id.clone()),
         server_id,
+        cluster_name: options.cluster.name.clone().unwrap_or_default(),
         version: NATS_VERSION.to_owned(),
         host: options.host.clone(),
         port: options.port.to_bind(),

@@ -36,9 +36,7 @@ impl Clients {
                 }
             }
         }
-        if let Some(cluster) = self.routes.options() {
-            info.cluster = cluster.name.clone();
-        }
+        info.cluster = self.shared.cluster_name();
         info.connect_urls = self.routes.connect_urls(listener);
         info.ldm = self.shared.phase() == Phase::LameDuck;
         info

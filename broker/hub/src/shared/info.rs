@@ -17,6 +17,12 @@ impl Shared {
         }
     }
 
+    /// The cluster name that clients and callout services see; empty if there is none.
+    pub fn cluster_name(&self) -> String {
+        let current = self.router.cluster_name();
+        current.unwrap_or_else(|| self.options().server.cluster_name.clone())
+    }
+
     /// The INFO fields common to all connections.
     pub(crate) fn base_info(&self) -> ServerInfo {
         let options = self.options();

@@ -62,6 +62,8 @@ pub struct Delegation {
     pub xkey: Option<String>,
     /// The user's token, when it was not the client that presented it.
     pub token: String,
+    /// The client's login before the callout, if its credentials are valid by themselves.
+    pub verified: Option<Box<Login>>,
     /// The configuration requires a proxy and the client has none; no service can waive that.
     lacks_proxy: bool,
     /// The claims of the service's account, in operator mode.
@@ -109,6 +111,7 @@ impl Authenticator {
             xkey: callout.xkey.clone(),
             token: String::new(),
             lacks_proxy: matches!(decided, Err(AuthError::ProxyRequired)),
+            verified: decided.ok().map(Box::new),
             claims: None,
         })
     }
@@ -137,6 +140,7 @@ impl Authenticator {
             xkey: Some(external.xkey.clone()).filter(|key| !key.is_empty()),
             token: sentinel.cloned().unwrap_or_default(),
             lacks_proxy: false,
+            verified: Some(Box::new(login)),
             claims: Some(account),
         })
     }

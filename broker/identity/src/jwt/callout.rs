@@ -48,6 +48,10 @@ pub struct AskingClient {
     pub user: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub name_tag: String,
     pub kind: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub r#type: String,
