@@ -261,7 +261,7 @@ impl Rules {
 }
 
 /// How one listener's clients log in, where that differs from the other clients.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub struct ListenerRules {
     pub no_auth_user: Option<String>,
     pub shared: Option<SharedSecret>,
@@ -283,7 +283,7 @@ pub struct User {
 }
 
 /// How a configured user proves to be itself.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Secret {
     /// Plain or the hash by bcrypt, which starts with `$2`.
     Password(String),
@@ -292,7 +292,7 @@ pub enum Secret {
 }
 
 /// One secret for everybody.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub enum SharedSecret {
     /// Plain or the hash by bcrypt.
     Token(String),
@@ -329,6 +329,7 @@ pub struct Authenticator {
     /// Keys that may sign accounts, and whether accounts may then sign users with their own key.
     trusted: HashMap<String, OwnKey>,
     has_hashes: bool,
+    callout_inputs_hash: Option<u64>,
 }
 
 /// Whether an account's own key may sign users, or only its signing keys.
@@ -365,6 +366,7 @@ impl Authenticator {
             by_name: by_name.collect(),
             trusted,
             has_hashes,
+            callout_inputs_hash: rules.callout_inputs_hash(),
             rules,
         }
     }

@@ -50,6 +50,8 @@ pub struct Login {
 pub struct CalloutGrant {
     pub(crate) user: UserClaims,
     pub(crate) service_account: String,
+    /// Identifies the configuration under which it was issued.
+    pub(crate) inputs_hash: Option<u64>,
 }
 
 /// Limits of one connection; `None` is unlimited. The server's own limits apply besides.

@@ -56,7 +56,6 @@ impl Gate {
         }
         if let Some(login) = &request.login
             && let Some(grant) = &login.callout
-            && authenticator.is_operator_mode()
         {
             let no_certificate = CertificateIdentity::default();
             return authenticator.verify_grant(

@@ -70,7 +70,10 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
         aliases: options.logins.iter().map(alias).collect(),
         trusted_proxies: options.trusted_proxies.clone(),
         proxy_required: authorization.proxy_required,
-        callout: authorization.auth_callout.as_ref().map(callout),
+        callout: authorization
+            .auth_callout
+            .as_ref()
+            .map(|it| callout(it, &options.server_tags)),
         accounts: names(options),
         websocket: websocket_rules(options),
         mqtt: mqtt_rules(options),
@@ -95,7 +98,7 @@ fn alias(login: &options::Login) -> Alias {
     }
 }
 
-fn callout(configured: &options::AuthCallout) -> Callout {
+fn callout(configured: &options::AuthCallout, server_tags: &[String]) -> Callout {
     let account = configured.account.as_deref();
     Callout {
         issuer: configured.issuer.clone(),
@@ -103,6 +106,7 @@ fn callout(configured: &options::AuthCallout) -> Callout {
         auth_users: configured.auth_users.clone(),
         xkey: configured.xkey.clone(),
         allowed_accounts: configured.allowed_accounts.clone(),
+        server_tags: server_tags.to_vec(),
     }
 }
 

@@ -260,6 +260,7 @@ impl Reloader {
             parts.hub.routes.set_routes(&prepared.routes);
         }
         parts.hub.set_advertised(client_port::advertised(after));
+        parts.trust.callouts.set_tags(&after.server_tags);
         self.apply_to_accounts(before, after, prepared.rules, prepared.place);
         // After the accounts, which new remotes may be bound to.
         parts.hub.leaves.set_options(prepared.leafnodes);
@@ -272,7 +273,6 @@ impl Reloader {
         if let Some(engine) = parts.jetstream.running().get() {
             self.apply_to_jetstream(&engine, after);
         }
-        parts.trust.callouts.set_tags(&after.server_tags);
         let facts = monitoring::reloaded_facts(&parts.sources, &parts.hub, after);
         parts.sources.set_facts(facts);
     }
@@ -343,7 +343,11 @@ fn prepare(
     if let Some(reason) = unserved::find(options) {
         bail!(reason);
     }
-    let rules = match plan.parts().contains(&Part::Accounts) {
+    let changed = plan.parts();
+    // The server's tags are an input of callouts.
+    let affects_callout =
+        options.authorization.auth_callout.is_some() && changed.contains(&Part::Facts);
+    let rules = match changed.contains(&Part::Accounts) || affects_callout {
         true => {
             let operators = operators::read(options)?;
             Some(Authenticator::new(auth_rules::rules(options, operators)))

@@ -6,10 +6,11 @@
 
 mod response;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::claims::Origin;
-use super::{AccountLookup, Attempt, AuthError, Authenticator, GLOBAL_ACCOUNT};
+use super::{AccountLookup, Attempt, AuthError, Authenticator, GLOBAL_ACCOUNT, Rules, hash_of};
 use crate::Permissions;
 use crate::jwt::AccountClaims;
 use crate::xkey::XKey;
@@ -29,7 +30,7 @@ pub const XKEY_HEADER: &str = "Nats-Server-Xkey";
 pub const REDACTED: &str = "[REDACTED]";
 
 /// The service that decides, as the configuration says.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Callout {
     /// Public account key that signs answers and users.
     pub issuer: String,
@@ -41,6 +42,8 @@ pub struct Callout {
     pub xkey: Option<String>,
     /// The accounts whose own users are asked about, too; empty for all.
     pub allowed_accounts: Vec<String>,
+    /// The service may decide by them, so a change ends its grants.
+    pub server_tags: Vec<String>,
 }
 
 /// What comes of credentials before any service was asked.
@@ -162,6 +165,7 @@ impl Authenticator {
         let grant = Arc::new(CalloutGrant {
             user,
             service_account: delegation.account.clone(),
+            inputs_hash: self.callout_inputs_hash,
         });
         self.verify_grant(&grant, attempt, accounts)
             .map_err(|error| match error {
@@ -173,14 +177,17 @@ impl Authenticator {
             })
     }
 
-    /// Verifies the user that a service issued, at login and whenever its account changes. The
-    /// service is not asked again: one account update would send it a request per connection.
+    /// Verifies the user that a service issued, at login and after a reload or account update. The
+    /// service is not asked again: each update would send it a request per connection.
     pub fn verify_grant(
         &self,
         grant: &Arc<CalloutGrant>,
         attempt: &Attempt<'_>,
         accounts: &dyn AccountLookup,
     ) -> Result<Login, AuthError> {
+        if grant.inputs_hash != self.callout_inputs_hash {
+            return Err(AuthError::UnknownUser);
+        }
         let context = self.context(attempt, accounts)?;
         let (mut login, account) = self.verify_user(&grant.user, Origin::Callout, context)?;
         // The user's key is a throwaway, so monitoring shows a name if there is one.
@@ -195,6 +202,29 @@ impl Authenticator {
             login.permissions = confined(&login.permissions);
         }
         Ok(login)
+    }
+}
+
+impl Rules {
+    /// Identifies the options that determine which clients the configured service is asked about, and what it is told.
+    pub(super) fn callout_inputs_hash(&self) -> Option<u64> {
+        let callout = self.callout.as_ref()?;
+        let leafnodes = &self.leafnodes;
+        let users = [&self.users, &leafnodes.users].map(|users| {
+            BTreeMap::from_iter(users.iter().map(|it| {
+                let conditions = (&it.allowed_connections, it.proxy_required);
+                (&it.name, (&it.secret, &it.account, conditions))
+            }))
+        });
+        let defaults = (&self.shared, &self.no_auth_user, self.proxy_required);
+        let listeners = (&self.websocket, &self.mqtt, &leafnodes.account);
+        let maps = [
+            self.map_certificates,
+            self.map_websocket_certificates,
+            self.map_mqtt_certificates,
+            leafnodes.map_certificates,
+        ];
+        Some(hash_of((callout, users, defaults, listeners, maps)))
     }
 }
 

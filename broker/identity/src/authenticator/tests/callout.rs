@@ -421,3 +421,31 @@ fn refusals_have_the_reasons_of_nats_server() {
         "Proxy connection required",
     );
 }
+
+#[test]
+fn a_reload_ends_a_grant_only_if_the_callouts_inputs_change() {
+    let survives = |change: fn(&mut Rules)| {
+        let mut world = World::configured();
+        let grant = world.login().expect("a login").callout.expect("a grant");
+        change(&mut world.rules);
+        Authenticator::new(world.rules)
+            .verify_grant(&grant, &attempt(&world.options), &world.accounts)
+            .is_ok()
+    };
+    assert!(survives(|it| it.users.reverse()));
+    assert!(survives(|it| it.accounts.push("C".to_owned())));
+    assert!(survives(
+        |it| it.users[1].permissions = Permissions::default().without_publishing_to("a")
+    ));
+    assert!(!survives(|it| it.users[1].proxy_required = true));
+    assert!(!survives(|it| it.accounts.clear()));
+    assert!(!survives(|it| it.leafnodes.users = it.users.clone()));
+    assert!(!survives(|it| it.mqtt = Some(Default::default())));
+    assert!(!survives(|it| it.callout = None));
+    assert!(!survives(|it| it
+        .callout
+        .as_mut()
+        .expect("a service")
+        .server_tags
+        .push("new".to_owned())));
+}
