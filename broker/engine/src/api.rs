@@ -337,6 +337,19 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
             false => Outcome::Silent,
         };
     }
+    let is_creation = matches!(request.verb, Verb::StreamCreate | Verb::StreamRestore);
+    if is_creation
+        && api.cluster.env.is_clustered()
+        && api.cluster.meta.is_leader()
+        && let Some((config, _)) = federated::asked_config(job, request)
+        && federated::placed_elsewhere(&api.federation, &config).is_none()
+        && api
+            .cluster
+            .meta
+            .read(|meta| meta.stream(&job.account, &config.name).is_none())
+    {
+        assignment::wait_for_servers(&api.cluster, &config).await;
+    }
     if !api.federation.is_active() {
         return match federated::check_unjoined(&api.cluster, &api.federation, job, request) {
             Ok(()) => execute(api, job, request).await,
@@ -361,16 +374,10 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
     }
     match request.verb {
         AccountInfo => account::info(api, job).await,
-        StreamCreate => {
-            assignment::wait_for_servers(&api.cluster).await;
-            changes::create(&api.cluster, &api.accounts, job, request).await
-        }
+        StreamCreate => changes::create(&api.cluster, &api.accounts, job, request).await,
         StreamUpdate => changes::update(&api.cluster, &api.accounts, job, request).await,
         StreamDelete => changes::delete(&api.cluster.meta, job, request),
-        StreamRestore => {
-            assignment::wait_for_servers(&api.cluster).await;
-            backups::restore(&api.cluster, &api.accounts, job, request).await
-        }
+        StreamRestore => backups::restore(&api.cluster, &api.accounts, job, request).await,
         StreamNames => streams::names(&api.cluster, &api.federation, job).await,
         StreamList => streams::list(&api.cluster, &api.federation, job).await,
         MetaLeaderStepDown => leaders::meta_step_down(&api.cluster, job).await,

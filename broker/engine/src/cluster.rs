@@ -21,13 +21,14 @@ mod registry;
 pub(crate) mod succession;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use consensus::formation::Event;
 use consensus::{Group, NodeId, Role};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 use crate::env::Env;
 use crate::meta::ServerFacts;
@@ -51,6 +52,10 @@ pub struct Cluster {
     name: RwLock<Option<String>>,
     /// A standalone server's cluster name in a super-cluster.
     pub(crate) standalone_name: RwLock<String>,
+    /// This server's placement tags, which a reload may change.
+    pub(crate) tags: RwLock<Vec<String>>,
+    /// When this server started, and how many servers its configuration lists.
+    pub(crate) start: OnceLock<(Instant, usize)>,
     /// The servers that are connected.
     pub(crate) peers_up: Mutex<BTreeSet<NodeId>>,
     leaderless: leaderless::Leaderless,
@@ -69,6 +74,8 @@ impl Cluster {
         Arc::new(Cluster {
             name: RwLock::new(env.options.cluster.clone()),
             standalone_name: RwLock::default(),
+            tags: RwLock::new(env.options.tags.clone()),
+            start: OnceLock::new(),
             env,
             meta,
             registry: Registry::default(),

@@ -36,7 +36,6 @@ use std::sync::Arc;
 
 use consensus::formation::{ClusterId, Identity};
 use consensus::{NodeId, Role};
-use parking_lot::RwLock;
 use storage::fs::FileSystem;
 use tokio::sync::{Notify, mpsc};
 
@@ -71,8 +70,6 @@ pub struct Engine {
     pub(crate) api: Arc<Api>,
     quotas: Arc<usage::Quotas>,
     uplinks: Arc<uplinks::Uplinks>,
-    /// This server's placement tags, which a reload may change.
-    tags: Arc<RwLock<Vec<String>>>,
 
     /// Streams were updated or removed.
     streams_changed: Arc<Notify>,
@@ -85,7 +82,6 @@ impl Engine {
         clocks::resume(&env);
         let dir = env.options.store_dir.join(META_DIR);
         let (meta, changes) = MetaGroup::open(env.fs.clone(), &dir)?;
-        let tags = Arc::new(RwLock::new(env.options.tags.clone()));
         let cluster = Cluster::new(env, meta);
         upgrade::activate(&cluster);
         let api = Api::new(cluster.clone());
@@ -97,7 +93,6 @@ impl Engine {
             ),
             cluster,
             api,
-            tags,
             uplinks: Arc::default(),
 
             streams_changed: Arc::default(),
@@ -157,7 +152,7 @@ impl Engine {
 
     /// Changes this server's tags. Streams that no longer match them are relocated.
     pub fn set_tags(&self, tags: Vec<String>) {
-        *self.tags.write() = tags;
+        *self.cluster.tags.write() = tags;
     }
 
     /// Renames the cluster. Does nothing on a standalone server.
@@ -258,7 +253,7 @@ impl Engine {
         let (options, offer) = (&self.cluster.env.options, self.cluster.env.offer());
         ServerFacts {
             name: options.server_name.clone(),
-            tags: self.tags.read().clone(),
+            tags: self.cluster.tags.read().clone(),
             max_file_bytes: offer.max_file_bytes,
             max_memory_bytes: offer.max_memory_bytes,
             start: options.start_id,

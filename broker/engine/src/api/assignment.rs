@@ -9,14 +9,19 @@ use futures::stream::FuturesUnordered;
 use jetstream::{ApiError, StreamConfig};
 
 use crate::cluster::Cluster;
-use crate::cluster::candidates::Candidates;
+use crate::cluster::candidates::{Candidates, wanted_tags};
 use crate::cluster::meta_plan::Plan;
+use crate::cluster::placement::{Reason, Refusal, tag_mismatch};
 use crate::meta::Assignment;
+use crate::meta::allowance::max_bytes;
 use crate::peer::rpc;
 
 /// How long connected servers may take to report their facts.
 const PATIENCE: Duration = Duration::from_secs(3);
 const LOOK: Duration = Duration::from_millis(20);
+
+/// For how long after this server's start a configured server that has not joined is taken to be starting too.
+const START_WINDOW: Duration = Duration::from_secs(30);
 
 /// How long a stream's leader may take to report its replicas.
 const RANKING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -57,14 +62,16 @@ pub async fn by_progress(cluster: &Arc<Cluster>, stream: &Assignment) -> Vec<Nod
     replicas
 }
 
-/// Right after bootstrap not all servers have reported their facts, and placement would fail.
-pub async fn wait_for_servers(cluster: &Arc<Cluster>) {
+/// Waits until the founders have reported their facts, and for servers that are still joining if the stream needs them.
+pub async fn wait_for_servers(cluster: &Arc<Cluster>, config: &StreamConfig) {
     let decides = cluster.env.is_clustered() && cluster.meta.is_leader();
     let Some(group) = cluster.meta.group().filter(|_| decides) else {
         return;
     };
     let all_known = async {
-        while !are_known(cluster, &group) {
+        while !are_known(cluster, &group)
+            || expects_servers(cluster) && probe(cluster, config, &[]).is_err()
+        {
             tokio::time::sleep(LOOK).await;
         }
     };
@@ -77,6 +84,47 @@ fn are_known(cluster: &Arc<Cluster>, group: &Group) -> bool {
     cluster
         .meta
         .read(|meta| online.all(|node| meta.servers().contains_key(node)))
+}
+
+/// Whether more servers are about to join: a majority bootstraps the cluster without waiting long for the rest.
+pub fn expects_servers(cluster: &Cluster) -> bool {
+    let peers = &cluster.env.peers;
+    let start = cluster
+        .start
+        .get()
+        .filter(|(at, _)| at.elapsed() < START_WINDOW);
+    let expected = start.map_or(0, |(_, configured)| {
+        let configured = peers.expected_servers().unwrap_or(*configured);
+        configured.max(peers.online().len() + 1)
+    });
+    let learners = cluster.meta.group().map(|it| it.members().learners);
+    learners
+        .iter()
+        .flatten()
+        .any(|node| cluster.is_online(*node))
+        || cluster.meta.read(|meta| meta.servers().len()) < expected
+}
+
+/// Whether this cluster or standalone server could hold a stream now. Reserves nothing.
+pub fn probe(cluster: &Cluster, config: &StreamConfig, keep: &[NodeId]) -> Result<(), Refusal> {
+    let (env, plan) = (&cluster.env, cluster.meta.plan());
+    if env.is_clustered() {
+        return Candidates::new(cluster, &plan)
+            .place_asked(config, keep)
+            .map(drop);
+    }
+    if let Some(reason) = tag_mismatch(&cluster.tags.read(), wanted_tags(config)) {
+        return Err(reason.into());
+    }
+    let reserved = plan.load(env.node()).replicas.bytes(config.storage);
+    let limit = u128::from(env.offer().max_bytes(config.storage));
+    if keep.is_empty() && u128::from(max_bytes(config)) > limit.saturating_sub(reserved) {
+        return Err(Reason::Storage.into());
+    }
+    match config.num_replicas {
+        ..=1 => Ok(()),
+        _ => Err(Refusal::default()),
+    }
 }
 
 /// A new stream on the servers that suit it; a proposal for [`crate::meta::MetaCommand::AddStream`].
@@ -130,8 +178,7 @@ pub fn check_growth(
     config: &StreamConfig,
     replicas: &[NodeId],
 ) -> Result<(), ApiError> {
-    let reserved = |config: &StreamConfig| u64::try_from(config.max_bytes).unwrap_or(0);
-    let growth = reserved(config).saturating_sub(reserved(&old.config));
+    let growth = max_bytes(config).saturating_sub(max_bytes(&old.config));
     if growth == 0 || !cluster.env.is_clustered() {
         return Ok(());
     }

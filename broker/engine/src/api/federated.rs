@@ -12,7 +12,7 @@ use jetstream::{ApiError, StreamConfig};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{Api, Job, Outcome, assignment, changes, departures};
+use super::{Api, Job, Outcome, changes, departures};
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
@@ -163,13 +163,16 @@ fn claim_of(job: &Job, name: &str, subjects: Vec<String>, created_ns: Option<i64
 }
 
 /// The other cluster that a configuration asks for.
-fn placed_elsewhere<'a>(federation: &Arc<Federation>, config: &'a StreamConfig) -> Option<&'a str> {
+pub(super) fn placed_elsewhere<'a>(
+    federation: &Arc<Federation>,
+    config: &'a StreamConfig,
+) -> Option<&'a str> {
     let cluster = config.placement.as_ref()?.cluster.as_str();
     (!cluster.is_empty() && cluster != federation.name()).then_some(cluster)
 }
 
 /// `None` if the request is malformed, which its handler reports.
-fn asked_config(job: &Job, request: &ApiRequest<'_>) -> Option<(StreamConfig, bool)> {
+pub(super) fn asked_config(job: &Job, request: &ApiRequest<'_>) -> Option<(StreamConfig, bool)> {
     if request.verb != Verb::StreamRestore {
         return changes::checked_config(job, request).ok();
     }
@@ -186,7 +189,6 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
         return Continue(None);
     };
     let (federation, account) = (&api.federation, &job.account);
-    assignment::wait_for_servers(&api.cluster).await;
     changes::wait_for_backup(&api.cluster, account, &asked.name).await;
     let mut claim = claim_of(job, &asked.name, asked.subjects.clone(), None);
     let deadline = Instant::now() + CLAIM_PATIENCE;

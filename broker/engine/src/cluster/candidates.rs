@@ -162,8 +162,7 @@ impl Candidates {
 
 /// The replicas of a stream that are on eligible servers.
 pub fn fitting(meta: &MetaState, unique_tag: Option<&str>, stream: &Assignment) -> Vec<NodeId> {
-    let placement = stream.config.placement.as_ref();
-    let tags = placement.map_or(&[][..], |placement| &placement.tags);
+    let tags = wanted_tags(&stream.config);
     let mut spread = Spread::new(unique_tag, tags);
     let replicas = stream.replicas.iter().copied();
     replicas
@@ -176,6 +175,11 @@ pub fn fitting(meta: &MetaState, unique_tag: Option<&str>, stream: &Assignment) 
                 && spread.insert(&server.tags)
         })
         .collect()
+}
+
+/// The tags that a stream asks for.
+pub fn wanted_tags(config: &StreamConfig) -> &[String] {
+    config.placement.as_ref().map_or(&[], |it| &it.tags)
 }
 
 /// How many replicas a stream asks for.

@@ -90,6 +90,8 @@ pub(super) async fn run(
     } = founding;
     let identity = migration::migrate_store(&engine.cluster, settings.cluster, identity).await;
     announce(&engine.cluster, &identity);
+    let started = tokio::time::Instant::now();
+    engine.cluster.start.set((started, settings.expected)).ok();
     let mut formation = Formation::new(settings, identity);
     if is_join_only {
         formation.join_only();
@@ -99,7 +101,7 @@ pub(super) async fn run(
         engine,
         changes: Some(changes),
         roster: Roster::new(),
-        started: tokio::time::Instant::now(),
+        started,
         said: String::new(),
         actions: VecDeque::new(),
         is_stuck: false,

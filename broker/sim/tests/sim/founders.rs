@@ -1,4 +1,4 @@
-//! A founder that is lost before the meta state has its record does not keep its vote.
+//! A broker is missing at the bootstrap. A founder that is lost before the meta state has its record does not keep its vote.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use consensus::NodeId;
 use serde_json::json;
 use sim::cluster::Cluster;
 use sim::run::Plan;
-use sim::scenario::{perform, play_plan, system_client, until, until_ready};
+use sim::scenario::{client, perform, play_plan, system_client, until, until_ready};
 
 /// How long a removed server is not admitted.
 const KEPT_OUT: Duration = Duration::from_secs(300);
@@ -76,5 +76,25 @@ fn an_administrator_removes_it_by_its_id_and_it_may_join_again_later() {
         cluster.start(lost);
         tokio::time::sleep(KEPT_OUT).await;
         until_only_the_running_vote(cluster).await;
+    });
+}
+
+#[test]
+fn a_creation_waits_for_a_broker_that_is_still_starting() {
+    let plan = Plan {
+        is_founded: false,
+        ..Plan::administration_of(1, 3)
+    };
+    play_plan(&plan, async |cluster| {
+        let nodes = cluster.nodes();
+        cluster.start(nodes[0]);
+        cluster.start(nodes[1]);
+        until_ready(cluster).await;
+        let mut client = client(cluster, "creator");
+        let config = json!({"name": "S", "num_replicas": 3});
+        tokio::join!(perform(&mut client, "STREAM.CREATE.S", &config), async {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            cluster.start(nodes[2]);
+        });
     });
 }
