@@ -116,6 +116,11 @@ impl Federation {
         name.unwrap_or_else(|| self.cluster.standalone_name())
     }
 
+    /// The feature level of this cluster. The others may be at another.
+    pub fn level(&self) -> Level {
+        self.cluster.env.level.get()
+    }
+
     pub fn votes(&self) -> bool {
         self.membership().is_none_or(|membership| membership.votes)
     }

@@ -19,8 +19,9 @@ use crate::cluster::accounts::Accounts;
 use crate::cluster::placement;
 use crate::federation::Federation;
 use crate::federation::claims::Reservation;
-use crate::federation::rules::{Claim, Refusal};
+use crate::federation::rules::{Claim, Refusal, checksum};
 use crate::federation::wire;
+use crate::level::Level;
 use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, Ownership};
 
@@ -142,7 +143,12 @@ fn relay(federation: &Arc<Federation>, job: &Job, cluster: &str) -> Outcome {
     if job.routing.hops >= HOPS_MAX {
         return ApiError::CLUSTER_NOT_AVAIL.into();
     }
-    let message = Outgoing::new(wire::relay_subject(cluster), job.encode_relayed());
+    let origin = job
+        .routing
+        .origin
+        .unwrap_or_else(|| checksum(federation.name().as_bytes()));
+    let origin = (federation.level() >= Level::V3).then_some(origin);
+    let message = Outgoing::new(wire::relay_subject(cluster), job.encode_relayed(origin));
     match federation.is_reachable(cluster) && federation.send(message) {
         true => Outcome::Relayed,
         false => ApiError::stream_offline_reason(unreachable(cluster)).into(),

@@ -15,6 +15,7 @@ use super::Engine;
 use super::usage::Quotas;
 use crate::api::{self, Api};
 use crate::bus::{Handler, Incoming, Outgoing, SubscriptionId};
+use crate::cluster::placement::Refusal;
 use crate::federation::wire::{self, Call, Difference, Envelope, Heartbeat, Method, json};
 use crate::federation::{MEMBERS_MAX, Membership, rules};
 use crate::level::Level;
@@ -282,6 +283,10 @@ async fn answer(api: &Arc<Api>, Envelope { from, votes, call }: Envelope) -> Opt
         Call::Forget(call) if federation.is_reachable(&call.cluster) => call.reply(false),
         Call::Forget(call) => call.reply(federation.forget(&call.cluster).await.then_some(true)?),
         Call::Refresh => wire::Refresh.reply(federation.sync_all().await),
+        Call::Probe(probe) => probe.reply(match api.accounts.allowance(&probe.account) {
+            Some(_) => api::assignment::probe(&api.cluster, &probe.config, &[]),
+            None => Err(Refusal::default()),
+        }),
         Call::Prepare(arrival) => arrival.reply(
             moves::prepare(
                 &api.cluster,

@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::CALL_TIMEOUT;
 use super::rules::{Claim, Digests, Verdict, checksum};
+use crate::cluster::placement::Refusal;
 use crate::meta::StreamKey;
 use crate::meta::allowance::TierUsage;
 use crate::meta::directory::Listing;
@@ -115,6 +116,14 @@ pub struct Conclude {
     pub failure: Option<String>,
 }
 
+/// Asks whether the callee could hold a stream. Sent from feature level 3; an older release does not answer.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Probe {
+    pub account: String,
+    #[serde(with = "stored")]
+    pub config: StreamConfig,
+}
+
 /// Any [`Method`], as it is encoded.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -129,6 +138,7 @@ pub enum Call {
     Activate(Activate),
     Abort(Abort),
     Conclude(Conclude),
+    Probe(Box<Probe>),
 }
 
 macro_rules! methods {
@@ -156,6 +166,7 @@ methods! {
     Activate => Call::Activate, bool;
     Abort => Call::Abort, bool;
     Conclude => Call::Conclude, bool;
+    Box<Probe> => Call::Probe, Result<(), Refusal>;
 }
 
 impl Call {

@@ -51,6 +51,8 @@ pub struct Routing {
     pub(super) is_claimed: bool,
     /// How often it was relayed from one cluster to another.
     pub hops: u8,
+    /// The checksum of the name of its client's cluster, if that relayed it and said so.
+    pub origin: Option<u64>,
 }
 
 impl Routing {
@@ -63,6 +65,7 @@ impl Routing {
             is_repeat_known: false,
             is_claimed: false,
             hops: 0,
+            origin: None,
         }
     }
 }
@@ -92,8 +95,8 @@ impl Job {
         }
     }
 
-    /// The request for another cluster, which answers its client directly.
-    pub fn encode_relayed(&self) -> Bytes {
+    /// The request for another cluster, which answers its client directly. `origin` needs feature level 3.
+    pub fn encode_relayed(&self, origin: Option<u64>) -> Bytes {
         let mut out = Writer::default();
         out.u8(self.routing.hops + 1);
         out.str(&self.account);
@@ -102,6 +105,9 @@ impl Job {
         out.bytes(&self.headers);
         out.bytes(&self.payload);
         out.u8(self.routing.is_repeat.into());
+        if let Some(origin) = origin {
+            out.u64(origin);
+        }
         out.finish()
     }
 
@@ -125,6 +131,7 @@ impl Job {
         // Release 0.1 neither sends nor reads this.
         if let Ok(is_repeat) = input.u8("repeat") {
             (job.routing.is_repeat, job.routing.is_repeat_known) = (is_repeat != 0, true);
+            job.routing.origin = input.u64("origin").ok();
         }
         Some(job)
     }
