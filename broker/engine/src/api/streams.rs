@@ -23,6 +23,7 @@ use crate::bus::Outgoing;
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
 use crate::federation::Federation;
+use crate::federation::rules::checksum;
 use crate::federation::wire::Infos;
 use crate::leader::LocalStream;
 use crate::peer::rpc;
@@ -126,6 +127,11 @@ pub fn info(cluster: &Arc<Cluster>, local: &Arc<LocalStream>, job: &Job) -> Outc
     info.state = state;
     if let Some(group) = &info.cluster {
         info.alternates = alternates(cluster, &local.replica, &group.name);
+        if let Some(origin) = job.routing.origin {
+            // Clients read from the first.
+            info.alternates
+                .sort_by_key(|it| checksum(it.cluster.as_bytes()) != origin);
+        }
     }
     // Who asks a server of its own learns its name this way, too.
     info.cluster.get_or_insert_with(|| ClusterInfo {
