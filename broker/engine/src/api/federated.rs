@@ -187,6 +187,8 @@ pub(super) fn asked_config(job: &Job, request: &ApiRequest<'_>) -> Option<(Strea
         request.stream.clone_into(&mut config.name);
     }
     jetstream::level::forget_all(&mut config.metadata);
+    // Validation refuses to create a sealed stream, but one can be restored.
+    config.sealed = false;
     (config.name == request.stream).then_some((config, false))
 }
 
