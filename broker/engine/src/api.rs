@@ -10,6 +10,7 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 mod backups;
 mod changes;
+mod cluster_choice;
 mod consumers;
 mod dead_letters;
 pub(crate) mod departures;
@@ -356,15 +357,30 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
             Err(error) => error.into(),
         };
     }
+    let (outcome, was_claimed) = execute_federated(api, job, request).await;
+    match outcome {
+        // A concurrent creation may have taken the room here while the name was being claimed.
+        Outcome::Refused(error)
+            if is_creation && was_claimed && assignment::lacks_servers(&error) =>
+        {
+            execute_federated(api, job, request).await.0
+        }
+        outcome => outcome,
+    }
+}
+
+/// Also returns whether the request was executed here under a claim.
+async fn execute_federated(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> (Outcome, bool) {
     let reservation = match Box::pin(federated::route(api, job, request)).await {
-        ControlFlow::Break(outcome) => return outcome,
+        ControlFlow::Break(outcome) => return (outcome, false),
         ControlFlow::Continue(reservation) => reservation,
     };
     let outcome = execute(api, job, request).await;
+    let was_claimed = reservation.is_some();
     if let Some(reservation) = reservation {
         reservation.settle();
     }
-    outcome
+    (outcome, was_claimed)
 }
 
 async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {

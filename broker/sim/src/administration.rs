@@ -29,6 +29,7 @@ pub struct Administrator {
     world: World,
     seed: u64,
     max_ha_assets: usize,
+    is_super_cluster: bool,
     ledger: Ledger,
     backup: Option<Backup>,
     /// Clients created so far; each request has its own.
@@ -47,6 +48,7 @@ impl Administrator {
             world: cluster.world.clone(),
             seed: plan.seed,
             max_ha_assets: plan.max_ha_assets,
+            is_super_cluster: plan.clusters > 1,
             ledger: Ledger::default(),
             backup: None,
             clients: 0,

@@ -127,6 +127,11 @@ pub fn probe(cluster: &Cluster, config: &StreamConfig, keep: &[NodeId]) -> Resul
     }
 }
 
+/// Whether an error is a refusal of placement.
+pub fn lacks_servers(error: &ApiError) -> bool {
+    error.err_code == ApiError::cluster_no_peers("").err_code
+}
+
 /// A new stream on the servers that suit it; a proposal for [`crate::meta::MetaCommand::AddStream`].
 pub fn assign(
     cluster: &Arc<Cluster>,

@@ -12,10 +12,11 @@ use jetstream::{ApiError, StreamConfig};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{Api, Job, Outcome, changes, departures};
+use super::{Api, Job, Outcome, admission, changes, cluster_choice, departures};
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::candidates::wanted_tags;
 use crate::cluster::placement;
 use crate::federation::Federation;
 use crate::federation::claims::Reservation;
@@ -220,6 +221,13 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
                 false => no_such_place(&api.federation, cluster).into(),
             });
         }
+        let choice = match job.routing.hops < HOPS_MAX {
+            true => cluster_choice::choose(api, account, &asked, &[]).await,
+            false => Ok(None),
+        };
+        if let Ok(Some(cluster)) = &choice {
+            return Break(relay(federation, job, cluster));
+        }
         match has_quota(&api.accounts, account, &asked) {
             true => _ = federation.sync_all().await,
             false => refresh_origins(&api.federation, account, &asked).await,
@@ -232,10 +240,18 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
             &asked,
             pedantic,
         );
-        match validate_create(&asked, &context) {
-            Ok(config) => claim.subjects = config.subjects,
+        let config = match validate_create(&asked, &context) {
+            Ok(config) => config,
             Err(error) => return Break(error.into()),
+        };
+        if let Err(no_place) = choice {
+            // As in one cluster, the account's limits are reported first.
+            let plan = api.cluster.meta.plan();
+            let admitted =
+                admission::check(&api.cluster, &api.accounts, &plan, account, &config, None);
+            return Break(admitted.err().unwrap_or(no_place).into());
         }
+        claim.subjects = config.subjects;
         if let Some(routed) = try_claim(&api.cluster, &api.federation, &claim, deadline).await {
             return routed;
         }
@@ -316,10 +332,25 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
         let target = placed_elsewhere(&api.federation, &asked).filter(|cluster| {
             api.federation.is_member(cluster) || config.placement != old.config.placement
         });
+        let is_retagged =
+            config.placement != old.config.placement && !wanted_tags(&config).is_empty();
+        let chosen = match is_retagged && old.departure().is_none() {
+            true => cluster_choice::choose(api, &job.account, &config, &old.replicas).await,
+            false => Ok(None),
+        };
+        let target = match &chosen {
+            Ok(chosen) => target.or(chosen.as_deref()),
+            Err(error) => return Break(error.clone().into()),
+        };
         if target.is_some() || old.departure().is_some() {
             return Break(
                 departures::update(&api.cluster, &api.federation, old, config, target).await,
             );
+        }
+        let reserves_more = config.max_bytes > old.config.max_bytes
+            || config.num_replicas != old.config.num_replicas;
+        if reserves_more && has_quota(&api.accounts, &job.account, &config) {
+            api.federation.sync_all().await;
         }
         claim.subjects = added(&config.subjects);
         if claim.subjects.is_empty() {

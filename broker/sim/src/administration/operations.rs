@@ -114,8 +114,8 @@ impl Administrator {
             let mut records = ledger.lock();
             records.requests_in_flight += 1;
             match operation.stream() {
-                Some(name) => operation.request(records.stream(name)),
-                None => operation.request(&mut Stream::default()),
+                Some(name) => operation.request(records.stream(name), self.is_super_cluster),
+                None => operation.request(&mut Stream::default(), self.is_super_cluster),
             }
         };
         if let Some(site) = request.site {
@@ -216,7 +216,7 @@ impl Operation {
     }
 
     /// Builds the request, and records what may happen from now on.
-    fn request(&self, record: &mut Stream) -> Request {
+    fn request(&self, record: &mut Stream, is_super_cluster: bool) -> Request {
         use Operation::*;
         record.is_busy = true;
         let name = self.stream().unwrap_or_default();
@@ -262,9 +262,9 @@ impl Operation {
                 let label = change.apply(&mut config);
                 let request = configure(record, label, "UPDATE", config);
                 // The answer says only that a move to another cluster has begun. It is cancelled if it cannot succeed.
-                let revision = request
-                    .revision
-                    .filter(|_| !matches!(change, Change::Site(_)));
+                let may_leave = matches!(change, Change::Site(_))
+                    || is_super_cluster && matches!(change, Change::Tag(_));
+                let revision = request.revision.filter(|_| !may_leave);
                 Request {
                     revision,
                     ..request
