@@ -195,13 +195,14 @@ pub fn check_growth(
     }
 }
 
-/// As [`place`], on other servers than `leaving`, all of which are there.
+/// As [`place`], on other servers than `leaving`, all of which are there. Added servers must also match `tags`.
 pub fn place_without(
     cluster: &Arc<Cluster>,
     plan: &Plan<'_>,
     config: &StreamConfig,
     keep: &[NodeId],
     leaving: Option<NodeId>,
+    tags: &[String],
 ) -> Result<Vec<NodeId>, ApiError> {
     let env = &cluster.env;
     if !env.is_clustered() {
@@ -211,6 +212,7 @@ pub fn place_without(
     if let Some(leaving) = leaving {
         candidates.exclude(leaving);
     }
+    candidates.require_tags(tags, keep);
     let placed = candidates.place(config, keep);
     placed.map_err(ApiError::cluster_no_peers)
 }

@@ -12,7 +12,7 @@ use jetstream::{ApiError, StreamConfig};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{Api, Job, Outcome, admission, changes, cluster_choice, departures};
+use super::{Api, Job, Outcome, admission, changes, cluster_choice, departures, moves};
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
@@ -37,6 +37,9 @@ type Routed = ControlFlow<Outcome, Option<Reservation>>;
 
 pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
     use Verb::*;
+    if request.verb.is_account_move() && api.cluster.meta.is_leader() {
+        return account_move(api, job, request).await;
+    }
     if request.stream.is_empty() || request.verb.is_system_only() {
         return Continue(None);
     }
@@ -80,6 +83,40 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
                 None => Continue(None),
             }
         }
+    }
+}
+
+/// The system account's request to move a stream of any cluster, or to cancel that.
+async fn account_move(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
+    let (cluster, federation, account) = (&api.cluster, &api.federation, request.rest);
+    let local = cluster
+        .meta
+        .assignment(&(account.to_owned(), request.stream.to_owned()));
+    let Some(stream) = local.filter(|it| !it.is_arriving()) else {
+        return match federation.owner(account, request.stream) {
+            Some(owner) if federation.level() >= Level::V3 => Break(relay(federation, job, &owner)),
+            _ => Continue(None),
+        };
+    };
+    let is_cancel = request.verb == Verb::AccountStreamCancelMove;
+    match (stream.departure(), is_cancel) {
+        (Some(_), true) => {
+            return Break(departures::cancel(cluster, federation, &stream, request.verb).await);
+        }
+        (Some(_), false) => return Break(ApiError::STREAM_MOVE_IN_PROGRESS.into()),
+        (None, true) => return Continue(None),
+        (None, false) => {}
+    }
+    let Some(wanted) = moves::unmet_placement(cluster, job, &stream) else {
+        return Continue(None);
+    };
+    match cluster_choice::choose(api, account, &wanted, &stream.replicas).await {
+        Ok(Some(target)) => {
+            let config = stream.config.clone();
+            Break(departures::update(cluster, federation, &stream, config, Some(&target)).await)
+        }
+        Ok(None) => Continue(None),
+        Err(error) => Break(error.into()),
     }
 }
 

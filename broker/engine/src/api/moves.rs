@@ -3,8 +3,8 @@
 //! The meta leader decides where replicas belong. The stream's leader then changes the group's members.
 
 use consensus::NodeId;
-use jetstream::ApiError;
 use jetstream::api::{ApiRequest, PeerRequest, SUCCESS, StreamMoveRequest};
+use jetstream::{ApiError, StreamConfig};
 use std::sync::Arc;
 
 use super::{Job, Outcome, assignment, changes, streams};
@@ -29,8 +29,14 @@ pub async fn remove_peer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest
             let leaving =
                 holder(cluster, &stream, &peer).ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
             let staying = others(&stream, Some(leaving));
-            let replicas =
-                assignment::place_without(cluster, &plan, &stream.config, &staying, Some(leaving));
+            let replicas = assignment::place_without(
+                cluster,
+                &plan,
+                &stream.config,
+                &staying,
+                Some(leaving),
+                &[],
+            );
             let replicas = replicas.map_err(|_| ApiError::PEER_REMAP)?;
             plan.commit(&MetaCommand::UpdateStream {
                 stream: Box::new(stream.moved_to(replicas, cluster.env.now_ns(), None)),
@@ -99,15 +105,32 @@ pub fn move_stream(
     }
 }
 
+/// The stream's configuration with a move request's tags, if no servers of this cluster can serve that request.
+pub fn unmet_placement(
+    cluster: &Arc<Cluster>,
+    job: &Job,
+    stream: &Assignment,
+) -> Option<StreamConfig> {
+    let body: StreamMoveRequest = job.read(jetstream::json::parse).ok()?;
+    let is_unmet = !cluster.env.is_clustered()
+        || moved(cluster, &cluster.meta.plan(), stream, &body)
+            .is_err_and(|error| assignment::lacks_servers(&error));
+    (is_unmet && !body.tags.is_empty()).then(|| with_tags(stream, &body.tags))
+}
+
+fn with_tags(stream: &Assignment, tags: &[String]) -> StreamConfig {
+    let mut config = stream.config.clone();
+    let placement = config.placement.get_or_insert_default();
+    placement.tags.extend_from_slice(tags);
+    config
+}
+
 fn moved(
     cluster: &Arc<Cluster>,
     plan: &Plan<'_>,
     stream: &Assignment,
     body: &StreamMoveRequest,
 ) -> Result<Assignment, ApiError> {
-    let mut wanted = stream.config.clone();
-    let placement = wanted.placement.get_or_insert_default();
-    placement.tags.extend(body.tags.iter().cloned());
     let leaving = match body.server.as_str() {
         "" => None,
         name => {
@@ -122,13 +145,19 @@ fn moved(
             Some(node)
         }
     };
-    let replicas = if body.tags.is_empty() {
+    let replace_one = || {
         // Without a name, the last replica leaves, which is rarely the leader.
         let leaving = leaving.or(stream.replicas.last().copied());
         let staying = others(stream, leaving);
-        assignment::place_without(cluster, plan, &wanted, &staying, leaving)?
+        assignment::place_without(cluster, plan, &stream.config, &staying, leaving, &body.tags)
+    };
+    let replicas = if body.tags.is_empty() {
+        replace_one()?
     } else {
-        assignment::place_without(cluster, plan, &wanted, &others(stream, leaving), leaving)?
+        // Tags that too few servers have, such as one server's own, select the target of a single replica.
+        let (wanted, staying) = (with_tags(stream, &body.tags), others(stream, leaving));
+        assignment::place_without(cluster, plan, &wanted, &staying, leaving, &[])
+            .or_else(|error| replace_one().map_err(|_| error))?
     };
     if stream.moving.is_some() {
         return Err(ApiError::STREAM_MOVE_IN_PROGRESS);

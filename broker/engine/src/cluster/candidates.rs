@@ -70,6 +70,12 @@ impl Candidates {
         self.by_node.remove(&node);
     }
 
+    /// Leaves out the servers that do not match the tags, except those in `keep`.
+    pub fn require_tags(&mut self, tags: &[String], keep: &[NodeId]) {
+        self.by_node
+            .retain(|node, it| keep.contains(node) || tag_mismatch(&it.tags, tags).is_none());
+    }
+
     /// How many servers may get replicas.
     pub fn servers(&self) -> usize {
         let open = self.by_node.values();

@@ -179,7 +179,9 @@ impl Router {
 
     /// Takes a request that another cluster relays. It may be ahead of its client's interest in the answer.
     pub fn take_relayed(self: &Arc<Self>, job: Job) {
-        if job.account == self.cluster.env.system_account() {
+        let is_move =
+            || ApiRequest::parse(&job.subject).is_some_and(|it| it.verb.is_account_move());
+        if job.account == self.cluster.env.system_account() && !is_move() {
             return;
         }
         let is_awaited = self.cluster.env.bus.has_interest(&job.account, &job.reply);

@@ -123,6 +123,14 @@ impl Verb {
             || self.name().starts_with("SERVER.")
     }
 
+    /// Whether the system account moves an account's stream with it, or cancels that.
+    pub fn is_account_move(self) -> bool {
+        matches!(
+            self,
+            Verb::AccountStreamMove | Verb::AccountStreamCancelMove
+        )
+    }
+
     /// Only servers that form a cluster can do this.
     pub fn needs_cluster(self) -> bool {
         use Verb::*;
