@@ -151,6 +151,9 @@ pub struct Machine {
     settings: Settings,
     limits: Limits,
     format: Format,
+    /// See [`packet::Connect`].
+    is_v31: bool,
+    is_bridge: bool,
     /// The Maximum Packet Size that a 5.0 client was told.
     max_packet_size: usize,
     keep_alive_seconds: u16,
@@ -194,6 +197,8 @@ impl Machine {
                 max_size: packet::MAX_SIZE,
                 clock: settings.clock,
             },
+            is_v31: false,
+            is_bridge: false,
             max_packet_size: 0,
             keep_alive_seconds: 0,
             expiry_seconds: 0,
@@ -246,7 +251,11 @@ impl Machine {
         Buffers::with(|buffers| {
             let mut done = 0;
             while !self.is_paused() {
-                let (packet, size) = match packet::decode(&input[done..], version, max_size) {
+                let decoded = match self.is_v31 {
+                    true => packet::decode_v31(&input[done..], max_size),
+                    false => packet::decode(&input[done..], version, max_size),
+                };
+                let (packet, size) = match decoded {
                     Ok(Decoded::Packet(packet, size)) => (packet, size),
                     Ok(Decoded::Incomplete(needed)) => return (done, Step::Read(needed)),
                     Err(error) => return (done, Step::Failed(error)),

@@ -6,7 +6,7 @@ pub(crate) mod field;
 pub(crate) mod property;
 mod reason;
 
-pub use decode::{Decoded, connect_version, decode};
+pub use decode::{Decoded, connect_version, decode, decode_v31};
 pub use property::UserProperties;
 pub use reason::Reason;
 
@@ -62,6 +62,10 @@ pub enum Packet<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connect<'a> {
     pub version: Version,
+    /// MQTT 3.1, which is otherwise served as 3.1.1.
+    pub is_v31: bool,
+    /// Mosquitto's extension: every subscription has No Local and Retain As Published.
+    pub is_bridge: bool,
     /// Clean Session in 3.1.1.
     pub clean_start: bool,
     pub keep_alive_seconds: u16,

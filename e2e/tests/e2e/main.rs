@@ -30,6 +30,7 @@ mod migrate;
 mod moving;
 mod mqtt_access;
 mod mqtt_conformance;
+mod mqtt_devices;
 mod mqtt_failover;
 mod mqtt_listener;
 mod mqtt_routing;

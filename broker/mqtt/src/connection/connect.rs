@@ -42,6 +42,7 @@ impl Machine {
         }
         self.phase = Phase::LoggingIn;
         self.format.max_size = connect.maximum_packet_size;
+        (self.is_v31, self.is_bridge) = (connect.is_v31, connect.is_bridge);
         self.check(&connect)?;
         if connect.client_id.is_empty() {
             self.assigned_id = host.new_client_id().into();
@@ -167,7 +168,7 @@ impl Machine {
         let max_expiry = self.settings.max_expiry_seconds;
         let mut packet = Vec::with_capacity(CONTROL_BYTES);
         let connack = ConnAck {
-            session_present,
+            session_present: session_present && !self.is_v31,
             session_expiry_seconds: (self.expiry_seconds > max_expiry).then_some(max_expiry),
             receive_maximum: Some(RECEIVE_MAXIMUM),
             maximum_qos: self

@@ -45,6 +45,9 @@ impl Machine {
             return Err(Reason::QuotaExceeded);
         }
         let mut options = subscription.options;
+        if self.is_bridge {
+            (options.no_local, options.retain_as_published) = (filter.share.is_empty(), true);
+        }
         if self.settings.downgrade_qos2_subscribe {
             options.qos = options.qos.min(QoS::AtLeastOnce);
         }

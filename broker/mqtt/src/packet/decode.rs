@@ -22,6 +22,9 @@ const UNSUBSCRIBE: u8 = 0xA2;
 const PINGREQ: u8 = 0xC0;
 const DISCONNECT: u8 = 0xE0;
 const AUTH: u8 = 0xF0;
+const DUP: u8 = 0x08;
+/// In the protocol level of a bridge.
+const BRIDGE: u8 = 0x80;
 
 const BAD_QOS: Error = Error::malformed("the QoS is 3");
 const BAD_TOPIC: Error = Error::new(
@@ -46,11 +49,32 @@ pub fn decode(
     version: Option<Version>,
     max_size: usize,
 ) -> Result<Decoded<'_>, Error> {
-    let Some((&first, rest)) = input.split_first() else {
-        return Ok(Decoded::Incomplete(2));
-    };
+    match input.first() {
+        Some(first) => decode_as(*first, input, version, max_size),
+        None => Ok(Decoded::Incomplete(2)),
+    }
+}
+
+/// [`decode`] after the CONNECT of an MQTT 3.1 client, which sets DUP on every packet that it sends again.
+pub fn decode_v31(input: &[u8], max_size: usize) -> Result<Decoded<'_>, Error> {
+    let version = Some(Version::V311);
+    match input.first().map(|first| first & !DUP) {
+        Some(first @ (PUBREL | SUBSCRIBE | UNSUBSCRIBE)) => {
+            decode_as(first, input, version, max_size)
+        }
+        _ => decode(input, version, max_size),
+    }
+}
+
+/// `first` replaces the first byte of `input`.
+fn decode_as(
+    first: u8,
+    input: &[u8],
+    version: Option<Version>,
+    max_size: usize,
+) -> Result<Decoded<'_>, Error> {
     let max_length = check_type(first, version)?;
-    let Some((length, length_size)) = field::varint(rest)? else {
+    let Some((length, length_size)) = field::varint(&input[1..])? else {
         return Ok(Decoded::Incomplete(input.len() + 1));
     };
     if length > max_length {
@@ -70,13 +94,13 @@ pub fn decode(
     };
     let mut body = Reader(body);
     let is_first = version.is_none();
-    let version = version.map_or_else(|| protocol(&mut body), Ok)?;
+    let (version, level) = version.map_or_else(|| protocol(&mut body), |known| Ok((known, 0)))?;
     // 3.1.1 does not forbid padding.
     if version == Version::V5 && length_size != field::varint_size(length as usize) {
         return Err(field::NOT_MINIMAL);
     }
     let packet = match first {
-        _ if is_first => Packet::Connect(Box::new(connect(body, version)?)),
+        _ if is_first => Packet::Connect(Box::new(connect(body, version, level)?)),
         PUBLISH..=PUBLISH_LAST => Packet::Publish(publish(first, body, version)?),
         PUBACK => ack(AckKind::PubAck, OF_PUBACK, body)?,
         PUBREC => ack(AckKind::PubRec, OF_PUBACK, body)?,
@@ -99,7 +123,7 @@ pub fn connect_version(input: &[u8]) -> Version {
         let (_, length_size) = field::varint(rest).ok()??;
         protocol(&mut Reader(rest.get(length_size..)?)).ok()
     };
-    named().unwrap_or(Version::V311)
+    named().map_or(Version::V311, |(version, _)| version)
 }
 
 /// The largest remaining length of a packet that begins with this byte.
@@ -122,19 +146,22 @@ fn check_type(first: u8, version: Option<Version>) -> Result<u32, Error> {
     }
 }
 
-fn protocol(body: &mut Reader<'_>) -> Result<Version, Error> {
-    match (body.binary()?, body.byte()?) {
-        (b"MQTT", 4) => Ok(Version::V311),
-        (b"MQTT", 5) => Ok(Version::V5),
+/// The version and the protocol level.
+fn protocol(body: &mut Reader<'_>) -> Result<(Version, u8), Error> {
+    let (name, level) = (body.binary()?, body.byte()?);
+    match (name, level & !BRIDGE) {
+        (b"MQIsdp", 3) | (b"MQTT", 4) => Ok((Version::V311, level)),
+        (b"MQTT", _) if level == 5 => Ok((Version::V5, level)),
         (b"MQTT" | b"MQIsdp", _) => Err(Error::new(
             Reason::UnsupportedProtocolVersion,
-            "only MQTT 3.1.1 and 5.0 are supported",
+            "only MQTT 3.1, 3.1.1 and 5.0 are supported",
         )),
         _ => Err(Error::malformed("the protocol name is not MQTT")),
     }
 }
 
-fn connect(mut body: Reader<'_>, version: Version) -> Result<Connect<'_>, Error> {
+fn connect(mut body: Reader<'_>, version: Version, level: u8) -> Result<Connect<'_>, Error> {
+    let is_v31 = level & !BRIDGE == 3;
     let flags = body.byte()?;
     let [
         reserved,
@@ -145,10 +172,10 @@ fn connect(mut body: Reader<'_>, version: Version) -> Result<Connect<'_>, Error>
         has_username,
     ] = [0, 1, 2, 5, 6, 7].map(|bit| (flags >> bit) & 1 == 1);
     let will_qos = QoS::from_level((flags >> 3) & 3).ok_or(BAD_QOS)?;
-    if reserved {
+    if reserved && !is_v31 {
         return Err(Error::malformed("the reserved connect flag is set"));
     }
-    if !has_will && (will_retain || will_qos != QoS::AtMostOnce) {
+    if !is_v31 && !has_will && (will_retain || will_qos != QoS::AtMostOnce) {
         return Err(Error::malformed(
             "will QoS or will retain is set without a will",
         ));
@@ -158,6 +185,8 @@ fn connect(mut body: Reader<'_>, version: Version) -> Result<Connect<'_>, Error>
     }
     let mut connect = Connect {
         version,
+        is_v31,
+        is_bridge: level & BRIDGE != 0,
         clean_start,
         keep_alive_seconds: body.u16()?,
         client_id: "",
@@ -195,7 +224,10 @@ fn connect(mut body: Reader<'_>, version: Version) -> Result<Connect<'_>, Error>
     connect.will = has_will
         .then(|| will(&mut body, version, will_qos, will_retain))
         .transpose()?;
+    // In 3.1 the remaining length takes precedence over these flags.
+    let has_username = has_username && !(is_v31 && body.is_empty());
     connect.username = has_username.then(|| body.string()).transpose()?;
+    let has_password = has_password && !(is_v31 && body.is_empty());
     connect.password = has_password.then(|| body.binary()).transpose()?;
     body.finish()?;
     Ok(connect)

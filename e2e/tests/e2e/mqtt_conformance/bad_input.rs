@@ -40,7 +40,7 @@ async fn before_connect(mut rig: Rig) {
         // Both: [MQTT-3.1.2-1] [MQTT-3.1.2-2].
         (b"\x10\x0d\0\x04MQTX\x04\x02\0\0\0\x01a", None),
         (b"\x10\x0d\0\x04MQTT\x06\x02\0\0\0\x01a", Some(1)),
-        (b"\x10\x0f\0\x06MQIsdp\x03\x02\0\0\0\x01a", Some(1)),
+        (b"\x10\x0f\0\x06MQIsdp\x02\x02\0\0\0\x01a", Some(1)),
         // 3.1.1: [MQTT-2.2.2-2].
         (b"\x11\x0d\0\x04MQTT\x04\x02\0\0\0\x01a", None),
         (b"\x10\xff\xff\xff\x7f", None),

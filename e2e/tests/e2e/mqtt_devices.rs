@@ -1,0 +1,54 @@
+//! MQTT as older devices, bridges and home automation use it.
+
+use e2e::mqtt::Version::V311;
+use e2e::mqtt::{Client, Message, Packet, packet, string};
+use e2e::{Broker, Setup, free_port};
+use tempfile::TempDir;
+
+async fn start() -> (Broker, u16, TempDir) {
+    let (files, port) = (TempDir::new().unwrap(), free_port());
+    let mut setup = Setup::alone("one", files.path());
+    setup.extra += &format!("mqtt {{ listen: '127.0.0.1:{port}', js_api_timeout: 60s }}\n");
+    (Broker::start(setup).await, port, files)
+}
+
+/// A persistent session whose CONNACK has no flags.
+async fn connect_as(port: u16, protocol: &str, level: u8) -> Client {
+    let mut client = Client::dial(port, V311).await.unwrap();
+    let body = [string(protocol), vec![level, 0, 0, 0], string(protocol)];
+    client.send(packet(0x10, &body.concat())).await;
+    match client.next().await {
+        Some(Packet::ConnAck(it)) if it.reason == 0 && !it.session_present => client,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_3_1_client_repeats_a_subscription_and_resumes_its_session() {
+    let (_broker, port, _files) = start().await;
+    let mut device = connect_as(port, "MQIsdp", 3).await;
+    device.send(packet(0x8A, b"\0\x01\0\x01a\x02")).await;
+    assert_eq!(device.next().await, Some(Packet::SubAck(1, vec![2])));
+    device.disconnect().await;
+    let mut device = connect_as(port, "MQIsdp", 3).await;
+    device.publish(Message::new("a", "own", 2)).await;
+    assert_eq!(device.receive().await.text(), "own");
+}
+
+#[tokio::test]
+async fn a_bridge_gets_no_echo_and_keeps_the_retain_flag() {
+    let (_broker, port, _files) = start().await;
+    let mut other = Client::connect(port, V311, "other").await;
+    for (protocol, level) in [("MQTT", 0x84), ("MQIsdp", 0x83)] {
+        let mut bridge = connect_as(port, protocol, level).await;
+        bridge.subscribe(protocol, 1).await;
+        for qos in [0, 1] {
+            bridge.publish(Message::new(protocol, "echo", qos)).await;
+        }
+        other
+            .publish(Message::new(protocol, "away", 1).retained())
+            .await;
+        let message = bridge.receive().await;
+        assert_eq!((message.text(), message.retain), ("away", true));
+    }
+}
