@@ -1042,7 +1042,7 @@ spec:
                             minimum: 1.0
                             type: integer
                           maxSessionSubscriptions:
-                            description: 'Maximum number of subscriptions per session. Default: 1000.'
+                            description: 'Maximum number of subscriptions per session. Default: 50000.'
                             maximum: 4294967295.0
                             minimum: 1.0
                             type: integer

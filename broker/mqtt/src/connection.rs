@@ -37,7 +37,7 @@ pub const RECEIVE_MAXIMUM: u16 = 1024;
 /// The highest topic alias that a client may use.
 pub const TOPIC_ALIAS_MAXIMUM: u16 = 64;
 /// Topic filters in one SUBSCRIBE or UNSUBSCRIBE.
-pub const MAX_FILTERS: usize = 4096;
+pub const MAX_FILTERS: usize = 50_000;
 /// Enough for the five variable fields of a CONNECT at their largest, and 64 KiB of properties.
 pub const MAX_CONNECT_SIZE: usize = 384 * 1024;
 /// Room for a control packet.

@@ -20,7 +20,7 @@ impl Default for Limits {
     fn default() -> Limits {
         Limits {
             max_sessions: 1_000_000,
-            max_session_subscriptions: 1_000,
+            max_session_subscriptions: 50_000,
             max_queued_messages: 100_000,
             max_queued_bytes: 64 << 20,
             max_retained_messages: 100_000,

@@ -76,6 +76,10 @@ pub struct Filter {
 }
 
 impl Filter {
+    pub fn size(&self) -> usize {
+        self.subject.len() + self.share.len()
+    }
+
     /// The NATS subscriptions that together match what this filter does.
     pub fn subjects(&self) -> impl Iterator<Item = &[u8]> {
         std::iter::once(&*self.subject).chain(self.subject.strip_suffix(b".>"))

@@ -1,7 +1,7 @@
 //! MQTT as older devices, bridges and home automation use it.
 
 use e2e::mqtt::Version::V311;
-use e2e::mqtt::{Client, Message, Packet, packet, string};
+use e2e::mqtt::{Client, Message, Packet, Properties, packet, string};
 use e2e::{Broker, Setup, free_port};
 use tempfile::TempDir;
 
@@ -50,5 +50,19 @@ async fn a_bridge_gets_no_echo_and_keeps_the_retain_flag() {
             .await;
         let message = bridge.receive().await;
         assert_eq!((message.text(), message.retain), ("away", true));
+    }
+}
+
+#[tokio::test]
+async fn the_defaults_admit_ten_thousand_filters_in_one_packet() {
+    let (_broker, port, _files) = start().await;
+    let mut home = Client::connect(port, V311, "home").await;
+    let topics = Vec::from_iter((0..10_000).map(|number| format!("sensors/{number}")));
+    let filters = Vec::from_iter(topics.iter().map(|topic| (topic.as_str(), 1)));
+    let granted = home.subscribe_with(&filters, &Properties::default()).await;
+    assert!(granted == [1; 10_000]);
+    for qos in [0, 1] {
+        home.publish(Message::new("sensors/9999", "", qos)).await;
+        assert_eq!(home.receive().await.qos, qos);
     }
 }

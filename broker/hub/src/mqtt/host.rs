@@ -40,6 +40,8 @@ pub(super) struct Membership {
     pub is_remote: bool,
     /// See [`Host::source`].
     pub source: Option<Box<str>>,
+    /// It has had a shared subscription.
+    pub has_shared: bool,
 }
 
 impl BrokerHost {
@@ -186,7 +188,10 @@ impl Host for BrokerHost {
     }
 
     fn may_receive(&self, subject: &[u8]) -> bool {
-        let Some(Membership { sender, .. }) = &self.membership else {
+        let Some(Membership {
+            sender, has_shared, ..
+        }) = &self.membership
+        else {
             return false;
         };
         let permissions = sender.permissions();
@@ -198,7 +203,7 @@ impl Host for BrokerHost {
             sub.queue().is_some() && subject::matches(sub.subject(), subject) && sub.denies(subject)
         };
         permissions.can_deliver(subject, None)
-            && !self.connection.subs.lock().iter().any(is_denied_to)
+            && !(*has_shared && self.connection.subs.lock().iter().any(is_denied_to))
     }
 
     #[inline]
@@ -216,10 +221,14 @@ impl Host for BrokerHost {
     }
 
     fn subscribe(&mut self, feed: &Arc<Feed>) {
-        let Some(Membership { sender, .. }) = &self.membership else {
+        let Some(Membership {
+            sender, has_shared, ..
+        }) = &mut self.membership
+        else {
             return;
         };
-        let (account, permissions) = (sender.account(), sender.permissions());
+        *has_shared |= !feed.filter().share.is_empty();
+        let (account, permissions) = (sender.account().clone(), sender.permissions().clone());
         let queue = Feed::queue(feed.filter());
         for (subject, sid) in feed.filter().subjects().zip(sids(feed.filter())) {
             // `a/#` needs permission for `a.>`. Without permission for `a`, that subject is skipped.

@@ -326,6 +326,7 @@ impl Session {
             .is_some();
         self.host.membership = Some(Membership {
             is_remote,
+            has_shared: false,
             source: (is_configured && !is_remote).then(|| login.user.as_str().into()),
             store: mqtt.relays.open(&mqtt.router, &account, &relay, wake),
             sender: Sender::new(&mqtt.router, account, self.host.connection.clone(), login),

@@ -102,6 +102,8 @@ pub struct Feed {
     format: Format,
     no_local: AtomicBool,
     identifier: AtomicU32,
+    /// Requests to subscribe to its filter that the store has not answered.
+    pub(super) unanswered: AtomicU32,
 }
 
 impl Feed {
@@ -111,6 +113,7 @@ impl Feed {
             format,
             no_local: AtomicBool::new(options.no_local),
             identifier: AtomicU32::new(options.identifier),
+            unanswered: AtomicU32::new(0),
         }
     }
 

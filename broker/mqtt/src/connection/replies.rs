@@ -26,7 +26,6 @@ pub(super) enum Pending {
     Subscribe {
         feed: Arc<Feed>,
         qos: QoS,
-        is_new: bool,
     },
     Unsubscribe,
     // These wait only for their turn.
@@ -113,13 +112,13 @@ impl Machine {
                 };
                 self.write_ack(kind, id, reason, host);
             }
-            Pending::Subscribe { feed, is_new, .. } if is_refused => {
-                self.reasons.push(Reason::QuotaExceeded);
-                if is_new {
-                    self.subscription_refused(&feed, host);
-                }
+            Pending::Subscribe { feed, qos } => {
+                self.reasons.push(match is_refused {
+                    true => Reason::QuotaExceeded,
+                    false => Reason::granted(qos),
+                });
+                self.subscription_answered(&feed, is_refused, host);
             }
-            Pending::Subscribe { qos, .. } => self.reasons.push(Reason::granted(qos)),
             Pending::Unsubscribe => self.reasons.push(match outcome {
                 Outcome::NotFound => Reason::NoSubscriptionExisted,
                 _ => Reason::Success,

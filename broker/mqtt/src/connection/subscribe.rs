@@ -1,6 +1,7 @@
 //! Subscriptions. Each is both an entry of the session, for stored messages, and a [`Feed`], for plain ones.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::replies::Pending;
 use super::{Feed, Host, MAX_FILTERS, Machine};
@@ -51,11 +52,11 @@ impl Machine {
         if self.settings.downgrade_qos2_subscribe {
             options.qos = options.qos.min(QoS::AtLeastOnce);
         }
-        let (feed, is_new) = self.start_feed(&filter, &options, host);
+        let feed = self.start_feed(&filter, &options, host);
+        feed.unanswered.fetch_add(1, Relaxed);
         let pending = Pending::Subscribe {
             feed,
             qos: options.qos,
-            is_new,
         };
         let request = Request::Subscribe {
             filter,
@@ -114,20 +115,19 @@ impl Machine {
         }
     }
 
-    /// The store has no room for the subscription of a new feed.
-    pub(super) fn subscription_refused(&mut self, refused: &Arc<Feed>, host: &mut impl Host) {
-        for pending in &mut self.pending {
-            // A later SUBSCRIBE of the same filter decides.
-            if let Pending::Subscribe { feed, is_new, .. } = pending
-                && Arc::ptr_eq(feed, refused)
-            {
-                *is_new = true;
-                return;
-            }
-        }
-        let index = self.position(refused.filter());
-        if index.is_ok_and(|index| Arc::ptr_eq(&self.feeds[index], refused)) {
-            self.stop_feed(refused.filter(), host);
+    /// The store refuses only a filter that the session lacks, so the answer to a feed's last SUBSCRIBE decides.
+    pub(super) fn subscription_answered(
+        &mut self,
+        feed: &Arc<Feed>,
+        is_refused: bool,
+        host: &mut impl Host,
+    ) {
+        if feed.unanswered.fetch_sub(1, Relaxed) == 1
+            && is_refused
+            && let Ok(index) = self.position(feed.filter())
+            && Arc::ptr_eq(&self.feeds[index], feed)
+        {
+            self.stop_feed(feed.filter(), host);
         }
     }
 
@@ -136,23 +136,23 @@ impl Machine {
             .binary_search_by(|feed| feed.filter().cmp(filter))
     }
 
-    /// A feed that exists is not interrupted. Also returns whether it is new.
+    /// A feed that exists is not interrupted.
     fn start_feed(
         &mut self,
         filter: &Filter,
         options: &SubscriptionOptions,
         host: &mut impl Host,
-    ) -> (Arc<Feed>, bool) {
+    ) -> Arc<Feed> {
         match self.position(filter) {
             Ok(index) => {
                 self.feeds[index].set_options(options);
-                (self.feeds[index].clone(), false)
+                self.feeds[index].clone()
             }
             Err(index) => {
                 let feed = Arc::new(Feed::new(filter.clone(), options, self.format));
                 host.subscribe(&feed);
                 self.feeds.insert(index, feed.clone());
-                (feed, true)
+                feed
             }
         }
     }

@@ -61,6 +61,8 @@ pub(super) struct Session {
     pub retained: (usize, usize),
     /// The sum of [`Entry::share_bytes`].
     pub share_bytes: usize,
+    /// The size of the subscriptions' filters.
+    pub filter_bytes: usize,
 }
 binary!(struct Session { client_id, status, subscriptions, unreleased, queue, flights, sent } ..Session::default());
 
@@ -102,9 +104,7 @@ binary!(struct Entry { message, size, qos, retain, identifiers, share });
 impl Entry {
     /// The journal repeats the filter with each entry.
     pub fn share_bytes(&self) -> usize {
-        self.share
-            .as_ref()
-            .map_or(0, |it| it.subject.len() + it.share.len())
+        self.share.as_ref().map_or(0, |it| it.size())
     }
 }
 
@@ -294,10 +294,14 @@ impl Session {
             Alteration::Status(status) => self.status = status,
             Alteration::Subscribe(filter, options) => match self.find(&filter) {
                 Ok(at) => self.subscriptions[at].1 = options,
-                Err(at) => self.subscriptions.insert(at, (filter, options)),
+                Err(at) => {
+                    self.filter_bytes += filter.size();
+                    self.subscriptions.insert(at, (filter, options));
+                }
             },
             Alteration::Unsubscribe(filter) => {
                 self.subscriptions.remove(self.find(&filter).ok()?);
+                self.filter_bytes -= filter.size();
             }
             Alteration::Hold(packet_id) => drop(self.unreleased.insert(packet_id)),
             Alteration::Release(packet_id) => drop(self.unreleased.remove(&packet_id)),
@@ -371,6 +375,7 @@ impl Session {
     }
 
     pub fn recount(&mut self) {
+        self.filter_bytes = self.subscriptions.iter().map(|it| it.0.size()).sum();
         let retained = self.entries().filter(|entry| entry.retain);
         self.retained = retained.fold((0, 0), |sum, it| (sum.0 + 1, sum.1 + it.size as usize));
         self.queued_bytes = self.entries().map(|entry| entry.size as usize).sum();

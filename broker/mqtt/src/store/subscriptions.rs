@@ -12,9 +12,11 @@ use crate::session::{Filter, Outcome, QoS, RetainHandling, SubscriptionOptions};
 
 /// Of a filter's subject and share name together.
 const MAX_FILTER_BYTES: usize = 4096;
+/// Of all filters of a session, so that it fits one record.
+const MAX_SESSION_FILTER_BYTES: usize = 8 << 20;
 
 pub(super) fn subscription_bytes(filter: &Filter) -> usize {
-    SUBSCRIPTION_BYTES + 4 * (filter.subject.len() + filter.share.len())
+    SUBSCRIPTION_BYTES + 4 * filter.size()
 }
 
 pub(super) type Members = BTreeMap<SessionKey, SubscriptionOptions>;
@@ -144,7 +146,8 @@ impl Store {
         let is_new = session.find(&filter).is_err();
         let is_allowed = !self.is_overdrawn()
             && session.subscriptions.len() < self.limits.max_session_subscriptions
-            && filter.subject.len() + filter.share.len() <= MAX_FILTER_BYTES
+            && filter.size() <= MAX_FILTER_BYTES
+            && session.filter_bytes + filter.size() <= MAX_SESSION_FILTER_BYTES
             && subject::is_valid_subscribe(&filter.subject);
         if is_new && !is_allowed {
             self.stats.refused_subscriptions += 1;

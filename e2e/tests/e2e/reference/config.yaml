@@ -373,7 +373,7 @@
     consumer_replicas: [integer, "", Replicas of nats-server's MQTT consumers., ignored]
     consumer_memory_storage: [boolean, "", Storage of nats-server's MQTT consumers., ignored]
     max_sessions: [integer, "`1000000`", "Sessions per account, connected or not. This and the following limits apply on the server that leads the session store."]
-    max_session_subscriptions: [integer, "`1000`", Subscriptions per session.]
+    max_session_subscriptions: [integer, "`50000`", Subscriptions per session.]
     max_queued_messages: [integer, "`100000`", Messages queued or in flight per session.]
     max_queued_bytes: [size, "`64MB`", Bytes queued or in flight per session.]
     max_retained_messages: [integer, "`100000`", Retained messages per account.]

@@ -65,7 +65,7 @@ pub struct MqttLimits {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_sessions: Option<u32>,
-    /// Maximum number of subscriptions per session. Default: 1000.
+    /// Maximum number of subscriptions per session. Default: 50000.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_session_subscriptions: Option<u32>,
