@@ -232,7 +232,7 @@ async fn account_limits_apply() {
 async fn the_subjects_and_queue_groups_of_the_store_are_reserved() {
     let site = Site::start(&account(None, "")).await;
     let mut device = site.device("admin").await;
-    device.subscribe("$MQTT/#", 1).await;
+    assert_eq!(device.subscribe("$MQTT/#", 1).await, NOT_AUTHORIZED);
     let nats = raw::Client::connect(site.broker.setup.client_port, "admin").await;
     for subject in ["$MQTT.store.x", "$MQTT.edge.x", "$MQTT.state"] {
         let topic = subject.replace('.', "/");
@@ -247,8 +247,10 @@ async fn the_subjects_and_queue_groups_of_the_store_are_reserved() {
     }
     nats.send("SUB a $MQTT.store-1 1\r\n").await;
     assert_eq!(nats.errors().len(), 7, "{:?}", nats.errors());
+    nats.send("SUB $MQTT.sess.x 2\r\n").await;
     nats.publish("$MQTT.sess.x", "", "", "ordinary").await;
-    assert_eq!(device.receive().await.text(), "ordinary");
+    nats.message("an ordinary subject", |it| it.payload == "ordinary")
+        .await;
 }
 
 #[tokio::test]

@@ -66,3 +66,22 @@ async fn the_defaults_admit_ten_thousand_filters_in_one_packet() {
         assert_eq!(home.receive().await.qos, qos);
     }
 }
+
+#[tokio::test]
+async fn retained_qos_2_messages_are_withheld_once_qos_2_is_disabled() {
+    let (broker, port, _files) = start().await;
+    let mut device = Client::connect(port, V311, "device").await;
+    for (topic, qos) in [("a", 2), ("b", 1)] {
+        device
+            .publish(Message::new(topic, "x", qos).retained())
+            .await;
+    }
+    let mut setup = broker.kill().await;
+    setup.extra = setup
+        .extra
+        .replace("mqtt {", "mqtt { reject_qos2_publish: true,");
+    let _broker = Broker::start(setup).await;
+    let mut device = Client::connect(port, V311, "device").await;
+    device.subscribe("+", 2).await;
+    assert_eq!(device.receive().await.topic, "b");
+}

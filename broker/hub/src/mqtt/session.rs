@@ -313,7 +313,10 @@ impl Session {
         let relay = RelayOptions {
             domain,
             is_remote,
-            replicas: self.options.replicas,
+            replicas: match self.options.replicas {
+                0 if !is_remote && mqtt.shared.options().cluster.is_none() => 1,
+                configured => configured,
+            },
             timeout: self.options.api_timeout,
             max_payload: mqtt.shared.limits().max_payload,
         };

@@ -182,7 +182,10 @@ impl Machine {
         let source = message
             .retain
             .then(|| wire::headers::get(message.headers, SOURCE));
-        let is_sent = host.may_receive(message.subject)
+        let is_disabled =
+            message.retain && message.qos == QoS::ExactlyOnce && self.settings.reject_qos2_publish;
+        let is_sent = !is_disabled
+            && host.may_receive(message.subject)
             && source
                 .flatten()
                 .is_none_or(|source| host.is_source_allowed(source, message.subject))

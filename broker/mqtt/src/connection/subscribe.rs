@@ -9,6 +9,8 @@ use crate::packet::{Error, Reason, Subscribe, Subscription, Unsubscribe};
 use crate::session::{Filter, QoS, Request, SubscriptionOptions};
 use crate::topic;
 
+/// Servers keep MQTT state under these subjects.
+const RESERVED_PREFIX: &[u8] = b"$MQTT.";
 const TOO_MANY_FILTERS: Error = Error::new(
     Reason::QuotaExceeded,
     "the packet has too many topic filters",
@@ -38,7 +40,7 @@ impl Machine {
         if filter.subject.len() + Feed::queue(&filter).len() > self.limits.max_subject {
             return Err(Reason::TopicFilterInvalid);
         }
-        if !host.may_subscribe(&filter) {
+        if filter.subject.starts_with(RESERVED_PREFIX) || !host.may_subscribe(&filter) {
             return Err(Reason::NotAuthorized);
         }
         let is_full = self.feeds.len() >= self.limits.max_subscriptions || !host.has_memory();
