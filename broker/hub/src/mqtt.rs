@@ -35,6 +35,7 @@ use routing::{Router, rate::Rate};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Connections beyond `max_connections` whose CONNECT is awaited, to refuse it in their protocol version. Any more are closed at once.
 const REFUSALS_MAX: usize = 1024;
+const DISCONNECT_POLL: Duration = Duration::from_millis(10);
 
 pub struct Mqtt {
     router: Arc<Router>,
@@ -61,6 +62,23 @@ impl Mqtt {
             relays: Relays::default(),
             handshakes: Rate::new(),
         })
+    }
+
+    /// Closes all MQTT connections for a shutdown. Resolves when their stores have committed that, and with it their wills.
+    pub async fn disconnect_all(&self) {
+        while self.relays.have_connections() {
+            self.shared.advance(Phase::LameDuck);
+            for client in self
+                .router
+                .clients
+                .lock()
+                .values()
+                .filter(|it| it.is_mqtt() && !it.is_closed())
+            {
+                client.close(CloseReason::ServerShutdown);
+            }
+            tokio::time::sleep(DISCONNECT_POLL).await;
+        }
     }
 }
 

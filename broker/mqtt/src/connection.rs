@@ -162,6 +162,8 @@ pub struct Machine {
     /// Until CONNACK.
     assigned_id: Box<str>,
     will_subject: Option<Box<[u8]>>,
+    /// The time of CONNACK, until the first publish to the topic of the will.
+    accepted_ms: Option<u64>,
     /// From CONNACK on.
     store: Option<StoreQueue>,
     /// The subjects of topic aliases 1 and up; empty where one is not set.
@@ -204,6 +206,7 @@ impl Machine {
             expiry_seconds: 0,
             assigned_id: Box::default(),
             will_subject: None,
+            accepted_ms: None,
             store: None,
             aliases: Vec::new(),
             feeds: Vec::new(),

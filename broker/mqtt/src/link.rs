@@ -140,6 +140,11 @@ impl Link {
         self.unanswered_bytes >= MAX_UNANSWERED_BYTES
     }
 
+    /// Whether a connection is open, or the store has yet to confirm its end.
+    pub fn has_connections(&self) -> bool {
+        !self.connections.is_empty()
+    }
+
     pub fn has_unsent(&self) -> bool {
         self.unsent > 0 || self.must_probe
     }

@@ -5,7 +5,7 @@
 //!
 //! - `state`: what is durable; `checkpoint`: keeps the journal short; `pinned`: messages that are still in their frames.
 //! - `edges`: ops in, outcomes and pushes out; `access`: what an edge's links permit.
-//! - `sessions`: connecting, disconnecting, wills and expiry.
+//! - `sessions`: connecting, disconnecting, wills and expiry; `late_wills`: those of a failed broker.
 //! - `subscriptions`, `retained`, `token_index`, `id_map`: the indexes.
 //! - `publish`: from a message to queues; `shared`: to which member; `delivery`: from queues to devices.
 
@@ -14,6 +14,7 @@ mod checkpoint;
 mod delivery;
 mod edges;
 mod id_map;
+mod late_wills;
 mod pinned;
 mod publish;
 mod retained;
@@ -150,6 +151,8 @@ pub struct Store {
     /// Of sessions that have a connection and flights.
     paces: BTreeMap<SessionKey, Pace>,
     ready: Ready,
+    /// Sessions of failed edges that are about to be detached without their wills.
+    without_will: BTreeSet<SessionKey>,
     session_deadlines: BTreeSet<(u64, SessionKey)>,
     retained_deadlines: BTreeSet<(u64, MessageId)>,
     /// Built when a search first needs it.
@@ -197,6 +200,7 @@ impl Store {
             touched_edges: BTreeSet::new(),
             paces: BTreeMap::new(),
             ready: Ready::default(),
+            without_will: BTreeSet::new(),
             session_deadlines: BTreeSet::new(),
             retained_deadlines: BTreeSet::new(),
             retained_tokens: None,

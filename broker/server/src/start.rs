@@ -95,6 +95,12 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     if let Some(system) = system.get() {
         system.announce_shutdown();
     }
+    if timeout(DRAIN_TIMEOUT, hub.mqtt.disconnect_all())
+        .await
+        .is_err()
+    {
+        tracing::debug!("timed out waiting for MQTT wills to be stored");
+    }
     jetstream.shutdown().await;
     hub.shutdown();
     if timeout(DRAIN_TIMEOUT, hub.drained()).await.is_err() {

@@ -1,7 +1,7 @@
 //! MQTT as older devices, bridges and home automation use it.
 
 use e2e::mqtt::Version::V311;
-use e2e::mqtt::{Client, Message, Packet, Properties, packet, string};
+use e2e::mqtt::{Client, Connect, Message, Packet, Properties, packet, string};
 use e2e::{Broker, Setup, free_port};
 use tempfile::TempDir;
 
@@ -84,4 +84,18 @@ async fn retained_qos_2_messages_are_withheld_once_qos_2_is_disabled() {
     let mut device = Client::connect(port, V311, "device").await;
     device.subscribe("+", 2).await;
     assert_eq!(device.receive().await.topic, "b");
+}
+
+#[tokio::test]
+async fn a_broker_publishes_the_wills_before_it_stops() {
+    let (broker, port, _files) = start().await;
+    let will = Message::new("state", "offline", 1).retained();
+    let (mut device, _) = Connect::new(V311, "device").will(will).open(port).await;
+    device
+        .publish(Message::new("state", "online", 1).retained())
+        .await;
+    let _broker = Broker::start(broker.stop().await).await;
+    let mut watcher = Client::connect(port, V311, "watcher").await;
+    watcher.subscribe("state", 1).await;
+    assert_eq!(watcher.receive().await.text(), "offline");
 }

@@ -116,6 +116,13 @@ impl Mailbox {
 }
 
 impl Relays {
+    /// See [`Link::has_connections`].
+    pub fn have_connections(&self) -> bool {
+        let relays = self.0.lock();
+        let mut relays = relays.values().filter_map(Weak::upgrade);
+        relays.any(|relay| relay.state.lock().link.has_connections())
+    }
+
     /// `wake` is called, from any thread, when events are pending.
     pub fn open(
         &self,

@@ -188,6 +188,7 @@ impl Machine {
         self.write(host, |out| out.extend_from_slice(&packet));
         self.assigned_id = Box::default();
         self.store = Some(StoreQueue::new(store_id));
+        self.accepted_ms = self.will_subject.is_some().then(self.settings.clock);
         self.phase = Phase::Connected;
         Ok(())
     }

@@ -85,6 +85,11 @@ impl Machine {
             self.refuse(publish, host);
             return Ok(());
         }
+        if self.accepted_ms.is_some() && self.will_subject.as_deref() == Some(&buffers.subject[..])
+        {
+            // The will of the previous connection may still be on its way from the store.
+            self.answered_qos0_ms = self.answered_qos0_ms.max(self.accepted_ms.take());
+        }
         (self.answered_qos0_ms).take_if(|at| (self.settings.clock)().abs_diff(*at) >= ORDER_MS);
         if self.is_stored(publish) {
             self.store_publish(publish, buffers, host)?;

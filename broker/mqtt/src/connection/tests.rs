@@ -476,3 +476,11 @@ fn a_feed_takes_plain_messages_only() {
     assert!(feed.encode(&message, &mut out));
     assert_eq!(out, device.publish_packet(0, "a/b", 0));
 }
+
+#[test]
+fn a_birth_message_follows_the_previous_will_through_the_store() {
+    let mut device = Device::connected(V311, &[]);
+    device.publish(0, "other", 0);
+    device.publish(0, "will", 0);
+    assert_eq!(device.requests(), ["Publish will"]);
+}

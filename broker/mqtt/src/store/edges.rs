@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::id_map::IdMap;
 use super::state::{Change, MessageId, Progress, SessionKey};
 use super::{Access, EventFrame, Store, TICK_MS, expected_bytes};
-use crate::binary::{Binary, unpack};
+use crate::binary::Binary;
 use crate::frame::{EventHead, Op, Push, RequestHead, VERSION};
 use crate::session::{Closure, Outcome, Request};
 
@@ -28,6 +28,8 @@ pub(super) struct Edge {
     pub access: Access,
     serial: u64,
     silent_ms: u64,
+    /// The store's newest message when this edge was last heard from, or when the store started.
+    pub last_message: MessageId,
     /// Present while the way to the edge is congested: the sessions that wait for it.
     pub held: Option<BTreeSet<SessionKey>>,
 
@@ -88,7 +90,9 @@ impl Store {
     /// The first round tells every known edge that it has no channel.
     pub(super) fn index_edges(&mut self) {
         for id in self.state.edges.keys() {
-            self.edges.entry(*id).or_default().answer_from(0);
+            let edge = self.edges.entry(*id).or_default();
+            edge.last_message = self.last_message;
+            edge.answer_from(0);
             self.touched_edges.insert(*id);
         }
     }
@@ -137,7 +141,7 @@ impl Store {
             number += 1;
         }
         if let Some(edge) = self.edges.get_mut(&head.edge) {
-            edge.silent_ms = 0;
+            (edge.silent_ms, edge.last_message) = (0, self.last_message);
             edge.has_gap |= head.first > before;
             edge.has_progressed |= progress.applied > before;
             edge.answer_from(if head.is_probe { 0 } else { before });
@@ -157,12 +161,7 @@ impl Store {
         };
         edge.access = access.clone();
         for key in edge.sessions.values().copied().collect::<Vec<_>>() {
-            let will = self
-                .state
-                .sessions
-                .get(&key)
-                .and_then(|it| it.status.will.as_ref());
-            let will = will.and_then(|(_, packed)| unpack(packed));
+            let will = self.will_of(key);
             if will.is_some_and(|will| !access.may_publish(will.subject)) {
                 self.update_status(key, |status| status.will = None);
             }
@@ -185,7 +184,7 @@ impl Store {
         }
         if head.confirmed > known.map_or(0, |it| it.applied) {
             // That is journaled, so a deposed leader, which may not know the edge, cannot say it.
-            self.give_up(head.edge);
+            self.give_up(&[head.edge]);
             let head_out = EventHead {
                 is_unknown: true,
                 ..EventHead::default()
@@ -292,14 +291,20 @@ impl Store {
                 dead.push(*id);
             }
         }
-        dead.into_iter().for_each(|edge| self.give_up(edge));
+        self.give_up(&dead);
     }
 
-    /// Forgets an edge. Its sessions are detached over the next rounds, by [`Store::expire`].
-    fn give_up(&mut self, id: u64) {
-        self.record.put(&Change::Edge(id, None));
-        self.state.edges.remove(&id);
-        if let Some(edge) = self.edges.remove(&id) {
+    /// Forgets edges. Their sessions are detached over the next rounds, by [`Store::expire`].
+    fn give_up(&mut self, ids: &[u64]) {
+        let mut removed = Vec::new();
+        for id in ids {
+            self.record.put(&Change::Edge(*id, None));
+            self.state.edges.remove(id);
+            removed.extend(self.edges.remove(id));
+        }
+        let outdated = self.outdated_wills(&removed);
+        self.without_will.extend(outdated);
+        for edge in removed {
             self.stats.connected_sessions -= edge.sessions.len() as u64;
             let due = edge.sessions.values().map(|key| (0, *key));
             self.session_deadlines.extend(due);

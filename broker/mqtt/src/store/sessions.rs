@@ -156,6 +156,7 @@ impl Store {
 
     pub(super) fn detach(&mut self, key: SessionKey, publish_will: bool, expiry: Option<u32>) {
         let now_ms = self.now_ms;
+        let publish_will = !self.without_will.remove(&key) && publish_will;
         self.end_delivery(key);
         self.update_status(key, |status| {
             status.owner = None;

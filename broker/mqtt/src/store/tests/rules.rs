@@ -407,3 +407,31 @@ fn batched_requests_are_applied_once_and_answered_in_order() {
     world.links[0].send_all(&batch);
     assert!(!world.links[0].has_unsent());
 }
+
+#[test]
+fn a_late_will_does_not_report_a_returned_device_as_offline() {
+    let mut world = World::new(Limits::default());
+    let with = |id, message| Connect {
+        will: Some(Will {
+            message,
+            delay_seconds: 0,
+        }),
+        ..persistent(id)
+    };
+    world.connect(1, with("a1", retained("a", "offline")));
+    world.connect(1, with("b1", retained("b", "offline")));
+    world.connect(1, with("c", message("fleet", "c")));
+    let gone = world.connect(1, with("d", retained("d", "offline"))).0;
+    world.publish(gone, retained("d", "online"));
+    world.cut = vec![1];
+    let back = world.connect(0, with("a2", retained("a", "offline"))).0;
+    world.publish(back, retained("a", "online"));
+    world.fail_over();
+    let without_will = world.device("b2");
+    world.publish(without_will, retained("b", "online"));
+    world.connect(0, with("e", message("fleet", "e")));
+    world.wait(16);
+    let published = Vec::from_iter(world.wills.iter().map(|it| it.subject.clone()));
+    assert_eq!(published, ["fleet", "d"]);
+    world.check_replay();
+}
