@@ -4,7 +4,7 @@
 //! round, and starts over from the journal if that fails.
 //!
 //! - `state`: what is durable; `checkpoint`: keeps the journal short; `pinned`: messages that are still in their frames.
-//! - `edges`: ops in, outcomes and pushes out; `access`: what an edge's links permit.
+//! - `edges`: ops in, outcomes and pushes out; `access`: what an edge's links permit; `domains`: other stores.
 //! - `sessions`: connecting, disconnecting, wills and expiry; `late_wills`: those of a failed broker.
 //! - `subscriptions`, `retained`, `token_index`, `id_map`: the indexes.
 //! - `publish`: from a message to queues; `shared`: to which member; `delivery`: from queues to devices.
@@ -12,6 +12,7 @@
 mod access;
 mod checkpoint;
 mod delivery;
+mod domains;
 mod edges;
 mod id_map;
 mod late_wills;
@@ -35,6 +36,7 @@ use bytes::Bytes;
 pub use self::access::Access;
 use self::checkpoint::Checkpoint;
 use self::delivery::{Pace, Ready};
+pub use self::domains::RetainedUpdate;
 use self::edges::Edge;
 use self::pinned::Pinned;
 use self::publish::Recipient;
@@ -70,6 +72,12 @@ pub enum Input {
         is_remote: bool,
         access: Access,
     },
+    /// An encoded [`RetainedUpdate`].
+    Retained {
+        subject: Bytes,
+        payload: Bytes,
+        access: Access,
+    },
     /// From a NATS publisher, an import or another store.
     Message {
         message: Message<Bytes>,
@@ -83,6 +91,11 @@ impl Input {
         size_of::<Input>()
             + match self {
                 Input::Frame { frame, access, .. } => frame.len() + access.size(),
+                Input::Retained {
+                    subject,
+                    payload,
+                    access,
+                } => subject.len() + payload.len() + access.size(),
                 Input::Message { message, .. } => message.size(),
             }
     }
@@ -99,6 +112,8 @@ pub struct Round {
     /// Filters that got their first subscriber (`true`) or lost their last.
     pub interest: Vec<(Arc<Filter>, bool)>,
     pub frames: Vec<EventFrame>,
+    /// For the stores of other domains.
+    pub retained: Vec<RetainedUpdate>,
     /// Wills, for NATS subscribers.
     pub wills: Vec<Message<Bytes>>,
     /// Reply subjects, and the number of sessions that got the message; `None` if it was refused.
@@ -292,6 +307,11 @@ impl Store {
                         });
                     }
                 }
+                Input::Retained {
+                    subject,
+                    payload,
+                    access,
+                } => self.receive_retained(&subject, &payload, &access),
                 Input::Message { message, confirm } => {
                     let sessions = self.publish(&message.borrowed(), None, None).ok();
                     let confirmation = confirm.map(|reply| (reply, sessions));

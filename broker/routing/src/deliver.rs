@@ -5,11 +5,13 @@
 //! - [`encoded`]: clients of other protocols.
 //! - [`hops`]: forwarding on links.
 //! - [`reply`]: replies with a return-path prefix.
+//! - [`retained`]: retained messages between MQTT session stores.
 
 mod encoded;
 mod hops;
 mod queue;
 mod reply;
+mod retained;
 
 use std::{sync::Arc, time::Instant};
 
@@ -147,6 +149,12 @@ pub(crate) fn deliver<F: MaybeTrace>(
 }
 
 fn fan_out<F: MaybeTrace>(message: &Message<'_>, matches: &Matches<Sub>, traced: F) -> bool {
+    if let Some(topic) = message
+        .subject
+        .strip_prefix(wire::mqtt::RETAINED.as_bytes())
+    {
+        return retained::to_stores(message, topic, matches);
+    }
     let mut delivered = false;
     let mut hops = Hops::new();
     if message.relayed.is_none_or(|relayed| relayed.passes == 0) {

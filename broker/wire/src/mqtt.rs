@@ -29,6 +29,10 @@ pub const HEADER_PREFIX: &str = "Nmqtt-";
 
 /// Requests from brokers to a store.
 pub const STORE: &str = "$MQTT.store.";
+/// Followed by its subject, a retained message from one store to those of other JetStream domains.
+pub const RETAINED: &str = "$MQTT.store._.retained.";
+/// Begins the name of the queue group in which a store receives those.
+pub const RETAINED_QUEUE: &str = "$MQTT.store-retained-";
 /// Events from a store to one broker.
 pub const EDGE: &str = "$MQTT.edge.";
 /// The records in a store's stream.

@@ -239,3 +239,47 @@ async fn clusters_behind_gateways_share_sessions_and_retained_messages() {
     second.subscribe("state", 1).await;
     assert_eq!(second.receive().await.text(), "kept");
 }
+
+#[tokio::test]
+async fn retained_messages_cross_a_leafnode_link_within_its_permissions() {
+    let (files, port) = (TempDir::new().unwrap(), free_port());
+    let listener = format!("leafnodes {{ listen: '127.0.0.1:{port}' }}");
+    let hub = Node::start("hub", files.path(), "domain: hub", &listener).await;
+    let remote = format!(
+        "leafnodes {{ remotes: [{{ url: 'nats://a:p@127.0.0.1:{port}', account: A, \
+         deny_exports: 'up.denied', deny_imports: 'down.denied' }}] }}"
+    );
+    let leaf = Node::start("leaf", files.path(), "domain: leaf", &remote).await;
+    for (from, to, root) in [(&leaf, &hub, "up"), (&hub, &leaf, "down")] {
+        let mut writer = from.device("a", "unused").await;
+        let mut reader = to.device("a", "done").await;
+        let watchers = [from.nats("a").await, to.nats("a").await];
+        fence(&watchers).await;
+        for (name, payload) in [
+            ("cleared", "x"),
+            ("cleared", ""),
+            ("denied", "x"),
+            ("kept", "x"),
+        ] {
+            writer
+                .publish(Message::new(&format!("{root}/{name}"), payload, 1).retained())
+                .await;
+        }
+        writer.publish(Message::new("done", "", 1)).await;
+        reader.receive().await;
+        reader.subscribe(&format!("{root}/#"), 1).await;
+        let message = reader.receive().await;
+        assert_eq!(
+            (message.topic, message.retain),
+            (format!("{root}/kept"), true)
+        );
+        for watcher in &watchers {
+            let first = watcher
+                .message("the end", |it| {
+                    it.subject == "done" || it.subject.starts_with(b"$MQTT.store")
+                })
+                .await;
+            assert_eq!(first.subject, "done");
+        }
+    }
+}

@@ -15,11 +15,11 @@ use bytes::Bytes;
 use mqtt::frame;
 use mqtt::limits::{STREAM, Stats};
 use mqtt::session::Filter;
-use mqtt::store::Round;
+use mqtt::store::{RetainedUpdate, Round};
 use tokio::time::{Instant, sleep};
-use wire::mqtt::{STATE, StoreQueue};
+use wire::mqtt::{RETAINED, RETAINED_QUEUE, STATE, StoreQueue};
 
-use self::inbox::{Frames, Inbox, Messages};
+use self::inbox::{Frames, Inbox, Messages, Retained};
 use self::journal::{Failure, Journal};
 use self::rounds::{Computed, Rounds};
 use crate::bus::{Handler, Outgoing, SubscriptionId};
@@ -151,6 +151,12 @@ impl<'a> Port<'a> {
         if !env.system_account().is_empty() {
             listening.push(listen(env.system_account(), &in_system, false));
         }
+        listening.push(env.bus.subscribe_in_group(
+            &account,
+            &format!("{RETAINED}>"),
+            &format!("{RETAINED_QUEUE}{id:x}"),
+            Arc::new(Retained(inbox.clone())),
+        ));
         Port {
             replica,
             account,
@@ -172,6 +178,7 @@ impl<'a> Port<'a> {
         for (filter, is_wanted) in round.interest {
             self.set_interest(filter, is_wanted);
         }
+        self.share_retained(&round.retained);
         let wills = round.wills.into_iter().map(|will| Outgoing {
             headers: self.queue.stamp(&will.subject, &will.headers).into(),
             reply: Some(will.reply).filter(|reply| !reply.is_empty()),
@@ -212,6 +219,22 @@ impl<'a> Port<'a> {
             }
         }
         congested
+    }
+
+    fn share_retained(&self, updates: &[RetainedUpdate]) {
+        let (bus, account) = (&self.replica.env.bus, &self.account);
+        if updates.is_empty() || !bus.backlog(account, &format!("{RETAINED}_")).is_remote {
+            return;
+        }
+        let max_payload = bus.max_payload(account) as usize;
+        let encoded = updates.iter().filter_map(RetainedUpdate::encode);
+        let messages = encoded
+            .filter(|(_, payload)| payload.len() <= max_payload)
+            .map(|(subject, payload)| Outgoing {
+                reply: Some(self.sender.clone()),
+                ..Outgoing::new(subject, payload)
+            });
+        bus.publish(account, &Vec::from_iter(messages));
     }
 
     fn set_interest(&mut self, filter: Arc<Filter>, is_wanted: bool) {

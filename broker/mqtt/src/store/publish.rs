@@ -9,7 +9,7 @@ use super::shared::choose;
 use super::state::{Alteration, Entry, MessageId, Session, SessionKey, State, Stored};
 use super::subscriptions::Members;
 use super::token_index::TokenIndex;
-use super::{ENTRY_BYTES, MAX_MESSAGE_BYTES, MESSAGE_BYTES, Store};
+use super::{ENTRY_BYTES, MAX_MESSAGE_BYTES, MESSAGE_BYTES, RetainedUpdate, Store};
 use crate::binary::pack;
 use crate::session::{Filter, Message, Outcome, QoS, SubscriptionOptions};
 
@@ -133,7 +133,7 @@ impl Store {
             self.stats.refused_retained += 1;
             return Err(Refused);
         }
-        let sessions = self.distribute(message, packed, from, &mut recipients);
+        let sessions = self.accept(message, packed, from, &mut recipients);
         recipients.shrink_to(SPARE_RECIPIENTS);
         self.spare_recipients = recipients;
         Ok(sessions)
@@ -142,19 +142,34 @@ impl Store {
     /// For wills, whose publisher cannot try again.
     pub(super) fn publish_always(&mut self, message: &Message<&[u8]>, from: Option<SessionKey>) {
         let mut recipients = self.recipients(message, from);
-        self.distribute(message, None, from, &mut recipients);
+        self.accept(message, None, from, &mut recipients);
     }
 
-    /// Leaves `recipients` empty.
-    fn distribute(
+    fn accept(
         &mut self,
         message: &Message<&[u8]>,
-        packed: Option<Bytes>,
+        mut packed: Option<Bytes>,
         from: Option<SessionKey>,
         recipients: &mut Vec<Recipient>,
     ) -> usize {
+        let retains = is_retained(message, from);
+        if retains {
+            let packed = packed.get_or_insert_with(|| pack(message).into());
+            self.round.retained.push(RetainedUpdate(packed.clone()));
+        }
+        self.distribute(message, packed, retains, recipients)
+    }
+
+    /// Leaves `recipients` empty.
+    pub(super) fn distribute(
+        &mut self,
+        message: &Message<&[u8]>,
+        packed: Option<Bytes>,
+        retains: bool,
+        recipients: &mut Vec<Recipient>,
+    ) -> usize {
         let mut is_kept = false;
-        if is_retained(message, from) {
+        if retains {
             is_kept = !message.payload.is_empty();
             if is_kept && (self.is_full() || !self.may_retain(message.subject)) {
                 self.stats.refused_retained += 1;
@@ -368,7 +383,7 @@ impl Store {
     }
 }
 
-/// Only the store's own devices set retained messages: others reach it only while somebody subscribes.
+/// Messages from routing are not retained: they reach the store only while somebody subscribes.
 fn is_retained(message: &Message<&[u8]>, from: Option<SessionKey>) -> bool {
     message.retain && from.is_some()
 }

@@ -10,7 +10,7 @@ use mqtt::session::{Message, QoS};
 use mqtt::store::{Access, Input};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use wire::mqtt::{EDGE, Marks, StoreQueue, is_for_store, link_rules};
+use wire::mqtt::{EDGE, Marks, STORE, StoreQueue, is_for_store, link_rules};
 
 use crate::bus::{Handler, Incoming};
 
@@ -92,11 +92,7 @@ impl Handler for Frames {
         let Some(edge) = message.reply.filter(|it| it.starts_with(EDGE.as_bytes())) else {
             return;
         };
-        let access = Access(
-            link_rules(message.headers)
-                .map(Bytes::copy_from_slice)
-                .collect(),
-        );
+        let access = access(message);
         let frame = if wire::headers::get(message.headers, wire::mqtt::PIECE).is_none() {
             Some(Bytes::copy_from_slice(message.payload))
         } else {
@@ -124,6 +120,37 @@ impl Handler for Frames {
                 },
                 MAX_BYTES,
             );
+        }
+    }
+}
+
+fn access(message: &Incoming<'_>) -> Access {
+    Access(
+        link_rules(message.headers)
+            .map(Bytes::copy_from_slice)
+            .collect(),
+    )
+}
+
+/// Takes the retained messages of other domains.
+pub(super) struct Retained(pub Arc<Inbox>);
+
+impl Handler for Retained {
+    fn deliver(&self, message: &Incoming<'_>) {
+        // No client can name such a reply subject, or have the server name it.
+        if !message
+            .reply
+            .is_some_and(|it| it.starts_with(STORE.as_bytes()))
+        {
+            return;
+        }
+        let input = Input::Retained {
+            subject: Bytes::copy_from_slice(message.subject),
+            payload: Bytes::copy_from_slice(message.payload),
+            access: access(message),
+        };
+        if !self.0.add(input, MAX_BYTES_FOR_MESSAGES) {
+            self.0.waiting.lock().refused += 1;
         }
     }
 }
