@@ -36,6 +36,7 @@ mod mqtt_listener;
 mod mqtt_routing;
 mod neighbours;
 mod quorum_loss;
+mod quotas;
 mod rate_limits;
 mod reference;
 mod refusals;

@@ -4,6 +4,7 @@ mod frozen;
 mod leaves;
 mod operator_mode;
 mod regions;
+mod tags;
 
 use std::time::Duration;
 
