@@ -219,17 +219,29 @@ fn only_servers_that_were_open_get_an_anonymous_login() {
         convert(format!("nats: {{config: {config}}}"), &[]).spec("Cluster", "main")["logins"]
             .clone()
     };
-    assert_eq!(logins("{jetstream: {enabled: true}}")[0]["anonymous"], true);
+    for open in [
+        "{jetstream: {enabled: true}}",
+        "{merge: {accounts: {$SYS: {users: [{user: a, password: b}]}}}}",
+        "{merge: {system_account: S, accounts: {S: {users: [{user: a, password: b}]}}}}",
+        "{merge: {accounts: {A: {}, B: {}}}}",
+    ] {
+        assert_eq!(logins(open)[0]["anonymous"], true, "{open}");
+    }
     let token = logins("{merge: {authorization: {token: hunter2}}}");
     let expected = json!({"tokenSecretRef": {"name": "main-logins", "key": "token"}, "userRef": {"name": "default-token"}});
     assert_eq!(token, json!([expected]));
     for hidden in [
         "{merge: {$include: auth.conf}}",
         "{merge: {authorization: << $AUTH >>}}",
+        "{merge: {accounts: {$SYS: {}, $include: more.conf}}}",
+        "{merge: {accounts: {A: {}, $SYS: {users: [{user: a, password: b}]}}}}",
+        "{merge: {authorization: {}, accounts: {$SYS: {users: [{user: a, password: b}]}}}}",
         "{resolver: {enabled: true}}",
         "{patch: [{op: add, path: /authorization, value: {token: hunter2}}]}",
     ] {
         assert_eq!(logins(hidden), Value::Null, "{hidden}");
+        let notes = convert(format!("config: {hidden}"), &[]).notes;
+        assert!(notes.contains("without credentials"), "{notes}");
     }
 }
 

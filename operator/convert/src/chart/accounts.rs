@@ -57,9 +57,37 @@ const LIMITS: [Limit; 7] = [
     ),
 ];
 
+fn system_account(values: &Source) -> &str {
+    let name = values.get("config.merge.system_account").as_str();
+    name.filter(|name| !name.is_empty()).unwrap_or("$SYS")
+}
+
+/// Whether `accounts` leaves the global account open: it has only the system account, or no users.
+fn accounts_are_open(values: &Source) -> bool {
+    let may_name_users = |key: &String| {
+        let key = key.to_ascii_lowercase();
+        key == "users" || key.contains("include")
+    };
+    let has_no_users = |account: &Value| {
+        account
+            .as_object()
+            .is_some_and(|fields| !fields.keys().any(may_name_users))
+    };
+    values
+        .get("config.merge.accounts")
+        .as_object()
+        .is_some_and(|accounts| {
+            accounts.keys().all(|name| name == system_account(values))
+                || accounts.values().all(has_no_users)
+        })
+}
+
 /// Whether the servers certainly let in clients without credentials.
 pub fn is_open(values: &Source) -> bool {
     let may_authenticate = |key: &String| {
+        if key == "accounts" || key == "system_account" {
+            return !accounts_are_open(values);
+        }
         let key = key.to_ascii_lowercase();
         [
             "auth", "account", "operator", "resolver", "trusted", "include",
@@ -117,9 +145,8 @@ pub fn convert(
         no_auth_user: values.text("config.merge.no_auth_user"),
         logins: Vec::new(),
     };
-    let system = values
-        .text("config.merge.system_account")
-        .unwrap_or_else(|| "$SYS".to_owned());
+    let system = system_account(values).to_owned();
+    values.text("config.merge.system_account");
     let (system, accounts): (Vec<_>, Vec<_>) = values
         .entries("config.merge.accounts")
         .into_iter()
@@ -133,7 +160,7 @@ pub fn convert(
         );
     }
     let mut authorization = values.part("config.merge.authorization");
-    if accounts.is_empty() || !is_blank(authorization.whole()) {
+    if is_open || accounts.is_empty() || !is_blank(authorization.whole()) {
         tenants.global(&mut authorization, capacity, is_open);
     }
     authorization.report_rest(tenants.out);
@@ -158,6 +185,11 @@ pub fn convert(
             "names no converted user",
             out,
         );
+    }
+    if logins.is_empty() {
+        let message = "no login could be derived, so the Cluster refuses all present clients, also those without credentials; \
+                       if the servers accept those, add an anonymous entry to logins";
+        values.note(Severity::Lost, "config", message, out);
     }
     for (name, variable) in values.entries("container.env") {
         if !tenants.used_variables.contains(&name) {
