@@ -245,6 +245,97 @@ fn only_servers_that_were_open_get_an_anonymous_login() {
     }
 }
 
+fn helm_release(name: &str, spec: &Value) -> Value {
+    json!({"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": "HelmRelease", "metadata": {"name": name, "namespace": "shop"}, "spec": spec})
+}
+
+fn application(helm: &Value) -> Value {
+    let spec = json!({"destination": {"namespace": "shop"}, "sources": [{"chart": "nack"}, {"chart": "nats", "helm": helm}]});
+    json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application", "metadata": {"name": "bus"}, "spec": spec})
+}
+
+#[test]
+fn values_are_found_in_flux_and_argo_resources() {
+    let values = json!({"config": {"cluster": {"enabled": true, "replicas": 5}}});
+    let expected = convert(values.to_string(), &["-n", "shop"]).documents;
+    let flux = |name, chart: &str, values: &Value| {
+        helm_release(
+            name,
+            &json!({"chart": {"spec": {"chart": chart}}, "values": values}),
+        )
+    };
+    let three = json!({"config": {"cluster": {"enabled": true, "replicas": 3}}});
+    let five = json!([{"name": "config.cluster.replicas", "value": "5"}]);
+    for resource in [
+        flux("bus", "nats", &values),
+        application(&json!({"values": values.to_string()})),
+        application(&json!({"values": three.to_string(), "valuesObject": values})),
+        application(&json!({"valuesObject": three, "parameters": five})),
+    ] {
+        let (before, after) = (
+            flux("cache", "redis", &three),
+            flux("second", "nats", &three),
+        );
+        let converted = convert(format!("{before}\n---\n{resource}\n---\n{after}"), &[]);
+        assert_eq!(converted.documents, expected, "{}", converted.notes);
+        assert!(converted.notes.contains("another release"));
+    }
+}
+
+#[test]
+fn values_from_elsewhere_are_reported_and_open_no_cluster() {
+    let flux = |chart: Value, values: Value| {
+        helm_release("nats", &json!({"chart": {"spec": chart}, "values": values}))
+    };
+    let in_git = json!({"chart": "nats", "sourceRef": {"kind": "GitRepository"}});
+    let closed = "without credentials";
+    for (resource, field) in [
+        (flux(Value::Null, json!({"config": {}})), closed),
+        (flux(in_git, json!({"config": {}})), closed),
+        (
+            flux(
+                json!({"chart": "platform"}),
+                json!({"nats": {"config": {}}}),
+            ),
+            closed,
+        ),
+        (flux(json!({"chart": "nats"}), Value::Null), closed),
+        (json!({"config": {}, "auth": {"enabled": true}}), closed),
+        (
+            helm_release("nats", &json!({"valuesFrom": [{"name": "auth"}]})),
+            "spec.valuesFrom",
+        ),
+        (
+            application(&json!({"values": "config: {}", "valueFiles": ["auth.yaml"]})),
+            "helm.valueFiles",
+        ),
+        (
+            application(&json!({"values": "a: [hunter2"})),
+            "helm.values",
+        ),
+        (
+            application(&json!({"parameters": [{"name": "a[0]", "value": "hunter2"}]})),
+            "helm.parameters",
+        ),
+    ] {
+        let converted = convert(resource.to_string(), &[]);
+        assert_eq!(converted.spec("Cluster", "main")["logins"], Value::Null);
+        assert!(converted.notes.contains(field), "{}", converted.notes);
+    }
+}
+
+#[test]
+fn a_stray_key_or_another_subchart_takes_one_line() {
+    for (input, key) in [
+        ("{config: {}, natsbox: {enabled: true}}", "natsbox"),
+        ("{nats: {config: {}}, database: {a: 1, b: 2}}", "database"),
+    ] {
+        let converted = convert(input, &[]);
+        assert!(converted.is_done, "{}", converted.notes);
+        assert_eq!(converted.notes.matches(key).count(), 1);
+    }
+}
+
 #[test]
 fn bad_input_is_named_and_nothing_is_written() {
     let invalid = NACK.replace("168h", "1 week");

@@ -8,11 +8,14 @@ mod pods;
 use api::Quantity;
 use serde_json::{Value, json};
 
-use crate::source::{Source, object, same, set};
+use crate::source::{Source, is_blank, object, same, set};
 use crate::{Conversion, Severity};
 
 /// For what was in the global account.
 pub const DEFAULT_ACCOUNT: &str = "default";
+
+/// Keys that earlier versions of the chart do not have.
+const SINCE_1_0: [&str; 4] = ["config", "container", "natsBox", "podTemplate"];
 
 const TOP_LEVEL: [&str; 16] = [
     "config",
@@ -56,22 +59,40 @@ impl Capacity {
     }
 }
 
-/// The chart's values in a document, and what else an umbrella chart's values have.
-pub fn values_in(mut document: Value) -> Result<(Value, Value), &'static str> {
-    let has = |value: &Value, keys: &[&str]| keys.iter().any(|key| value.get(key).is_some());
-    if has(
-        &document["nats"],
-        &["config", "container", "natsBox", "podTemplate"],
-    ) {
-        return Ok((document["nats"].take(), document));
+fn has(values: &Value, keys: &[&str]) -> bool {
+    keys.iter().any(|key| values.get(key).is_some())
+}
+
+/// Whether these are the values of a chart that has the NATS chart as a subchart.
+pub fn is_umbrella(values: &Value) -> bool {
+    has(&values["nats"], &SINCE_1_0)
+}
+
+/// The chart's values in a document. Each other block of an umbrella chart is reported once.
+pub fn values_in(
+    mut document: Value,
+    place: &str,
+    out: &mut Conversion,
+) -> Result<Value, &'static str> {
+    if is_umbrella(&document) {
+        let values = document["nats"].take();
+        let others = document.as_object().into_iter().flatten();
+        for (key, _) in others.filter(|(_, block)| !is_blank(block)) {
+            out.note(
+                Severity::Lost,
+                place,
+                &format!("{key}: outside the nats block; skipped"),
+            );
+        }
+        return Ok(values);
     }
-    if has(&document, &["nats", "cluster", "auth", "natsbox"]) {
+    if has(&document, &["nats", "cluster", "auth", "natsbox"]) && !has(&document, &SINCE_1_0) {
         return Err(
             "these look like values of the NATS chart before 1.0, which cannot be converted; upgrade them first",
         );
     }
     match has(&document, &TOP_LEVEL) || has(&document, &["global", "serviceAccount"]) {
-        true => Ok((document, Value::Null)),
+        true => Ok(document),
         false => Err("neither a resource with a kind nor values of the NATS chart"),
     }
 }
@@ -87,7 +108,13 @@ pub fn merge(values: &mut Value, later: Value) {
     }
 }
 
-pub fn convert(mut values: Source, name: &str, out: &mut Conversion) -> Capacity {
+/// Unless the values are complete, authentication may be configured in the others.
+pub fn convert(
+    mut values: Source,
+    name: &str,
+    is_complete: bool,
+    out: &mut Conversion,
+) -> Capacity {
     let mut spec = object();
     if values.get("namespaceOverride").as_str() == out.namespace.as_deref() {
         values.take("namespaceOverride");
@@ -98,7 +125,7 @@ pub fn convert(mut values: Source, name: &str, out: &mut Conversion) -> Capacity
         }
     }
     // Before anything is taken out, since it depends on the whole configuration.
-    let is_open = accounts::is_open(&values);
+    let is_open = is_complete && accounts::is_open(&values);
     let replicas = replicas(&mut values, out);
     spec["replicas"] = replicas.clone();
     let has_jetstream = storage(&mut values, &mut spec, out);

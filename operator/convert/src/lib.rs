@@ -4,6 +4,7 @@
 //! never heard of cannot get lost. Notes name fields and never quote their values, which may be passwords.
 
 mod chart;
+mod gitops;
 mod nack;
 mod output;
 mod source;
@@ -40,6 +41,7 @@ pub fn convert<'a>(
 ) -> Conversion {
     let mut out = Conversion::new(options.namespace.clone());
     let (mut resources, mut values, mut value_files) = (Vec::new(), Value::Null, Vec::new());
+    let mut releases = Vec::new();
     for (file, bytes) in files {
         let objects = match api::parse_objects(bytes) {
             Ok((objects, notes)) => {
@@ -74,13 +76,15 @@ pub fn convert<'a>(
                     .is_some_and(|version| version.starts_with(nack::GROUP))
                 {
                     true => resources.push(Source::new(place, value)),
-                    false => out.note(Severity::Lost, &place, "not a NACK resource; skipped"),
+                    false => {
+                        let release = gitops::release(Source::new(place.clone(), value), &mut out);
+                        releases.extend(release.map(|release| (file, place, release)));
+                    }
                 }
                 continue;
             }
-            match chart::values_in(value) {
-                Ok((found, others)) => {
-                    Source::new(place, others).report_rest(&mut out);
+            match chart::values_in(value, &place, &mut out) {
+                Ok(found) => {
                     chart::merge(&mut values, found);
                     value_files.push(file);
                 }
@@ -88,11 +92,41 @@ pub fn convert<'a>(
             }
         }
     }
+    // Inline values override those of files. A later resource of the same name is an overlay.
+    let (mut name, mut namespace, mut is_complete) = (Value::Null, Value::Null, true);
+    for (file, place, release) in releases {
+        let differs =
+            |one: &Value, other: &Value| !one.is_null() && !other.is_null() && one != other;
+        if differs(&name, &release.name) || differs(&namespace, &release.namespace) {
+            out.note(
+                Severity::Lost,
+                &place,
+                "another release of the NATS chart; convert it separately",
+            );
+            continue;
+        }
+        let found = match source::is_blank(&release.values) {
+            true => Ok(source::object()),
+            false => chart::values_in(release.values, &place, &mut out),
+        };
+        is_complete &= release.is_complete && found.is_ok();
+        let Ok(found) = found.inspect_err(|reason| out.note(Severity::Lost, &place, reason)) else {
+            continue;
+        };
+        name = release.name;
+        if namespace.is_null() {
+            namespace = release.namespace;
+        }
+        chart::merge(&mut values, found);
+        value_files.push(file);
+    }
     if out.namespace.is_none() {
         let of_resources = resources
             .iter()
             .map(|found| found.get("metadata.namespace"));
-        let mut named = std::iter::once(&values["namespaceOverride"]).chain(of_resources);
+        let mut named = [&values["namespaceOverride"], &namespace]
+            .into_iter()
+            .chain(of_resources);
         out.namespace = named.find_map(|name| Some(name.as_str()?.to_owned()));
     }
     let mut capacity = chart::Capacity::default();
@@ -101,6 +135,7 @@ pub fn convert<'a>(
         capacity = chart::convert(
             Source::new(value_files.join(", "), values),
             &options.cluster,
+            is_complete,
             &mut out,
         );
     }

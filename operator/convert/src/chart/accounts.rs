@@ -108,6 +108,7 @@ pub fn is_open(values: &Source) -> bool {
     let listeners =
         ["websocket", "mqtt", "leafnodes"].map(|name| format!("config.{name}.merge.authorization"));
     !options.is_some_and(|options| options.keys().any(may_authenticate))
+        && values.get("auth.enabled") != true
         && values.get("config.resolver.enabled") != true
         && hidden
             .into_iter()
