@@ -104,10 +104,9 @@ pub fn connz(sources: &Sources, options: &ConnzOptions) -> Result<Connz, BadRequ
         ));
     }
     let mut found = candidates(hub, options);
-    // All of that account and state, whatever else is asked for.
-    let total = found.len();
     let mut leaves = LeafInterest::default();
     found.retain(|connection| is_wanted(hub, &mut leaves, connection, options));
+    let total = found.len();
     order(&mut found, sort);
     let (offset, mut limit) = window(options.offset, options.limit);
     if options.cid != 0 {
@@ -178,8 +177,13 @@ fn subscriptions(
 }
 
 fn order(found: &mut [ConnectionSnapshot], sort: Sort) {
+    // Ties are ordered by id, in the direction of the sort, so that pages do not overlap.
+    found.sort_unstable_by_key(|one| one.cid);
+    if !matches!(sort, Sort::Cid | Sort::Start | Sort::Uptime | Sort::Reason) {
+        found.reverse();
+    }
     match sort {
-        Sort::Cid | Sort::Start => found.sort_by_key(|one| one.cid),
+        Sort::Cid | Sort::Start => {}
         Sort::Subs => found.sort_by_key(|one| Reverse(one.subscriptions)),
         Sort::Pending => found.sort_by_key(|one| Reverse(one.pending_bytes)),
         Sort::MsgsTo => found.sort_by_key(|one| Reverse(one.out_messages)),

@@ -127,6 +127,7 @@ pub fn subsz(sources: &Sources, options: &SubszOptions) -> Result<Subsz, BadRequ
         }
         found.retain(|sub| test.is_empty() || subject::matches(sub.subject.as_bytes(), test));
     }
+    found.sort_by(|a, b| (a.cid, &a.sid, &a.subject).cmp(&(b.cid, &b.sid, &b.subject)));
     let total = found.len();
     let page = found.into_iter().skip(offset).take(limit);
     Ok(Subsz {

@@ -122,7 +122,7 @@ async fn a_leafnode_and_its_traffic_show_on_the_hub() {
     let account = hub.page("/accountz?acc=A").await;
     assert_eq!(account["account_detail"]["leafnode_connections"], 1);
     let connz = hub.page(&format!("/connz?subs=1&cid={}", link["id"])).await;
-    assert_eq!(connz["total"], 2);
+    assert_eq!(connz["total"], 1);
     assert_eq!(connz["connections"][0]["kind"], "Leafnode");
     assert!(has(
         &connz["connections"][0]["subscriptions_list"],

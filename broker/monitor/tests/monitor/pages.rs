@@ -183,6 +183,7 @@ async fn an_account_sees_only_its_connections() {
     ] {
         let page = server.page(&format!("/connz?{query}")).await;
         assert_eq!(page["num_connections"], 0, "{query}");
+        assert_eq!(page["total"], 0, "{query}");
     }
     assert_eq!(
         server.page("/connz?user=a&acc=A").await["num_connections"],
