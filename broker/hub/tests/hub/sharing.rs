@@ -472,3 +472,47 @@ async fn the_system_account_exports_each_accounts_own_reports_by_default() {
     );
     assert!(!is_active("$SYS", "A.CONNZ"));
 }
+
+#[tokio::test]
+async fn responses_and_snapshot_chunks_do_not_reach_jetstream_through_an_alias() {
+    let server = start().await;
+    let router = &server.hub.router;
+    let exports = ["req", "$JS.>"]
+        .map(|subject| export(ShareKind::Service, subject))
+        .into();
+    let imports = vec![
+        import(ShareKind::Service, "req", None),
+        import(ShareKind::Service, "$JS.>", Some("alias.>")),
+    ];
+    router.set_sharing(
+        "B",
+        Sharing {
+            exports,
+            ..Sharing::default()
+        },
+    );
+    router.set_sharing(
+        "A",
+        Sharing {
+            imports,
+            ..Sharing::default()
+        },
+    );
+    let (mut a, mut b) = (login(&server, "a").await, login(&server, "b").await);
+    b.send("SUB req 1\r\nSUB $JS.> 2\r\n").await;
+    b.sync().await;
+    for alias in ["alias.API.STREAM.PURGE.S", "alias.ACK.S.C.1.1.1.1.0"] {
+        a.send(format!("PUB req {alias} 2\r\nhi\r\n")).await;
+        let reply = request(&mut b, "req", "hi").await;
+        b.send(format!("PUB {reply} 0\r\n\r\n")).await;
+        b.sync().await;
+    }
+    for (reply, arrives) in [("$JS.SNAPSHOT.ACK.S.1", false), ("inbox", true)] {
+        let publish = hub::Publish {
+            subject: b"alias.API.STREAM.PURGE.S",
+            reply: reply.as_bytes(),
+            ..hub::Publish::default()
+        };
+        assert_eq!(router.publish(&router.account("A"), &publish), arrives);
+    }
+}

@@ -26,7 +26,7 @@ pub struct ImportChain<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Crossing {
     Request,
-    /// A request that is really a consumer's message, sent to the service's subject.
+    /// A request that is really a consumer's message or a snapshot's chunk, sent to the service's subject.
     FromConsumer,
     Response,
 }

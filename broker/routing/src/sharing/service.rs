@@ -65,14 +65,25 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
     let Some(subject) = Field::new(mapped.as_deref().unwrap_or(subject)) else {
         return false;
     };
+    let is_snapshot_chunk = message
+        .reply
+        .as_deref()
+        .is_some_and(reserved::is_local_jetstream);
     let chain = ImportChain {
         last: &link.service,
-        crossing: match message.is_from_consumer() {
+        crossing: match message.is_from_consumer() || is_snapshot_chunk {
             true => Crossing::FromConsumer,
             false => Crossing::Request,
         },
         before: message.chain,
     };
+    // The requester chose where a response goes, and may not be allowed to publish there itself.
+    if import_chain::includes(message.chain, Crossing::Response)
+        && (reserved::is_api_request(&subject) || reserved::is_consumer_reply(&subject))
+        && !reserved::is_consumer_reply(&message.subject)
+    {
+        return false;
+    }
     // Its new reply subject would hide that from `Handler::reads_consumers`.
     if reserved::is_server_api(&subject)
         && import_chain::includes(Some(&chain), Crossing::FromConsumer)
