@@ -84,6 +84,23 @@ impl Network {
         }
     }
 
+    /// Limits what `from` sends to `to`, behind a queue of 2 s as in a cellular modem. Once for each `to`.
+    pub fn throttle(&self, from: usize, to: usize, bits_per_second: usize) {
+        let source = Self::address(from);
+        for arguments in [
+            format!("qdisc add dev port{to} root handle 1: htb"),
+            format!("class add dev port{to} parent 1: classid 1:1 htb rate 1gbit"),
+            format!(
+                "qdisc add dev port{to} parent 1:1 tbf rate {bits_per_second}bit burst 3k latency 2s"
+            ),
+            format!(
+                "filter add dev port{to} parent 1: protocol ip u32 match ip src {source} flowid 1:1"
+            ),
+        ] {
+            run("tc", &arguments).expect("the kernel can shape traffic");
+        }
+    }
+
     /// The connections between this broker and the others, sorted.
     pub fn flows(&self, number: usize) -> Vec<Flow> {
         let listing = run("ss", &format!("-N n{number} -tnH state established"));

@@ -389,3 +389,40 @@ async fn leadership_moves_to_the_server_whose_remote_is_up() {
     links[linked].set_up(false);
     Ledger::default().publish_all(&context, "s", 10).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_oversized_message_stalls_its_source_until_the_hub_accepts_it() {
+    let mut pair = Pair::start("domain: hub").await;
+    let original = pair.brokers[0].setup.extra.clone();
+    pair.brokers[0].reconfigure(&format!("{original}max_payload: 4096"));
+    pair.brokers[0].logs("Reloaded server configuration").await;
+    let (hub, edge) = (&pair.hub, &pair.edge);
+    let outbox = stream::Config {
+        retention: stream::RetentionPolicy::WorkQueue,
+        ..stream_config("OUTBOX", 1)
+    };
+    create_stream(edge, &outbox).await;
+    for size in [1, 100_000, 1] {
+        let ack = edge.publish("outbox", vec![0; size].into()).await;
+        ack.unwrap().await.unwrap();
+    }
+    let all = stream::Config {
+        sources: Some(vec![in_edge("OUTBOX")]),
+        ..stream_config("ALL", 1)
+    };
+    create_stream(hub, &all).await;
+    shows(
+        hub,
+        "ALL",
+        "/sources/0/error",
+        says("message 2 of the origin has 100000 bytes"),
+    )
+    .await;
+    shows(hub, "ALL", "/state/messages", |count| count == 1).await;
+
+    pair.brokers[0].reconfigure(&original);
+    shows(hub, "ALL", "/state/messages", |count| count == 3).await;
+    shows(edge, "OUTBOX", "/state/messages", |count| count == 0).await;
+    shows(hub, "ALL", "/sources/0/error", Value::is_null).await;
+    assert!(!pair.brokers[0].log().contains("Leafnode connection closed"));
+}
