@@ -40,6 +40,8 @@ pub struct Options {
     pub offers_free_space: bool,
     /// Fields of requests that nobody knows are only logged.
     pub tolerates_unknown_fields: bool,
+    /// Ack and flow control subjects include the domain and the account hash (`js_ack_fc_v2`).
+    pub has_scoped_acks: bool,
     /// Sizes of the files that hold messages.
     pub files: messages::FileOptions,
     /// Distinguishes this start of the server from earlier ones.

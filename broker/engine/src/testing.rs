@@ -83,6 +83,7 @@ pub(crate) fn server(
             store_dir: "/store".into(),
             offers_free_space: false,
             tolerates_unknown_fields: false,
+            has_scoped_acks: false,
             files: messages::FileOptions::default(),
             start_id: 1,
         },

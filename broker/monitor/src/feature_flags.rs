@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// Nothing of it can be switched here: this is what the server does.
+/// The behaviour of this server. Only `js_ack_fc_v2` can be configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct FeatureFlags {
     /// Subjects of acknowledgements begin with the domain and the account.

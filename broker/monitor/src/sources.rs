@@ -61,6 +61,7 @@ type QueueLength = Box<dyn Fn() -> usize + Send + Sync>;
 /// from the hub.
 #[derive(Clone, Debug)]
 pub struct ServerFacts {
+    pub feature_flags: crate::FeatureFlags,
     /// Version of this program, for `weir_build_info`.
     pub product_version: String,
     pub auth_required: bool,
@@ -116,6 +117,7 @@ pub struct CertificateEnds {
 impl Default for ServerFacts {
     fn default() -> ServerFacts {
         ServerFacts {
+            feature_flags: crate::FeatureFlags::default(),
             product_version: env!("CARGO_PKG_VERSION").to_owned(),
             auth_required: false,
             tls_required: false,

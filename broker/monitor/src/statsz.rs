@@ -64,7 +64,7 @@ pub fn server_info(sources: &Sources) -> ServerInfo {
         ver: server.version.clone(),
         tags: facts.tags.clone(),
         metadata: facts.metadata.clone(),
-        feature_flags: FeatureFlags::default(),
+        feature_flags: facts.feature_flags,
         jetstream,
         flags: if jetstream { FLAG_JETSTREAM } else { 0 },
         seq: sources.next_sequence(),

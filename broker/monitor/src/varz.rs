@@ -352,7 +352,7 @@ pub fn varz(sources: &Sources) -> Varz {
         config_digest: facts.config_digest.clone(),
         tags: facts.tags.clone(),
         metadata: facts.metadata.clone(),
-        feature_flags: FeatureFlags::default(),
+        feature_flags: facts.feature_flags,
         trusted_operators_jwt: facts.trusted_operators_jwt.clone(),
         trusted_operators_claim: facts.trusted_operators_claim.clone(),
         system_account: hub.shared.options().system_account.clone(),

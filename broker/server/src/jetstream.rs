@@ -329,6 +329,7 @@ fn engine_options(options: &Options, hub: &Hub, store_dir: PathBuf) -> EngineOpt
         store_dir,
         offers_free_space: options.jetstream.max_store_bytes.is_none(),
         tolerates_unknown_fields: !options.jetstream.strict,
+        has_scoped_acks: options.has_scoped_acks(),
         files: Default::default(),
         start_id: rand::random(),
     }

@@ -99,6 +99,10 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
     let operators = options.operators.iter();
     let operators: Vec<&str> = operators.map(|operator| token_in(&operator.text)).collect();
     ServerFacts {
+        feature_flags: monitor::FeatureFlags {
+            js_ack_fc_v2: options.has_scoped_acks(),
+            ..Default::default()
+        },
         // True also if INFO does not announce it because there is a `no_auth_user`.
         auth_required: hub.shared.is_auth_required() || has_users(options),
         tls_required: tls.is_some() && !options.allow_non_tls,

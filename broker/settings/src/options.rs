@@ -199,6 +199,13 @@ impl Default for Options {
 }
 
 impl Options {
+    /// The feature flag that adds the domain and the account hash to ack and flow control subjects.
+    pub const SCOPED_ACKS_FLAG: &str = "js_ack_fc_v2";
+
+    pub fn has_scoped_acks(&self) -> bool {
+        self.feature_flags.get(Self::SCOPED_ACKS_FLAG) == Some(&true)
+    }
+
     /// How long a client has to authenticate.
     pub fn authentication_timeout(&self) -> Duration {
         authentication_timeout(self.authorization.timeout, self.tls.as_ref())

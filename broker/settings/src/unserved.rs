@@ -48,9 +48,12 @@ pub fn without_effect(options: &Options) -> Vec<String> {
             "block profiling is not supported",
         ),
         (
-            !options.feature_flags.is_empty(),
+            options
+                .feature_flags
+                .keys()
+                .any(|flag| flag != Options::SCOPED_ACKS_FLAG),
             "feature_flags",
-            "the flags are specific to nats-server",
+            "no flag other than js_ack_fc_v2 is supported",
         ),
         (
             options.gateway.has_permissions,

@@ -392,6 +392,7 @@ impl Broker {
             store_dir: STORE.into(),
             offers_free_space: true,
             tolerates_unknown_fields: false,
+            has_scoped_acks: false,
             files: FILES,
             start_id: self.dice("start").draw(),
         }

@@ -47,6 +47,8 @@ const DIRECT_PROGRESS_DELAY_NS: i64 = 1_000_000_000;
 #[derive(Default)]
 pub struct Consumers {
     account: String,
+    /// The stream in ack and flow control subjects.
+    ack_stream: String,
     all: Registry<String, Consumer>,
     feed: Feed,
     mailbox: Arc<Mailbox>,
@@ -171,6 +173,7 @@ impl Consumers {
 
     /// Begins with the consumers the stream has.
     pub fn load(&mut self, replica: &Replica) {
+        self.ack_stream = super::subscriptions::ack_stream(replica);
         let names: Vec<String> =
             replica.read(|machine| machine.consumers().keys().cloned().collect());
         for name in names {

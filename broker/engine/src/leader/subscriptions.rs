@@ -36,8 +36,16 @@ pub fn ack_subjects(replica: &Replica) -> [String; 2] {
     ]
 }
 
+/// The tokens that name the stream in the ack and flow control subjects that this server sends.
+pub(super) fn ack_stream(replica: &Replica) -> String {
+    match replica.env.options.has_scoped_acks {
+        true => scope(replica) + &replica.key().1,
+        false => replica.key().1,
+    }
+}
+
 /// `<domain>.<account hash>.`, which precedes the stream in the long form of a subject.
-pub(super) fn scope(replica: &Replica) -> String {
+fn scope(replica: &Replica) -> String {
     let domain = match replica.env.options.domain.as_str() {
         "" => "_",
         domain => domain,
@@ -62,9 +70,9 @@ impl Subscriptions {
     pub fn open(local: &Arc<LocalStream>, leadership: &Arc<Leadership>) -> Self {
         let replica = &local.replica;
         let bus = replica.env.bus.clone();
-        let (account, stream) = replica.key();
+        let (account, stream) = (replica.account(), ack_stream(replica));
         let acks = ack_subjects(replica).map(|subject| (RequestKind::Ack, subject));
-        let flow_control = [(RequestKind::FlowControl, format!("$JS.FC.{stream}.>"))];
+        let flow_control = [(RequestKind::FlowControl, format!("$JS.FC.{stream}.*.*"))];
         let requests = acks.into_iter().chain(flow_control).map(|(kind, subject)| {
             bus.subscribe(&account, &subject, Requests::new(&bus, leadership, kind))
         });

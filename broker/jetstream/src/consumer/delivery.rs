@@ -53,6 +53,7 @@ const PENDING_BYTES: u64 = State::PENDING_BYTES + 32;
 
 /// What a delivery is made of.
 pub struct Setup<'a> {
+    /// The stream's name in ack and flow control subjects, after the domain and account hash if they are included.
     pub stream: &'a str,
     pub consumer: &'a str,
     pub config: Arc<ConsumerConfig>,

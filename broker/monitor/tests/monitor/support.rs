@@ -172,6 +172,7 @@ async fn start_engine(hub: &Arc<Hub>, fs: Arc<SimFs>, wal: Wal) -> Engine {
             store_dir: PathBuf::from("jetstream"),
             offers_free_space: false,
             tolerates_unknown_fields: false,
+            has_scoped_acks: false,
             files: Default::default(),
             start_id: 1,
         },

@@ -27,7 +27,7 @@ struct ShownMark {
 
 const ON_ROUTES: ShownMark = ShownMark {
     byte: 0x01,
-    after_dots: 4,
+    after_dots: 6,
 };
 /// nats-server's notation.
 const ON_OTHER_LINKS: ShownMark = ShownMark {
@@ -265,6 +265,11 @@ mod tests {
             ("inbox\x01other", "inbox\x01other", ""),
             ("\x01other", "\x01other", ""),
             ("a.b.c.d.e\x01other", "a.b.c.d.e\x01other", ""),
+            (
+                "$JS.ACK._.H.S\x01.C\x01x.1.2.3.4.5\x01a",
+                "$JS.ACK._.H.S\x01.C\x01x.1.2.3.4.5",
+                "a",
+            ),
             ("$JS.ACK.S.C.1.2.3.4.5", "$JS.ACK.S.C.1.2.3.4.5", ""),
             (
                 "$JS.ACK.S.C.1.2.3.4.5\x01a\x01b",

@@ -28,7 +28,7 @@
     leafnodes, leaf: ["{Leafnodes}", "", "Listener for leafnodes, and hubs to connect to."]
     mqtt: ["{MQTT}", "", "Listener for MQTT clients, and limits of their sessions."]
     default_js_domain: [map of strings, "", "By account without JetStream: the domain that its `$JS.API` requests go to. An empty domain lets them cross leafnode links unchanged."]
-    feature_flags: [map of booleans, "", Feature flags of nats-server., ignored]
+    feature_flags: [map of booleans, "", "`js_ack_fc_v2` adds the domain and account hash to ack and flow control subjects. Other flags are ignored."]
 
 - title: Connection limits
   options:

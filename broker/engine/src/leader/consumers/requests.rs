@@ -131,8 +131,10 @@ impl Consumers {
     }
 
     fn flow_control(&mut self, replica: &Replica, request: &Request) {
-        let name = subject::tokens(&request.subject)
-            .nth(3)
+        let name = request
+            .subject
+            .rsplit(|byte| *byte == b'.')
+            .nth(1)
             .and_then(|token| std::str::from_utf8(token).ok());
         if let Some((_, consumer)) = name
             .and_then(|name| self.wake(name))

@@ -161,7 +161,7 @@ impl Consumers {
             }
             None => {
                 let setup = Setup {
-                    stream: &machine.config().name,
+                    stream: &self.ack_stream,
                     consumer: name,
                     config,
                     state: replicated.state.clone(),
