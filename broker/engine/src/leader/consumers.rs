@@ -512,7 +512,16 @@ impl Consumer {
     }
 
     fn next_deadline(&self, now_ns: i64) -> Option<i64> {
-        let due_ns = self.delivery.next_deadline()?;
+        // The end of a pause has an advisory, even if no client waits.
+        let pause_ns = self
+            .paused_until
+            .map(|until| until.0.saturating_sub(self.delivery.wall_ns(0)));
+        let due_ns = self
+            .delivery
+            .next_deadline()
+            .into_iter()
+            .chain(pause_ns)
+            .min()?;
         let has_slack =
             self.delivery.config().is_push() && due_ns.saturating_sub(now_ns) >= DISTANT_NS;
         Some(if has_slack {
