@@ -18,8 +18,8 @@ pub struct PullRequest {
     pub expires_ns: i64,
     /// Time without a message after which a heartbeat is sent, nanoseconds; 0 for none.
     pub idle_heartbeat_ns: i64,
-    /// The priority group it belongs to.
-    pub group: String,
+    /// The priority group it belongs to. `None` without JSON, which cannot name one.
+    pub group: Option<String>,
     /// Serve it only if so many messages wait; 0 for any number.
     pub min_pending: u64,
     /// Serve it only if so many messages lack an acknowledgement; 0 for any number.
@@ -83,7 +83,7 @@ impl PullRequest {
             no_wait: body.no_wait.unwrap_or(false),
             expires_ns,
             idle_heartbeat_ns,
-            group: body.group.unwrap_or_default(),
+            group: Some(body.group.unwrap_or_default()),
             min_pending: positive(body.min_pending),
             min_ack_pending: positive(body.min_ack_pending),
             id: body.id.unwrap_or_default(),
@@ -112,20 +112,24 @@ mod tests {
             no_wait: true,
             expires_ns: 4,
             idle_heartbeat_ns: 2,
-            group: "A".to_owned(),
+            group: Some("A".to_owned()),
             min_pending: 3,
             min_ack_pending: 4,
             id: "pin".to_owned(),
             priority: 9,
+        };
+        let in_json = |batch| PullRequest {
+            group: Some(String::new()),
+            ..PullRequest::of(batch)
         };
         let cases: [(&[u8], PullRequest); 7] = [
             (b"", PullRequest::of(1)),
             (b" 17 ", PullRequest::of(17)),
             (b"-3", PullRequest::of(1)),
             (b"many", PullRequest::of(1)),
-            (b"{}", PullRequest::of(1)),
+            (b"{}", in_json(1)),
             (json, full),
-            (br#"{"Batch":3,"MAX":1}"#, PullRequest::of(3)),
+            (br#"{"Batch":3,"MAX":1}"#, in_json(3)),
         ];
         for (payload, expected) in cases {
             assert_eq!(PullRequest::parse(payload), Ok(expected));

@@ -24,6 +24,8 @@ pub(super) struct Terms {
     min_ack_pending: u64,
     /// The pin its client was told of; empty if it has none.
     pub(super) pin_id: String,
+    /// A request without a group is served while no client is pinned, and pins none.
+    pub(super) has_group: bool,
     /// 0 is served first.
     pub(super) priority: i64,
 }
@@ -35,6 +37,7 @@ impl Terms {
             min_ack_pending: request.min_ack_pending,
             // A longer id matches no pin either.
             pin_id: request.id.chars().take(PIN_ID_LENGTH + 1).collect(),
+            has_group: request.group.is_some(),
             priority: match config.priority_policy {
                 PriorityPolicy::Prioritized => request.priority,
                 _ => 0,
@@ -74,10 +77,11 @@ pub(super) fn refusal(request: &PullRequest, config: &ConsumerConfig) -> Option<
     if policy == PriorityPolicy::None {
         return None;
     }
-    if request.group.is_empty() {
+    let group = request.group.as_ref()?;
+    if group.is_empty() {
         return Some("400 Bad Request - Priority Group missing");
     }
-    if !config.priority_groups.contains(&request.group) {
+    if !config.priority_groups.contains(group) {
         return Some("400 Bad Request - Invalid Priority Group");
     }
     None

@@ -358,6 +358,7 @@ impl Pulls {
                 // A client learns its pin id from a message, so only a request that gets one is pinned.
                 if offer.config.priority_policy == PriorityPolicy::PinnedClient
                     && self.pinning.pin().is_none()
+                    && front.terms.has_group
                 {
                     front.terms.pin_id = self.pinning.begin(now_ns, offer.seed, offer.config, out);
                     self.has_changed = true;

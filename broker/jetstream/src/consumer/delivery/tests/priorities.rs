@@ -166,3 +166,10 @@ fn a_request_that_gets_no_message_gets_no_pin() {
         ["pinned A", "next <- 1.1.1/0"]
     );
 }
+
+#[test]
+fn a_pull_without_json_needs_no_group_and_pins_no_client() {
+    let mut bench = Bench::new(group(PriorityPolicy::PinnedClient), 2);
+    assert_eq!(bench.pull("1", "r"), ["r <- 1.1.1/1"]);
+    assert_eq!(bench.pull("", "s"), ["s <- 1.2.2/0"]);
+}
