@@ -77,6 +77,12 @@ pub fn says_nothing(text: &[u8]) -> bool {
     }
 }
 
+/// Reads the offset of a paged request. A negative one counts as 0.
+pub(crate) fn page_offset<'de, D: serde::Deserializer<'de>>(from: D) -> Result<usize, D::Error> {
+    <i64 as serde::Deserialize>::deserialize(from)
+        .map(|offset| usize::try_from(offset).unwrap_or(0))
+}
+
 /// `serde_json::to_vec` for types whose serialisation has no way to fail.
 pub fn to_vec<T: serde::Serialize>(value: &T) -> Vec<u8> {
     serde_json::to_vec(value).unwrap_or_default()
@@ -136,6 +142,15 @@ mod tests {
     struct Request {
         count: u64,
         names: Vec<String>,
+    }
+
+    #[test]
+    fn a_negative_page_offset_is_the_first_page() {
+        use crate::api::{consumer, stream};
+        let text = br#"{"offset":-1}"#;
+        assert_eq!(parse(text), Ok(stream::ListRequest::default()));
+        assert_eq!(parse(text), Ok(stream::InfoRequest::default()));
+        assert_eq!(parse(text), Ok(consumer::ListRequest::default()));
     }
 
     #[test]

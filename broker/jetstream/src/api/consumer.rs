@@ -35,6 +35,7 @@ pub struct CreateRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ListRequest {
+    #[serde(deserialize_with = "crate::json::page_offset")]
     pub offset: usize,
 }
 

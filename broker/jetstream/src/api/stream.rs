@@ -41,6 +41,7 @@ impl ConfigRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ListRequest {
+    #[serde(deserialize_with = "crate::json::page_offset")]
     pub offset: usize,
     /// Only streams that listen to this subject.
     pub subject: String,
@@ -50,6 +51,7 @@ pub struct ListRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct InfoRequest {
+    #[serde(deserialize_with = "crate::json::page_offset")]
     pub offset: usize,
     pub deleted_details: bool,
     /// Counts messages of each subject that matches.
