@@ -89,6 +89,8 @@ impl Copier {
                 self.phase = Phase::Waiting { until_ns: now_ns };
             }
             Phase::Asking { .. } if self.setup.is_external() => self.lose_link(now_ns),
+            // A starting server opens its streams before it serves the API.
+            Phase::Asking { .. } => self.retry(now_ns),
             _ => {}
         }
     }

@@ -466,3 +466,11 @@ fn a_copier_has_caught_up_when_little_is_left() {
         assert_eq!(copier.has_caught_up(), expected, "{pending} are left");
     }
 }
+
+#[test]
+fn a_request_that_reached_nobody_is_repeated_before_its_timeout() {
+    let mut copier = Copier::new(setup(true), Position::default());
+    ask(&mut copier, 0);
+    copier.undelivered(0);
+    ask(&mut copier, RETRY_NS.0);
+}
