@@ -17,6 +17,7 @@ pub(crate) mod departures;
 pub(crate) mod federated;
 mod leaders;
 mod messages;
+mod missing;
 mod moves;
 mod offline;
 pub(crate) mod readers;
@@ -515,7 +516,9 @@ fn of_stream(
     }
     match exists {
         true => Err(offline::refuse_absent(api, job, request)),
-        false if api.cluster.meta.is_leader() => Err(ApiError::STREAM_NOT_FOUND.into()),
+        false if api.cluster.meta.is_leader() => {
+            Err(missing::error(&api.cluster.env, job, request).into())
+        }
         false => Err(Outcome::Silent),
     }
 }

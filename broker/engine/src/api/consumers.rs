@@ -140,6 +140,16 @@ enum Prepared {
     },
 }
 
+/// Reads a create request, with the checks that need no stream.
+pub(super) fn read_create(job: &Job, request: &ApiRequest<'_>) -> Result<CreateRequest, ApiError> {
+    let body: CreateRequest = job.read(jetstream::json::parse)?;
+    if body.stream_name != request.stream {
+        return Err(ApiError::STREAM_MISMATCH);
+    }
+    check_names(&body.config, request)?;
+    Ok(body)
+}
+
 /// Reads a create request and settles the consumer's name.
 fn parse_create(
     env: &Arc<Env>,
@@ -147,13 +157,9 @@ fn parse_create(
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<CreateRequest, ApiError> {
-    let body: CreateRequest = job.read(jetstream::json::parse)?;
-    if body.stream_name != request.stream {
-        return Err(ApiError::STREAM_MISMATCH);
-    }
+    let body = read_create(job, request)?;
     let mut config = body.config;
     level::forget_all(&mut config.metadata);
-    check_names(&config, request)?;
     config.name = if !request.consumer.is_empty() {
         // The subject names the consumer; clients may leave the name out of the body.
         request.consumer.to_owned()
@@ -507,18 +513,21 @@ pub async fn reset(
     Outcome::Silent
 }
 
+pub(super) fn read_unpin(job: &Job) -> Result<UnpinRequest, ApiError> {
+    let body: UnpinRequest = job.read(jetstream::json::parse_document)?;
+    if body.group.is_empty() {
+        return Err(ApiError::invalid_json("consumer group not specified"));
+    }
+    rules::check_group(&body.group)?;
+    Ok(body)
+}
+
 /// Lets another client of a priority group be served.
 pub fn unpin(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    let body: UnpinRequest = match job.read(jetstream::json::parse_document) {
+    let body = match read_unpin(job) {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if body.group.is_empty() {
-        return ApiError::invalid_json("consumer group not specified").into();
-    }
-    if let Err(error) = rules::check_group(&body.group) {
-        return error.into();
-    }
     let Some(leadership) = local.leadership() else {
         return Outcome::Silent;
     };

@@ -59,7 +59,7 @@ pub async fn delete(replica: &Replica, job: &Job) -> Outcome {
 }
 
 /// The body of a request that has to say something.
-fn stated<T: DeserializeOwned>(job: &Job) -> Result<T, ApiError> {
+pub(super) fn stated<T: DeserializeOwned>(job: &Job) -> Result<T, ApiError> {
     match jetstream::json::says_nothing(&job.payload) {
         true => Err(ApiError::BAD_REQUEST),
         false => job.read(jetstream::json::parse),
