@@ -31,8 +31,8 @@ pub enum Fact {
     },
     /// `count` consecutive messages are done: acknowledged, terminated, or gone from the stream.
     Acked { stream_seq: u64, count: u64 },
-    /// Every message up to this one is done. `consumer_seq` is that of the delivery that was acknowledged, 0 if
-    /// the client named none.
+    /// Every message up to this one is done. `consumer_seq` is the new ack floor, or 0 for the delivery before
+    /// the first that stays pending.
     AckedThrough { stream_seq: u64, consumer_seq: u64 },
     /// The ack wait of a pending message counts from `time_ns` (in progress, or refused for now).
     Rescheduled { stream_seq: u64, time_ns: i64 },

@@ -71,9 +71,15 @@ impl Delivery {
             AckPolicy::All => {
                 if stream_seq > self.state.ack_floor().stream_seq {
                     self.last_acked_ns = Some(now_ns);
+                    // The token may name a redelivery, which would put the floor above other pending messages.
+                    let mut pending = self.state.pending().range(stream_seq..);
+                    let consumer_seq = match (pending.next(), pending.next()) {
+                        (Some((seq, acked)), Some(_)) if *seq == stream_seq => acked.consumer_seq,
+                        _ => 0,
+                    };
                     self.record(Fact::AckedThrough {
                         stream_seq,
-                        consumer_seq: token.consumer_seq,
+                        consumer_seq,
                     });
                     self.redelivery.take_through(stream_seq);
                 }

@@ -360,3 +360,31 @@ fn few_messages_stay_unacknowledged_while_memory_is_short() {
     assert_eq!(bench.delivery.state().pending().len(), 2999);
     assert!(bench.delivery.memory_bytes() > 2 * bytes);
 }
+
+#[test]
+fn ack_all_of_a_redelivery_keeps_the_floor_below_pending_messages() {
+    let mut bench = Bench::new(
+        ConsumerConfig {
+            ack_policy: AckPolicy::All,
+            ..explicit()
+        },
+        3,
+    );
+    bench.pull("4", "r");
+    assert!(
+        bench
+            .ack("1.1.1", "-NAK", "")
+            .contains(&"r <- 2.1.4/0".to_owned())
+    );
+    for (ack, consumer_seq, stream_seq) in [("2.1.4", 1, 1), ("1.3.3", 4, 3)] {
+        bench.ack(ack, "", "");
+        bench.commit();
+        assert_eq!(
+            bench.replicated.ack_floor(),
+            SequencePair {
+                consumer_seq,
+                stream_seq
+            }
+        );
+    }
+}
