@@ -66,6 +66,8 @@ pub enum Action {
     Copy(Copied),
     /// Add ids of stored messages to the duplicate window. Needs feature level 2.
     RememberIds(Vec<MessageId>),
+    /// Set when stored messages expire: at most [`MAX_BATCH_IDS`] sequences, each with a stream time. Needs feature level 3.
+    SetTtls(Vec<(u64, i64)>),
     /// Store dead letters of another stream's consumer. Needs feature level 2.
     StoreDeadLetters(DeadLetterBatch),
     /// Remove one message.

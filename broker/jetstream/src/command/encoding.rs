@@ -44,6 +44,7 @@ const SET_ASSIGNMENT_VERSION: u8 = 18;
 const COPY_GAP: u8 = 19;
 const COPY_NOTE: u8 = 20;
 const BEGIN_EPOCH: u8 = 21;
+const SET_TTLS: u8 = 22;
 
 const NOTE_NO_MARK: u8 = 1;
 const NOTE_MARK: u8 = 2;
@@ -154,6 +155,7 @@ impl Action {
             Action::Copy(copied) if copied.remembers_ids => COPY_REMEMBERING_IDS,
             Action::Copy(_) => COPY,
             Action::RememberIds(_) => REMEMBER_IDS,
+            Action::SetTtls(_) => SET_TTLS,
             Action::StoreDeadLetters(_) => STORE_DEAD_LETTERS,
             Action::DeleteMsg { .. } => DELETE_MSG,
             Action::Purge(_) => PURGE,
@@ -192,6 +194,13 @@ fn write_action(out: &mut Writer, action: &Action) {
         }
         Action::Copy(copied) => write_copied(out, copied),
         Action::RememberIds(ids) => write_ids(out, ids),
+        Action::SetTtls(ttls) => {
+            out.u64(ttls.len() as u64);
+            for (seq, deadline_ns) in ttls {
+                out.u64(*seq);
+                out.i64(*deadline_ns);
+            }
+        }
         Action::StoreDeadLetters(batch) => batch.write(out),
         Action::DeleteMsg { seq, no_erase } => {
             out.u64(*seq);
@@ -241,6 +250,13 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
             Action::Copy(read_copied(kind, input)?)
         }
         REMEMBER_IDS => Action::RememberIds(read_ids(input)?),
+        SET_TTLS => {
+            let mut ttls = Vec::new();
+            for _ in 0..input.count(MAX_BATCH_IDS, "ttl count")? {
+                ttls.push((input.u64("ttl sequence")?, input.i64("ttl deadline")?));
+            }
+            Action::SetTtls(ttls)
+        }
         STORE_DEAD_LETTERS => Action::StoreDeadLetters(DeadLetterBatch::read(input)?),
         DELETE_MSG => Action::DeleteMsg {
             seq: input.u64("sequence")?,

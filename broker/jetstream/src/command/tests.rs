@@ -112,6 +112,7 @@ fn every_command_is_read_back() {
         Action::Restore(Restore::Abandon),
         Action::Restore(Restore::End { last_seq: 7 }),
         Action::Tick,
+        Action::SetTtls(vec![(1, 5), (7, i64::MAX)]),
     ] {
         round_trip(action);
     }

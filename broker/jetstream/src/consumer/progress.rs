@@ -54,6 +54,8 @@ pub enum Fact {
     Purged { first_seq: u64 },
     /// The consumer starts again after `stream_seq`, as if it had just been created.
     Reset { stream_seq: u64 },
+    /// After a reset: up to `stream_seq`, only the newest message of each subject is delivered. Needs feature level 3.
+    LastPerSubject { stream_seq: u64 },
 }
 
 /// A batch of facts for one consumer.
@@ -171,6 +173,7 @@ const RESET: u8 = 10;
 const ACKED_THROUGH_DELIVERY: u8 = 11;
 const DIED: u8 = 12;
 const DEAD_LETTER_STORED: u8 = 13;
+const LAST_PER_SUBJECT: u8 = 14;
 
 fn encode_fact(out: &mut Writer, fact: &Fact) {
     let (kind, seq) = match *fact {
@@ -190,6 +193,7 @@ fn encode_fact(out: &mut Writer, fact: &Fact) {
         Fact::Skipped { stream_seq } => (SKIPPED, stream_seq),
         Fact::Purged { first_seq } => (PURGED, first_seq),
         Fact::Reset { stream_seq } => (RESET, stream_seq),
+        Fact::LastPerSubject { stream_seq } => (LAST_PER_SUBJECT, stream_seq),
     };
     out.u8(kind);
     out.u64(seq);
@@ -273,6 +277,7 @@ fn decode_fact(input: &mut Reader) -> Result<Fact, Damaged> {
         PURGED => Fact::Purged {
             first_seq: stream_seq,
         },
+        LAST_PER_SUBJECT => Fact::LastPerSubject { stream_seq },
         RESET => Fact::Reset { stream_seq },
         _ => return Err(input.damaged("fact kind")),
     })

@@ -304,6 +304,7 @@ impl State {
                 }
             }
             Fact::Skipped { stream_seq } => self.passed = self.passed.max(stream_seq),
+            Fact::LastPerSubject { stream_seq } => self.last_per_subject_until = stream_seq,
             Fact::Purged { first_seq } => self.purge(first_seq),
             Fact::Reset { stream_seq } => {
                 if policy == AckPolicy::FlowControl {

@@ -8,7 +8,7 @@ use wire::headers::Builder;
 
 use super::StreamMachine;
 use super::effect::Changes;
-use super::headers::Ttl;
+use super::headers::{self, PublishHeaders, Ttl};
 use super::prefetch::MESSAGES_MAX;
 use super::republish::Place;
 use crate::codec::{Damaged, Reader, Writer};
@@ -127,6 +127,22 @@ impl StreamMachine {
             self.batches.next_deadline(),
         ];
         deadlines.into_iter().flatten().min()
+    }
+
+    /// The stream time at which a stored message expires by its `Nats-TTL` header, if it has a valid one.
+    pub fn ttl_deadline_ns(&self, message: &StoredMessage) -> Option<i64> {
+        match headers::ttl(PublishHeaders::parse(&message.headers).ttl?)? {
+            Ttl::Never => Some(NEVER),
+            ttl => ttl.deadline_ns(self.timeline.stored_at(message.seq, message.time_ns)),
+        }
+    }
+
+    pub(super) fn set_ttls(&mut self, ttls: &[(u64, i64)]) {
+        for &(seq, deadline_ns) in ttls {
+            if self.store.contains(seq) && !self.ttls.by_seq.contains_key(&seq) {
+                self.ttls.set(seq, deadline_ns);
+            }
+        }
     }
 
     /// The stream time at which the next message expires.

@@ -43,6 +43,10 @@ impl StreamMachine {
                 self.remember_ids(ids);
                 Ok(Ok(Answer::IdsRemembered))
             }
+            Action::SetTtls(ttls) => {
+                self.set_ttls(ttls);
+                Ok(Ok(Answer::ConfigUpdated))
+            }
             Action::StoreDeadLetters(batch) => self.store_dead_letters(batch, changes, effects),
             Action::Restore(part) => self.restore(part, changes),
             Action::PublishBatch(_)

@@ -215,6 +215,7 @@ fn any_fact() -> impl Strategy<Value = Fact> {
         seq().prop_map(|stream_seq| Fact::Exhausted { stream_seq }),
         seq().prop_map(|stream_seq| Fact::Skipped { stream_seq }),
         seq().prop_map(|first_seq| Fact::Purged { first_seq }),
+        seq().prop_map(|stream_seq| Fact::LastPerSubject { stream_seq }),
         seq().prop_map(|stream_seq| Fact::Reset { stream_seq }),
     ]
 }
