@@ -31,6 +31,7 @@ use messages::Filters;
 use super::interest::InterestWatch;
 use crate::bus::Outgoing;
 use crate::leader::pacing::Pacer;
+use crate::level::Level;
 use crate::replica::Replica;
 use crate::replica::events::{ChangeEvent, Mailbox};
 use budget::Holding;
@@ -330,6 +331,9 @@ impl Consumers {
         self.with_source(replica, id, |delivery, source| {
             let start = validate_reset(delivery.config(), delivery.state(), seq, source)?;
             delivery.reset(start, source);
+            if replica.env.level.get() >= Level::V3 {
+                delivery.skip_superseded(source);
+            }
             Ok(start)
         })
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use messages::SeqList;
 
 use crate::consumer::action::{Action, Advisory};
-use crate::consumer::config::ConsumerConfig;
+use crate::consumer::config::{ConsumerConfig, DeliverPolicy};
 use crate::consumer::progress::Fact;
 use crate::consumer::source::MessageSource;
 
@@ -94,6 +94,16 @@ impl Delivery {
         self.last_delivered_ns = None;
         self.last_acked_ns = None;
         self.list_newest(source);
+    }
+
+    /// After a reset, has a `last_per_subject` consumer skip superseded messages again. Needs feature level 3.
+    pub fn skip_superseded(&mut self, source: &dyn MessageSource) {
+        if self.config.deliver_policy == DeliverPolicy::LastPerSubject {
+            self.record(Fact::LastPerSubject {
+                stream_seq: source.last_seq(),
+            });
+            self.list_newest(source);
+        }
     }
 
     /// Takes a new configuration. The source is bound to its filters already.

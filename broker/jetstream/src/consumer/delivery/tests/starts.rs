@@ -229,3 +229,20 @@ fn a_start_beyond_all_sequences_can_be_stored() {
     assert!(reads_back(&bench.replicated));
     assert_eq!(&bench.replicated, bench.delivery.state());
 }
+
+#[test]
+fn a_reset_delivers_the_last_message_of_each_subject_again() {
+    let config = ConsumerConfig {
+        deliver_policy: DeliverPolicy::LastPerSubject,
+        ..explicit()
+    };
+    let mut bench = Bench::new(config, 2);
+    for subject in ["b", "a", "b"] {
+        bench.publish(subject);
+    }
+    bench.delivery.reset(2, &bench.stream);
+    bench.delivery.skip_superseded(&bench.stream);
+    bench.commit();
+    bench.change_leader();
+    assert_eq!(bench.pull("9", "r"), ["r <- 1.4.1/1", "r <- 1.5.2/0"]);
+}
