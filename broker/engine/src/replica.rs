@@ -22,6 +22,7 @@ mod repack;
 pub(crate) mod repair;
 mod snapshot;
 pub(crate) mod traces;
+pub(crate) mod ttls;
 mod unproposed;
 
 use std::collections::BTreeSet;

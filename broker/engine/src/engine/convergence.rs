@@ -22,7 +22,7 @@ use crate::leader::{LocalStream, Update};
 use crate::level::Level;
 use crate::meta::Assignment;
 use crate::peer::rpc;
-use crate::replica::{Replica, advisory, promotion};
+use crate::replica::{Replica, advisory, promotion, ttls};
 
 /// Pauses after a failed attempt. A new assignment ends them early.
 const CONFIG_RETRY: Duration = Duration::from_millis(100);
@@ -89,13 +89,24 @@ async fn write_config(cluster: &Arc<Cluster>, accounts: &Accounts, replica: &Rep
     if replica.read(|machine| *machine.config() == config) {
         return true;
     }
+    let mut scanned_seq = None;
+    if ttls::needs_scan(replica, &config) {
+        scanned_seq = ttls::scan(replica, 0).await;
+        if scanned_seq.is_none() {
+            return false;
+        }
+    }
     if promotion::prepare(replica, &config).await.is_none() {
         return false;
     }
     if config.retention != Retention::Limits {
         copied::keep_for_copies(cluster, accounts, replica).await;
     }
-    commit(replica, Action::UpdateConfig(Box::new(config))).await
+    let is_written = commit(replica, Action::UpdateConfig(Box::new(config))).await;
+    if is_written && let Some(seq) = scanned_seq {
+        ttls::scan(replica, seq).await;
+    }
+    is_written
 }
 
 async fn respond_to_updates(
