@@ -11,6 +11,7 @@ pub(crate) mod backup;
 mod backups;
 mod changes;
 mod cluster_choice;
+mod consumer_info;
 mod consumers;
 mod dead_letters;
 pub(crate) mod departures;
@@ -51,7 +52,8 @@ use crate::replica::Undecided;
 use crate::router::{Admission, Job, RequestQueue, Router, lookup};
 
 pub use changes::check_consumers_here;
-pub use consumers::{consumer_info, limits as consumer_limits};
+pub use consumer_info::consumer_info;
+pub use consumers::limits as consumer_limits;
 
 pub use streams::{announce, gather_infos, local_stream_infos, stream_info};
 pub(crate) use workers::start as serve_requests;

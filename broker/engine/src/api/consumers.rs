@@ -7,17 +7,13 @@ use jetstream::api::consumer::{
     CreateAction, CreateRequest, ListRequest, ListResponse, NamesResponse, PauseRequest,
     PauseResponse, ResetRequest, ResetResponse, UnpinRequest,
 };
-use jetstream::api::{
-    ApiRequest, ClusterInfo, LIST_PAGE, NAMES_PAGE, Paged, SUCCESS, Verb, respond,
-};
+use jetstream::api::{ApiRequest, LIST_PAGE, NAMES_PAGE, Paged, SUCCESS, Verb, respond};
 use jetstream::command::Action;
-use jetstream::consumer::{
-    ConsumerConfig, ConsumerInfo, CreateLimits, Delivery, StreamFacts, config as rules,
-};
+use jetstream::consumer::{ConsumerConfig, CreateLimits, StreamFacts, config as rules};
 use jetstream::level;
-use jetstream::timestamp::Timestamp;
 
 use super::account::config_fits;
+use super::consumer_info::{complete, consumer_info, describe};
 use super::{Job, Outcome, account, dead_letters, readers};
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
@@ -490,15 +486,19 @@ pub async fn reset(
         machine.timeline().seq_at_time(machine.store(), time.0).ok()
     });
     let started = leadership.with_settled_consumers(&local.replica, |consumers| {
-        consumers.reset(&local.replica, name, body.seq)
+        let started = consumers.reset(&local.replica, name, body.seq)?;
+        // Under the same lock, so that it shows no later delivery.
+        let info = describe(
+            &local.replica,
+            name,
+            consumers.inspect(&local.replica, name),
+        )?;
+        Some(started.map(|reset_seq| (reset_seq, info)))
     });
-    let reset_seq = match started {
-        Some(Ok(reset_seq)) => reset_seq,
+    let (reset_seq, info) = match started {
+        Some(Ok((reset_seq, info))) => (reset_seq, complete(cluster, local, info)),
         Some(Err(error)) => return error.into(),
         None => return ApiError::CONSUMER_NOT_FOUND.into(),
-    };
-    let Some(info) = consumer_info(cluster, local, name) else {
-        return ApiError::CONSUMER_NOT_FOUND.into();
     };
     let response = respond(
         request.verb.response_name(),
@@ -552,45 +552,4 @@ fn respond_info(cluster: &Arc<Cluster>, replica: &LocalStream, verb: Verb, name:
         Some(info) => Outcome::respond(verb, &info),
         None => ApiError::CONSUMER_NOT_FOUND.into(),
     }
-}
-
-/// Everything the API tells about a consumer of a stream led here.
-pub fn consumer_info(
-    cluster: &Arc<Cluster>,
-    local: &LocalStream,
-    name: &str,
-) -> Option<ConsumerInfo<ClusterInfo>> {
-    let group = crate::cluster::info::cluster_info(cluster, local);
-    let now_ns = cluster.env.now_ns();
-    let describe = |delivery: Option<&Delivery>| {
-        local.replica.read(|machine| {
-            let consumer = machine.consumers().get(name)?;
-            let names = (machine.config().name.as_str(), name);
-            let created = Timestamp(consumer.created_ns);
-            let mut info = ConsumerInfo::new(
-                names,
-                created,
-                &consumer.config,
-                // What was delivered shows at once, not when the log has it.
-                delivery.map_or(&consumer.state, Delivery::state),
-                delivery.map(Delivery::live_info).unwrap_or_default(),
-                now_ns,
-            );
-            if let Some(config) = &mut info.config {
-                level::add_server(&mut config.metadata);
-            }
-            info.cluster = group;
-            Some(info)
-        })
-    };
-    let mut info = match local.leadership() {
-        Some(leadership) => leadership.with_settled_consumers(&local.replica, |consumers| {
-            describe(consumers.inspect(&local.replica, name))
-        }),
-        None => describe(None),
-    }?;
-    if let Some(dead_letter) = &mut info.dead_letter {
-        cluster.check_dead_letter_route(&local.replica.key(), dead_letter);
-    }
-    Some(info)
 }

@@ -103,6 +103,8 @@ pub struct Delivery {
     /// It starts at a sequence that the stream has not reached, so not all new messages count.
     starts_beyond_end: bool,
     is_short_of_memory: bool,
+    /// The end of the last stretch of messages that its filters skipped.
+    skipped_seq: u64,
     redelivery: Redelivery,
     dead_letters: dead_letters::Copying,
     mode: Mode,
@@ -141,6 +143,7 @@ impl Delivery {
             num_pending: 0,
             starts_beyond_end: false,
             is_short_of_memory: false,
+            skipped_seq: 0,
             redelivery: Redelivery::new(&config, &state),
             dead_letters: dead_letters::Copying::default(),
             mode,
@@ -203,6 +206,11 @@ impl Delivery {
     /// While the server is short of memory, few messages may be unacknowledged whatever the configuration allows.
     pub fn set_short_of_memory(&mut self, is_short: bool) {
         self.is_short_of_memory = is_short;
+    }
+
+    /// How far its filters have skipped messages. The log has only long stretches.
+    pub fn skipped_seq(&self) -> u64 {
+        self.skipped_seq
     }
 
     /// Sets the stream's [clock offset](crate::stream::Timeline::offset_ns), for pauses and reported times.

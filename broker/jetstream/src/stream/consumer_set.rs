@@ -7,12 +7,12 @@ use messages::Filters;
 use subject::FilterIndex;
 
 use crate::config::StreamConfig;
-use crate::consumer::{ConsumerConfig, Progress, State};
+use crate::consumer::{ConsumerConfig, Fact, Progress, State};
 use crate::invariant::Violation;
 use crate::registry::Registry;
 
 /// A consumer as every replica knows it.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Consumer {
     pub config: ConsumerConfig,
     /// When it was created, nanoseconds since 1970.
@@ -20,6 +20,17 @@ pub struct Consumer {
     pub state: State,
     /// The subjects it wants.
     pub filters: Filters,
+    /// When this replica last applied a delivery and an ack, by the leader's clock. Not stored, and only for reports.
+    pub last_delivered_ns: Option<i64>,
+    pub last_acked_ns: Option<i64>,
+}
+
+/// Compares the replicated fields.
+impl PartialEq for Consumer {
+    fn eq(&self, other: &Consumer) -> bool {
+        (&self.config, self.created_ns, &self.state)
+            == (&other.config, other.created_ns, &other.state)
+    }
 }
 
 impl Consumer {
@@ -30,6 +41,8 @@ impl Consumer {
             created_ns,
             state,
             filters,
+            last_delivered_ns: None,
+            last_acked_ns: None,
         }
     }
 }
@@ -171,10 +184,30 @@ impl ConsumerSet {
     }
 
     /// [`State::apply`] for the consumer of this name, if there is one.
-    pub(super) fn apply(&mut self, name: &str, progress: &Progress, done: &mut Vec<u64>) {
+    pub(super) fn apply(
+        &mut self,
+        name: &str,
+        progress: &Progress,
+        wall_ns: i64,
+        done: &mut Vec<u64>,
+    ) {
         let Some((_, consumer)) = self.all.id(name).and_then(|id| self.all.get_mut(id)) else {
             return;
         };
+        for fact in progress.facts() {
+            match fact {
+                Fact::Delivered { .. } | Fact::Redelivered { .. } => {
+                    consumer.last_delivered_ns = Some(wall_ns)
+                }
+                Fact::Acked { .. } | Fact::AckedThrough { .. } => {
+                    consumer.last_acked_ns = Some(wall_ns)
+                }
+                Fact::Reset { .. } => {
+                    (consumer.last_delivered_ns, consumer.last_acked_ns) = (None, None)
+                }
+                _ => {}
+            }
+        }
         self.pending -= consumer.state.pending().len();
         let applied = consumer
             .state

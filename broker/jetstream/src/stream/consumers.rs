@@ -49,6 +49,8 @@ impl StreamMachine {
             created_ns: self.timeline.wall_ns(),
             state,
             filters,
+            last_delivered_ns: None,
+            last_acked_ns: None,
         };
         self.consumers.insert(name.to_owned(), consumer);
         effects.push(Effect::ConsumerCreated {
@@ -154,7 +156,8 @@ impl StreamMachine {
             let former = is_reset
                 .then(|| self.consumers.get(consumer).cloned())
                 .flatten();
-            self.consumers.apply(consumer, progress, &mut done);
+            self.consumers
+                .apply(consumer, progress, self.timeline.wall_ns(), &mut done);
             if (progress.facts().iter()).any(|fact| matches!(fact, Fact::Died { .. })) {
                 let name = consumer.clone();
                 effects.push(Effect::DeadLettersWaiting { name });

@@ -159,7 +159,8 @@ impl StreamMachine {
         for &(ref name, first_seq) in &told {
             let mut progress = Progress::default();
             progress.push(Fact::Purged { first_seq });
-            self.consumers.apply(name, &progress, &mut Vec::new());
+            self.consumers
+                .apply(name, &progress, self.timeline.wall_ns(), &mut Vec::new());
         }
         if !told.is_empty() {
             effects.push(Effect::ConsumersPurged(told));

@@ -106,6 +106,9 @@ impl Delivery {
         debug_assert_eq!(self.num_pending, 0, "a change of the stream went uncounted");
         self.num_pending = 0;
 
+        if last_seq > self.next_seq {
+            self.skipped_seq = last_seq;
+        }
         self.next_seq = self.next_seq.max(last_seq + 1);
         if self.next_seq - self.state.next_seq() >= SKIP_REPORT_DISTANCE {
             self.record(Fact::Skipped {

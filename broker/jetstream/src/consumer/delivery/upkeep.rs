@@ -93,6 +93,7 @@ impl Delivery {
         }
         self.last_delivered_ns = None;
         self.last_acked_ns = None;
+        self.skipped_seq = 0;
         self.list_newest(source);
     }
 

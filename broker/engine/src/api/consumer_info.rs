@@ -1,0 +1,65 @@
+//! A consumer as the API and the monitoring endpoints show it.
+
+use std::sync::Arc;
+
+use jetstream::api::ClusterInfo;
+use jetstream::consumer::{AckPolicy, ConsumerInfo, Delivery};
+use jetstream::level;
+use jetstream::timestamp::Timestamp;
+
+use crate::cluster::Cluster;
+use crate::leader::LocalStream;
+use crate::replica::Replica;
+
+type Info = ConsumerInfo<ClusterInfo>;
+
+pub fn consumer_info(cluster: &Arc<Cluster>, local: &LocalStream, name: &str) -> Option<Info> {
+    let replica = &local.replica;
+    let info = match local.leadership() {
+        Some(leadership) => leadership.with_settled_consumers(replica, |consumers| {
+            describe(replica, name, consumers.inspect(replica, name))
+        }),
+        None => describe(replica, name, None),
+    }?;
+    Some(complete(cluster, local, info))
+}
+
+/// The fields that the replica knows. Only a leader has the `delivery`.
+pub(super) fn describe(replica: &Replica, name: &str, delivery: Option<&Delivery>) -> Option<Info> {
+    let now_ns = replica.env.now_ns();
+    replica.read(|machine| {
+        let consumer = machine.consumers().get(name)?;
+        // Deliveries show at once, not when the log has them.
+        let state = delivery.map_or(&consumer.state, Delivery::state);
+        let mut live = delivery.map(Delivery::live_info).unwrap_or_default();
+        if replica.env.is_clustered() && state.delivered().consumer_seq > 0 {
+            live.last_delivered_ns = live.last_delivered_ns.or(consumer.last_delivered_ns);
+            live.last_acked_ns = live.last_acked_ns.or(consumer.last_acked_ns);
+        }
+        let names = (machine.config().name.as_str(), name);
+        let created = Timestamp(consumer.created_ns);
+        let mut info = Info::new(names, created, &consumer.config, state, live, now_ns);
+        // nats-server counts skipped messages only for these.
+        if consumer.config.replicas(machine.config()) > 1 {
+            info.delivered.stream_seq = delivery
+                .map_or(0, Delivery::skipped_seq)
+                .max(state.next_seq() - 1);
+            if consumer.config.ack_policy == AckPolicy::None {
+                info.ack_floor.stream_seq = info.delivered.stream_seq;
+            }
+        }
+        if let Some(config) = &mut info.config {
+            level::add_server(&mut config.metadata);
+        }
+        Some(info)
+    })
+}
+
+/// Adds the fields that depend on the cluster.
+pub(super) fn complete(cluster: &Arc<Cluster>, local: &LocalStream, mut info: Info) -> Info {
+    info.cluster = crate::cluster::info::cluster_info(cluster, local);
+    if let Some(dead_letter) = &mut info.dead_letter {
+        cluster.check_dead_letter_route(&local.replica.key(), dead_letter);
+    }
+    info
+}
