@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::config::StreamConfig;
+
 /// The JetStream API level this server implements.
 pub const API_LEVEL: u32 = 5;
 /// The nats-server version whose API this server speaks.
@@ -25,13 +27,29 @@ pub(crate) fn stamp(metadata: &mut BTreeMap<String, String>, needed: u32) {
     metadata.insert(REQUIRED.to_owned(), needed.to_string());
 }
 
+/// Whether the metadata name a required level. Those of nats-server before 2.11 do not.
+pub fn is_stamped(metadata: &BTreeMap<String, String>) -> bool {
+    metadata.contains_key(REQUIRED)
+}
+
+/// Removes the required level if it is 0, which means the same as none.
+pub fn forget_base_level(metadata: &mut BTreeMap<String, String>) {
+    metadata.retain(|key, level| key != REQUIRED || level != "0");
+}
+
+/// Whether `asked` repeats a stored configuration, which has no required level if it comes from an old backup.
+pub fn is_same_config(stored: &StreamConfig, asked: &StreamConfig) -> bool {
+    let mut asked = asked.clone();
+    if !is_stamped(&stored.metadata) {
+        forget_base_level(&mut asked.metadata);
+    }
+    *stored == asked
+}
+
 /// Adds what responses tell about this server.
 pub fn add_server(metadata: &mut BTreeMap<String, String>) {
     metadata.remove(LOCAL_READER);
     metadata.insert(SERVER_LEVEL.to_owned(), API_LEVEL.to_string());
-    metadata
-        .entry(REQUIRED.to_owned())
-        .or_insert_with(|| "0".to_owned());
     metadata.insert(SERVER_VERSION.to_owned(), VERSION.to_owned());
 }
 

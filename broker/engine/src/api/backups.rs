@@ -103,6 +103,7 @@ fn prepared(
     if config.name != request.stream {
         return Err(ApiError::STREAM_MISMATCH);
     }
+    let is_stamped = level::is_stamped(&config.metadata);
     level::forget_all(&mut config.metadata);
     let context = changes::context(cluster, accounts, plan, &job.account, &config, false);
     if plan.stream(&job.account, &config.name).is_some() {
@@ -110,10 +111,13 @@ fn prepared(
     }
     // A stream cannot be created sealed, but it can be restored so.
     let sealed = std::mem::take(&mut config.sealed);
-    let config = StreamConfig {
+    let mut config = StreamConfig {
         sealed,
         ..validate_create(&config, &context)?
     };
+    if !is_stamped {
+        level::forget_base_level(&mut config.metadata);
+    }
     check_room(
         cluster,
         accounts,

@@ -118,7 +118,7 @@ fn propose_new(
     let config = validated?;
     if let Some(existing) = plan.stream(&job.account, &config.name) {
         let created_ns = existing.created_ns;
-        return match existing.config == config {
+        return match level::is_same_config(&existing.config, &config) {
             true => Ok(New::Exists { created_ns }),
             false => Err(ApiError::STREAM_NAME_EXIST),
         };

@@ -23,7 +23,7 @@ pub(super) async fn update(
 ) -> Outcome {
     let begun = match (old.departure(), target) {
         (None, Some(target)) => begin(cluster, federation, old, &config, target).await,
-        (Some(_), None) if config == old.config => {
+        (Some(_), None) if level::is_same_config(&old.config, &config) => {
             return cancel(cluster, federation, old, Verb::StreamUpdate).await;
         }
         (Some(moving), _) if moving.config == config && moving.phase != Phase::Cancelled => Ok(()),
