@@ -204,3 +204,24 @@ fn a_pull_request_keeps_a_consumer_only_while_its_client_listens() {
         assert!(!exists_after(cluster, 1_100).await);
     });
 }
+
+#[test]
+fn the_end_of_a_pause_is_announced_although_no_client_waits() {
+    play(async |cluster| {
+        let (mut client, node) = (client(cluster, "one"), cluster.nodes()[0]);
+        let mut advisories = client.listen(node, "$JS.EVENT.ADVISORY.CONSUMER.PAUSE.S.C".into());
+        let now_ns = cluster.brokers[&node].engine().unwrap().env().now_ns();
+        let until = jetstream::timestamp::Timestamp(now_ns + 3_000_000_000);
+        expiring(
+            cluster,
+            &mut client,
+            json!({"durable_name": "C", "pause_until": until}),
+        )
+        .await;
+        while !next(&mut advisories, PATIENCE)
+            .await
+            .unwrap()
+            .contains(r#""paused":false"#)
+        {}
+    });
+}
