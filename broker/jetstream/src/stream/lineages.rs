@@ -57,7 +57,19 @@ impl StreamMachine {
     pub(super) fn begin_epoch(&mut self, id: u64) {
         let mut lineage = self.own_lineage();
         lineage.begin_epoch(id, self.store.last_seq());
-        self.store_lineage(OWN_KEY.to_owned(), &lineage);
+        self.copied.insert(
+            OWN_KEY.to_owned(),
+            Position {
+                seq: 1,
+                ..entry(&lineage)
+            },
+        );
+    }
+
+    /// Whether an epoch has begun in this log, which proves that all replicas apply the rules of feature level 3. The
+    /// sequence of the stream's own entry records it; moves and backups do not carry that.
+    pub(super) fn has_level_3_rules(&self) -> bool {
+        self.copied.get(OWN_KEY).is_some_and(|own| own.seq > 0)
     }
 
     /// The history that the position of the mirror or source with this key belongs to.

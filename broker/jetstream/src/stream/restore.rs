@@ -99,7 +99,11 @@ impl StreamMachine {
                 seq,
                 identity,
             } => {
-                let (seq, identity) = (*seq, identity.clone());
+                let seq = match source == super::lineages::OWN_KEY {
+                    true => u64::from(self.has_level_3_rules()),
+                    false => *seq,
+                };
+                let identity = identity.clone();
                 self.copied
                     .insert(source.clone(), Position { seq, identity });
             }

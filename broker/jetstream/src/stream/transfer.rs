@@ -61,7 +61,11 @@ impl StreamMachine {
         });
         let positions = self.copied.iter().map(|(source, at)| Restore::Position {
             source: source.clone(),
-            seq: at.seq,
+            seq: if source == super::lineages::OWN_KEY {
+                0
+            } else {
+                at.seq
+            },
             identity: at.identity.clone(),
         });
         let parts = removed.chain(consumers).chain(positions);
