@@ -20,6 +20,7 @@ pub(super) struct PublishHeaders<'a> {
     pub(super) schedule_ttl: Option<&'a [u8]>,
     pub(super) schedule_rollup: Option<&'a [u8]>,
     pub(super) schedule_time_zone: Option<&'a [u8]>,
+    pub(super) has_empty_time_zone: bool,
     pub(super) scheduler: Option<&'a [u8]>,
     pub(super) stream_source: Option<&'a [u8]>,
     pub(super) request_info: Option<&'a [u8]>,
@@ -32,9 +33,10 @@ impl<'a> PublishHeaders<'a> {
             return headers;
         }
         for (name, value) in wire::headers::iter(block) {
-            if let Some(slot) = headers.slot(name)
+            if value.is_empty() {
+                headers.has_empty_time_zone |= name == b"Nats-Schedule-Time-Zone";
+            } else if let Some(slot) = headers.slot(name)
                 && slot.is_none()
-                && !value.is_empty()
             {
                 *slot = Some(value);
             }

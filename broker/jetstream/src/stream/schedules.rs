@@ -216,6 +216,13 @@ impl StreamMachine {
         headers: &PublishHeaders<'_>,
         subject: &[u8],
     ) -> Result<Scheduling, ApiError> {
+        if headers.has_empty_time_zone
+            && headers.schedule.is_some()
+            && self.config.allow_msg_schedules
+            && self.has_level_3_rules()
+        {
+            return Err(ApiError::MESSAGE_SCHEDULES_TIME_ZONE_INVALID);
+        }
         let begins = judge_begin(headers, subject, &self.config, self.timeline.wall_ns())?;
         let ends = self.judge_end(headers, subject)?;
         Ok(Scheduling {

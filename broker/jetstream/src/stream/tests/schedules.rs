@@ -212,3 +212,18 @@ fn schedules_survive_a_checkpoint() {
     let reopened = StreamMachine::decode_state(state, Box::new(MemoryStore::new())).unwrap();
     assert_eq!(reopened.next_expiry_ns(), stream.machine.next_expiry_ns());
 }
+
+#[test]
+fn an_empty_time_zone_is_refused_from_the_first_epoch() {
+    let mut stream = schedules();
+    let headers = [
+        ("Nats-Schedule-Target", "t.1"),
+        ("Nats-Schedule-Time-Zone", ""),
+    ];
+    assert!(stream.schedule("@hourly", &headers).is_ok());
+    stream.apply(Action::BeginEpoch(1));
+    assert_eq!(
+        stream.schedule("@hourly", &headers),
+        Err(ApiError::MESSAGE_SCHEDULES_TIME_ZONE_INVALID)
+    );
+}
