@@ -42,7 +42,7 @@ pub struct State {
     pub first_seq: u64,
     /// Highest sequence ever used, whether or not that message is still there.
     pub last_seq: u64,
-    /// Time of the last message appended, 0 when there never was one.
+    /// Time of the last message appended or skipped, 0 when there never was one.
     pub last_time_ns: i64,
     /// Sequences between `first_seq` and `last_seq` that have no message.
     pub num_deleted: u64,

@@ -75,6 +75,9 @@ pub trait MessageStore: Archival + Send + Sync {
     /// is not above `last_seq`.
     fn skip_to(&mut self, next_seq: u64);
 
+    /// Sets the time of the last sequence, if that was skipped.
+    fn set_last_time(&mut self, time_ns: i64);
+
     /// Forgets everything, sequences included, as if newly created. The seal stays until the next
     /// checkpoint. For installing a snapshot.
     fn reset(&mut self);

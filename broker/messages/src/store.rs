@@ -506,6 +506,10 @@ impl<R: Records> MessageStore for Store<R> {
         self.index.last_seq = self.index.last_seq.max(next_seq.saturating_sub(1));
     }
 
+    fn set_last_time(&mut self, time_ns: i64) {
+        self.totals.last_time_ns = time_ns;
+    }
+
     fn reset(&mut self) {
         self.clear();
         self.index.last_seq = 0;

@@ -501,6 +501,9 @@ impl StreamMachine {
     ) -> Result<PubAck, messages::Error> {
         let seq = self.store.last_seq() + 1;
         self.store.skip_to(seq + 1);
+        if self.has_level_3_rules() {
+            self.store.set_last_time(self.timeline.wall_ns());
+        }
         self.remember(msg_id.as_deref(), seq);
         self.roll_up(rollup, subject, seq, changes, effects)?;
         Ok(PubAck {

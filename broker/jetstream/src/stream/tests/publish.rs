@@ -258,3 +258,15 @@ fn stored_messages_are_republished_with_their_position() {
         Nats-Time-Stamp: 1970-01-01T00:00:01Z\r\nNats-Last-Sequence: 2\r\n\r\n";
     assert_eq!(std::str::from_utf8(headers).unwrap(), expected);
 }
+
+#[test]
+fn a_message_without_interest_advances_the_last_time() {
+    let mut stream = Fixture::new(StreamConfig {
+        retention: crate::config::Retention::Interest,
+        ..config()
+    });
+    stream.apply(Action::BeginEpoch(1));
+    stream.put("a");
+    let state = stream.machine.store().state();
+    assert_eq!((state.messages, state.last_time_ns), (0, stream.now_ns));
+}
