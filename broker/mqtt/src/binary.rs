@@ -186,6 +186,16 @@ impl<'a, T: Binary<'a>> Binary<'a> for Option<T> {
     }
 }
 
+impl<'a, T: Binary<'a>> Binary<'a> for Box<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        (**self).put(out);
+    }
+
+    fn take(input: &mut &'a [u8]) -> Option<Self> {
+        T::take(input).map(Box::new)
+    }
+}
+
 impl<'a, T: Binary<'a>> Binary<'a> for Arc<T> {
     #[inline]
     fn put(&self, out: &mut Vec<u8>) {
@@ -208,6 +218,8 @@ binary!(enum Outcome {
     3 => NotFound,
     4 => QuotaExceeded,
     5 => Detached,
+    6 => Ticket { ticket, is_new },
+    7 => Committed,
 });
 binary!(struct Message<&'a [u8]> { subject, reply, headers, payload, qos, retain, expiry_seconds });
 binary!(struct Filter { subject, share });
@@ -224,6 +236,7 @@ binary!(enum Request<'a> {
     6 => Release(packet_id),
     7 => Received(packet_id),
     8 => Settle(packet_id),
+    9 => Committed(packet_id, ticket),
 });
 
 /// A message as the store keeps it: encoded, so that journaling and sending it are plain copies.

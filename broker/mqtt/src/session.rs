@@ -160,6 +160,8 @@ pub enum Request<'a> {
     /// Ends a delivery: PUBACK, PUBCOMP, a PUBREC with an error, or a delivery that was not sent because the device may not or
     /// cannot take it.
     Settle(u16),
+    /// A stream has committed the publish with this packet identifier and [ticket](Outcome::Ticket).
+    Committed(u16, u64),
 }
 
 impl Request<'_> {
@@ -175,7 +177,10 @@ impl Request<'_> {
     /// Whether the connection gets an [`Event::Answer`].
     pub fn is_answered(&self) -> bool {
         use Request::*;
-        !matches!(self, Connect(_) | Disconnect { .. } | DropWill | Settle(_))
+        !matches!(
+            self,
+            Connect(_) | Disconnect { .. } | DropWill | Settle(_) | Committed(..)
+        )
     }
 }
 
@@ -192,6 +197,13 @@ pub enum Outcome {
     QuotaExceeded,
     /// The connection has lost its session. [`Event::Closed`] follows or has come.
     Detached,
+    /// A QoS 2 publish with [`wire::mqtt::CAPTURED`] was taken, now or before. `ticket` is its message id in the stream.
+    Ticket {
+        ticket: u64,
+        is_new: bool,
+    },
+    /// Such a publish was taken before, and its stream has it.
+    Committed,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

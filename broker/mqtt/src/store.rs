@@ -8,6 +8,7 @@
 //! - `sessions`: connecting, disconnecting, wills and expiry; `late_wills`: those of a failed broker.
 //! - `subscriptions`, `retained`, `token_index`, `id_map`: the indexes.
 //! - `publish`: from a message to queues; `shared`: to which member; `delivery`: from queues to devices.
+//! - `tickets`: QoS 2 from a device into a stream.
 
 mod access;
 mod checkpoint;
@@ -25,6 +26,7 @@ mod state;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
+mod tickets;
 mod token_index;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -151,6 +153,7 @@ pub struct Store {
     limits: Limits,
     /// The server or the account has no storage or memory left.
     is_starved: bool,
+    may_issue_tickets: bool,
     now_ms: u64,
     state: State,
     stats: Stats,
@@ -203,6 +206,7 @@ impl Store {
             id,
             limits,
             is_starved: false,
+            may_issue_tickets: false,
             now_ms,
             stats: Stats::default(),
             last_session,
@@ -337,7 +341,7 @@ impl Store {
         self.last_record_bytes = self.record.0.len();
         self.state.journal_bytes += self.record.0.len();
         Round {
-            record: std::mem::take(&mut self.record.0),
+            record: self.record.take(self.state.has_tickets),
             interest: self.subscriptions.take_interest(),
             ..std::mem::take(&mut self.round)
         }

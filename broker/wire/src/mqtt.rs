@@ -20,6 +20,8 @@ pub const CONFIRM: &str = "Nmqtt-Confirm";
 pub const SOURCE: &str = "Nmqtt-Source";
 /// Names the store that already has the message under this subject.
 const ORIGIN: &str = "Nmqtt-Origin";
+/// Names the stream that is sent this message separately, with a confirmation, and so ignores this copy.
+pub const CAPTURED: &str = "Nmqtt-Captured";
 /// On a request to a store: the [`LinkRule`]s of one leafnode link that it has crossed.
 const LINK: &str = "Nmqtt-Link";
 /// Says which part of a frame a message carries.

@@ -33,7 +33,10 @@ impl Requests {
     pub fn add(&mut self, request: &Request<'_>) -> bool {
         let size = match request {
             Request::Publish { message, .. } => message.size(),
-            Request::Release(_) | Request::Received(_) | Request::Settle(_) => 0,
+            Request::Release(_)
+            | Request::Received(_)
+            | Request::Settle(_)
+            | Request::Committed(..) => 0,
             _ => return false,
         };
         if self.ops.len() + 2 * size >= BATCH_BYTES {

@@ -16,7 +16,7 @@ use crate::session::{Closure, Outcome, Request};
 const EDGE_TIMEOUT_MS: u64 = 15_000;
 const MAX_EDGES: usize = 10_000;
 /// No more of an edge's ops are applied while it has not confirmed so many outcomes.
-const MAX_UNCONFIRMED: usize = 4 << 20;
+const MAX_UNCONFIRMED: usize = (4 << 20) / size_of::<Outcome>();
 
 #[derive(Default)]
 pub(super) struct Edge {
@@ -212,7 +212,7 @@ impl Store {
             Op::Request(connection, request) => {
                 let sessions = self.edges.get(&edge).map(|it| &it.sessions);
                 return match sessions.and_then(|it| it.get(&connection)) {
-                    Some(key) => self.serve(edge, *key, request, packed),
+                    Some(key) => self.serve(edge, next_number, *key, request, packed),
                     None => Outcome::Detached,
                 };
             }
@@ -223,6 +223,7 @@ impl Store {
     fn serve(
         &mut self,
         edge: u64,
+        op_number: u64,
         key: SessionKey,
         request: Request<'_>,
         packed: Option<Bytes>,
@@ -248,11 +249,17 @@ impl Store {
                 // Edges of earlier releases know no outcome for this, and would close the connection at a refusal.
                 return Outcome::NoSubscribers;
             }
+            Request::Publish { message, packet_id } if self.needs_ticket(&message) => {
+                // Unique, because the ids of edges are random.
+                let ticket = edge.wrapping_add(op_number);
+                return self.publish_with_ticket(key, &message, packed, packet_id, ticket);
+            }
             Request::Publish { message, packet_id } => {
                 return self.publish_from(key, &message, packed, packet_id);
             }
             Request::Release(packet_id) => return self.release(key, packet_id),
             Request::Received(packet_id) => return self.note_received(key, packet_id),
+            Request::Committed(packet_id, ticket) => self.note_committed(key, packet_id, ticket),
             Request::Settle(packet_id) => self.settle(key, packet_id),
         }
         Outcome::Done

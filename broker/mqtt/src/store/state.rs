@@ -14,6 +14,8 @@ use crate::session::{Filter, NEVER, Outcome, QoS, SubscriptionOptions};
 
 /// The first field of every record.
 pub(super) const FORMAT: u16 = 1;
+/// Replaces it once a store has issued [tickets](super::tickets).
+const FORMAT_WITH_TICKETS: u16 = 2;
 
 /// Deliveries of a session take the packet identifiers in rotation.
 const PACKET_IDS: u64 = u16::MAX as u64;
@@ -31,6 +33,7 @@ pub struct State {
     pub(super) edges: BTreeMap<u64, Progress>,
     /// Bytes of the records that were replayed.
     pub(super) journal_bytes: usize,
+    pub(super) has_tickets: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -49,6 +52,10 @@ pub(super) struct Session {
     pub subscriptions: Vec<(Arc<Filter>, SubscriptionOptions)>,
     /// QoS 2 publishes of the device that it has not released.
     pub unreleased: BTreeSet<u16>,
+    /// The tickets of those that their stream may lack. Journaled as alterations.
+    pub tickets: BTreeMap<u16, u64>,
+    /// Those that their stream has. Journaled as alterations.
+    pub committed: BTreeSet<u16>,
     pub queue: VecDeque<Entry>,
     /// Ordered by number.
     pub flights: VecDeque<Flight>,
@@ -132,7 +139,7 @@ binary!(struct Progress { is_remote, applied, outcomes });
 
 #[derive(Debug)]
 pub(super) enum Change {
-    Session(SessionKey, Session),
+    Session(SessionKey, Box<Session>),
     EndSession(SessionKey),
     Alter(SessionKey, Alteration),
     /// Its expiry and the packed message. It lives as long as something names it.
@@ -164,6 +171,8 @@ pub(super) enum Alteration {
     /// Of the flight with this number.
     Received(u64),
     Settle(u64),
+    /// `None` once the publish is committed.
+    Ticket(u16, Option<u64>),
 }
 binary!(enum Alteration {
     0 => Status(status),
@@ -176,6 +185,7 @@ binary!(enum Alteration {
     7 => Send,
     8 => Received(number),
     9 => Settle(number),
+    10 => Ticket(packet_id, ticket),
 });
 
 /// The changes of one round. The `put_` methods write a [`Change`] without owning its parts.
@@ -190,6 +200,19 @@ impl Record {
     pub fn put_session(&mut self, key: SessionKey, session: &Session) {
         let out = self.begin_change(0, key);
         session.put(out);
+        for packet_id in &session.committed {
+            self.put_alteration(key, &Alteration::Ticket(*packet_id, None));
+        }
+        for (packet_id, ticket) in &session.tickets {
+            self.put_alteration(key, &Alteration::Ticket(*packet_id, Some(*ticket)));
+        }
+    }
+
+    pub fn take(&mut self, has_tickets: bool) -> Vec<u8> {
+        if has_tickets && let Some(format) = self.0.first_mut() {
+            *format = FORMAT_WITH_TICKETS as u8;
+        }
+        std::mem::take(&mut self.0)
     }
 
     #[inline]
@@ -234,6 +257,7 @@ impl State {
         self.journal_bytes += record.len();
         match u16::take(&mut record) {
             Some(FORMAT) => {}
+            Some(FORMAT_WITH_TICKETS) => self.has_tickets = true,
             Some(format) if format > FORMAT => return Err(ReplayError::Newer(format)),
             _ => return Err(ReplayError::Malformed),
         }
@@ -247,7 +271,7 @@ impl State {
         match change {
             Change::Session(key, mut session) => {
                 session.recount();
-                self.sessions.insert(key, Box::new(session));
+                self.sessions.insert(key, session);
             }
             Change::EndSession(key) => drop(self.sessions.remove(&key)),
             Change::Alter(key, alteration) => {
@@ -304,7 +328,18 @@ impl Session {
                 self.filter_bytes -= filter.size();
             }
             Alteration::Hold(packet_id) => drop(self.unreleased.insert(packet_id)),
-            Alteration::Release(packet_id) => drop(self.unreleased.remove(&packet_id)),
+            Alteration::Release(packet_id) => {
+                self.unreleased.remove(&packet_id);
+                self.committed.remove(&packet_id);
+                self.tickets.remove(&packet_id);
+            }
+            Alteration::Ticket(packet_id, Some(ticket)) => {
+                self.tickets.insert(packet_id, ticket);
+            }
+            Alteration::Ticket(packet_id, None) => {
+                self.tickets.remove(&packet_id);
+                self.committed.insert(packet_id);
+            }
             Alteration::Enqueue(entry) => {
                 self.count(&entry, usize::wrapping_add);
                 self.queue.push_back(entry);

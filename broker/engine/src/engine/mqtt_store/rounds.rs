@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use super::inbox::Inbox;
+use crate::level::Level;
 use crate::replica::Replica;
 use crate::tasks::Tasks;
 
@@ -119,6 +120,8 @@ impl Rounds {
     }
 
     fn take_inputs(&mut self) {
+        self.store
+            .allow_tickets(self.replica.env.level.get() >= Level::V3);
         if self.inputs.is_empty() {
             self.store.count_refused(self.inbox.take(&mut self.inputs));
         }

@@ -331,7 +331,7 @@ fn a_journal_of_format_1_is_read() {
     assert_eq!(world.ask(reader, Request::Release(2)), Outcome::Done);
     let stats = world.store.stats();
     assert_eq!((stats.subscriptions, stats.retained_messages), (2, 1));
-    assert_eq!(State::default().replay(&[2, 0]), Err(ReplayError::Newer(2)));
+    assert_eq!(State::default().replay(&[3, 0]), Err(ReplayError::Newer(3)));
 }
 
 #[test]
@@ -433,5 +433,48 @@ fn a_late_will_does_not_report_a_returned_device_as_offline() {
     world.wait(16);
     let published = Vec::from_iter(world.wills.iter().map(|it| it.subject.clone()));
     assert_eq!(published, ["fleet", "d"]);
+    world.check_replay();
+}
+
+#[test]
+fn a_ticket_stays_the_same_until_its_publish_is_committed() {
+    let mut world = World::new(Limits::default());
+    let captured = Message::<&[u8]> {
+        qos: QoS::ExactlyOnce,
+        headers: b"NATS/1.0\r\nNmqtt-Pub:2\r\nNmqtt-Captured: 1\r\n\r\n",
+        ..message("a", "x")
+    };
+    let device = world.device("device");
+    assert_eq!(world.publish(device, captured), Outcome::NoSubscribers);
+    assert!(world.journal.iter().all(|record| record[0] == 1));
+
+    world.store.allow_tickets(true);
+    let repeated = world.publish(device, captured);
+    assert!(matches!(repeated, Outcome::Ticket { is_new: false, .. }));
+    world.ask(device, Request::Release(1));
+    let Outcome::Ticket {
+        ticket,
+        is_new: true,
+    } = world.publish(device, captured)
+    else {
+        panic!("no new ticket");
+    };
+    world.store.force_checkpoint();
+    world.settle();
+    assert!(world.journal.iter().all(|record| record[0] == 2));
+    world.fail_over();
+    let device = world.connect(1, persistent("device")).0;
+    assert_eq!(
+        world.publish(device, captured),
+        Outcome::Ticket {
+            ticket,
+            is_new: false
+        }
+    );
+    world.send(device, Request::Committed(1, ticket));
+    assert_eq!(world.publish(device, captured), Outcome::Committed);
+    world.ask(device, Request::Release(1));
+    let reused = world.publish(device, captured);
+    assert!(matches!(reused, Outcome::Ticket { ticket: next, is_new: true } if next != ticket));
     world.check_replay();
 }
