@@ -45,6 +45,10 @@ pub trait Trace: fmt::Debug + Send + Sync {
 pub trait Follower: fmt::Debug + Send + Sync {
     /// How the stream keeps it, or why it does not take it.
     fn decided(&self, outcome: Result<Kept<'_>, String>);
+    /// Whether its sender repeats an undecided message, so that it must not be forwarded to the next leader.
+    fn is_retried(&self) -> bool {
+        false
+    }
 }
 
 /// How a stream keeps a message.

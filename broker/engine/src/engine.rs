@@ -13,6 +13,7 @@ mod formation;
 mod housekeeping;
 mod inspect;
 mod leaving;
+mod mqtt_capture;
 mod mqtt_store;
 mod peer_service;
 mod reconciler;

@@ -1,7 +1,7 @@
 //! Peer RPCs. Each is a type that names its reply, so caller and handler cannot disagree.
 //!
-//! A request is a JSON object whose field `ask` has its name, and a reply is JSON. Only [`StoreDeadLetters`] has a
-//! binary request. Names and fields are part of the released peer protocol.
+//! A request is a JSON object whose field `ask` has its name, and a reply is JSON. Only [`StoreDeadLetters`] and
+//! [`StoreCaptured`] have binary requests. Names and fields are part of the released peer protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::formation::ClusterId;
 use consensus::{NodeId, Release};
-use jetstream::ApiError;
 use jetstream::codec::{Damaged, Reader, Writer};
-use jetstream::command::DeadLetterBatch;
+use jetstream::command::{DeadLetterBatch, MAX_BATCH_MESSAGES};
 use jetstream::config;
+use jetstream::{ApiError, Publish};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -96,6 +96,8 @@ macro_rules! rpcs {
             $(#[serde(rename = $wire)] $name($name),)*
             #[serde(skip)]
             StoreDeadLetters(StoreDeadLetters),
+            #[serde(skip)]
+            StoreCaptured(StoreCaptured),
         }
 
         impl Request {
@@ -103,6 +105,7 @@ macro_rules! rpcs {
                 match self {
                     $(Request::$name(request) => request.encode(),)*
                     Request::StoreDeadLetters(request) => request.encode(),
+                    Request::StoreCaptured(request) => request.encode(),
                 }
             }
         }
@@ -217,6 +220,9 @@ impl Request {
             Some(&StoreDeadLetters::KIND) => StoreDeadLetters::decode(request)
                 .map(Request::StoreDeadLetters)
                 .map_err(UnsupportedRpc::new),
+            Some(&StoreCaptured::KIND) => StoreCaptured::decode(request)
+                .map(Request::StoreCaptured)
+                .map_err(UnsupportedRpc::new),
             _ => serde_json::from_slice(&request).map_err(UnsupportedRpc::new),
         }
     }
@@ -264,6 +270,54 @@ impl Rpc for StoreDeadLetters {
         out.str(&self.account);
         out.str(&self.target);
         self.batch.write(&mut out);
+        out.finish()
+    }
+}
+
+/// Stores publishes of MQTT clients in order. The reply is `None` unless the callee leads the stream. It has the outcomes of
+/// the first messages, as far as they are certain. Needs feature level 3.
+#[derive(Debug, Clone)]
+pub struct StoreCaptured {
+    pub group: u64,
+    /// Each with its reply subject.
+    pub messages: Vec<(Publish, Option<Bytes>)>,
+}
+
+impl StoreCaptured {
+    const KIND: u8 = 2;
+
+    fn decode(encoded: Bytes) -> Result<Self, Damaged> {
+        let (limit, mut input) = (encoded.len(), Reader::new(encoded));
+        input.u8("request kind")?;
+        let (group, mut messages) = (input.u64("group")?, Vec::new());
+        for _ in 0..input.count(MAX_BATCH_MESSAGES, "message count")? {
+            let message = Publish {
+                subject: input.bytes(limit, "subject")?,
+                headers: input.bytes(limit, "headers")?,
+                payload: input.bytes(limit, "payload")?,
+            };
+            let reply = input.bytes(limit, "reply subject")?;
+            messages.push((message, (!reply.is_empty()).then_some(reply)));
+        }
+        input.finish("end of messages")?;
+        Ok(StoreCaptured { group, messages })
+    }
+}
+
+impl Rpc for StoreCaptured {
+    type Reply = Option<Vec<Result<(), String>>>;
+
+    fn encode(&self) -> Bytes {
+        let mut out = Writer::default();
+        out.u8(Self::KIND);
+        out.u64(self.group);
+        out.u64(self.messages.len() as u64);
+        for (message, reply) in &self.messages {
+            out.bytes(&message.subject);
+            out.bytes(&message.headers);
+            out.bytes(&message.payload);
+            out.bytes(reply.as_deref().unwrap_or_default());
+        }
         out.finish()
     }
 }

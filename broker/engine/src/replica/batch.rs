@@ -36,6 +36,20 @@ impl PublishBatch {
         self.replies.push(reply);
     }
 
+    /// Leaves out the publishes that are [retried](Follower::is_retried).
+    pub fn without_retried(self) -> PublishBatch {
+        let mut kept = PublishBatch {
+            unanswered: self.unanswered.clone(),
+            ..PublishBatch::default()
+        };
+        for (message, reply, follower) in self.into_each() {
+            if !follower.as_ref().is_some_and(|it| it.is_retried()) {
+                kept.push(message, reply, follower);
+            }
+        }
+        kept
+    }
+
     /// Whether some of the publishes belong to fast batches.
     pub fn has_fast(&self) -> bool {
         let mut publishes = self.publishes.iter().zip(&self.replies);

@@ -10,6 +10,9 @@ use crate::bus::{Follower, Kept, Outgoing};
 use crate::replica::Replica;
 use bytes::Bytes;
 
+/// The reason that is given for a message which the stream already has.
+pub const DUPLICATE: &str = "msgid is duplicate";
+
 /// The followers of a batch of publishes, by the position of theirs. Nearly always there are none.
 #[derive(Debug, Clone, Default)]
 pub struct Traces(Vec<(usize, Arc<dyn Follower>)>);
@@ -109,7 +112,7 @@ fn tell(
     outcome: &Result<PubAck, ApiError>,
 ) {
     match outcome {
-        Ok(ack) if ack.duplicate => follower.decided(Err("msgid is duplicate".to_owned())),
+        Ok(ack) if ack.duplicate => follower.decided(Err(DUPLICATE.to_owned())),
         Ok(ack) => {
             let subject = machine.kept_subject(&message.subject, ack.seq);
             follower.decided(Ok(Kept {

@@ -60,6 +60,7 @@ impl Unproposed {
 impl Replica {
     /// Keeps publishes for the next leader.
     pub(crate) fn defer(&self, batch: PublishBatch) {
+        let batch = batch.without_retried();
         if batch.publishes.is_empty() {
             return;
         }

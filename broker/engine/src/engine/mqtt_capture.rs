@@ -1,0 +1,3 @@
+//! Writes the publishes of MQTT clients to the streams that capture them.
+
+pub(super) mod target;
