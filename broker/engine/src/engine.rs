@@ -10,6 +10,7 @@ mod copied;
 mod dead_letters;
 mod federation;
 mod formation;
+mod holders;
 mod housekeeping;
 mod inspect;
 mod leaving;

@@ -16,17 +16,15 @@ use jetstream::command::{DeadLetterBatch, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
 use jetstream::consumer::State;
 use jetstream::dead_letter::Failure;
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use super::holders;
 use crate::cluster::Cluster;
 use crate::leader::{Leadership, LocalStream};
 use crate::peer::{DeadLetterReceipt, rpc};
 
 /// Batches of one stream that are in flight at a time.
 const BATCHES_IN_FLIGHT_MAX: usize = 8;
-/// How long a target may take to commit a batch.
-const STORE_TIMEOUT: Duration = Duration::from_secs(10);
-const ONLINE_POLL: Duration = Duration::from_millis(250);
 /// The pause after a failure doubles from the first to the second.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
@@ -182,25 +180,8 @@ impl Copier<'_> {
             batch,
         };
         for node in holders {
-            let receipt = if node == env.node() {
-                let stored = target::store(&self.cluster.registry, request.clone());
-                timeout(STORE_TIMEOUT, stored).await.ok().flatten()
-            } else if env.peers.is_online(node) {
-                // The target has a new leader long before the call to a silent server times out.
-                let is_offline = async {
-                    while env.peers.is_online(node) {
-                        sleep(ONLINE_POLL).await;
-                    }
-                };
-                tokio::select! {
-                    biased;
-                    reply = rpc::call(&*env.peers, node, &request, STORE_TIMEOUT) => reply.flatten(),
-                    () = is_offline => None,
-                }
-            } else {
-                None
-            };
-            if let Some(receipt) = receipt {
+            let here = async { target::store(&self.cluster.registry, request.clone()).await };
+            if let Some(receipt) = holders::offer(env, node, &request, here).await {
                 self.target_leader = Some(node);
                 return Ok(receipt);
             }
