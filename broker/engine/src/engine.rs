@@ -72,6 +72,7 @@ pub struct Engine {
     pub(crate) api: Arc<Api>,
     quotas: Arc<usage::Quotas>,
     uplinks: Arc<uplinks::Uplinks>,
+    mqtt_writers: Arc<mqtt_capture::Writers>,
 
     /// Streams were updated or removed.
     streams_changed: Arc<Notify>,
@@ -96,6 +97,7 @@ impl Engine {
             cluster,
             api,
             uplinks: Arc::default(),
+            mqtt_writers: Arc::default(),
 
             streams_changed: Arc::default(),
         };

@@ -5,15 +5,22 @@
 //! - `host`: the state machine's access to routing and permissions.
 //! - `reasons`: MQTT's reason codes and monitoring's close reasons.
 //! - `relay`: the connection to an account's session store.
+//! - `capture`: writes to the streams that capture publishes.
 
+mod capture;
 mod host;
 mod listener;
 mod reasons;
 mod relay;
 mod session;
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
+use ::mqtt::capture::Streams;
 use routing::protocol_log;
 use wire::CloseReason;
 
@@ -44,6 +51,7 @@ pub struct Mqtt {
     leaves: Arc<Leaves>,
     options: ArcSwapOption<MqttOptions>,
     relays: Relays,
+    streams: OnceLock<Arc<dyn Streams>>,
     pub(crate) handshakes: Rate,
 }
 
@@ -60,8 +68,14 @@ impl Mqtt {
             leaves: leaves.clone(),
             options: ArcSwapOption::from(shared.options().mqtt.clone().map(Arc::new)),
             relays: Relays::default(),
+            streams: OnceLock::new(),
             handshakes: Rate::new(),
         })
+    }
+
+    /// Provides the streams for [`MqttOptions::wait_for_streams`], once.
+    pub fn attach_streams(&self, streams: Arc<dyn Streams>) {
+        self.streams.set(streams).ok();
     }
 
     /// Closes all MQTT connections for a shutdown. Resolves when their stores have committed that, and with it their wills.

@@ -3,10 +3,12 @@
 //!
 //! - `connect`: from CONNECT to CONNACK, and the end.
 //! - `publish`: what the device publishes.
+//! - `captured`: publishes whose acknowledgement also waits for a stream.
 //! - `subscribe`: its subscriptions.
 //! - `replies`: acknowledgements, which wait for the store and leave in order.
 //! - `outgoing`: messages to the device.
 
+mod captured;
 mod connect;
 mod outgoing;
 mod publish;
@@ -20,17 +22,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ahash::AHashSet;
+use bytes::Bytes;
 use wire::mqtt::StoreQueue;
 
 pub use outgoing::{Feed, Routed};
 
+use crate::capture::Stream;
 use crate::packet::{self, Ack, AckKind, Decoded, Error, Packet, Reason, Version, encode};
-use crate::session::{Closure, Event, Filter, Request};
+use crate::session::{Closure, Event, Filter, Message, Request};
+use captured::Captures;
 use outgoing::Format;
 use publish::Buffers;
 use replies::Pending;
 
-/// Reading pauses while a connection waits for this many answers from the store.
+/// Reading pauses while a connection waits for this many answers from the store or from streams.
 pub const MAX_UNANSWERED: usize = 1024;
 /// QoS 1 and 2 publishes that a 5.0 client may have in flight.
 pub const RECEIVE_MAXIMUM: u16 = 1024;
@@ -73,6 +78,13 @@ pub trait Host {
     fn is_source_allowed(&self, _source: &[u8], _subject: &[u8]) -> bool {
         true
     }
+
+    /// The stream that has to commit a QoS 1 or 2 publish before it is acknowledged.
+    fn capturing_stream(&mut self, _subject: &[u8]) -> Option<Stream> {
+        None
+    }
+    /// Answered by [`Event::Written`] with this number.
+    fn write_to_stream(&mut self, _stream: Stream, _message: Message<Bytes>, _number: u64) {}
 
     /// Publishes to NATS subscribers and [feeds](Feed). Returns whether anybody took the message.
     fn publish(&mut self, message: &Routed<'_>) -> bool;
@@ -171,6 +183,8 @@ pub struct Machine {
     /// Sorted by filter.
     feeds: Vec<Arc<Feed>>,
     pending: VecDeque<Pending>,
+    /// From the first publish that a stream captures.
+    captures: Option<Box<Captures>>,
     /// The reason codes so far of the oldest unacknowledged SUBSCRIBE or UNSUBSCRIBE.
     reasons: Vec<Reason>,
     unanswered_qos0: usize,
@@ -211,6 +225,7 @@ impl Machine {
             aliases: Vec::new(),
             feeds: Vec::new(),
             pending: VecDeque::new(),
+            captures: None,
             reasons: Vec::new(),
             unanswered_qos0: 0,
             answered_qos0_ms: None,
@@ -231,7 +246,7 @@ impl Machine {
     pub fn is_paused(&self) -> bool {
         match self.phase {
             Phase::AwaitingConnect | Phase::LoggingIn => false,
-            Phase::Connected => self.pending.len() >= MAX_UNANSWERED,
+            Phase::Connected => self.pending.len() + self.held_acks() >= MAX_UNANSWERED,
             Phase::Attaching | Phase::Detached | Phase::Closed => true,
         }
     }
@@ -297,6 +312,7 @@ impl Machine {
                 self.restore(subscriptions, host);
             }
             (Event::Answer(outcome), _) => self.answer(outcome, host)?,
+            (Event::Written(number, verdict), _) => self.written(number, verdict, host)?,
             (Event::Deliver(delivery), Phase::Connected) => self.deliver(&delivery, host),
             (Event::Release(id), _) => self.write_ack(AckKind::PubRel, id, Reason::Success, host),
             (Event::Closed(closure), _) => {

@@ -1,6 +1,7 @@
 //! MQTT 3.1.1 and 5.0, free of I/O: no sockets, clocks or files. `docs/internals/mqtt.md` has the design.
 
 mod binary;
+pub mod capture;
 pub mod connection;
 pub mod frame;
 pub mod limits;

@@ -239,6 +239,8 @@ pub enum Event {
     Deliver(Delivery),
     /// Send PUBREL again, after a reconnection or a timeout.
     Release(u16),
+    /// From a stream, not from the store: the end of the write with this number.
+    Written(u64, crate::capture::Verdict),
     /// The last event.
     Closed(Closure),
 }

@@ -63,6 +63,7 @@ pub fn hub_options(
         max_session_expiry: configured.consumer_inactive_threshold,
         reject_qos2_publish: configured.reject_qos2_publish,
         downgrade_qos2_subscribe: configured.downgrade_qos2_subscribe,
+        wait_for_streams: configured.wait_for_streams,
         replicas: configured.stream_replicas.map_or(0, |count| count as usize),
         api_timeout: configured.js_api_timeout.unwrap_or(default.api_timeout),
         own_domain: options.jetstream.domain.clone().unwrap_or_default(),
@@ -126,6 +127,7 @@ pub fn varz(options: &Options) -> Map<String, Value> {
         ("tls_timeout", varz::seconds(tls_timeout)),
         ("tls_pinned_certs", json!(tls.map(|tls| &tls.pinned_certs))),
         ("js_domain", json!(configured.js_domain)),
+        ("wait_for_streams", json!(configured.wait_for_streams)),
         ("ack_wait", json!(ack_wait_ns)),
         ("max_ack_pending", json!(configured.max_ack_pending)),
         (

@@ -74,6 +74,7 @@ impl Trust {
         hub_options.server.xkey = Some(self.callouts.xkey());
         let hub = Hub::new(hub_options, Arc::new(gate));
         self.callouts.attach(&hub);
+        hub.mqtt.attach_streams(Arc::new(self.jetstream.clone()));
         Ok(hub)
     }
 

@@ -160,8 +160,13 @@ pub fn is_internal(subject: &[u8]) -> bool {
         || subject == STATE.as_bytes()
 }
 
+/// Ties a mark to the subject of its message.
+pub fn subject_hash(subject: &[u8]) -> u32 {
+    crc32fast::hash(subject)
+}
+
 fn origin_of(queue: &[u8], subject: &[u8]) -> u64 {
-    u64::from(crc32fast::hash(queue)) << 32 | u64::from(crc32fast::hash(subject))
+    u64::from(crc32fast::hash(queue)) << 32 | u64::from(subject_hash(subject))
 }
 
 #[cfg(test)]

@@ -3,9 +3,10 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use async_nats::jetstream::stream::{Config, SubjectTransform};
+use async_nats::jetstream::stream::{Config, DiscardPolicy, SubjectTransform};
 use e2e::mqtt::{
-    Client, Connect, Message, PUBCOMP, PUBREC, PUBREL, Packet, Version::V5, Version::V311, ack,
+    Client, Connect, Message, PUBACK, PUBCOMP, PUBREC, PUBREL, Packet, Version::V5, Version::V311,
+    ack, id,
 };
 use e2e::{Broker, Cluster, Setup, free_port, until};
 use tempfile::TempDir;
@@ -19,7 +20,9 @@ async fn start() -> (Cluster, Vec<u16>, TempDir) {
     let mut setups = Cluster::setups(3, files.path());
     let ports: Vec<u16> = setups.iter().map(|_| free_port()).collect();
     for (setup, port) in setups.iter_mut().zip(&ports) {
-        setup.extra += &format!("mqtt {{ listen: \"127.0.0.1:{port}\", stream_replicas: 3 }}\n");
+        setup.extra += &format!(
+            "mqtt {{ listen: \"127.0.0.1:{port}\", stream_replicas: 3, wait_for_streams: true }}\n"
+        );
     }
     (Cluster::start_with(setups).await, ports, files)
 }
@@ -37,13 +40,19 @@ async fn resume(connect: Connect, ports: &[u16], first: usize) -> (Client, bool)
     .await
 }
 
-/// Publishes numbers until told to stop, and then `end`. Returns the last number.
-async fn write(ports: &[u16], is_stopped: &Cell<bool>) -> u32 {
+/// Publishes numbers until told to stop, and then `end`. Returns the last number, and counts those that are complete.
+async fn write(
+    ports: &[u16],
+    topic: &str,
+    qos: u8,
+    completed: &Cell<u32>,
+    is_stopped: &Cell<bool>,
+) -> u32 {
     // By number: the message, and whether PUBREC has come.
     let mut in_flight: BTreeMap<u32, (Message, bool)> = BTreeMap::new();
     let (mut last, mut has_ended) = (0, false);
     for attempt in 0.. {
-        let (mut client, _) = resume(Connect::new(V311, "writer"), ports, attempt).await;
+        let (mut client, _) = resume(Connect::new(V311, topic), ports, attempt).await;
         for (message, is_received) in in_flight.values_mut() {
             message.duplicate = true;
             match is_received {
@@ -55,8 +64,7 @@ async fn write(ports: &[u16], is_stopped: &Cell<bool>) -> u32 {
             while in_flight.len() < WINDOW && !has_ended {
                 (last, has_ended) = (last + 1, is_stopped.get());
                 let payload = if has_ended { "end" } else { &last.to_string() };
-                let message =
-                    Message::new("numbers", payload, 2).numbered((last % 1000 + 1) as u16);
+                let message = Message::new(topic, payload, qos).numbered((last % 1000 + 1) as u16);
                 client.send(message.encode(V311)).await;
                 in_flight.insert(last, (message, false));
             }
@@ -69,7 +77,10 @@ async fn write(ports: &[u16], is_stopped: &Cell<bool>) -> u32 {
                     flight.unwrap().1 = true;
                     client.send(ack(PUBREL, id)).await;
                 }
-                Some(Packet::Ack(PUBCOMP, id, _)) => in_flight.retain(|_, it| it.0.packet_id != id),
+                Some(Packet::Ack(PUBACK | PUBCOMP, id, _)) => {
+                    in_flight.retain(|_, it| it.0.packet_id != id);
+                    completed.set(completed.get() + 1);
+                }
                 None => break,
                 other => panic!("{other:?}"),
             }
@@ -130,8 +141,100 @@ async fn qos_2_is_exactly_once_while_the_brokers_are_killed_in_turn() {
         }
         is_stopped.set(true);
     };
-    let (written, (), ()) = tokio::join!(write(&ports, &is_stopped), read(&ports, &last), kill);
+    let completed = Cell::new(0);
+    let writing = write(&ports, "numbers", 2, &completed, &is_stopped);
+    let (written, (), ()) = tokio::join!(writing, read(&ports, &last), kill);
     assert_eq!(last.get(), written);
+}
+
+#[tokio::test]
+async fn acknowledged_publishes_are_in_their_streams_while_the_brokers_are_killed_in_turn() {
+    let (mut cluster, ports, _files) = start().await;
+    let context = cluster.jetstream().await;
+    let names = ["ONE", "TWO"];
+    for name in names {
+        e2e::create_stream(&context, &e2e::stream_config(name, 3)).await;
+        cluster.settled(&context, name).await;
+    }
+    let (completed, is_stopped) = ([Cell::new(0), Cell::new(0)], Cell::new(false));
+    let kill = async {
+        let flows = async || {
+            for count in &completed {
+                let goal = count.get() + 30;
+                until("messages flow", async || {
+                    (count.get() >= goal).then_some(()).ok_or(count.get())
+                })
+                .await;
+            }
+        };
+        // The devices start on broker 0, so the first kill takes only the leaders, and the second also their broker.
+        for number in [2, 0, 1] {
+            flows().await;
+            cluster.settled(&context, STREAM).await;
+            for name in names {
+                cluster.settled(&context, name).await;
+                cluster.lead(name, number).await;
+            }
+            cluster.kill(number).await;
+            flows().await;
+            cluster.restart(number).await;
+        }
+        is_stopped.set(true);
+    };
+    let (one, two, ()) = tokio::join!(
+        write(&ports, "one", 1, &completed[0], &is_stopped),
+        write(&ports, "two", 2, &completed[1], &is_stopped),
+        kill
+    );
+    for (name, last, may_repeat) in [("ONE", one, true), ("TWO", two, false)] {
+        let stored = e2e::read_stream(&context, name).await.messages;
+        let numbers = stored
+            .iter()
+            .filter_map(|(_, it)| String::from_utf8_lossy(it).parse::<u32>().ok());
+        let mut seen = BTreeSet::new();
+        let numbers = numbers.filter(|number| seen.insert(*number) || !may_repeat);
+        assert_eq!(Vec::from_iter(numbers), Vec::from_iter(1..=last), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_publish_that_its_stream_refuses_is_not_acknowledged() {
+    let (files, port) = (tempfile::tempdir().unwrap(), free_port());
+    let mut setup = Setup::alone("one", files.path());
+    setup.extra += &format!(
+        "mqtt {{ listen: '127.0.0.1:{port}', wait_for_streams: true, js_api_timeout: 60s }}"
+    );
+    let broker = Broker::start(setup).await;
+    let context = broker.jetstream().await;
+    let config = Config {
+        max_messages: 3,
+        discard: DiscardPolicy::New,
+        ..e2e::stream_config("S", 1)
+    };
+    let stream = e2e::create_stream(&context, &config).await;
+    let mut device = Client::connect(port, V5, "device").await;
+    device.subscribe("acks", 0).await;
+    let reading = |qos| Message::new("s", "same", qos).numbered(1);
+    assert_eq!(
+        device
+            .publish(reading(1).with(id::RESPONSE_TOPIC, "acks"))
+            .await,
+        0
+    );
+    assert_eq!(device.receive().await.text(), r#"{"stream":"S","seq":1}"#);
+    for (qos, reason) in [(2, 0), (2, 0), (1, 0x97), (2, 0x97)] {
+        assert_eq!(device.publish(reading(qos)).await, reason);
+    }
+    let session = || Connect::new(V311, "older").persistent();
+    assert_eq!(
+        session().open(port).await.0.try_publish(reading(2)).await,
+        None
+    );
+
+    stream.purge().await.unwrap();
+    assert_eq!(device.publish(reading(2)).await, 0);
+    session().open(port).await.0.publish(reading(2)).await;
+    assert_eq!(e2e::read_stream(&context, "S").await.messages.len(), 2);
 }
 
 #[tokio::test]

@@ -17,6 +17,11 @@ impl Running {
         self.0.read().clone()
     }
 
+    /// Cheaper than [`Running::get`], for work that does not block.
+    pub(super) fn with<T>(&self, work: impl FnOnce(&Engine) -> T) -> Option<T> {
+        self.0.read().as_ref().map(work)
+    }
+
     /// Shows another engine, or none.
     pub fn set(&self, engine: Option<Engine>) {
         *self.0.write() = engine;

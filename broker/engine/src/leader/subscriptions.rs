@@ -121,11 +121,13 @@ impl Subscriptions {
             }
             wanted
         });
+        let captured = replica.assignment.read().for_mqtt();
         let publishes: Arc<dyn Handler> = Arc::new(Publishes {
             bus: self.bus.clone(),
             acks: replica.acks.clone(),
             leadership: leadership.clone(),
             stream: config.name,
+            captured,
             rate_limit: self.rate_limit.clone(),
         });
         // The MQTT session store proposes its records itself.
@@ -149,6 +151,7 @@ struct Publishes {
     acks: PubAckWriter,
     leadership: Arc<Leadership>,
     stream: String,
+    captured: mqtt::capture::Stream,
     rate_limit: Arc<RateLimit>,
 }
 
@@ -158,6 +161,11 @@ impl Handler for Publishes {
     }
 
     fn deliver(&self, message: &Incoming<'_>) {
+        if self.captured.ignores(message.subject, message.headers) {
+            // It arrives by another way, but still counts towards the rate.
+            self.rate_limit.admits(message);
+            return;
+        }
         // Readers would take a stored status for one of their consumer's.
         let without_status = wire::headers::without_status(message.headers);
         let message = &Incoming {

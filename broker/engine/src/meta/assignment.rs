@@ -78,6 +78,14 @@ impl Origin {
 }
 
 impl Assignment {
+    pub(crate) fn for_mqtt(&self) -> mqtt::capture::Stream {
+        mqtt::capture::Stream {
+            name: self.config.name.as_str().into(),
+            group: self.group,
+            created_ns: self.created_ns,
+        }
+    }
+
     /// The servers that hold the stream: its replicas, then those that it is about to leave.
     pub fn holders(&self) -> impl Iterator<Item = NodeId> {
         let leaving = self.moving.iter().flat_map(|moving| &moving.leaving);

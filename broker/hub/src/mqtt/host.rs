@@ -3,9 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use ::mqtt::{
+    capture::Stream,
     connection::{Feed, Host, Routed},
-    session::{Filter, Request},
+    session::{self, Filter, Request},
 };
+use bytes::Bytes;
 use rand::distr::{Alphanumeric, SampleString};
 use routing::{
     connection::Connection,
@@ -16,7 +18,7 @@ use routing::{
 };
 use wire::{Error, Field, client::Publish};
 
-use super::relay::StoreHandle;
+use super::{capture::StreamWriter, relay::StoreHandle};
 
 use super::Mqtt;
 
@@ -36,6 +38,8 @@ pub(super) struct BrokerHost {
 pub(super) struct Membership {
     pub sender: Sender,
     pub store: StoreHandle,
+    /// Present with `wait_for_streams`.
+    pub writer: Option<Box<StreamWriter>>,
     /// The store is behind a leafnode link, where other users are configured.
     pub is_remote: bool,
     /// See [`Host::source`].
@@ -54,7 +58,17 @@ impl BrokerHost {
         if let Some(membership) = &mut self.membership {
             membership.store.end_batch();
         }
+        self.flush_writes();
         result
+    }
+
+    /// Hands the publishes since the last call to their streams.
+    pub fn flush_writes(&mut self) {
+        if let Some(membership) = &mut self.membership
+            && let Some(writer) = &mut membership.writer
+        {
+            writer.flush(membership.sender.account().name());
+        }
     }
 
     /// Removes every routing subscription.
@@ -112,6 +126,19 @@ impl Host for BrokerHost {
     fn request(&mut self, request: &Request<'_>) {
         if let Some(membership) = &mut self.membership {
             membership.store.send(request);
+        }
+    }
+
+    fn capturing_stream(&mut self, subject: &[u8]) -> Option<Stream> {
+        let Membership { writer, sender, .. } = self.membership.as_mut()?;
+        writer.as_mut()?.capturing(sender.account().name(), subject)
+    }
+
+    fn write_to_stream(&mut self, stream: Stream, message: session::Message<Bytes>, number: u64) {
+        if let Some(membership) = &mut self.membership
+            && let Some(writer) = &mut membership.writer
+        {
+            writer.add(stream, message, number, &membership.store);
         }
     }
 

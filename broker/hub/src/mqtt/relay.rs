@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use mqtt::capture::Report;
 use mqtt::frame::{self, Assembler};
 use mqtt::limits::STREAM;
 use mqtt::link::{Events, Link, RETRY_MS, Requests};
@@ -26,6 +27,11 @@ const CREATE_MS: u64 = 1000;
 /// While the waiting frames have so many bytes, the relay's task dispatches them, which frees the store's or the route's.
 /// Fewer are not worth a wake-up, and with more the sender has to be slowed down.
 const HANDOFF_BYTES: Range<usize> = 4 << 10..1 << 20;
+/// Bytes of publishes that wait for streams, from which a connection may have only one of them. So a stream without a
+/// leader does not stop the devices that publish elsewhere.
+const THROTTLE_WRITE_BYTES: usize = 8 << 20;
+/// From so many, all connections stop reading.
+const MAX_WRITE_BYTES: usize = 32 << 20;
 
 /// Error codes of the JetStream API.
 const NO_PEERS: u64 = 10005;
@@ -60,6 +66,8 @@ pub(crate) struct StoreHandle {
 
 struct Mailbox {
     events: Mutex<Vec<Events>>,
+    /// The connection's publishes that wait for streams.
+    writes: AtomicUsize,
     wake: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -68,6 +76,8 @@ struct Relay {
     state: Mutex<State>,
     /// A copy of [`Link::is_congested`], which connections read for each packet.
     is_congested: AtomicBool,
+    /// The size of the publishes that wait for streams.
+    write_bytes: AtomicUsize,
     arrivals: Mutex<Arrivals>,
     /// Notified when there are frames to send or to dispatch.
     has_work: Notify,
@@ -141,7 +151,11 @@ impl Relays {
         });
         drop(relays);
         let events = Mutex::default();
-        let mailbox = Arc::new(Mailbox { events, wake });
+        let mailbox = Arc::new(Mailbox {
+            events,
+            writes: AtomicUsize::new(0),
+            wake,
+        });
         let mut state = relay.state.lock();
         let connection = state.link.new_connection();
         state.mailboxes.0.insert(connection, mailbox.clone());
@@ -192,7 +206,26 @@ impl StoreHandle {
 
     /// Whether the account's connections on this server have too many outstanding requests.
     pub fn is_congested(&self) -> bool {
+        let write_bytes = self.relay.write_bytes.load(Relaxed);
         self.relay.is_congested.load(Relaxed)
+            || write_bytes >= MAX_WRITE_BYTES
+            || write_bytes >= THROTTLE_WRITE_BYTES && self.mailbox.writes.load(Relaxed) > 0
+    }
+
+    /// Counts a write to a stream until it is [reported](StoreHandle::report).
+    pub fn count_write(&self, size: usize) {
+        self.relay.write_bytes.fetch_add(size, Relaxed);
+        self.mailbox.writes.fetch_add(1, Relaxed);
+    }
+
+    /// Posts the verdicts of streams among this connection's events.
+    pub fn report(&self) -> Report {
+        let (relay, mailbox) = (self.relay.clone(), self.mailbox.clone());
+        Arc::new(move |number, size, verdict| {
+            relay.write_bytes.fetch_sub(size, Relaxed);
+            mailbox.writes.fetch_sub(1, Relaxed);
+            mailbox.post(Event::Written(number, verdict).into());
+        })
     }
 }
 
@@ -306,6 +339,7 @@ fn start(router: &Arc<Router>, account: &Arc<Account>, options: &RelayOptions) -
             create_ms: 0,
         }),
         is_congested: AtomicBool::new(false),
+        write_bytes: AtomicUsize::new(0),
         arrivals: Mutex::default(),
         has_work: Notify::new(),
     });

@@ -9,6 +9,7 @@ use std::{
 };
 
 use ::mqtt::{
+    capture::Streams,
     connection::{Credentials, Limits, Machine, Received, Settings, Step},
     packet::{Error, Reason},
     session::{Event, NEVER, QoS},
@@ -24,6 +25,7 @@ use routing::{
 use wire::{CloseReason, ConnectOptions};
 
 use super::{
+    capture::StreamWriter,
     host::{BrokerHost, Membership},
     reasons,
     relay::RelayOptions,
@@ -106,7 +108,8 @@ impl Protocol for Session {
             Ok(login) => login,
             Err(failure) => return Err(self.refuse(&failure.into())),
         };
-        if let Err(next) = self.join_account(&login) {
+        let ready = self.await_streams().await;
+        if let Err(next) = ready.and_then(|()| self.join_account(&login)) {
             login::record_rejected_login(&mqtt.shared, &connection, login);
             return Err(next);
         }
@@ -178,6 +181,7 @@ impl Protocol for Session {
                 break;
             }
         }
+        self.host.flush_writes();
         let connection = &self.host.connection;
         self.charge.set(self.backlog_bytes);
         if self.backlog.is_empty() {
@@ -285,6 +289,29 @@ impl Session {
         options
     }
 
+    fn streams(&self) -> Option<Arc<dyn Streams>> {
+        self.host
+            .mqtt
+            .streams
+            .get()
+            .filter(|_| self.options.wait_for_streams)
+            .cloned()
+    }
+
+    /// A broker that has just started would acknowledge publishes for streams that it does not know yet.
+    async fn await_streams(&mut self) -> Result<(), Next> {
+        let Some(streams) = self.streams() else {
+            return Ok(());
+        };
+        let ready = tokio::time::timeout(self.options.api_timeout, streams.ready()).await;
+        ready.map_err(|_| {
+            self.fail(Error::new(
+                Reason::ServerUnavailable,
+                "JetStream is not ready",
+            ))
+        })
+    }
+
     /// Joins the login's account and opens a handle to its session store.
     fn join_account(&mut self, login: &Login) -> Result<(), Next> {
         let mqtt = self.host.mqtt.clone();
@@ -327,11 +354,15 @@ impl Session {
             .authenticator()
             .configured_permissions(&login.user)
             .is_some();
+        let store = mqtt.relays.open(&mqtt.router, &account, &relay, wake);
         self.host.membership = Some(Membership {
             is_remote,
             has_shared: false,
             source: (is_configured && !is_remote).then(|| login.user.as_str().into()),
-            store: mqtt.relays.open(&mqtt.router, &account, &relay, wake),
+            writer: self
+                .streams()
+                .map(|it| Box::new(StreamWriter::new(it, &store))),
+            store,
             sender: Sender::new(&mqtt.router, account, self.host.connection.clone(), login),
         });
         self.apply_login(login);
@@ -400,7 +431,8 @@ impl Session {
             return;
         };
         let events = membership.store.take_events();
-        let is_closed = matches!(events.last(), Some(Event::Closed(_)));
+        let last_of_store = events.iter().rfind(|it| !matches!(it, Event::Written(..)));
+        let is_closed = matches!(last_of_store, Some(Event::Closed(_)));
         self.backlog_bytes += events.iter().map(unwindowed_bytes).sum::<usize>();
         if self.backlog.is_empty() {
             self.backlog = events.into();
@@ -426,6 +458,7 @@ impl Session {
                     self.machine.handle(event, &mut self.host).ok();
                 }
             });
+            self.host.flush_writes();
             match self.machine.holds_messages() {
                 true => Poll::Pending,
                 false => Poll::Ready(()),

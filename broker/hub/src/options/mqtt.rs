@@ -18,6 +18,8 @@ pub struct MqttOptions {
     pub max_session_expiry: Option<Duration>,
     pub reject_qos2_publish: bool,
     pub downgrade_qos2_subscribe: bool,
+    /// PUBACK and PUBREC wait for the stream that captures the message.
+    pub wait_for_streams: bool,
     /// Replicas of a new session store; 0 = up to three.
     pub replicas: usize,
     /// How long a CONNECT waits for the session store.
@@ -39,6 +41,7 @@ impl Default for MqttOptions {
             max_session_expiry: None,
             reject_qos2_publish: false,
             downgrade_qos2_subscribe: false,
+            wait_for_streams: false,
             replicas: 0,
             api_timeout: Duration::from_secs(5),
             own_domain: String::new(),

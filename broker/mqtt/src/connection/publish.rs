@@ -2,9 +2,11 @@
 
 use std::cell::Cell;
 
+use bytes::Bytes;
 use wire::headers::Builder;
 use wire::mqtt::SOURCE;
 
+use super::captured::Undecided;
 use super::replies::Pending;
 use super::{Host, Machine, RECEIVE_MAXIMUM, Routed, TOPIC_ALIAS_MAXIMUM};
 use crate::packet::{AckKind, Error, MessageProperties, Publish, Reason, Version};
@@ -225,6 +227,18 @@ impl Machine {
             retain: publish.retain,
             expiry_seconds: publish.properties.expiry_seconds,
         };
+        let stream = match publish.qos {
+            QoS::AtMostOnce => None,
+            _ => host.capturing_stream(message.subject),
+        };
+        let marked = stream
+            .as_ref()
+            .map(|it| it.mark(message.subject, message.headers));
+        let captured = stream.map(|it| (it, message.map(|part| Bytes::copy_from_slice(part))));
+        let message = Message {
+            headers: marked.as_deref().unwrap_or(message.headers),
+            ..message
+        };
         if !self.fits_stamped(&message) {
             return Err(TOO_LARGE);
         }
@@ -237,10 +251,14 @@ impl Machine {
             }
             QoS::AtLeastOnce => Pending::AtLeastOnce {
                 packet_id,
-                is_routed: self.route_copy(&message, host),
+                is_routed: self.route_copy(&message, host) || captured.is_some(),
+                write: captured.map(|(stream, message)| self.begin_write(stream, message, host)),
             },
             // Only the store knows whether it is a duplicate.
-            QoS::ExactlyOnce => Pending::ExactlyOnce(packet_id, Box::new(self.hold(&message))),
+            QoS::ExactlyOnce => {
+                let copy = self.hold(&message);
+                Pending::ExactlyOnce(packet_id, Box::new(Undecided { copy, captured }))
+            }
         };
         let source = host
             .source()

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::publish::NatsCopy;
+use super::captured::{PublishAck, Undecided, Wait};
 use super::{Feed, Host, Machine, Phase};
 use crate::packet::{AckKind, Error, Reason, Version, encode};
 use crate::session::{Outcome, QoS, Request};
 
 /// The queue of an idle connection shrinks to this.
-const IDLE_CAPACITY: usize = 4;
+pub(super) const IDLE_CAPACITY: usize = 4;
 
 /// What is owed to the client.
 pub(super) enum Pending {
@@ -19,8 +19,12 @@ pub(super) enum Pending {
         packet_id: u16,
         /// Somebody outside the store has taken the message.
         is_routed: bool,
+        /// The number of its write to a stream.
+        write: Option<u64>,
     },
-    ExactlyOnce(u16, Box<NatsCopy>),
+    ExactlyOnce(u16, Box<Undecided>),
+    /// See [`Wait::Release`].
+    RefusalRelease,
     /// PUBREL or PUBCOMP.
     Step(AckKind, u16),
     Subscribe {
@@ -78,7 +82,8 @@ impl Machine {
             self.phase = Phase::Detached;
         }
         self.send_ready(host);
-        result
+        result?;
+        self.send_held_acks(host)
     }
 
     fn settle(
@@ -96,15 +101,27 @@ impl Machine {
             Pending::AtLeastOnce {
                 packet_id,
                 is_routed,
-            } => self.acknowledge(AckKind::PubAck, packet_id, outcome, is_routed, host)?,
-            Pending::ExactlyOnce(id, copy) => {
-                let is_new = matches!(outcome, Outcome::Done | Outcome::NoSubscribers);
+                write,
+            } => {
+                let wait = write.map_or(Wait::Nothing, Wait::Write);
+                self.acknowledge(AckKind::PubAck, packet_id, outcome, is_routed, wait, host)?;
+            }
+            Pending::ExactlyOnce(id, undecided) => {
+                let Undecided { copy, captured } = *undecided;
+                let is_new = matches!(
+                    outcome,
+                    Outcome::Done | Outcome::NoSubscribers | Outcome::Ticket { is_new: true, .. }
+                );
                 let is_routed = is_new && host.publish(&copy.routed());
                 if is_refused {
                     self.unreleased.remove(&id);
                 }
-                self.acknowledge(AckKind::PubRec, id, outcome, is_routed, host)?;
+                let wait = captured.map_or(Wait::Nothing, |(stream, message)| {
+                    self.begin_write_once(stream, message, id, outcome, host)
+                });
+                self.acknowledge(AckKind::PubRec, id, outcome, is_routed, wait, host)?;
             }
+            Pending::RefusalRelease => self.refusal_released(),
             Pending::Step(kind, id) => {
                 let reason = match outcome {
                     Outcome::NotFound => Reason::PacketIdentifierNotFound,
@@ -133,11 +150,12 @@ impl Machine {
     }
 
     fn acknowledge(
-        &self,
+        &mut self,
         kind: AckKind,
         packet_id: u16,
         outcome: Outcome,
         is_routed: bool,
+        wait: Wait,
         host: &mut impl Host,
     ) -> Result<(), Error> {
         let reason = match (outcome, self.format.version) {
@@ -152,7 +170,13 @@ impl Machine {
             (Outcome::NoSubscribers, _) if !is_routed => Reason::NoMatchingSubscribers,
             _ => Reason::Success,
         };
-        self.write_ack(kind, packet_id, reason, host);
+        let ack = PublishAck {
+            kind,
+            packet_id,
+            reason,
+            wait,
+        };
+        self.queue_ack(ack, host);
         Ok(())
     }
 
@@ -161,7 +185,13 @@ impl Machine {
         while self.pending.front().is_some_and(Pending::is_ready) {
             match self.pending.pop_front() {
                 Some(Pending::Forbidden(kind, id)) => {
-                    self.write_ack(kind, id, Reason::NotAuthorized, host);
+                    let ack = PublishAck {
+                        kind,
+                        packet_id: id,
+                        reason: Reason::NotAuthorized,
+                        wait: Wait::Nothing,
+                    };
+                    self.queue_ack(ack, host);
                 }
                 Some(Pending::FilterRefused(reason)) => self.reasons.push(reason),
                 Some(Pending::SubAck(id)) => {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::capture::Verdict;
 use crate::session::{Delivery, Message, NEVER, Outcome, QoS, SubscriptionOptions};
 use crate::topic;
 use Version::{V5, V311};
@@ -15,6 +16,8 @@ struct Recorder {
     written: Vec<u8>,
     requests: Vec<String>,
     routed: Vec<String>,
+    /// The header blocks of the messages for the stream, which captures `kept`.
+    captured: Vec<String>,
     feeds: Vec<Arc<Feed>>,
 }
 
@@ -31,6 +34,18 @@ impl Recorder {
 impl Host for Recorder {
     fn write(&mut self, _: usize, encode: impl FnOnce(&mut Vec<u8>)) {
         encode(&mut self.written);
+    }
+
+    fn capturing_stream(&mut self, subject: &[u8]) -> Option<Stream> {
+        (subject == b"kept").then(|| Stream {
+            name: "S".into(),
+            group: 1,
+            created_ns: 1,
+        })
+    }
+
+    fn write_to_stream(&mut self, _: Stream, message: Message<Bytes>, _: u64) {
+        self.captured.push(text(&message.headers));
     }
 
     fn note_delivery(&mut self, _: &[u8], _: usize) {}
@@ -483,4 +498,50 @@ fn a_birth_message_follows_the_previous_will_through_the_store() {
     device.publish(0, "other", 0);
     device.publish(0, "will", 0);
     assert_eq!(device.requests(), ["Publish will"]);
+}
+
+#[test]
+fn acknowledgements_wait_for_the_stream_and_keep_their_order() {
+    for failure in [Verdict::Refused, Verdict::Unknown] {
+        let mut device = Device::connected(V311, &[]);
+        for (id, topic) in (1..).zip(["kept", "other", "secret", "kept", "kept"]) {
+            device.publish(1, topic, id);
+        }
+        device.event(Event::Written(3, Verdict::Committed));
+        (0..4).for_each(|_| device.answer(Outcome::Done));
+        assert!(device.written().is_empty());
+        device.event(Event::Written(1, Verdict::Committed));
+        assert_eq!(
+            device.written(),
+            [1, 2, 3].map(|id| [0x40, 2, 0, id]).concat()
+        );
+        let result = device
+            .machine
+            .handle(Event::Written(2, failure), &mut device.host);
+        assert!(result.is_err() && device.written().is_empty());
+    }
+}
+
+#[test]
+fn a_repeated_qos_2_publish_goes_only_to_the_stream_until_that_has_it() {
+    let mut device = Device::connected(V311, &[]);
+    device.publish(2, "kept", 1);
+    device.answer(Outcome::Ticket {
+        ticket: 7,
+        is_new: false,
+    });
+    assert!(
+        device
+            .host
+            .captured
+            .remove(0)
+            .contains("Nats-Msg-Id: mqtt-7")
+    );
+    assert!(device.written().is_empty());
+    device.event(Event::Written(1, Verdict::Committed));
+    assert_eq!(device.requests(), ["Publish kept", "Committed(1, 7)"]);
+    device.publish(2, "kept", 1);
+    device.answer(Outcome::Committed);
+    assert_eq!(device.written(), [0x50, 2, 0, 1].repeat(2));
+    assert!(device.host.captured.is_empty() && device.host.routed.is_empty());
 }

@@ -22,6 +22,7 @@ pub struct Mqtt {
     pub consumer_inactive_threshold: Option<Duration>,
     pub reject_qos2_publish: bool,
     pub downgrade_qos2_subscribe: bool,
+    pub wait_for_streams: bool,
     pub limits: MqttLimits,
 }
 

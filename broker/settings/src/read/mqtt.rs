@@ -65,6 +65,7 @@ impl Reader<'_> {
             "consumer_inactive_threshold" | "consumer_auto_cleanup" => {
                 mqtt.consumer_inactive_threshold = self.nonzero_duration(entry);
             }
+            "wait_for_streams" => set(&mut mqtt.wait_for_streams, self.boolean(entry)),
             "reject_qos2_publish" => set(&mut mqtt.reject_qos2_publish, self.boolean(entry)),
             "downgrade_qos2_subscribe" => {
                 set(&mut mqtt.downgrade_qos2_subscribe, self.boolean(entry));

@@ -373,6 +373,7 @@ impl Changes {
                 ),
                 ("js_api_timeout", duration(own.js_api_timeout)),
                 ("authorization timeout", duration(own.authorization.timeout)),
+                ("wait_for_streams", own.wait_for_streams.to_string()),
                 ("reject_qos2_publish", own.reject_qos2_publish.to_string()),
                 (
                     "downgrade_qos2_subscribe",

@@ -366,6 +366,7 @@
     max_ack_pending, max_pending, max_inflight: [integer, "`1024`", "Unacknowledged QoS 1 and 2 messages per session, at most 65535. An MQTT 5 client's Receive Maximum can lower it."]
     reject_qos2_publish: [boolean, "`false`", Disconnect clients that publish with QoS 2.]
     downgrade_qos2_subscribe: [boolean, "`false`", Grant QoS 1 to subscriptions that ask for QoS 2.]
+    wait_for_streams: [boolean, "`false`", Send PUBACK and PUBREC only when the stream that captures the message has committed it.]
     js_domain: [string, the server's domain, "JetStream domain that holds the sessions. An account's `default_js_domain` takes precedence."]
     js_api_timeout, api_timeout: [duration, '`"5s"`', Time that a connecting client waits for the session store.]
     stream_replicas: [integer, up to 3, Replicas of an account's session store when it is created.]

@@ -1,0 +1,60 @@
+//! One connection's writes to the streams that capture its publishes.
+
+use std::sync::Arc;
+
+use ::mqtt::capture::{Report, Stream, Streams, Verdict, Write};
+use ::mqtt::session::Message;
+use bytes::Bytes;
+
+use super::relay::StoreHandle;
+
+pub(super) struct StreamWriter {
+    streams: Arc<dyn Streams>,
+    report: Report,
+    /// The last subject since the last flush, and its stream.
+    lookup: Option<(Box<[u8]>, Option<Stream>)>,
+    writes: Vec<Write>,
+}
+
+impl StreamWriter {
+    pub fn new(streams: Arc<dyn Streams>, store: &StoreHandle) -> StreamWriter {
+        StreamWriter {
+            streams,
+            report: store.report(),
+            lookup: None,
+            writes: Vec::new(),
+        }
+    }
+
+    pub fn capturing(&mut self, account: &str, subject: &[u8]) -> Option<Stream> {
+        self.lookup.take_if(|(known, _)| **known != *subject);
+        let look_up = || (subject.into(), self.streams.capturing(account, subject));
+        self.lookup.get_or_insert_with(look_up).1.clone()
+    }
+
+    pub fn add(
+        &mut self,
+        stream: Stream,
+        message: Message<Bytes>,
+        number: u64,
+        store: &StoreHandle,
+    ) {
+        let write = Write {
+            stream,
+            message,
+            number,
+            verdict: Verdict::Unknown,
+            report: self.report.clone(),
+        };
+        store.count_write(write.size());
+        self.writes.push(write);
+    }
+
+    pub fn flush(&mut self, account: &str) {
+        self.lookup = None;
+        if !self.writes.is_empty() {
+            self.streams
+                .write(account, std::mem::take(&mut self.writes));
+        }
+    }
+}
