@@ -222,6 +222,7 @@ async fn look_after(cluster: &Cluster, context: &Context, now: Timestamp) -> Res
         outcome => outcome?,
     };
     let valid = validate::validate(cluster, &found, &context.broker_image);
+    let valid = valid.map(|it| it.with_initial_defaults(cluster, &context.job_image));
     let valid = match valid.and_then(overrides::checked) {
         Ok(valid) => valid,
         Err(invalid) => {

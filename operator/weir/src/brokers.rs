@@ -28,6 +28,8 @@ const CLUSTER_PORT_OFFSET: u16 = 2000;
 const MONITOR_PORT_OFFSET: u16 = 4000;
 /// The same for the MQTT port, by default. Not 1883, where an MQTT broker of the machine may listen.
 const MQTT_PORT_OFFSET: u16 = 50;
+/// A file in the data directories where `waitForStreams` is on by default.
+const MQTT_WAITS_FILE: &str = "mqtt-waits-by-default";
 /// How long a broker has for handing over and writing out before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often it is checked that all brokers run.
@@ -78,6 +80,16 @@ pub fn count(data: &Path, flag: Option<u16>, declared: Option<u16>) -> anyhow::R
         data.display()
     );
     Ok(wanted)
+}
+
+/// The default of `waitForStreams`: on for a new directory, which records that.
+pub fn mqtt_waits_by_default(data: &Path) -> anyhow::Result<bool> {
+    let marker = data.join(MQTT_WAITS_FILE);
+    if !data.join(broker_name(0)).exists() {
+        std::fs::write(&marker, "")
+            .with_context(|| format!("cannot write {}", marker.display()))?;
+    }
+    Ok(marker.exists())
 }
 
 /// Checks that all ports derived from `first_port` exist.
@@ -354,6 +366,16 @@ mod tests {
             (61_534, 3, false),
         ] {
             assert_eq!(check_port(port, replicas).is_ok(), fits, "{port}");
+        }
+    }
+
+    #[test]
+    fn only_a_new_directory_waits_for_streams_by_default() {
+        let (new, old) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        assert!(mqtt_waits_by_default(new.path()).unwrap());
+        for (data, waits) in [(new.path(), true), (old.path(), false)] {
+            std::fs::create_dir(data.join(broker_name(0))).unwrap();
+            assert_eq!(mqtt_waits_by_default(data).unwrap(), waits);
         }
     }
 

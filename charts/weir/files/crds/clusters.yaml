@@ -1145,6 +1145,11 @@ spec:
                           rule: has(self.secretName) != has(self.issuerRef)
                         - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
                           rule: '!has(self.dnsNames) || has(self.issuerRef)'
+                      waitForStreams:
+                        description: |-
+                          Send PUBACK and PUBREC only when the stream that captures the message has committed it. Needs brokers of 0.2.0 or
+                          later. Default: `status.mqttWaitsByDefault`.
+                        type: boolean
                     type: object
                   websocket:
                     description: 'WebSocket listener, for clients such as browsers, on port 8080. Default: disabled.'
@@ -2745,6 +2750,11 @@ spec:
               metaLeader:
                 description: The broker that is the JetStream meta leader.
                 type: string
+              mqttWaitsByDefault:
+                description: |-
+                  The default of `listeners.mqtt.waitForStreams`. True if an operator of 0.2.0 or later created the Cluster with
+                  its own image for the brokers.
+                type: boolean
               observedGeneration:
                 description: The `metadata.generation` that this status describes.
                 format: int64

@@ -52,6 +52,10 @@ pub struct MqttListener {
     /// Grant QoS 1 to subscriptions that ask for QoS 2.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub downgrade_qos2_subscribe: bool,
+    /// Send PUBACK and PUBREC only when the stream that captures the message has committed it. Needs brokers of 0.2.0 or
+    /// later. Default: `status.mqttWaitsByDefault`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait_for_streams: Option<bool>,
     /// Limits on sessions, queues and retained messages. They apply to each account separately.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<MqttLimits>,
@@ -98,7 +102,7 @@ impl MqttListener {
         // The configuration language has no unit for days.
         let time = |time: Option<Duration>| json!(time.map(|it| format!("{}ns", it.as_nanos())));
         let flag = |is_set: bool| json!(is_set.then_some(true));
-        let options: [(&str, Value); 13] = [
+        let options: [(&str, Value); 14] = [
             ("ack_wait", time(self.ack_wait)),
             ("max_ack_pending", json!(self.max_ack_pending)),
             ("consumer_inactive_threshold", time(self.max_session_expiry)),
@@ -108,6 +112,10 @@ impl MqttListener {
             (
                 "downgrade_qos2_subscribe",
                 flag(self.downgrade_qos2_subscribe),
+            ),
+            (
+                "wait_for_streams",
+                flag(self.wait_for_streams == Some(true)),
             ),
             ("max_sessions", json!(limits.max_sessions)),
             (

@@ -98,6 +98,10 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 17), inner(length(max = 15)))]
     pub unbound_pools: Vec<String>,
+    /// The default of `listeners.mqtt.waitForStreams`. True if an operator of 0.2.0 or later created the Cluster with
+    /// its own image for the brokers.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub mqtt_waits_by_default: bool,
     /// The latest `kubectl weir rebalance`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<RebalanceStatus>,

@@ -130,6 +130,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         update,
         volume_size: valid.pools.first().map(|pool| pool.volume),
         unbound_pools: before.unbound_pools,
+        mqtt_waits_by_default: valid.mqtt_waits_by_default,
         rebalance: before.rebalance,
     }
 }

@@ -52,6 +52,8 @@ pub struct ValidCluster {
     pub endpoints: Endpoints,
     /// The forced recovery, as the status has stored it.
     pub recovery: super::recovery::State,
+    /// The default of `listeners.mqtt.waitForStreams`.
+    pub mqtt_waits_by_default: bool,
     /// Labels of each server's node.
     pub node_labels: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -214,6 +216,7 @@ pub fn validate(
             .and_then(|status| status.endpoints.clone())
             .unwrap_or_default(),
         recovery: super::recovery::State::of(status),
+        mqtt_waits_by_default: status.is_some_and(|it| it.mqtt_waits_by_default),
         node_labels: found.labels_by_server(),
         name,
     };
@@ -408,6 +411,16 @@ fn amounts(
 }
 
 impl ValidCluster {
+    /// Chooses the defaults of a Cluster that was never reconciled. Only the operator's own image is known to accept them.
+    pub fn with_initial_defaults(mut self, cluster: &Cluster, own_image: &str) -> Self {
+        let is_new = cluster
+            .status
+            .as_ref()
+            .is_none_or(|it| it.operator_key.is_none());
+        self.mqtt_waits_by_default |= is_new && self.image == own_image;
+        self
+    }
+
     /// A server's tags: those of all servers, of its pool, and from its node's labels.
     pub fn tags(&self, pool: &ValidPool, server: &str) -> Vec<String> {
         let said = self.spec.server_tags.clone().unwrap_or_default();

@@ -319,6 +319,9 @@ fn write_mqtt(out: &mut String, cluster: &ValidCluster, more: &mut Overrides) ->
     }
     let brokers = cluster.pools.iter().map(|pool| pool.replicas).sum();
     let domain = cluster.spec.jetstream.domain.as_deref();
+    let mut mqtt = mqtt.clone();
+    mqtt.wait_for_streams
+        .get_or_insert(cluster.mqtt_waits_by_default);
     write_more(out, "  ", mqtt.statements(brokers, domain))?;
     write_more(out, "  ", more.take(&["mqtt"]))?;
     writeln!(out, "}}")

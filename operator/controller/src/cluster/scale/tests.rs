@@ -31,6 +31,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         namespace: "default".into(),
         owner: Default::default(),
         recovery: Default::default(),
+        mqtt_waits_by_default: false,
         image: String::new(),
         pools: vec![pool],
         bootstrap: reconcile::Bootstrap {

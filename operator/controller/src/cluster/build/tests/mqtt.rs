@@ -109,3 +109,27 @@ fn what_could_not_work_is_refused() {
     let timeouts = json!({"js_api_timeout": "9s", "authorization": {"timeout": 9}});
     assert_eq!(check(json!({}), timeouts), "");
 }
+
+#[test]
+fn only_a_new_cluster_waits_for_streams_by_default() {
+    let waits = |image: Option<&str>, status: Value| {
+        let mut cluster = fixture("minimal");
+        cluster.spec.image = image.map(str::to_owned);
+        cluster.spec.listeners.mqtt = Some(Default::default());
+        cluster.status = serde_json::from_value(status).expect("a status");
+        let valid = validate(&cluster, &found(), IMAGE)
+            .expect("valid")
+            .with_initial_defaults(&cluster, IMAGE);
+        let built = build(&valid, &Sizes::new());
+        options(&built.objects.config, "shop-0")
+            .mqtt
+            .wait_for_streams
+    };
+    assert!(waits(None, Value::Null) && waits(Some(IMAGE), json!({})));
+    assert!(!waits(Some("weir:0.1.0"), Value::Null));
+    assert!(!waits(None, json!({"operatorKey": "O"})));
+    assert!(waits(
+        Some("later"),
+        json!({"operatorKey": "O", "mqttWaitsByDefault": true})
+    ));
+}
