@@ -14,7 +14,7 @@ use crate::server::Server;
 pub const FIGURES: [&str; 2] = ["us/message", "messages/s"];
 
 const DURATION: Duration = Duration::from_secs(2);
-const TOPIC: &str = "bench/flow";
+pub const TOPIC: &str = "bench/flow";
 /// With it a packet has less than 128 bytes, so its length takes one.
 const PAYLOAD: [u8; 100] = [b'x'; 100];
 /// Unacknowledged QoS 1 messages, and the QoS 0 messages of one write.

@@ -11,8 +11,8 @@ use server::{Kind, Server};
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-const USAGE: &str = "usage: mqtt-bench [ROUNDS] [weir=PROGRAM] [mosquitto=PROGRAM] [nats-server=PROGRAM] [qos0] [qos1] [stored] [devices]";
-const CASES: [&str; 4] = ["qos0", "qos1", "stored", "devices"];
+const USAGE: &str = "usage: mqtt-bench [ROUNDS] [weir=PROGRAM] [mosquitto=PROGRAM] [nats-server=PROGRAM] [qos0] [qos1] [stream] [stored] [devices]";
+const CASES: [&str; 5] = ["qos0", "qos1", "stream", "stored", "devices"];
 const ROUNDS: usize = 5;
 const STORED_SESSIONS: usize = 100_000;
 /// It would need 8 GB for as many as the others.
@@ -53,6 +53,17 @@ fn main() -> Outcome<()> {
             devices::store(&server, stored)?;
             let name = format!("{kind:?}, QoS {qos}, {stored} stored sessions");
             flows.push((Row::new(name, flow::FIGURES), server, qos));
+        }
+        if is_chosen("stream") && !matches!(kind, Kind::Mosquitto) {
+            let row = Row::new(
+                format!("{kind:?}, QoS 1, also into a stream"),
+                flow::FIGURES,
+            );
+            flows.push((
+                row,
+                Server::start_capturing(*kind, program, flow::TOPIC)?,
+                1,
+            ));
         }
     }
     for _ in 0..rounds {
