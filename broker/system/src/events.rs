@@ -211,7 +211,8 @@ fn publish_disconnect(shared: &Shared, connection: &ConnectionSnapshot) {
         tag => tag.to_owned(),
     };
     let is_auth_error = connection.reason.is_some_and(CloseReason::is_auth_error);
-    if is_auth_error {
+    // The details of a tenant's client must not reach the global account.
+    if is_auth_error && (!connection.was_admitted || connection.account == GLOBAL_ACCOUNT) {
         publish_auth_error(shared, &client, connection);
     }
     let account_subject = format!("$SYS.ACCOUNT.{}.DISCONNECT", client.acc);
