@@ -53,7 +53,7 @@ impl Topology {
             compression: ["off", "s2_auto", "s2_fast"].choose(rng).unwrap(),
         };
         let mut clusters: Vec<Cluster> = (0..core + leaves).map(cluster).collect();
-        // nats-server 2.15.2 does not withdraw a closed gateway's interest from its leafnodes, and in the middle of a chain a
+        // nats-server before 2.15.3 does not withdraw a closed gateway's interest from its leafnodes, and in the middle of a chain a
         // cluster of it duplicates messages.
         for index in 0..clusters.len() {
             let is_affected = match clusters[index].hub {
