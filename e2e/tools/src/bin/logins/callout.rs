@@ -132,9 +132,11 @@ fn invalid_responses(client: &Credentials, user: &User) -> Vec<Case> {
 
 fn configured() -> Mode {
     let issuer = Key::account("service").public();
+    // In a JWT, an absent limit is zero.
+    let unlimited = json!({"aud": "A", "nats": {"subs": -1, "payload": -1, "data": -1}});
     let issue = |state: &State| User {
         claims: merged(
-            merged(json!({"aud": "A"}), &json!({"nats": state.limits})),
+            merged(unlimited.clone(), &json!({"nats": state.limits})),
             &state.user,
         ),
         signer: Key::account(if state.is_user_signer_wrong {
