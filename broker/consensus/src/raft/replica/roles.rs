@@ -317,7 +317,7 @@ impl Replica {
             .external_state_machine_request(|state| async move { state.report_role() }.boxed());
         // An error means that the group stops, which is noticed elsewhere.
         told.await.ok();
-        while self.in_flight.count() > 0 || self.leads_alone() {
+        while self.in_flight.count() > 0 || self.leads_without_commands() {
             tokio::select! {
                 biased;
                 () = self.stop.stopped() => return,
@@ -328,9 +328,10 @@ impl Replica {
     }
 
     /// Whether openraft takes this replica for the leader, and would not take commands.
-    fn leads_alone(&self) -> bool {
+    fn leads_without_commands(&self) -> bool {
         let state = self.raft.server_metrics().borrow_watched().state;
-        state == ServerState::Leader && !self.is_carried()
+        let has_handed_over = self.handed_over.load(Ordering::Acquire) >= self.term();
+        state == ServerState::Leader && (has_handed_over || !self.is_carried())
     }
 }
 
