@@ -13,6 +13,9 @@ const UNANSWERED_MAX: usize = 64;
 const BYTES_PER_SECOND_MIN: u64 = 4000;
 /// A peer is known to ping often once it has sent more than a handshake does.
 const FREQUENT_PINGS_MIN: u32 = 4;
+/// TCP delivers nothing while it repairs a loss, and doubles its timeout at each attempt. This covers about three.
+const RECOVERY_ROUND_TRIPS: u32 = 16;
+const RECOVERY_MAX: Duration = Duration::from_secs(45);
 
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
@@ -33,6 +36,8 @@ pub struct Sample {
     pub rtt: Duration,
     /// The socket is full.
     pub is_blocked: bool,
+    /// Its path may be narrow, and drop packets when its queue is full.
+    pub crosses_wan: bool,
 }
 
 /// Consecutive pings, described by the first.
@@ -55,6 +60,8 @@ pub struct Liveness {
     silence: Duration,
     /// The round trip, with queueing, when data last arrived from the peer.
     delay: Duration,
+    /// The time allowed for TCP's loss recovery. It shrinks slowly, because a narrow path looks fast between two bursts.
+    recovery: Duration,
 }
 
 impl Liveness {
@@ -99,14 +106,19 @@ impl Liveness {
     pub fn is_dead(&mut self, sample: Sample, timeouts: Timeouts) -> bool {
         let oldest = self.unanswered.front().copied();
         if sample.last_received != self.last_received {
-            let waited = oldest.map(|ping| sample.now.saturating_sub(ping.sent));
+            let waited = oldest.map(|ping| sample.last_received.saturating_sub(ping.sent));
             self.delay = sample.rtt.max(waited.unwrap_or_default());
+            if sample.crosses_wan {
+                let elapsed = sample.last_received.saturating_sub(self.last_received);
+                let needed = RECOVERY_MAX.min(self.delay * RECOVERY_ROUND_TRIPS);
+                self.recovery = needed.max(self.recovery.saturating_sub(elapsed / 2));
+            }
             self.last_received = sample.last_received;
             self.silence = Duration::ZERO;
             return false;
         }
         self.silence += sample.step;
-        let mut limit = timeouts.silence + self.delay;
+        let mut limit = timeouts.silence + self.delay.max(self.recovery);
         if !self.peer_pings_often(timeouts.ping_interval) {
             // The write deadline decides about a full socket.
             if sample.is_blocked {
@@ -175,6 +187,7 @@ mod tests {
                 last_received,
                 rtt: Duration::ZERO,
                 is_blocked: false,
+                crosses_wan: true,
             };
             liveness.is_dead(sample, TIMEOUTS)
         })
@@ -191,6 +204,26 @@ mod tests {
         liveness.send_ping(2 * SECOND, 0);
         let round_trips = [(); 3].map(|()| liveness.note_pong(3 * SECOND));
         assert_eq!(round_trips, [Some(2 * SECOND), Some(SECOND), None]);
+    }
+
+    #[test]
+    fn a_wan_link_that_queued_recently_gets_time_for_loss_recovery() {
+        for (crosses_wan, silent_from, tolerated) in [(true, 11, 33), (true, 99, 6), (false, 11, 6)]
+        {
+            let mut liveness = Liveness::default();
+            let closed = (1..600u32).find(|&second| {
+                let sample = Sample {
+                    now: second * SECOND,
+                    step: SECOND,
+                    last_received: second.min(silent_from) * SECOND,
+                    rtt: Duration::from_secs(if second == 1 { 2 } else { 0 }),
+                    is_blocked: false,
+                    crosses_wan,
+                };
+                liveness.is_dead(sample, TIMEOUTS)
+            });
+            assert_eq!(closed, Some(silent_from + tolerated));
+        }
     }
 
     #[test]

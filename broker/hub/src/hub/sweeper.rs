@@ -303,6 +303,7 @@ fn probe(connection: &Arc<Connection>, liveness: &Mutex<Liveness>, mut timeouts:
         last_received: Duration::from_millis(load(&connection.last_in_ms)),
         rtt: Duration::from_micros(load(&connection.rtt_us)),
         is_blocked: connection.is_blocked(),
+        crosses_wan: crosses_wan(connection),
     };
     if liveness.lock().is_dead(sample, timeouts) {
         return close::fail(connection, Error::StaleConnection);
