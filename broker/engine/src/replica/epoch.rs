@@ -45,18 +45,21 @@ impl Replica {
     /// The stream's lineage, once it has the epoch of this leadership. `None` if the stream has none.
     pub(crate) async fn current_lineage(&self) -> Result<Option<Lineage>, Undecided> {
         let id = self.epoch_id();
-        match self.read(StreamMachine::lineage) {
-            _ if self.env.level.get() < Level::V3 => Ok(None),
-            Some(lineage) if !lineage.is_in_epoch(id) => {
-                let begun = self.decide(None, Action::BeginEpoch(id)).await?;
-                begun.map_err(|_| Undecided::Unknown)?;
-                // After another election, the caller's consumer would deliver an epoch that this lineage lacks.
-                match self.epoch_id() == id {
-                    true => Ok(self.read(StreamMachine::lineage)),
-                    false => Err(Undecided::Refused),
-                }
-            }
-            lineage => Ok(lineage),
+        let lineage = self.read(StreamMachine::lineage);
+        let Some(lineage) = lineage.filter(|_| self.env.level.get() >= Level::V3) else {
+            return Ok(None);
+        };
+        if !lineage.is_in_epoch(id) {
+            let begun = self.decide(None, Action::BeginEpoch(id)).await?;
+            begun.map_err(|_| Undecided::Unknown)?;
+        } else if !self.confirm_leader().await {
+            // A deposed leader lacks its successor's epoch, which a copy would take for a rewind.
+            return Err(Undecided::Refused);
+        }
+        // After another election, the caller's consumer would deliver an epoch that this lineage lacks.
+        match self.epoch_id() == id {
+            true => Ok(self.read(StreamMachine::lineage)),
+            false => Err(Undecided::Refused),
         }
     }
 }
