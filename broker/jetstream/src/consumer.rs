@@ -16,6 +16,7 @@ pub mod delivery;
 pub mod feed;
 pub mod info;
 pub mod progress;
+mod redelivery;
 pub mod request;
 pub mod source;
 mod start;

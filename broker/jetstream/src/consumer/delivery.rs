@@ -15,7 +15,6 @@ mod pace;
 mod priority;
 mod pulls;
 mod push;
-mod redelivery;
 mod text;
 mod upkeep;
 
@@ -29,6 +28,7 @@ use super::action::Action;
 use super::config::{AckPolicy, ConsumerConfig};
 use super::info::LiveInfo;
 use super::progress::{Fact, MAX_FACTS, Progress};
+use super::redelivery::Redelivery;
 use super::source::MessageSource;
 use super::state::State;
 use super::status;
@@ -40,7 +40,6 @@ use priority::Load;
 pub use pulls::PullSnapshot;
 use pulls::{Offer, Pulls, Receiver};
 use push::Push;
-use redelivery::Redelivery;
 pub use upkeep::News;
 
 /// Most messages sent by one call of [`Delivery::run`].
@@ -576,7 +575,7 @@ impl Delivery {
     /// Queues messages whose ack wait is over for redelivery. Those that were delivered as often as allowed stay
     /// pending until it is their turn; where nothing is ever delivered again there are no turns.
     fn expire_acks(&mut self, now_ns: i64, out: &mut Vec<Action>) -> Step {
-        let (expired, step) = self.redelivery.expired(now_ns, &self.config, &self.state);
+        let (expired, has_more) = self.redelivery.expired(now_ns, &self.config, &self.state);
         for stream_seq in expired {
             if self.give_up(now_ns, stream_seq, out) {
                 continue;
@@ -589,7 +588,7 @@ impl Delivery {
                 self.redelivery.queue(stream_seq);
             }
         }
-        step
+        if has_more { Step::More } else { Step::Idle }
     }
 
     /// Applies a fact to the working copy and keeps it for the log.

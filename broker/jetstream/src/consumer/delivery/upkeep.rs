@@ -8,9 +8,9 @@ use messages::SeqList;
 use crate::consumer::action::{Action, Advisory};
 use crate::consumer::config::{ConsumerConfig, DeliverPolicy};
 use crate::consumer::progress::Fact;
+use crate::consumer::redelivery::Redelivery;
 use crate::consumer::source::MessageSource;
 
-use super::redelivery::Redelivery;
 use super::{Delivery, Mode};
 
 /// The reason of [`Advisory::Terminated`] when the stream removed the message.

@@ -6,8 +6,6 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use crate::consumer::config::{AckPolicy, ConsumerConfig};
 use crate::consumer::state::{Pending, State};
 
-use super::Step;
-
 /// Most deadlines looked at in one go.
 const MAX_EXPIRED: usize = 4096;
 /// Outdated entries that are always tolerated.
@@ -128,22 +126,22 @@ impl Redelivery {
         self.tickets.len()
     }
 
-    /// Removes and returns the messages whose ack wait is over, in stream order.
+    /// Removes and returns the messages whose ack wait is over, in stream order, and whether there are more.
     pub(super) fn expired(
         &mut self,
         now_ns: i64,
         config: &ConsumerConfig,
         state: &State,
-    ) -> (Vec<u64>, Step) {
+    ) -> (Vec<u64>, bool) {
         let mut expired = Vec::new();
-        let mut step = Step::Idle;
+        let mut has_more = false;
         for looked_at in 0.. {
             match self.deadlines.peek() {
                 Some(&Reverse((deadline_ns, _))) if deadline_ns <= now_ns => {}
                 _ => break,
             }
             if looked_at == MAX_EXPIRED {
-                step = Step::More;
+                has_more = true;
                 break;
             }
             if let Some(Reverse(entry)) = self.deadlines.pop()
@@ -155,7 +153,7 @@ impl Redelivery {
         self.tidy(config, state);
         expired.sort_unstable();
         expired.dedup();
-        (expired, step)
+        (expired, has_more)
     }
 
     /// The earliest deadline.
