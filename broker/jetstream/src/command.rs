@@ -229,6 +229,8 @@ pub enum Restore {
     Freeze,
     /// The move was cancelled.
     Thaw,
+    /// Lanes of a consumer that an earlier part has brought. Needs feature level 3.
+    Lanes(ConsumerProgress),
 }
 
 /// Which messages a purge removes. `upto_seq` and `keep` exclude each other.

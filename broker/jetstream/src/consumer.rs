@@ -31,7 +31,7 @@ pub use config::{
 };
 pub use delivery::{Delivery, End, PullSnapshot, Setup, Step};
 pub use info::{ConsumerInfo, DeadLetterInfo, LiveInfo, PriorityGroupState, SequenceInfo};
-pub use progress::{Fact, Progress};
+pub use progress::{Fact, Hold, LaneKey, Progress};
 pub use request::PullRequest;
 pub use source::{MessageSource, StoreSource};
 pub use start::validate_reset;

@@ -226,7 +226,7 @@ impl Outbox {
         if !collected.is_empty() {
             let (mut command, mut facts) = (Vec::new(), 0);
             for one in collected.progress {
-                let size = one.progress.len() + NAME_FACTS;
+                let size = one.progress.weight() + NAME_FACTS;
                 if facts > 0 && facts + size > MAX_COMMAND_FACTS {
                     self.waiting
                         .push_back((std::mem::take(&mut command), Vec::new()));

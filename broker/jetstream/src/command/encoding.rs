@@ -60,6 +60,7 @@ const RESTORE_REMOVE: u8 = 6;
 const RESTORE_POSITION: u8 = 7;
 const RESTORE_FREEZE: u8 = 8;
 const RESTORE_THAW: u8 = 9;
+const RESTORE_LANES: u8 = 10;
 
 impl Command {
     /// The binary form for the stream's log.
@@ -508,6 +509,11 @@ fn write_restore(out: &mut Writer, part: &Restore) {
         }
         Restore::Freeze => out.u8(RESTORE_FREEZE),
         Restore::Thaw => out.u8(RESTORE_THAW),
+        Restore::Lanes(ConsumerProgress { consumer, progress }) => {
+            out.u8(RESTORE_LANES);
+            out.str(consumer);
+            out.bytes(&progress.encode());
+        }
         Restore::End { last_seq } => {
             out.u8(RESTORE_END);
             out.u64(*last_seq);
@@ -547,6 +553,10 @@ fn read_restore(input: &mut Reader) -> Result<Restore, Damaged> {
         },
         RESTORE_FREEZE => Restore::Freeze,
         RESTORE_THAW => Restore::Thaw,
+        RESTORE_LANES => Restore::Lanes(ConsumerProgress {
+            consumer: read_name(input)?,
+            progress: Progress::decode(input.bytes(MAX_FIELD_BYTES, "progress")?)?,
+        }),
         _ => return Err(input.damaged("part of a backup")),
     })
 }

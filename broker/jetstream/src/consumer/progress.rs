@@ -12,6 +12,41 @@ pub const MAX_RUN: u64 = 4096;
 /// Most facts in one progress.
 pub const MAX_FACTS: usize = 16_384;
 
+/// Longest key of a lane: a stored subject, and a byte for its priority class.
+const MAX_LANE_KEY_BYTES: usize = u16::MAX as usize + 1;
+/// So many bytes of a lane's key weigh as much as a fact.
+const KEY_BYTES_PER_FACT: usize = 32;
+
+/// Names a [lane](super::Scheduling::lane_of).
+pub type LaneKey = Arc<[u8]>;
+
+/// Why a pending message is not in flight, and so takes no slot of `max_ack_pending`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    /// It waits after a delayed NAK.
+    Delayed,
+    /// It reached `max_deliver`, and blocks its key.
+    Blocked,
+    /// It was blocked, and may be delivered once more.
+    Released,
+}
+
+impl Hold {
+    pub(super) const ALL: [Hold; 3] = [Hold::Delayed, Hold::Blocked, Hold::Released];
+
+    pub(super) fn write(out: &mut Writer, hold: Option<Hold>) {
+        out.u8(hold.map_or(0, |hold| hold as u8 + 1));
+    }
+
+    pub(super) fn read(input: &mut Reader) -> Result<Option<Hold>, Damaged> {
+        let Some(index) = input.u8("hold")?.checked_sub(1) else {
+            return Ok(None);
+        };
+        let hold = Hold::ALL.get(usize::from(index)).copied();
+        hold.map(Some).ok_or_else(|| input.damaged("hold"))
+    }
+}
+
 /// One thing that happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
@@ -56,6 +91,34 @@ pub enum Fact {
     Reset { stream_seq: u64 },
     /// After a reset: up to `stream_seq`, only the newest message of each subject is delivered. Needs feature level 3.
     LastPerSubject { stream_seq: u64 },
+    /// The cursor passed this message, which is now the head of a new lane. Needs feature level 3, like all below.
+    Deferred { stream_seq: u64, lane: LaneKey },
+    /// The head of a lane was delivered. `next_seq` is the new head; without one the lane closes.
+    HeadDelivered {
+        stream_seq: u64,
+        consumer_seq: u64,
+        time_ns: i64,
+        next_seq: Option<u64>,
+    },
+    /// The head of a lane left the stream or the consumer's filters.
+    HeadSkipped {
+        stream_seq: u64,
+        next_seq: Option<u64>,
+    },
+    /// Sets or ends the hold of a pending message.
+    Held { stream_seq: u64, hold: Option<Hold> },
+    /// Once this is applied, the leader knows that the facts before it are committed.
+    Barrier { number: u64 },
+}
+
+impl Fact {
+    /// Its encoded size, in units of an ordinary fact.
+    fn weight(&self) -> usize {
+        match self {
+            Fact::Deferred { lane, .. } => 1 + lane.len() / KEY_BYTES_PER_FACT,
+            _ => 1,
+        }
+    }
 }
 
 /// A batch of facts for one consumer.
@@ -78,9 +141,20 @@ impl Progress {
         &self.facts
     }
 
-    /// Takes up to `limit` facts from the front.
-    pub(super) fn take(&mut self, limit: usize) -> Progress {
-        let rest = self.facts.split_off(limit.min(self.facts.len()));
+    /// The number of facts, in which those with long keys count several times.
+    pub fn weight(&self) -> usize {
+        self.facts.iter().map(Fact::weight).sum()
+    }
+
+    /// Takes facts from the front until their weight reaches `limit`.
+    pub(crate) fn take(&mut self, limit: usize) -> Progress {
+        let mut weight = 0;
+        let reaches_limit = |fact: &Fact| {
+            weight += fact.weight();
+            weight >= limit
+        };
+        let last = self.facts.iter().position(reaches_limit);
+        let rest = last.map_or_else(Vec::new, |last| self.facts.split_off(last + 1));
         Progress {
             facts: std::mem::replace(&mut self.facts, rest),
         }
@@ -174,6 +248,11 @@ const ACKED_THROUGH_DELIVERY: u8 = 11;
 const DIED: u8 = 12;
 const DEAD_LETTER_STORED: u8 = 13;
 const LAST_PER_SUBJECT: u8 = 14;
+const DEFERRED: u8 = 15;
+const HEAD_DELIVERED: u8 = 16;
+const HEAD_SKIPPED: u8 = 17;
+const HELD: u8 = 18;
+const BARRIER: u8 = 19;
 
 fn encode_fact(out: &mut Writer, fact: &Fact) {
     let (kind, seq) = match *fact {
@@ -194,6 +273,11 @@ fn encode_fact(out: &mut Writer, fact: &Fact) {
         Fact::Purged { first_seq } => (PURGED, first_seq),
         Fact::Reset { stream_seq } => (RESET, stream_seq),
         Fact::LastPerSubject { stream_seq } => (LAST_PER_SUBJECT, stream_seq),
+        Fact::Deferred { stream_seq, .. } => (DEFERRED, stream_seq),
+        Fact::HeadDelivered { stream_seq, .. } => (HEAD_DELIVERED, stream_seq),
+        Fact::HeadSkipped { stream_seq, .. } => (HEAD_SKIPPED, stream_seq),
+        Fact::Held { stream_seq, .. } => (HELD, stream_seq),
+        Fact::Barrier { number } => (BARRIER, number),
     };
     out.u8(kind);
     out.u64(seq);
@@ -229,6 +313,19 @@ fn encode_fact(out: &mut Writer, fact: &Fact) {
             out.u64(number);
             write_termination(out, termination.as_deref());
         }
+        Fact::Deferred { ref lane, .. } => out.bytes(lane),
+        Fact::HeadDelivered {
+            consumer_seq,
+            time_ns,
+            next_seq,
+            ..
+        } => {
+            out.u64(consumer_seq);
+            out.i64(time_ns);
+            out.u64(next_seq.unwrap_or(0));
+        }
+        Fact::HeadSkipped { next_seq, .. } => out.u64(next_seq.unwrap_or(0)),
+        Fact::Held { hold, .. } => Hold::write(out, hold),
         _ => {}
     }
 }
@@ -279,6 +376,25 @@ fn decode_fact(input: &mut Reader) -> Result<Fact, Damaged> {
         },
         LAST_PER_SUBJECT => Fact::LastPerSubject { stream_seq },
         RESET => Fact::Reset { stream_seq },
+        DEFERRED if stream_seq > 0 => Fact::Deferred {
+            stream_seq,
+            lane: lane_key(input)?,
+        },
+        HEAD_DELIVERED => Fact::HeadDelivered {
+            stream_seq,
+            consumer_seq: sequence(input)?,
+            time_ns: input.i64("delivery time")?,
+            next_seq: next_head(input)?,
+        },
+        HEAD_SKIPPED => Fact::HeadSkipped {
+            stream_seq,
+            next_seq: next_head(input)?,
+        },
+        HELD => Fact::Held {
+            stream_seq,
+            hold: Hold::read(input)?,
+        },
+        BARRIER => Fact::Barrier { number: stream_seq },
         _ => return Err(input.damaged("fact kind")),
     })
 }
@@ -306,6 +422,14 @@ pub(super) fn termination(input: &mut Reader) -> Result<Option<Arc<str>>, Damage
     input.option("termination", |input| {
         Ok(input.string(MAX_DETAIL_BYTES, "termination reason")?.into())
     })
+}
+
+pub(super) fn lane_key(input: &mut Reader) -> Result<LaneKey, Damaged> {
+    Ok(input.bytes(MAX_LANE_KEY_BYTES, "lane key")?[..].into())
+}
+
+fn next_head(input: &mut Reader) -> Result<Option<u64>, Damaged> {
+    Ok(Some(sequence(input)?).filter(|seq| *seq > 0))
 }
 
 fn run(input: &mut Reader) -> Result<u64, Damaged> {

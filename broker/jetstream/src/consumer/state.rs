@@ -3,16 +3,18 @@
 mod dead_letters;
 mod encoding;
 mod invariants;
+mod lanes;
 
 use std::collections::BTreeMap;
 
 use super::config::AckPolicy;
-use super::progress::{Fact, MAX_SEQ, Progress};
+use super::progress::{Fact, Hold, MAX_SEQ, Progress};
 use crate::invariant::Violation;
 
 use invariants::Positions;
 
 pub use dead_letters::{DeadLetter, DeadLetters};
+pub use lanes::Lanes;
 
 /// Most exhausted messages a consumer remembers; beyond it the oldest are forgotten.
 pub const MAX_EXHAUSTED: usize = 65_536;
@@ -55,6 +57,7 @@ pub struct State {
     /// Messages that reached `max_deliver` without an ack, with their deliveries.
     exhausted: BTreeMap<u64, u32>,
     dead_letters: Option<Box<DeadLetters>>,
+    lanes: Option<Box<Lanes>>,
 }
 
 /// What a backup says of a consumer.
@@ -68,6 +71,7 @@ pub struct Restored {
     pub pending: BTreeMap<u64, Pending>,
     /// See [`State::exhausted`].
     pub exhausted: BTreeMap<u64, u32>,
+    pub lanes: Option<Lanes>,
 }
 
 impl State {
@@ -98,6 +102,7 @@ impl State {
             last_per_subject_until,
             mut pending,
             mut exhausted,
+            lanes,
         } = backup;
         let highest = [
             delivered.consumer_seq,
@@ -116,6 +121,8 @@ impl State {
         for pending in pending.values_mut() {
             pending.consumer_seq = pending.consumer_seq.min(delivered.consumer_seq);
         }
+        let is_pending = |seq| pending.contains_key(&seq);
+        let lanes = lanes.map(|lanes| Box::new(lanes.restricted(delivered.stream_seq, is_pending)));
         Some(State {
             delivered,
             ack_floor: SequencePair {
@@ -128,6 +135,7 @@ impl State {
             pending,
             exhausted,
             dead_letters: None,
+            lanes,
         })
     }
 
@@ -146,9 +154,22 @@ impl State {
         self.delivered
     }
 
-    /// Everything up to here is acknowledged.
+    /// Everything up to here is acknowledged. With lanes this visits the pending messages, since the first in the
+    /// stream need not be the first that was delivered.
     pub fn ack_floor(&self) -> SequencePair {
-        self.ack_floor
+        let Some(lanes) = &self.lanes else {
+            return self.ack_floor;
+        };
+        let below = |first: Option<u64>, last: u64| {
+            first.map_or(last, |first| first.saturating_sub(1).min(last))
+        };
+        let first_delivery = self.pending.values().map(|it| it.consumer_seq).min();
+        let unfinished = self.pending.keys().next().copied().into_iter();
+        let first_message = unfinished.chain(lanes.oldest_head()).min();
+        SequencePair {
+            consumer_seq: below(first_delivery, self.delivered.consumer_seq),
+            stream_seq: below(first_message, self.delivered.stream_seq),
+        }
     }
 
     /// How many deliveries are over: acknowledged, or followed by another one of the same message. Only a
@@ -161,6 +182,54 @@ impl State {
     /// Where the next new message is looked for.
     pub fn next_seq(&self) -> u64 {
         self.delivered.stream_seq.max(self.passed) + 1
+    }
+
+    /// No message before this one waits for its first delivery.
+    pub fn first_undelivered(&self) -> u64 {
+        let head = self.lanes().and_then(Lanes::oldest_head);
+        head.unwrap_or(self.next_seq())
+    }
+
+    /// `None` for a consumer that delivers in stream order.
+    pub fn lanes(&self) -> Option<&Lanes> {
+        self.lanes.as_deref()
+    }
+
+    pub fn hold(&self, stream_seq: u64) -> Option<Hold> {
+        self.lanes()?.holds().get(&stream_seq).copied()
+    }
+
+    pub fn hold_count(&self, hold: Hold) -> usize {
+        self.lanes().map_or(0, |lanes| lanes.hold_count(hold))
+    }
+
+    /// How many pending messages count towards `max_ack_pending`.
+    pub fn in_flight(&self) -> usize {
+        let held = self.lanes().map_or(0, |lanes| lanes.holds().len());
+        self.pending.len() - self.dead_letters_waiting() - held
+    }
+
+    /// Whether a pending message is never due for redelivery: it is a dead letter, or blocks its key.
+    pub fn is_parked(&self, stream_seq: u64) -> bool {
+        self.is_dead(stream_seq) || self.hold(stream_seq) == Some(Hold::Blocked)
+    }
+
+    /// An estimate of the memory that grows with pending messages and lanes.
+    pub fn memory_bytes(&self) -> u64 {
+        let lanes = self.lanes().map_or(0, Lanes::memory_bytes);
+        self.pending.len() as u64 * State::PENDING_BYTES + lanes
+    }
+
+    /// Removes the lanes, and returns the facts that restore them. A large state can then be sent in parts.
+    pub(crate) fn split_off_lanes(&mut self) -> Progress {
+        let mut progress = Progress::default();
+        while let Some(lanes) = &mut self.lanes
+            && let Some((stream_seq, lane)) = lanes.oldest().map(|(seq, lane)| (seq, lane.clone()))
+        {
+            lanes.advance(stream_seq, None);
+            progress.push(Fact::Deferred { stream_seq, lane });
+        }
+        progress
     }
 
     /// Up to here only the newest message of each subject is delivered; 0 if that never applied.
@@ -198,7 +267,8 @@ impl State {
         self.repeated + self.exhausted.len()
     }
 
-    /// Whether the consumer, given that the message matches its filters, is not done with it.
+    /// Whether the consumer, given that the message matches its filters, is not done with it. Messages that wait in
+    /// a lane are not covered: see [`Consumer::needs`](crate::stream::Consumer::needs).
     pub fn needs(&self, stream_seq: u64) -> bool {
         stream_seq >= self.next_seq()
             || self.pending.contains_key(&stream_seq)
@@ -250,6 +320,7 @@ impl State {
                     pending.deliveries = deliveries;
                     pending.time_ns = time_ns;
                 }
+                self.end_hold(stream_seq);
             }
             Fact::Acked { stream_seq, count } => {
                 for seq in stream_seq..stream_seq + count {
@@ -284,6 +355,7 @@ impl State {
                 ref termination,
             } => {
                 if self.pending.contains_key(&stream_seq) {
+                    self.end_hold(stream_seq);
                     let termination = termination.clone();
                     let dead = self.dead_letters.get_or_insert_default();
                     dead.push(
@@ -313,6 +385,61 @@ impl State {
                 }
                 self.restart_after(stream_seq);
             }
+            Fact::Deferred {
+                stream_seq,
+                ref lane,
+            } => {
+                self.passed = self.passed.max(stream_seq);
+                let lanes = self.lanes.get_or_insert_default();
+                lanes.open(lane.clone(), stream_seq);
+            }
+            Fact::HeadDelivered {
+                stream_seq,
+                consumer_seq,
+                time_ns,
+                next_seq,
+            } => {
+                self.delivered.consumer_seq = self.delivered.consumer_seq.max(consumer_seq);
+                if self.advance_lane(stream_seq, next_seq) {
+                    self.delivered.stream_seq = self.delivered.stream_seq.max(stream_seq);
+                    self.pending.entry(stream_seq).or_insert(Pending {
+                        consumer_seq,
+                        time_ns,
+                        deliveries: 1,
+                    });
+                }
+            }
+            Fact::HeadSkipped {
+                stream_seq,
+                next_seq,
+            } => {
+                self.advance_lane(stream_seq, next_seq);
+            }
+            Fact::Held { stream_seq, hold } => {
+                if self.pending.contains_key(&stream_seq) {
+                    if let Some(dead) = &mut self.dead_letters {
+                        dead.remove(stream_seq);
+                    }
+                    let lanes = self.lanes.get_or_insert_default();
+                    lanes.set_hold(stream_seq, hold);
+                }
+            }
+            Fact::Barrier { .. } => {
+                self.lanes.get_or_insert_default();
+            }
+        }
+    }
+
+    /// False if no lane starts at `head`.
+    fn advance_lane(&mut self, head: u64, next_seq: Option<u64>) -> bool {
+        // The log does not report every step of the cursor, but heads are always behind it.
+        self.passed = self.passed.max(next_seq.unwrap_or(0));
+        (self.lanes.as_mut()).is_some_and(|lanes| lanes.advance(head, next_seq))
+    }
+
+    fn end_hold(&mut self, stream_seq: u64) {
+        if let Some(lanes) = &mut self.lanes {
+            lanes.set_hold(stream_seq, None);
         }
     }
 
@@ -403,12 +530,16 @@ impl State {
     fn take_pending(&mut self, stream_seq: u64) -> Option<Pending> {
         let pending = self.pending.remove(&stream_seq)?;
         self.repeated -= usize::from(pending.deliveries > 1);
+        self.end_hold(stream_seq);
         Some(pending)
     }
 
     fn take_pending_below(&mut self, stream_seq: u64) -> BTreeMap<u64, Pending> {
         if let Some(dead) = &mut self.dead_letters {
             dead.drop_below(stream_seq);
+        }
+        if let Some(lanes) = &mut self.lanes {
+            lanes.drop_holds_below(stream_seq);
         }
         let rest = self.pending.split_off(&stream_seq);
         let taken = std::mem::replace(&mut self.pending, rest);
@@ -428,6 +559,7 @@ impl State {
         *self = State {
             // The target remembers their numbers.
             dead_letters: self.dead_letters.take(),
+            lanes: self.lanes.as_ref().map(|_| Box::default()),
             delivered: start,
             ack_floor: start,
             passed: stream_seq,

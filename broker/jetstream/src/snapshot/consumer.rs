@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use stream_snapshot::legacy::{ConsumerState, Sequences};
 
+use crate::codec::{Reader, Writer};
 use crate::consumer::{ConsumerConfig, State, state};
 
 /// The file of one consumer.
@@ -35,6 +38,13 @@ pub(super) struct Delivered {
     /// Up to here only the newest message of each subject is delivered. Only Weir writes this.
     #[serde(skip_serializing_if = "crate::api::is_default")]
     last_per_subject_until: u64,
+    /// The exact state of a consumer with lanes. The other fields then stop before its first undelivered message, so
+    /// that a server which ignores this one repeats messages and loses none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    weir_scheduled: Option<Box<Delivered>>,
+    /// Within `weir_scheduled`: the binary form of the lanes, in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lanes: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -56,6 +66,28 @@ struct Pending {
 impl ConsumerFile {
     /// What a consumer has done of the messages up to `last_seq`.
     pub(super) fn of(config: &ConsumerConfig, state: &State, last_seq: u64) -> ConsumerFile {
+        let exact = state.lanes().map(|lanes| {
+            let mut out = Writer::default();
+            lanes.encode(&mut out);
+            Box::new(Delivered {
+                lanes: Some(STANDARD.encode(out.finish())),
+                ..Delivered::of(state, last_seq)
+            })
+        });
+        let complete_seq = state.lanes().and_then(state::Lanes::oldest_head);
+        let complete_seq = complete_seq.map_or(last_seq, |head| last_seq.min(head - 1));
+        ConsumerFile {
+            config: config.clone(),
+            state: Delivered {
+                weir_scheduled: exact,
+                ..Delivered::of(state, complete_seq)
+            },
+        }
+    }
+}
+
+impl Delivered {
+    fn of(state: &State, last_seq: u64) -> Delivered {
         let pair = |pair: state::SequencePair, stream_seq: u64| SequencePair {
             consumer_seq: pair.consumer_seq,
             stream_seq: stream_seq.min(last_seq),
@@ -72,31 +104,27 @@ impl ConsumerFile {
                 .map(|(seq, deliveries)| (seq, *deliveries)),
         );
         let is_exhausted = |seq: &u64| state.exhausted().contains_key(seq);
-        ConsumerFile {
-            config: config.clone(),
-            state: Delivered {
-                delivered: pair(state.delivered(), delivered_seq),
-                ack_floor: pair(state.ack_floor(), state.ack_floor().stream_seq),
-                redelivered: again
-                    .filter(|(seq, deliveries)| *deliveries > 1 || is_exhausted(seq))
-                    .map(|(seq, deliveries)| (*seq, u64::from(deliveries) - 1))
-                    .collect(),
-                pending: pending
-                    .map(|(seq, pending)| {
-                        let pending = Pending {
-                            sequence: pending.consumer_seq,
-                            timestamp: pending.time_ns,
-                        };
-                        (*seq, pending)
-                    })
-                    .collect(),
-                last_per_subject_until: state.last_per_subject_until().min(last_seq),
-            },
+        Delivered {
+            delivered: pair(state.delivered(), delivered_seq),
+            ack_floor: pair(state.ack_floor(), state.ack_floor().stream_seq),
+            redelivered: again
+                .filter(|(seq, deliveries)| *deliveries > 1 || is_exhausted(seq))
+                .map(|(seq, deliveries)| (*seq, u64::from(deliveries) - 1))
+                .collect(),
+            pending: pending
+                .map(|(seq, pending)| {
+                    let pending = Pending {
+                        sequence: pending.consumer_seq,
+                        timestamp: pending.time_ns,
+                    };
+                    (*seq, pending)
+                })
+                .collect(),
+            last_per_subject_until: state.last_per_subject_until().min(last_seq),
+            ..Delivered::default()
         }
     }
-}
 
-impl Delivered {
     /// Such a backup reads its consumers after its messages, so they can be ahead of `last_seq`.
     pub(super) fn of_legacy(state: ConsumerState, last_seq: u64) -> Delivered {
         let pair = |pair: Sequences| SequencePair {
@@ -115,12 +143,22 @@ impl Delivered {
             ack_floor: pair(state.ack_floor),
             pending: pending.collect(),
             redelivered: state.redelivered,
-            last_per_subject_until: 0,
+            ..Delivered::default()
         }
     }
 
     /// The consumer's state; `None` if no consumer can be in it.
     pub(super) fn state(self) -> Option<State> {
+        if let Some(exact) = self.weir_scheduled {
+            return exact.state();
+        }
+        let lanes = match &self.lanes {
+            Some(text) => {
+                let mut input = Reader::new(STANDARD.decode(text).ok()?.into());
+                Some(state::Lanes::decode(&mut input).ok()?)
+            }
+            None => None,
+        };
         let again = |seq: &u64| self.redelivered.get(seq).copied().unwrap_or(0);
         let deliveries = |again: u64| u32::try_from(again.saturating_add(1)).unwrap_or(u32::MAX);
         let pending = self.pending.iter().map(|(seq, pending)| {
@@ -141,6 +179,7 @@ impl Delivered {
             exhausted: exhausted
                 .map(|(seq, again)| (*seq, deliveries(*again)))
                 .collect(),
+            lanes,
         })
     }
 }

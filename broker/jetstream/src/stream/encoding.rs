@@ -24,8 +24,8 @@ const VERSION_PAGED: u8 = 7;
 /// Both again, if the state of a consumer has dead letters. They need feature level 2.
 const VERSION_DEAD_LETTERS: u8 = 8;
 const VERSION_DEAD_LETTERS_PAGED: u8 = 9;
-/// Says in a second byte whether it is paged, and ends with tagged fields. It is written only if one of them is set,
-/// which takes a command of feature level 3.
+/// Says in a second byte whether it is paged, and ends with tagged fields. It is written only if one of them is set
+/// or a consumer has lanes, which takes a command of feature level 3.
 const VERSION_TAGGED: u8 = 10;
 const TAG_CLOCK: u8 = 1;
 const TAG_ASSIGNMENT_VERSION: u8 = 2;
@@ -64,14 +64,16 @@ impl StreamMachine {
         let has_dead_letters =
             (self.consumers.iter()).any(|(_, one)| one.state.dead_letters().is_some());
         let tagged = self.tagged_fields();
+        let has_lanes = (self.consumers.iter()).any(|(_, one)| one.state.lanes().is_some());
+        let is_tagged = has_lanes || !tagged.is_empty();
         out.u8(match (has_dead_letters, page_keys.is_empty()) {
-            _ if !tagged.is_empty() => VERSION_TAGGED,
+            _ if is_tagged => VERSION_TAGGED,
             (false, true) => VERSION,
             (false, false) => VERSION_PAGED,
             (true, true) => VERSION_DEAD_LETTERS,
             (true, false) => VERSION_DEAD_LETTERS_PAGED,
         });
-        if !tagged.is_empty() {
+        if is_tagged {
             out.bool(!page_keys.is_empty());
         }
         write_json(&mut out, &self.config);

@@ -12,7 +12,7 @@ use super::headers::{self, PublishHeaders, Ttl};
 use super::manage::Outcome;
 use super::schedules::judge_begin;
 use crate::codec::{Damaged, Reader, Writer};
-use crate::command::{CopiedMessage, Restore};
+use crate::command::{ConsumerProgress, CopiedMessage, Restore};
 use crate::consumer::{ConsumerConfig, State};
 use crate::error::ApiError;
 
@@ -106,6 +106,11 @@ impl StreamMachine {
                 let identity = identity.clone();
                 self.copied
                     .insert(source.clone(), Position { seq, identity });
+            }
+            Restore::Lanes(ConsumerProgress { consumer, progress }) => {
+                let wall_ns = self.timeline.wall_ns();
+                self.consumers
+                    .apply(consumer, progress, wall_ns, &mut Vec::new());
             }
             Restore::Freeze => self.restoration = Restoration::Frozen,
             Restore::Thaw => self.restoration = Restoration::Complete,

@@ -10,12 +10,14 @@ use stream_snapshot::legacy::REMOVED_RANGES_MAX;
 use super::StreamMachine;
 use super::restore::Restoration;
 use crate::command::{
-    Action, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_IDS, MAX_BATCH_MESSAGES, MessageId, Publish,
-    Restore,
+    Action, ConsumerProgress, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_IDS, MAX_BATCH_MESSAGES,
+    MessageId, Publish, Restore,
 };
 
 /// Upper bound of what a command needs for one message id besides its text, bytes.
 const ID_OVERHEAD_BYTES: usize = 32;
+/// Keeps a command with lanes below [`MAX_BATCH_BYTES`].
+const LANE_FACTS_PER_PART: usize = 8192;
 
 impl StreamMachine {
     /// Whether the stream refuses every change until it is thawed.
@@ -54,10 +56,21 @@ impl StreamMachine {
         let removed: Vec<_> = before_first.into_iter().chain(gaps).collect();
         let removed = removed.chunks(REMOVED_RANGES_MAX);
         let removed = removed.map(|ranges| Restore::Remove(ranges.to_vec()));
-        let consumers = self.consumers.iter().map(|(name, one)| Restore::Consumer {
-            name: name.clone(),
-            config: Box::new(one.config.clone()),
-            state: one.state.shifted(self.timeline.offset_ns()),
+        let consumers = self.consumers.iter().flat_map(|(name, one)| {
+            let mut state = one.state.shifted(self.timeline.offset_ns());
+            let mut lanes = state.split_off_lanes();
+            let mut parts = vec![Restore::Consumer {
+                name: name.clone(),
+                config: Box::new(one.config.clone()),
+                state,
+            }];
+            while !lanes.is_empty() {
+                parts.push(Restore::Lanes(ConsumerProgress {
+                    consumer: name.clone(),
+                    progress: lanes.take(LANE_FACTS_PER_PART),
+                }));
+            }
+            parts
         });
         let positions = self.copied.iter().map(|(source, at)| Restore::Position {
             source: source.clone(),

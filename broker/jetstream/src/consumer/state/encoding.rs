@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::codec::{Damaged, Reader, Writer};
 
 use super::super::progress::{deliveries, sequence};
-use super::{DeadLetters, MAX_EXHAUSTED, Pending, SequencePair, State};
+use super::{DeadLetters, Lanes, MAX_EXHAUSTED, Pending, SequencePair, State};
 
 /// Most pending messages in an encoded state.
 const MAX_PENDING: usize = 16 * 1024 * 1024;
@@ -34,8 +34,14 @@ impl State {
             out.u64(u64::from(deliveries));
         }
         // Needs feature level 2, and a stream state version that says so.
-        if let Some(dead) = &self.dead_letters {
-            dead.encode(&mut out);
+        match (&self.dead_letters, &self.lanes) {
+            (Some(dead), _) => dead.encode(&mut out),
+            (None, Some(_)) => DeadLetters::default().encode(&mut out),
+            (None, None) => {}
+        }
+        // Likewise with feature level 3.
+        if let Some(lanes) = &self.lanes {
+            lanes.encode(&mut out);
         }
         out.finish()
     }
@@ -52,6 +58,7 @@ impl State {
             pending: decode_pending(&mut input)?,
             exhausted: decode_exhausted(&mut input)?,
             dead_letters: None,
+            lanes: None,
         };
         if input.remaining() > 0 {
             let dead = DeadLetters::decode(&mut input, state.pending.len())?;
@@ -62,7 +69,16 @@ impl State {
             {
                 return Err(input.damaged("dead letter"));
             }
-            state.dead_letters = Some(Box::new(dead));
+            let is_placeholder = input.remaining() > 0 && dead == DeadLetters::default();
+            state.dead_letters = (!is_placeholder).then(|| Box::new(dead));
+        }
+        if input.remaining() > 0 {
+            let lanes = Lanes::decode(&mut input)?;
+            let can_be_held = |seq: &u64| state.pending.contains_key(seq) && !state.is_dead(*seq);
+            if !lanes.holds().keys().all(can_be_held) {
+                return Err(input.damaged("hold"));
+            }
+            state.lanes = Some(Box::new(lanes));
         }
         input.finish("consumer state")?;
         state.repeated = super::count_repeated(&state.pending);
