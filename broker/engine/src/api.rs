@@ -22,6 +22,7 @@ mod missing;
 mod moves;
 mod offline;
 pub(crate) mod readers;
+mod scheduling;
 mod servers;
 mod streams;
 
@@ -167,6 +168,7 @@ const SUBJECTS: &[&str] = &[
     "CONSUMER.PAUSE.>",
     "CONSUMER.UNPIN.>",
     "CONSUMER.RESET.>",
+    "CONSUMER.RELEASE.>",
     "CONSUMER.LEADER.>",
     "CONSUMER.PEER.>",
 ];
@@ -465,6 +467,7 @@ async fn dispatch_to_stream(
         ConsumerDelete => consumers::delete(local, job, request).await,
         ConsumerPause => consumers::pause(local, job, request).await,
         ConsumerReset => consumers::reset(&api.cluster, local, job, request).await,
+        ConsumerRelease => scheduling::release(local, job, request),
         ConsumerUnpin => consumers::unpin(local, job, request),
         _ => Outcome::Refused(ApiError::stream_general_error(
             "not supported by this version",

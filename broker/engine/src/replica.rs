@@ -35,6 +35,8 @@ use consensus::{Group, GroupId, Lease, Machine, MachineError, NodeId, ProposeErr
 use jetstream::api::publish::PubAckWriter;
 use jetstream::command::Action;
 use jetstream::config::Storage;
+use jetstream::consumer::scheduling::LEVEL_TOO_LOW;
+use jetstream::dead_letter::refusal;
 use jetstream::stream::{Answer, Restoration};
 use jetstream::{ApiError, Command, StreamConfig, StreamMachine};
 use messages::StoredMessage;
@@ -48,6 +50,7 @@ use crate::blocking;
 use crate::clock::StreamClock;
 use crate::env::Env;
 use crate::executions::{Recorder, RequestId};
+use crate::level::Level;
 use crate::meta::allowance::{TierUsage, replicas_of};
 use budget::Holding;
 
@@ -458,6 +461,9 @@ impl Replica {
         if !action.is_readable() {
             return Ok(Err(ApiError::BAD_REQUEST));
         }
+        if action.schedules_consumer() && !self.env.level.allows(Level::V3).await {
+            return Ok(Err(refusal(LEVEL_TOO_LOW)));
+        }
         let mut roles = self.role_changes();
         let (sender, outcome) = oneshot::channel();
         match self.propose(action, Some(Waiter::Request(request, sender))) {
@@ -717,7 +723,7 @@ impl Replica {
         group: GroupId,
         stream_remains: bool,
     ) -> Result<(), consensus::OpenError> {
-        match stream_remains && env.level.get() >= crate::level::Level::V3 {
+        match stream_remains && env.level.get() >= Level::V3 {
             true => env.consensus.retire(group),
             false => env.consensus.remove(group),
         }

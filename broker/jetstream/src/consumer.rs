@@ -7,7 +7,7 @@
 //! so whatever was not committed is delivered again.
 //!
 //! Start with [`ConsumerConfig`] for the rules, [`State::apply`] for the facts, and
-//! [`Delivery::run`] for the work.
+//! [`Delivery::run`] for the work. The `scheduler` module chooses the next message.
 
 pub mod ack;
 pub mod action;
@@ -18,6 +18,8 @@ pub mod info;
 pub mod progress;
 mod redelivery;
 pub mod request;
+mod scheduler;
+pub mod scheduling;
 pub mod source;
 mod start;
 pub mod state;
@@ -30,9 +32,13 @@ pub use config::{
     ReplayPolicy, StreamFacts, validate_create, validate_update,
 };
 pub use delivery::{Delivery, End, PullSnapshot, Setup, Step};
-pub use info::{ConsumerInfo, DeadLetterInfo, LiveInfo, PriorityGroupState, SequenceInfo};
+pub use info::{
+    BlockedKey, ConsumerInfo, DeadLetterInfo, LiveInfo, PriorityGroupState, PriorityInfo,
+    SchedulingInfo, SequenceInfo,
+};
 pub use progress::{Fact, Hold, LaneKey, Progress};
 pub use request::PullRequest;
+pub use scheduling::Scheduling;
 pub use source::{MessageSource, StoreSource};
 pub use start::validate_reset;
 pub use state::{DeadLetter, DeadLetters, Pending, SequencePair, State};

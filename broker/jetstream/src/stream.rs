@@ -311,7 +311,7 @@ impl StreamMachine {
             + self.config_bytes
             + self.consumers.len() as u64 * CONSUMER_BYTES
             + self.consumers.config_bytes()
-            + self.consumers.pending() as u64 * crate::consumer::State::PENDING_BYTES
+            + self.consumers.state_bytes()
     }
 
     /// Index of the last command applied, 0 if there was none.

@@ -26,7 +26,7 @@ pub fn consumer_info(cluster: &Arc<Cluster>, local: &LocalStream, name: &str) ->
 
 /// The fields that the replica knows. Only a leader has the `delivery`.
 pub(super) fn describe(replica: &Replica, name: &str, delivery: Option<&Delivery>) -> Option<Info> {
-    let now_ns = replica.env.now_ns();
+    let (now_ns, stream_ns) = (replica.env.now_ns(), replica.now_ns());
     replica.read(|machine| {
         let consumer = machine.consumers().get(name)?;
         // Deliveries show at once, not when the log has them.
@@ -39,8 +39,9 @@ pub(super) fn describe(replica: &Replica, name: &str, delivery: Option<&Delivery
         let names = (machine.config().name.as_str(), name);
         let created = Timestamp(consumer.created_ns);
         let mut info = Info::new(names, created, &consumer.config, state, live, now_ns);
-        // nats-server counts skipped messages only for these.
-        if consumer.config.replicas(machine.config()) > 1 {
+        info.scheduling = delivery.and_then(|it| it.scheduling_info(stream_ns, machine.store()));
+        // nats-server counts skipped messages only for these. A cursor with lanes also passes undelivered ones.
+        if consumer.config.replicas(machine.config()) > 1 && state.lanes().is_none() {
             info.delivered.stream_seq = delivery
                 .map_or(0, Delivery::skipped_seq)
                 .max(state.next_seq() - 1);

@@ -3,7 +3,7 @@
 mod groups;
 
 use jetstream::api::{ClusterInfo, stream::StreamInfo};
-use jetstream::consumer::{ConsumerInfo, DeadLetterInfo};
+use jetstream::consumer::{ConsumerInfo, DeadLetterInfo, SchedulingInfo};
 
 use crate::Engine;
 use crate::api;
@@ -26,6 +26,8 @@ pub struct ConsumerNumbers {
     pub num_waiting: u64,
     /// Present if it has a dead-letter stream.
     pub dead_letter: Option<DeadLetterInfo>,
+    /// Present if it orders by key, or has tenants or priorities.
+    pub scheduling: Option<SchedulingInfo>,
 }
 
 impl Engine {
@@ -68,15 +70,19 @@ impl Engine {
                     num_redelivered: consumer.state.redelivered() as u64,
                     num_waiting: 0,
                     dead_letter: None,
+                    scheduling: None,
                 })
                 .collect()
         });
+        let now_ns = local.replica.now_ns();
         leadership.with_consumers(&local.replica, |consumers| {
             for numbers in &mut numbers {
                 if let Some(delivery) = consumers.inspect(&local.replica, &numbers.name) {
                     let info = delivery.live_info();
                     numbers.num_pending = info.num_pending;
                     numbers.num_waiting = info.num_waiting;
+                    numbers.scheduling = (local.replica)
+                        .read(|machine| delivery.scheduling_info(now_ns, machine.store()));
                     numbers.dead_letter = DeadLetterInfo::of(
                         delivery.config(),
                         delivery.state(),

@@ -18,6 +18,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use jetstream::ApiError;
+use jetstream::api::consumer::ReleaseRequest;
 use jetstream::command::ConsumerProgress;
 use jetstream::config::Retention;
 use jetstream::consumer::feed::{Feed, Subscription};
@@ -249,6 +250,13 @@ impl Consumers {
                 }
                 ChangeEvent::ConsumerDeleted(name) => self.close(replica, &name, &mut out),
                 ChangeEvent::DeadLettersWaiting(name) => self.copy_dead_letters(name),
+                ChangeEvent::BarrierCommitted(name, number) => {
+                    if let Some((_, consumer)) =
+                        self.wake(&name).and_then(|id| self.all.get_mut(id))
+                    {
+                        consumer.delivery.barrier_committed(number);
+                    }
+                }
                 ChangeEvent::ConfigUpdated => self.config_changes += 1,
                 // Pauses end at another stream time.
                 ChangeEvent::ClockSet => self.all.ids().for_each(|id| self.ready.push(id)),
@@ -328,11 +336,12 @@ impl Consumers {
         if let Err(error) = self.check_no_dead_letters(name, "reset the consumer") {
             return Some(Err(error));
         }
+        let now_ns = replica.now_ns();
         self.with_source(replica, id, |delivery, source| {
             let start = validate_reset(delivery.config(), delivery.state(), seq, source)?;
-            delivery.reset(start, source);
+            delivery.reset(now_ns, start, source);
             if replica.env.level.get() >= Level::V3 {
-                delivery.skip_superseded(source);
+                delivery.skip_superseded(now_ns, source);
             }
             Ok(start)
         })
@@ -342,11 +351,28 @@ impl Consumers {
     /// be stored there, or with an earlier one where the consumer that is asked for now would start.
     pub fn resume(&mut self, replica: &Replica, name: &str, asked: &ConsumerConfig) {
         let Some(id) = self.wake(name) else { return };
+        let now_ns = replica.now_ns();
         self.with_source(replica, id, |delivery, source| {
             let next_seq = delivery.state().ack_floor().stream_seq + 1;
             let asked_seq = State::start(asked, source).map_or(next_seq, |state| state.next_seq());
-            delivery.reset(next_seq.min(asked_seq), source);
+            delivery.reset(now_ns, next_seq.min(asked_seq), source);
         });
+    }
+
+    /// Releases blocked keys, and returns how many. Tell the client with [`Consumers::confirm`].
+    pub fn release_keys(
+        &mut self,
+        replica: &Replica,
+        name: &str,
+        request: &ReleaseRequest,
+    ) -> Result<u64, ApiError> {
+        let now_ns = replica.now_ns();
+        let released = self.wake(name).and_then(|id| {
+            self.with_source(replica, id, |delivery, source| {
+                delivery.release(now_ns, request.key.as_deref(), request.retry, source)
+            })
+        });
+        released.unwrap_or(Err(ApiError::CONSUMER_NOT_FOUND))
     }
 
     /// Lets another client of a priority group be served. `None` if there is no such consumer,

@@ -35,6 +35,8 @@ pub enum ChangeEvent {
     ConsumerDeleted(String),
     /// This consumer has new dead letters in the log.
     DeadLettersWaiting(String),
+    /// This consumer's progress is committed up to the barrier with this number.
+    BarrierCommitted(String, u64),
     ConfigUpdated,
     ClockSet,
     /// A stretch of this source came through the log; `stalled` tells why the stream could not
@@ -59,6 +61,9 @@ impl ChangeEvent {
             }
             Effect::ConsumerDeleted { name } => ChangeEvent::ConsumerDeleted(name),
             Effect::DeadLettersWaiting { name } => ChangeEvent::DeadLettersWaiting(name),
+            Effect::BarrierCommitted { name, number } => {
+                ChangeEvent::BarrierCommitted(name, number)
+            }
             Effect::ConfigUpdated => ChangeEvent::ConfigUpdated,
             Effect::ClockSet => ChangeEvent::ClockSet,
             Effect::Copied { source, stalled } => ChangeEvent::Copied { source, stalled },

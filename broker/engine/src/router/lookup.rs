@@ -95,6 +95,7 @@ pub fn is_for_stream(verb: Verb) -> bool {
             | ConsumerPause
             | ConsumerUnpin
             | ConsumerReset
+            | ConsumerRelease
     )
 }
 

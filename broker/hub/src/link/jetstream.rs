@@ -30,6 +30,7 @@ const PER_CLUSTER: [&str; 18] = [
     "$JS.API.CONSUMER.PAUSE.>",
     "$JS.API.CONSUMER.UNPIN.>",
     "$JS.API.CONSUMER.RESET.>",
+    "$JS.API.CONSUMER.RELEASE.>",
     "$JS.API.CONSUMER.LEADER.>",
     "$JS.API.CONSUMER.PEER.>",
     "$JS.LEADER.>",

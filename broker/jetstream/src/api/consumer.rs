@@ -60,6 +60,22 @@ pub struct ResetRequest {
     pub seq: u64,
 }
 
+/// The body of a release, which names one blocked key or all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ReleaseRequest {
+    pub key: Option<String>,
+    pub all: bool,
+    /// Deliver the blocking message once more, instead of skipping it.
+    pub retry: bool,
+}
+
+/// The body of a release response.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct ReleaseResponse {
+    pub released: u64,
+}
+
 /// The body of a names response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct NamesResponse {

@@ -70,6 +70,7 @@ verbs! {
     ConsumerPause "CONSUMER.PAUSE" "consumer_pause_response";
     ConsumerUnpin "CONSUMER.UNPIN" "consumer_unpin_response";
     ConsumerReset "CONSUMER.RESET" "consumer_reset_response";
+    ConsumerRelease "CONSUMER.RELEASE" "consumer_release_response";
     ConsumerLeaderStepDown "CONSUMER.LEADER.STEPDOWN" "consumer_leader_stepdown_response";
     ConsumerPeerRemove "CONSUMER.PEER.REMOVE" "consumer_remove_peer_response";
     ConsumerPeerEvacuate "CONSUMER.PEER.EVACUATE" "consumer_evacuate_peer_response";
@@ -306,6 +307,6 @@ mod tests {
             });
             assert!(reached, "{}", verb.name());
         }
-        assert_eq!(Verb::ALL.len(), 39);
+        assert_eq!(Verb::ALL.len(), 40);
     }
 }

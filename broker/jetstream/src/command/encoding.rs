@@ -146,6 +146,16 @@ impl Action {
         read_action(self.kind(), &mut input).is_ok() && input.remaining() == 0
     }
 
+    /// Whether it sets up a consumer with scheduling settings, which needs feature level 3.
+    pub fn schedules_consumer(&self) -> bool {
+        match self {
+            Action::CreateConsumer { config, .. }
+            | Action::UpdateConsumer { config, .. }
+            | Action::Restore(Restore::Consumer { config, .. }) => config.scheduling().is_some(),
+            _ => false,
+        }
+    }
+
     fn kind(&self) -> u8 {
         match self {
             Action::PublishBatch(_) => PUBLISH_BATCH,

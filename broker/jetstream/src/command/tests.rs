@@ -109,6 +109,10 @@ fn every_command_is_read_back() {
             message: publish("c", vec![1]),
         }])),
         Action::Restore(Restore::Remove(vec![1..=3, 5..=5])),
+        Action::Restore(Restore::Lanes(ConsumerProgress {
+            consumer: "C".to_owned(),
+            progress: Progress::default(),
+        })),
         Action::Restore(Restore::Abandon),
         Action::Restore(Restore::End { last_seq: 7 }),
         Action::Tick,

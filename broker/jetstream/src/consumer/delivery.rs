@@ -10,18 +10,20 @@
 mod acks;
 mod choice;
 mod dead_letters;
+mod exhaustion;
 mod inactivity;
 mod pace;
 mod priority;
 mod pulls;
 mod push;
+mod report;
 mod text;
 mod upkeep;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use messages::{Error, SeqList, StoredMessage};
+use messages::{Error, StoredMessage};
 
 use super::ack::{AckPrefix, AckToken};
 use super::action::Action;
@@ -29,28 +31,29 @@ use super::config::{AckPolicy, ConsumerConfig};
 use super::info::LiveInfo;
 use super::progress::{Fact, MAX_FACTS, Progress};
 use super::redelivery::Redelivery;
+use super::scheduler::{Budget, Pick, Scheduler, Sent, Wait};
 use super::source::MessageSource;
 use super::state::State;
 use super::status;
 
-use choice::{Candidate, MAX_RUN_SKIPS, Wait};
+use choice::Candidate;
 pub use dead_letters::MAX_DEAD_LETTERS_WAITING;
+pub use exhaustion::MAX_BLOCKED_KEYS;
 use pace::Pace;
 use priority::Load;
 pub use pulls::PullSnapshot;
 use pulls::{Offer, Pulls, Receiver};
 use push::Push;
-pub use upkeep::News;
 
 /// Most messages sent by one call of [`Delivery::run`].
 pub const MAX_RUN_MESSAGES: usize = 256;
 /// Bytes after which one call stops sending.
 pub const MAX_RUN_BYTES: u64 = 256 * 1024;
 
-/// Estimated memory of an unacknowledged message in the working copy, with its deadline.
-const PENDING_BYTES: u64 = State::PENDING_BYTES + 32;
+/// Estimated memory of an unacknowledged message's deadline.
+const DEADLINE_BYTES: u64 = 32;
 
-/// What a delivery is made of.
+/// The arguments of [`Delivery::new`].
 pub struct Setup<'a> {
     /// The stream's name in ack and flow control subjects, after the domain and account hash if they are included.
     pub stream: &'a str,
@@ -81,7 +84,7 @@ pub enum End {
     ServerShutdown,
 }
 
-/// Who receives.
+/// The receivers.
 enum Mode {
     Pull(Pulls),
     Push(Push),
@@ -93,17 +96,9 @@ pub struct Delivery {
     ack_prefix: AckPrefix,
     state: State,
     progress: Progress,
-    /// New messages are looked for from here.
-    next_seq: u64,
-    /// Newest messages of their subjects that come before everything else.
-    skip_list: SeqList,
-    /// Matching messages not yet delivered.
-    num_pending: u64,
-    /// It starts at a sequence that the stream has not reached, so not all new messages count.
-    starts_beyond_end: bool,
+    scheduler: Scheduler,
+    budget: Budget,
     is_short_of_memory: bool,
-    /// The end of the last stretch of messages that its filters skipped.
-    skipped_seq: u64,
     redelivery: Redelivery,
     dead_letters: dead_letters::Copying,
     mode: Mode,
@@ -137,12 +132,9 @@ impl Delivery {
         let mut delivery = Delivery {
             ack_prefix: AckPrefix::new(stream, consumer),
             progress: Progress::default(),
-            next_seq: state.next_seq(),
-            skip_list: SeqList::default(),
-            num_pending: 0,
-            starts_beyond_end: false,
+            scheduler: Scheduler::new(&state),
+            budget: Budget::new(),
             is_short_of_memory: false,
-            skipped_seq: 0,
             redelivery: Redelivery::new(&config, &state),
             dead_letters: dead_letters::Copying::default(),
             mode,
@@ -156,8 +148,7 @@ impl Delivery {
             config,
             state,
         };
-        delivery.follow_dead_letter_stream();
-        delivery.list_newest(source);
+        delivery.follow_config(now_ns, source);
         delivery
     }
 
@@ -178,11 +169,35 @@ impl Delivery {
     /// What happened since the last call. The engine must get it into the stream's log, in the
     /// order of the calls, or drop this delivery. Call until it returns `None`.
     pub fn take_progress(&mut self) -> Option<Progress> {
+        if let Some(barrier) = (self.scheduler.lanes_mut()).and_then(|lanes| lanes.next_barrier()) {
+            self.record(barrier);
+        }
         (!self.progress.is_empty()).then(|| self.progress.take(MAX_FACTS))
     }
 
-    pub fn has_progress(&self) -> bool {
-        !self.progress.is_empty()
+    /// Whether it should run even if no receiver waits.
+    pub fn has_work(&self) -> bool {
+        !self.progress.is_empty() || (self.scheduler.lanes()).is_some_and(|it| it.has_upkeep())
+    }
+
+    /// Tells that a [`Fact::Barrier`] of its progress has been applied. Run it afterwards.
+    pub fn barrier_committed(&mut self, number: u64) {
+        if let Some(lanes) = self.scheduler.lanes_mut() {
+            lanes.barrier_committed(number);
+        }
+    }
+
+    /// Whether it has scheduling settings, and sends nothing until [`Delivery::allow_scheduling`] is called.
+    pub fn awaits_feature_level(&self) -> bool {
+        self.scheduler.is_suspended()
+    }
+
+    /// Tells that the feature level allows lanes.
+    pub fn allow_scheduling(&mut self, now_ns: i64, source: &dyn MessageSource) {
+        if self.awaits_feature_level() {
+            let (scheduler, mut cx) = self.scheduling(source);
+            scheduler.activate(&mut cx, now_ns);
+        }
     }
 
     /// An estimate of the memory that grows with what it has to deliver and what is unacknowledged.
@@ -196,8 +211,9 @@ impl Delivery {
             Mode::Pull(pulls) => pulls.memory_bytes() as u64,
             Mode::Push(_) => 0,
         };
-        self.skip_list.memory_bytes()
-            + self.state.pending().len() as u64 * PENDING_BYTES
+        self.scheduler.memory_bytes()
+            + self.state.memory_bytes()
+            + self.state.pending().len() as u64 * DEADLINE_BYTES
             + dead
             + pulls
     }
@@ -209,7 +225,7 @@ impl Delivery {
 
     /// How far its filters have skipped messages. The log has only long stretches.
     pub fn skipped_seq(&self) -> u64 {
-        self.skipped_seq
+        self.scheduler.skipped_seq()
     }
 
     /// Sets the stream's [clock offset](crate::stream::Timeline::offset_ns), for pauses and reported times.
@@ -242,7 +258,7 @@ impl Delivery {
     pub fn undelivered(&mut self, now_ns: i64, to: &[u8], stream_seq: u64) {
         self.set_push_interest(now_ns, false);
         self.interest_lost(to);
-        if self.state.pending().contains_key(&stream_seq) && !self.state.is_dead(stream_seq) {
+        if self.state.pending().contains_key(&stream_seq) && !self.state.is_parked(stream_seq) {
             self.record(Fact::Undelivered { stream_seq });
             self.redelivery.queue(stream_seq);
         }
@@ -258,7 +274,7 @@ impl Delivery {
         if !is_expected || self.config.ack_policy != AckPolicy::FlowControl {
             return;
         }
-        let stream_seq = status::last_stream_seq(headers).min(self.next_seq - 1);
+        let stream_seq = status::last_stream_seq(headers).min(self.scheduler.next_seq() - 1);
         if stream_seq > self.state.ack_floor().stream_seq {
             self.last_acked_ns = Some(now_ns);
             self.record(Fact::AckedThrough {
@@ -277,7 +293,7 @@ impl Delivery {
         source: &dyn MessageSource,
         out: &mut Vec<Action>,
     ) {
-        let available = self.num_pending + self.redelivery.queued() as u64;
+        let available = self.scheduler.num_pending() + self.redelivery.queued() as u64;
         match &mut self.mode {
             Mode::Push(_) => {
                 let headers = status::line(status::PUSH_BASED);
@@ -310,28 +326,41 @@ impl Delivery {
         out: &mut Vec<Action>,
     ) -> Result<Step, Error> {
         self.follow_first_seq(source);
-        self.next_seq = self.next_seq.max(self.state.next_seq());
         let rest = self.expire_acks(now_ns, out);
+        let (scheduler, mut cx) = self.scheduling(source);
+        let is_ready = scheduler.begin_turn(&mut cx);
         self.keep_time(now_ns, source, out);
-        let mut skips = MAX_RUN_SKIPS;
+        if !is_ready? {
+            return Ok(Step::More);
+        }
         let mut bytes = 0;
         for _ in 0..MAX_RUN_MESSAGES {
-            match self.send_one(now_ns, source, &mut skips, out)? {
+            match self.send_one(now_ns, source, out)? {
                 Ok(size) if bytes + size >= MAX_RUN_BYTES => break,
                 Ok(size) => bytes += size,
                 Err(Wait::Turn) => break,
-                Err(wait) => {
-                    if wait == Wait::Input
-                        && let Mode::Pull(pulls) = &mut self.mode
-                        && pulls.end_of_stream(out)
-                    {
-                        self.last_used_ns = now_ns;
+                Err(Wait::Acks | Wait::Time) => return Ok(rest),
+                Err(wait @ (Wait::Input | Wait::Memory)) => {
+                    if wait == Wait::Memory {
+                        self.pace.back_off(now_ns);
                     }
+                    self.end_impatient_pulls(now_ns, out);
                     return Ok(rest);
                 }
             }
         }
         Ok(Step::More)
+    }
+
+    /// Ends the `no_wait` pulls, since nothing can be sent. One that has got nothing waits for a commit that frees a key.
+    fn end_impatient_pulls(&mut self, now_ns: i64, out: &mut Vec<Action>) {
+        let Mode::Pull(pulls) = &mut self.mode else {
+            return;
+        };
+        let is_more_coming = || (self.scheduler.lanes()).is_some_and(|it| it.awaits_commit());
+        if pulls.end_of_stream(is_more_coming, out) {
+            self.last_used_ns = now_ns;
+        }
     }
 
     /// When [`run`](Delivery::run) has to be called even without an input, nanoseconds since 1970.
@@ -380,7 +409,7 @@ impl Delivery {
                 Mode::Pull(pulls) => pulls.len() as u64,
                 Mode::Push(_) => 0,
             },
-            num_pending: self.num_pending,
+            num_pending: self.scheduler.num_pending(),
             push_bound: matches!(&self.mode, Mode::Push(push) if push.is_active()),
             last_delivered_ns: self.last_delivered_ns.map(|ns| self.wall_ns(ns)),
             last_acked_ns: self.last_acked_ns.map(|ns| self.wall_ns(ns)),
@@ -420,8 +449,11 @@ impl Delivery {
     /// Expiries and heartbeats of receivers.
     fn keep_time(&mut self, now_ns: i64, source: &dyn MessageSource, out: &mut Vec<Action>) {
         self.pace.see(now_ns);
-        let last = (self.state.delivered().consumer_seq, self.next_seq - 1);
-        let is_stalled = self.is_stalled() && self.redelivery.queued() == 0;
+        let last = (
+            self.state.delivered().consumer_seq,
+            self.scheduler.next_seq() - 1,
+        );
+        let is_stalled = !self.admission().takes_new && self.redelivery.queued() == 0;
         match &mut self.mode {
             Mode::Pull(pulls) => {
                 pulls.pinning.expire(now_ns, &self.config, out);
@@ -441,18 +473,17 @@ impl Delivery {
         &mut self,
         now_ns: i64,
         source: &dyn MessageSource,
-        skips: &mut usize,
         out: &mut Vec<Action>,
     ) -> Result<Result<u64, Wait>, Error> {
         if !self.is_wanted() || self.config.is_paused(self.wall_ns(now_ns)) {
             return Ok(Err(Wait::Input));
         }
-        let has_more = self.num_pending > 0 || self.redelivery.queued() > 0;
+        let has_more = self.scheduler.num_pending() > 0 || self.redelivery.queued() > 0;
         if has_more && self.is_congested(source) {
             self.pace.back_off(now_ns);
             return Ok(Err(Wait::Time));
         }
-        let candidate = match self.next_candidate(now_ns, source, skips, out)? {
+        let candidate = match self.next_candidate(now_ns, source, out)? {
             Ok(candidate) => candidate,
             Err(wait) => return Ok(Err(wait)),
         };
@@ -462,7 +493,10 @@ impl Delivery {
             stream_seq: candidate.message.seq,
             consumer_seq: self.state.delivered().consumer_seq + 1,
             time_ns: candidate.message.time_ns,
-            num_pending: self.num_pending.saturating_sub(u64::from(is_new)),
+            num_pending: self
+                .scheduler
+                .num_pending()
+                .saturating_sub(u64::from(is_new)),
         };
         let size = self.size_of(&candidate.message, &ack);
         if !self.pace.allows(now_ns, &candidate.message, is_new, size) {
@@ -492,8 +526,12 @@ impl Delivery {
             return Ok(Err(Wait::Input));
         };
         self.pace.sent(now_ns, &candidate.message, is_new, size);
-        self.commit(now_ns, &candidate);
-        let Candidate { message, .. } = candidate;
+        let Candidate {
+            pick,
+            message,
+            deliveries,
+        } = candidate;
+        self.record_delivery(now_ns, pick, &message.subject, deliveries);
         out.push(Action::Deliver {
             to,
             message,
@@ -507,7 +545,7 @@ impl Delivery {
                 pulls.delivered(now_ns, out);
             }
             Mode::Push(push) => {
-                let pending = self.state.pending().len() as i64;
+                let pending = self.state.in_flight() as i64;
                 let is_last = pending >= self.config.max_ack_pending;
                 push.delivered(now_ns, size, is_last, out);
             }
@@ -533,33 +571,22 @@ impl Delivery {
         (message.subject.len() + self.ack_prefix.length(ack) + body) as u64
     }
 
-    /// Makes the delivery a fact.
-    fn commit(&mut self, now_ns: i64, candidate: &Candidate) {
-        let stream_seq = candidate.message.seq;
-        let consumer_seq = self.state.delivered().consumer_seq + 1;
-        let deliveries = candidate.deliveries;
-        self.last_delivered_ns = Some(now_ns);
-        if deliveries == 1 {
-            debug_assert!(self.num_pending > 0, "a stored message went uncounted");
-            self.num_pending = self.num_pending.saturating_sub(1);
-            self.pass(stream_seq);
-            self.record(Fact::Delivered {
-                stream_seq,
-                consumer_seq,
-                count: 1,
-                time_ns: now_ns,
-            });
-        } else {
+    /// Records a delivery, and starts its ack wait.
+    fn record_delivery(&mut self, now_ns: i64, pick: Pick, subject: &[u8], deliveries: u32) {
+        let stream_seq = pick.stream_seq();
+        if deliveries > 1 {
             self.redelivery.take(stream_seq);
-            let time_ns = now_ns;
-            self.record(Fact::Redelivered {
-                stream_seq,
-                consumer_seq,
-                deliveries,
-                time_ns,
-            });
         }
-        // Whoever acknowledges by flow control resets the consumer instead of waiting for messages again.
+        let sent = Sent {
+            subject,
+            consumer_seq: self.state.delivered().consumer_seq + 1,
+            deliveries,
+            time_ns: now_ns,
+        };
+        let fact = self.scheduler.dispatch(pick, sent);
+        self.record(fact);
+        self.last_delivered_ns = Some(now_ns);
+        // A reader that acknowledges by flow control gets no redeliveries; it resets the consumer.
         let is_repeated = matches!(self.config.ack_policy, AckPolicy::Explicit | AckPolicy::All);
         if is_repeated {
             let wait_ns = self.config.ack_wait_of_ns(deliveries);
@@ -572,20 +599,29 @@ impl Delivery {
         }
     }
 
-    /// Queues messages whose ack wait is over for redelivery. Those that were delivered as often as allowed stay
-    /// pending until it is their turn; where nothing is ever delivered again there are no turns.
+    /// Makes a pending message due at this time, for the next leader too.
+    fn set_due(&mut self, stream_seq: u64, due_ns: i64) {
+        let pending = self.state.pending().get(&stream_seq);
+        let wait_ns = (self.config).ack_wait_of_ns(pending.map_or(1, |it| it.deliveries));
+        self.record(Fact::Rescheduled {
+            stream_seq,
+            time_ns: due_ns.saturating_sub(wait_ns),
+        });
+        if !self.redelivery.is_queued(stream_seq) {
+            self.redelivery.schedule(stream_seq, due_ns);
+        }
+    }
+
+    /// Queues the messages whose ack wait is over. With `max_deliver` 1 nothing is ever sent again, so they are given
+    /// up at once.
     fn expire_acks(&mut self, now_ns: i64, out: &mut Vec<Action>) -> Step {
         let (expired, has_more) = self.redelivery.expired(now_ns, &self.config, &self.state);
+        let gives_up =
+            self.gives_up_at_once() || self.config.max_deliver == 1 && !self.awaits_feature_level();
         for stream_seq in expired {
-            if self.give_up(now_ns, stream_seq, out) {
-                continue;
-            }
-            if self.config.max_deliver == 1 {
-                let pending = self.state.pending().get(&stream_seq);
-                let deliveries = pending.map_or(1, |pending| pending.deliveries);
-                self.exhaust(stream_seq, deliveries, out);
-            } else {
-                self.redelivery.queue(stream_seq);
+            match gives_up && self.is_exhausted(stream_seq) {
+                true => self.give_up(now_ns, stream_seq, out),
+                false => self.redelivery.queue(stream_seq),
             }
         }
         if has_more { Step::More } else { Step::Idle }
@@ -596,6 +632,9 @@ impl Delivery {
         self.state
             .apply_fact(&fact, self.config.ack_policy, &mut self.done);
         self.done.clear();
+        if let Some(lanes) = self.scheduler.lanes_mut() {
+            lanes.observe(&fact, &self.state);
+        }
         self.progress.push(fact);
     }
 }

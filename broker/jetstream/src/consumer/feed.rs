@@ -4,21 +4,42 @@
 //! others read what they missed when they are next used, so an idle consumer costs nothing per message.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use messages::{Change, Filters};
 use subject::FilterIndex;
 
-use super::delivery::News;
 use super::source::Gaps;
 use crate::registry::Registry;
 
 /// Removals that a topic keeps for idle members at most, before all are made to read them.
 const REMOVALS_MAX: usize = 4096;
 
+/// What happened to the messages that match a consumer's filters.
+pub struct News<'a> {
+    /// How many were stored, including those that are gone again.
+    pub added: u64,
+    pub removed: &'a [u64],
+    /// Their subjects, for a subscription that asked for them.
+    pub removed_subjects: &'a [Bytes],
+    /// Contains all of `removed`.
+    pub removed_within: RangeInclusive<u64>,
+}
+
+impl News<'_> {
+    /// The removed messages with their subjects.
+    pub(super) fn removals(&self) -> impl Iterator<Item = (u64, &[u8])> {
+        debug_assert_eq!(self.removed.len(), self.removed_subjects.len());
+        let subjects = self.removed_subjects.iter().map(|subject| &subject[..]);
+        self.removed.iter().copied().zip(subjects)
+    }
+}
+
 #[derive(Default)]
 pub struct Feed {
-    topics: Registry<Vec<Bytes>, Topic>,
+    /// By filters, and by whether they keep the subjects of removals.
+    topics: Registry<(Vec<Bytes>, bool), Topic>,
     by_filter: FilterIndex,
     /// Changes recorded so far.
     changes: u64,
@@ -29,11 +50,12 @@ struct Topic {
     /// Members to wake for new messages.
     receiving: BTreeSet<u32>,
     /// Members to wake for removals.
-    unacknowledged: BTreeSet<u32>,
+    unfinished: BTreeSet<u32>,
     /// Matching messages stored so far.
     added: u64,
     /// The latest removals, after `trimmed` earlier ones, with their lowest and highest sequence.
     removed: Vec<u64>,
+    removed_subjects: Vec<Bytes>,
     trimmed: usize,
     bounds: (u64, u64),
     gaps: Gaps,
@@ -51,7 +73,7 @@ pub struct Subscription {
     added: u64,
     removed: usize,
     is_receiving: bool,
-    has_unacknowledged: bool,
+    has_unfinished: bool,
 }
 
 /// What recorded changes leave to do.
@@ -66,11 +88,16 @@ pub struct Wakeups {
 
 impl Feed {
     /// `last_seq` is the end of the stream, whose changes have all been recorded.
-    pub fn subscribe(&mut self, member: u32, filters: &Filters, last_seq: u64) -> Subscription {
-        let id = self.topics.id(filters.patterns()).unwrap_or_else(|| {
-            let id = self
-                .topics
-                .insert(filters.patterns().to_vec(), Topic::new(last_seq));
+    pub fn subscribe(
+        &mut self,
+        member: u32,
+        filters: &Filters,
+        wants_subjects: bool,
+        last_seq: u64,
+    ) -> Subscription {
+        let key = (filters.patterns().to_vec(), wants_subjects);
+        let id = self.topics.id(&key).unwrap_or_else(|| {
+            let id = self.topics.insert(key, Topic::new(last_seq));
             filters
                 .each()
                 .for_each(|filter| self.by_filter.insert(filter, id));
@@ -84,7 +111,7 @@ impl Feed {
             added: topic.added,
             removed: topic.trimmed + topic.removed.len(),
             is_receiving: false,
-            has_unacknowledged: false,
+            has_unfinished: false,
         }
     }
 
@@ -105,7 +132,7 @@ impl Feed {
         &mut self,
         subscription: &mut Subscription,
         is_receiving: bool,
-        has_unacknowledged: bool,
+        has_unfinished: bool,
     ) {
         let (topic, member) = (self.topic_mut(subscription.topic), subscription.member);
         let set = |members: &mut BTreeSet<u32>, was: &mut bool, is: bool| match (
@@ -122,9 +149,9 @@ impl Feed {
             is_receiving,
         );
         set(
-            &mut topic.unacknowledged,
-            &mut subscription.has_unacknowledged,
-            has_unacknowledged,
+            &mut topic.unfinished,
+            &mut subscription.has_unfinished,
+            has_unfinished,
         );
     }
 
@@ -134,7 +161,7 @@ impl Feed {
             self.changes += 1;
             let (first, last) = (change.first_seq, change.first_seq + change.count - 1);
             for &id in self.by_filter.matching(change.subject).flatten() {
-                let Some((_, topic)) = self.topics.get_mut(id) else {
+                let Some((&(_, keeps_subjects), topic)) = self.topics.get_mut(id) else {
                     continue;
                 };
                 let counted = if change.is_removal {
@@ -149,6 +176,10 @@ impl Feed {
                 if change.is_removal {
                     shrunk.extend((previous <= before).then_some(id));
                     topic.removed.extend(first..=last);
+                    if keeps_subjects {
+                        let subject = Bytes::copy_from_slice(change.subject);
+                        topic.removed_subjects.resize(topic.removed.len(), subject);
+                    }
                     topic.bounds = (topic.bounds.0.min(first), topic.bounds.1.max(last));
                     continue;
                 }
@@ -166,7 +197,7 @@ impl Feed {
             wakeups.read.extend(if is_full {
                 &topic.members
             } else {
-                &topic.unacknowledged
+                &topic.unfinished
             });
             wakeups.full_topics.extend(is_full.then_some(id));
         }
@@ -178,6 +209,7 @@ impl Feed {
         for id in wakeups.full_topics {
             let topic = self.topic_mut(id);
             topic.trimmed += std::mem::take(&mut topic.removed).len();
+            topic.removed_subjects = Vec::new();
             topic.bounds = NO_BOUNDS;
         }
     }
@@ -186,11 +218,13 @@ impl Feed {
     pub fn read(&mut self, subscription: &mut Subscription) -> (Option<News<'_>>, Gaps) {
         let topic = self.topic_mut(subscription.topic);
         let added = topic.added - std::mem::replace(&mut subscription.added, topic.added);
-        let removed = &topic.removed[subscription.removed - topic.trimmed..];
+        let unread = subscription.removed - topic.trimmed;
+        let removed = &topic.removed[unread..];
         subscription.removed += removed.len();
         let news = News {
             added,
             removed,
+            removed_subjects: topic.removed_subjects.get(unread..).unwrap_or_default(),
             removed_within: topic.bounds.0..=topic.bounds.1,
         };
         (
@@ -221,9 +255,10 @@ impl Topic {
         Topic {
             members: BTreeSet::new(),
             receiving: BTreeSet::new(),
-            unacknowledged: BTreeSet::new(),
+            unfinished: BTreeSet::new(),
             added: 0,
             removed: Vec::new(),
+            removed_subjects: Vec::new(),
             trimmed: 0,
             bounds: NO_BOUNDS,
             gaps: Gaps {

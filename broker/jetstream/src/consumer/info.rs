@@ -46,6 +46,64 @@ pub struct ConsumerInfo<Cluster = serde_json::Value> {
     /// Only Weir has this, and only for a consumer with a dead-letter stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetterInfo>,
+    /// Likewise, for a consumer that orders by key or has tenants or priorities. Only the leader reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scheduling: Option<SchedulingInfo>,
+}
+
+/// The [scheduling settings](super::Scheduling) that are in effect, and the state of the keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SchedulingInfo {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub order_by: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_max_deliver: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fair_by: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_in_flight_per_tenant: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_delayed: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priority_mode: Option<String>,
+    /// The last one, with an empty filter, has all other subjects.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub priorities: Vec<PriorityInfo>,
+    /// Keys that have an unacknowledged message and are not blocked.
+    pub active_keys: u64,
+    pub blocked_keys: u64,
+    /// Keys or tenants with messages that wait behind the cursor.
+    pub lanes: u64,
+    /// Messages that wait after a delayed NAK without being in flight.
+    pub delayed: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub oldest_blocked: Vec<BlockedKey>,
+    /// Why new messages are held back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PriorityInfo {
+    pub filter: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub weight: Option<u32>,
+    /// How long other classes have been served while this one had a message.
+    #[serde(rename = "passed_over")]
+    pub passed_over_ns: i64,
+}
+
+/// A key, and the message that blocks it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BlockedKey {
+    pub key: String,
+    pub subject: String,
+    pub stream_seq: u64,
+    pub deliveries: u64,
+    pub since: Timestamp,
+    #[serde(rename = "age")]
+    pub age_ns: i64,
 }
 
 /// What became of a consumer's dead letters.
@@ -135,6 +193,7 @@ impl<Cluster> ConsumerInfo<Cluster> {
             ts: Timestamp(now_ns),
             priority_groups: priority_groups(config, live.pinned),
             dead_letter: DeadLetterInfo::of(config, state, live.dead_letter_error),
+            scheduling: None,
         }
     }
 }

@@ -38,7 +38,7 @@ impl Redelivery {
         redelivery
     }
 
-    /// Computes all deadlines anew, and forgets what is not pending any more.
+    /// Recomputes all deadlines, and drops messages that are no longer pending.
     pub(super) fn reschedule(&mut self, config: &ConsumerConfig, state: &State) {
         subject::work::add(state.pending().len());
         self.tickets
@@ -50,7 +50,7 @@ impl Redelivery {
         let unqueued = state
             .pending()
             .iter()
-            .filter(|(seq, _)| !self.tickets.contains_key(seq) && !state.is_dead(**seq));
+            .filter(|(seq, _)| !self.tickets.contains_key(seq) && !state.is_parked(**seq));
         let entries = unqueued.map(|(&seq, pending)| Reverse((deadline_ns(config, pending), seq)));
         self.deadlines = entries.collect();
     }
@@ -95,7 +95,7 @@ impl Redelivery {
     /// The same with every pending message, where messages are ever sent again.
     pub(super) fn queue_all(&mut self, config: &ConsumerConfig, state: &State) {
         if config.ack_policy != AckPolicy::FlowControl {
-            let alive = state.pending().keys().filter(|seq| !state.is_dead(**seq));
+            let alive = state.pending().keys().filter(|seq| !state.is_parked(**seq));
             alive.for_each(|seq| self.queue(*seq));
         }
     }
@@ -109,6 +109,24 @@ impl Redelivery {
             self.queue.pop_front();
         }
         None
+    }
+
+    /// For a caller that orders redeliveries itself: the next queued message that it has not been told of. The message
+    /// stays queued until it is [taken](Redelivery::take).
+    pub(super) fn next_announced(&mut self) -> Option<u64> {
+        let stream_seq = self.front()?;
+        self.queue.pop_front();
+        Some(stream_seq)
+    }
+
+    /// Has [`Redelivery::next_announced`] return every queued message again.
+    pub(super) fn announce_all(&mut self) {
+        self.queue = (self.tickets.iter().map(|(seq, ticket)| (*ticket, *seq))).collect();
+        self.queue.make_contiguous().sort_unstable();
+    }
+
+    pub(super) fn is_queued(&self, stream_seq: u64) -> bool {
+        self.tickets.contains_key(&stream_seq)
     }
 
     /// Takes a message out of the queue.
@@ -167,7 +185,7 @@ impl Redelivery {
         let (at_ns, stream_seq) = entry;
         match state.pending().get(&stream_seq) {
             Some(pending) if deadline_ns(config, pending) == at_ns => {
-                !self.tickets.contains_key(&stream_seq) && !state.is_dead(stream_seq)
+                !self.tickets.contains_key(&stream_seq) && !state.is_parked(stream_seq)
             }
             _ => false,
         }

@@ -15,6 +15,18 @@ pub trait MessageSource {
     /// The first sequence at or after `from_seq` that matches the filters.
     fn next_matching(&self, from_seq: u64) -> Option<u64>;
 
+    /// The same with other filters, which are within the consumer's.
+    fn next_in(&self, filters: &Filters, from_seq: u64) -> Option<u64>;
+
+    /// How many messages at or after `from_seq` match such filters.
+    fn count_in(&self, filters: &Filters, from_seq: u64) -> u64;
+
+    /// The subject of a message, from the index. `None` if the message is gone or its subject was lost.
+    fn subject_of(&self, seq: u64) -> Option<&[u8]>;
+
+    /// The messages whose subject was lost to corruption, ascending.
+    fn without_subject(&self) -> Vec<u64>;
+
     /// Whether the message with this sequence still exists.
     fn contains(&self, seq: u64) -> bool;
 
@@ -92,6 +104,24 @@ impl MessageSource for StoreSource<'_> {
             _ if from_seq > low => self.store.next_matching(self.filters, from_seq.max(high)),
             _ => self.store.next_matching(self.filters, from_seq),
         }
+    }
+
+    fn next_in(&self, filters: &Filters, from_seq: u64) -> Option<u64> {
+        self.store.next_matching(filters, from_seq)
+    }
+
+    fn count_in(&self, filters: &Filters, from_seq: u64) -> u64 {
+        self.store.count_matching(filters, from_seq)
+    }
+
+    fn subject_of(&self, seq: u64) -> Option<&[u8]> {
+        self.store.subject_of(seq)
+    }
+
+    fn without_subject(&self) -> Vec<u64> {
+        let mut damaged = self.store.damaged();
+        damaged.retain(|seq| self.store.contains(*seq) && self.store.subject_of(*seq).is_none());
+        damaged
     }
 
     fn contains(&self, seq: u64) -> bool {

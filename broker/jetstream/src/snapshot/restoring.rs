@@ -13,7 +13,7 @@ use super::{CONSUMERS, STATE_FILE, SourcePosition};
 use crate::ApiError;
 use crate::command::{CopiedMessage, Publish, Restore};
 use crate::config::{Retention, StreamConfig};
-use crate::consumer::{ConsumerConfig, CreateLimits, StreamFacts, validate_create};
+use crate::consumer::{ConsumerConfig, CreateLimits, State, StreamFacts, validate_create};
 use crate::lineage::{Lineage, TEXT_BYTES_MAX};
 use crate::stream::lineages::{OWN_KEY, history_keys, origin_key};
 
@@ -190,7 +190,8 @@ impl Restoring {
 
     fn add_consumer(&mut self, name: String, file: ConsumerFile) -> Result<Restore, RestoreError> {
         let config = self.checked(&name, file.config)?;
-        let Some(state) = file.state.state() else {
+        let fits = |state: &State| state.lanes().is_none() || config.scheduling().is_some();
+        let Some(state) = file.state.state().filter(fits) else {
             return Err(RestoreError::ConsumerState(name));
         };
         self.consumers.push(config.clone());

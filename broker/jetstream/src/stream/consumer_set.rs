@@ -1,13 +1,14 @@
 //! The consumers of a stream, indexed by name and by filter.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use messages::Filters;
 use subject::FilterIndex;
 
 use crate::config::StreamConfig;
-use crate::consumer::{ConsumerConfig, Fact, Progress, State};
+use crate::consumer::{ConsumerConfig, Fact, Progress, Scheduling, State};
 use crate::invariant::Violation;
 use crate::registry::Registry;
 
@@ -20,6 +21,8 @@ pub struct Consumer {
     pub state: State,
     /// The subjects it wants.
     pub filters: Filters,
+    /// Parsed from `config`.
+    pub scheduling: Option<Arc<Scheduling>>,
     /// When this replica last applied a delivery and an ack, by the leader's clock. Not stored, and only for reports.
     pub last_delivered_ns: Option<i64>,
     pub last_acked_ns: Option<i64>,
@@ -37,6 +40,7 @@ impl Consumer {
     pub(super) fn new(config: ConsumerConfig, created_ns: i64, state: State) -> Consumer {
         let filters = filters_of(&config);
         Consumer {
+            scheduling: config.scheduling().map(Arc::new),
             config,
             created_ns,
             state,
@@ -44,6 +48,17 @@ impl Consumer {
             last_delivered_ns: None,
             last_acked_ns: None,
         }
+    }
+
+    /// Whether it is not done with a message that matches its filters. `subject` is `None` if it was lost to corruption.
+    pub fn needs(&self, seq: u64, subject: Option<&[u8]>) -> bool {
+        let waits_in_lane = || {
+            let (lanes, settings) = (self.state.lanes()?, self.scheduling.as_ref()?);
+            let oldest = lanes.oldest_head().filter(|head| *head <= seq)?;
+            let head = subject.map_or(Some(oldest), |it| lanes.head(&settings.lane_of(it)))?;
+            Some(head <= seq)
+        };
+        self.state.needs(seq) || waits_in_lane() == Some(true)
     }
 }
 
@@ -67,8 +82,8 @@ pub struct ConsumerSet {
     by_replicas: BTreeMap<(i64, bool), BTreeSet<u32>>,
     /// The last one found to need a message. It is the likeliest to need the next, too.
     slowest: u32,
-    /// Unacknowledged messages of all consumers.
-    pending: usize,
+    /// The memory of all consumers' states.
+    state_bytes: u64,
     config_bytes: u64,
     /// The first invariant that a consumer broke.
     pub(super) violation: Option<Violation>,
@@ -172,15 +187,15 @@ impl ConsumerSet {
         let found = ids.find(|id| {
             self.all
                 .get(**id)
-                .is_some_and(|(_, one)| one.state.needs(seq))
+                .is_some_and(|(_, one)| one.needs(seq, Some(subject)))
         });
         self.slowest = found.copied().unwrap_or(slowest);
         found.is_some()
     }
 
-    /// Unacknowledged messages of all consumers.
-    pub(super) fn pending(&self) -> usize {
-        self.pending
+    /// An estimate of the memory that unacknowledged messages and lanes take.
+    pub(super) fn state_bytes(&self) -> u64 {
+        self.state_bytes
     }
 
     /// [`State::apply`] for the consumer of this name, if there is one.
@@ -196,7 +211,7 @@ impl ConsumerSet {
         };
         for fact in progress.facts() {
             match fact {
-                Fact::Delivered { .. } | Fact::Redelivered { .. } => {
+                Fact::Delivered { .. } | Fact::HeadDelivered { .. } | Fact::Redelivered { .. } => {
                     consumer.last_delivered_ns = Some(wall_ns)
                 }
                 Fact::Acked { .. } | Fact::AckedThrough { .. } => {
@@ -208,7 +223,7 @@ impl ConsumerSet {
                 _ => {}
             }
         }
-        self.pending -= consumer.state.pending().len();
+        self.state_bytes -= consumer.state.memory_bytes();
         let applied = consumer
             .state
             .apply(progress, consumer.config.ack_policy, done);
@@ -216,13 +231,13 @@ impl ConsumerSet {
             self.violation
                 .get_or_insert_with(|| violation.of_consumer(name));
         }
-        self.pending += consumer.state.pending().len();
+        self.state_bytes += consumer.state.memory_bytes();
     }
 
     /// Adds a consumer, or replaces the one of this name.
     pub(super) fn insert(&mut self, name: String, consumer: Consumer) {
         self.remove(&name);
-        self.pending += consumer.state.pending().len();
+        self.state_bytes += consumer.state.memory_bytes();
         let id = self.all.insert(name, consumer);
         let Some((
             _,
@@ -252,7 +267,7 @@ impl ConsumerSet {
             .filters
             .each()
             .for_each(|filter| self.by_filter.remove(filter, id));
-        self.pending -= consumer.state.pending().len();
+        self.state_bytes -= consumer.state.memory_bytes();
         self.copying.remove(&id);
         self.direct -= usize::from(consumer.config.direct);
         self.config_bytes -= super::config_memory::of(&consumer.config);

@@ -44,14 +44,7 @@ impl StreamMachine {
             reach: &|_| Reach::Nobody,
         };
         let state = State::start(config, &source)?;
-        let consumer = Consumer {
-            config: config.clone(),
-            created_ns: self.timeline.wall_ns(),
-            state,
-            filters,
-            last_delivered_ns: None,
-            last_acked_ns: None,
-        };
+        let consumer = Consumer::new(config.clone(), self.timeline.wall_ns(), state);
         self.consumers.insert(name.to_owned(), consumer);
         effects.push(Effect::ConsumerCreated {
             name: name.to_owned(),
@@ -80,6 +73,7 @@ impl StreamMachine {
             former = (filters != consumer.filters).then(|| consumer.clone());
             consumer.config = config.clone();
             consumer.filters = filters;
+            consumer.scheduling = config.scheduling().map(Into::into);
             self.consumers.insert(name.to_owned(), consumer);
         }
         if let Some(former) = former {
@@ -162,6 +156,14 @@ impl StreamMachine {
                 let name = consumer.clone();
                 effects.push(Effect::DeadLettersWaiting { name });
             }
+            let barriers = progress.facts().iter().filter_map(|fact| match *fact {
+                Fact::Barrier { number } => Some(Effect::BarrierCommitted {
+                    name: consumer.clone(),
+                    number,
+                }),
+                _ => None,
+            });
+            effects.extend(barriers);
             for seq in done.drain(..) {
                 self.remove_if_done(seq, changes)?;
             }
@@ -196,7 +198,7 @@ impl StreamMachine {
             Some(subject) => self.consumers.is_needed(subject, seq),
             None => self
                 .readers_of(seq)
-                .any(|consumer| consumer.state.needs(seq)),
+                .any(|consumer| consumer.needs(seq, None)),
         }
     }
 
@@ -231,7 +233,7 @@ impl StreamMachine {
         for seq in state.pending().keys().chain(state.exhausted().keys()) {
             self.remove_if_done(*seq, changes)?;
         }
-        let mut next = self.store.next_matching(filters, state.next_seq());
+        let mut next = self.store.next_matching(filters, state.first_undelivered());
         while let Some(seq) = next {
             self.remove_if_done(seq, changes)?;
             next = self.store.next_matching(filters, seq + 1);
@@ -262,8 +264,9 @@ impl StreamMachine {
     }
 
     fn is_worked_off(&self, seq: u64) -> bool {
-        self.readers_of(seq)
-            .any(|worker| !worker.config.is_copying() && !worker.state.needs(seq))
+        self.readers_of(seq).any(|worker| {
+            !worker.config.is_copying() && !worker.needs(seq, self.store.subject_of(seq))
+        })
     }
 
     /// On a stream with interest retention, removes what consumers have finished with, or all if there are none. What none

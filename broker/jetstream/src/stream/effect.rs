@@ -57,6 +57,8 @@ pub enum Effect {
     ConsumerDeleted { name: String },
     /// A consumer has new dead letters, for the leader to copy.
     DeadLettersWaiting { name: String },
+    /// A consumer's progress is committed up to this [barrier](crate::consumer::Fact::Barrier).
+    BarrierCommitted { name: String, number: u64 },
     /// The stream's configuration changed.
     ConfigUpdated,
     /// The offset between stream time and the clock may have changed.

@@ -90,7 +90,7 @@ impl Consumers {
                 &mut actions,
             );
             consumer.memory.set(consumer.delivery.memory_bytes());
-            if consumer.delivery.has_progress() {
+            if consumer.delivery.has_work() {
                 self.ready.push(id);
             }
             caused.extend((!actions.is_empty()).then_some((id, actions)));
@@ -146,14 +146,17 @@ impl Consumers {
         // That of the former one, if there was one: its timers stay valid.
         let id = self.all.next_id();
         let source = unattended(machine, &filters);
+        let is_scheduled = replicated.scheduling.is_some();
         let mut consumer = match former {
             Some(mut former) => {
                 self.feed.unsubscribe(former.subscription, &former.filters);
                 former
                     .delivery
-                    .update_config(config, max_message_bytes, &source);
+                    .update_config(now_ns, config, max_message_bytes, &source);
                 Consumer {
-                    subscription: self.feed.subscribe(id, &filters, store.last_seq()),
+                    subscription: self
+                        .feed
+                        .subscribe(id, &filters, is_scheduled, store.last_seq()),
                     filters,
                     paused_until,
                     ..former
@@ -169,7 +172,9 @@ impl Consumers {
                 };
                 Consumer {
                     delivery: Delivery::new(setup, &source, now_ns),
-                    subscription: self.feed.subscribe(id, &filters, store.last_seq()),
+                    subscription: self
+                        .feed
+                        .subscribe(id, &filters, is_scheduled, store.last_seq()),
                     filters,
                     paused_until,
                     pacer: Pacer::default(),
@@ -183,12 +188,13 @@ impl Consumers {
                 }
             }
         };
+        consumer.allow_scheduling(replica, machine, now_ns);
         consumer.delivery.set_clock_offset(offset_ns);
         consumer.memory.set(consumer.delivery.memory_bytes());
         self.feed.set_interest(
             &mut consumer.subscription,
             false,
-            consumer.delivery.has_unacknowledged(),
+            consumer.delivery.has_unfinished(),
         );
         Some(self.all.insert(name.to_owned(), consumer))
     }
@@ -216,7 +222,18 @@ impl Consumer {
         if delivery.has_dead_letter_stream() {
             delivery.allow_dead_letters(replica.env.level.get() >= Level::V2);
         }
+        if delivery.awaits_feature_level() {
+            self.allow_scheduling(replica, machine, machine.now_ns());
+        }
         gaps
+    }
+
+    /// The delivery must be up to date with the stream.
+    fn allow_scheduling(&mut self, replica: &Replica, machine: &StreamMachine, now_ns: i64) {
+        if self.delivery.awaits_feature_level() && replica.env.level.get() >= Level::V3 {
+            let source = unattended(machine, &self.filters);
+            self.delivery.allow_scheduling(now_ns, &source);
+        }
     }
 
     /// The stream must have stayed locked since [`Consumer::catch_up`].
@@ -253,7 +270,7 @@ impl Consumer {
         feed.set_interest(
             &mut self.subscription,
             delivery.is_wanted(),
-            delivery.has_unacknowledged(),
+            delivery.has_unfinished(),
         );
     }
 }

@@ -85,6 +85,7 @@ pub fn validate_update(
         check_filters_unique(&new, stream)?;
     }
     check_immutable(old, &new)?;
+    old.check_same_lanes(&new)?;
     if old.deliver_subject != new.deliver_subject {
         let refusal = match (old.is_push(), new.is_push()) {
             (false, _) => "can not update pull consumer to push based",
@@ -177,6 +178,7 @@ pub fn checked(
     }
     check_metadata(&config)?;
     config.check_dead_letter_stream(&stream.config.name)?;
+    config.check_scheduling()?;
     check_priorities(&config)?;
     check_direct(&config)?;
     if config.is_durable() {

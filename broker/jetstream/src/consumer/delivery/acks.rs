@@ -1,11 +1,11 @@
-//! What acknowledgements do.
+//! Handles acks, NAKs, progress reports and terminations.
 
 use bytes::Bytes;
 
 use crate::consumer::ack::{AckToken, AckVerb};
 use crate::consumer::action::{Action, Advisory};
 use crate::consumer::config::AckPolicy;
-use crate::consumer::progress::Fact;
+use crate::consumer::progress::{Fact, Hold};
 use crate::consumer::source::MessageSource;
 
 use super::Delivery;
@@ -33,18 +33,24 @@ impl Delivery {
             return;
         }
         self.mark_used(now_ns);
+        let is_undelivered = self.scheduler.is_undelivered(token.stream_seq, source);
         let answer = match AckVerb::parse(payload) {
-            // Its copy may be stored already, so there is no way back.
-            AckVerb::Next(request) if self.state.is_dead(token.stream_seq) => {
+            // A former leader may have delivered it. This one will do so again, and that delivery can be acknowledged.
+            AckVerb::Ack | AckVerb::Terminate { .. } if is_undelivered => Answer::Silence,
+            AckVerb::Next(request) if is_undelivered || self.state.is_dead(token.stream_seq) => {
                 return self.pull(now_ns, request, reply, source, out);
             }
+            // Its copy may be stored already, so there is no way back.
             _ if self.state.is_dead(token.stream_seq) => Answer::Confirm,
             AckVerb::Ack => self.acknowledge(now_ns, token, out),
             AckVerb::Next(request) => {
                 self.acknowledge(now_ns, token, out);
                 return self.pull(now_ns, request, reply, source, out);
             }
-            AckVerb::Nak { delay_ns } => self.refuse(now_ns, token, delay_ns, out),
+            AckVerb::Nak { .. } | AckVerb::InProgress if self.state.is_parked(token.stream_seq) => {
+                Answer::Confirm
+            }
+            AckVerb::Nak { delay_ns } => self.nak(now_ns, token, delay_ns, out),
             AckVerb::InProgress => self.in_progress(now_ns, token),
             AckVerb::Terminate { reason } => self.terminate(now_ns, token, reason, out),
             AckVerb::Unknown => Answer::Confirm,
@@ -57,11 +63,6 @@ impl Delivery {
 
     fn acknowledge(&mut self, now_ns: i64, token: &AckToken, out: &mut Vec<Action>) -> Answer {
         let stream_seq = token.stream_seq;
-        if stream_seq >= self.next_seq {
-            // Not delivered by this leader. A former one may have, but then the message is
-            // delivered again, and that delivery can be acknowledged.
-            return Answer::Silence;
-        }
         match self.config.ack_policy {
             AckPolicy::Explicit => {
                 self.sample(now_ns, token, out);
@@ -102,7 +103,7 @@ impl Delivery {
         }
     }
 
-    fn refuse(
+    fn nak(
         &mut self,
         now_ns: i64,
         token: &AckToken,
@@ -111,38 +112,38 @@ impl Delivery {
     ) -> Answer {
         let stream_seq = token.stream_seq;
         let was_sent = token.consumer_seq <= self.state.delivered().consumer_seq;
-        let Some(pending) = self
-            .state
-            .pending()
-            .get(&stream_seq)
-            .copied()
-            .filter(|_| was_sent)
-        else {
+        if !was_sent || !self.state.pending().contains_key(&stream_seq) {
             return Answer::Confirm;
-        };
+        }
         out.push(Action::Advisory(Advisory::Nak {
             stream_seq,
             consumer_seq: token.consumer_seq,
             deliveries: token.deliveries,
         }));
-        if self.give_up(now_ns, stream_seq, out) {
+        if self.gives_up_at_once() && self.is_exhausted(stream_seq) {
+            self.give_up(now_ns, stream_seq, out);
             return Answer::Confirm;
         }
         let delay_ns = delay_ns.unwrap_or(0).max(0);
-        let due_ns = now_ns.saturating_add(delay_ns);
-        let wait_ns = self.config.ack_wait_of_ns(pending.deliveries);
-        // The next leader, too, finds the message due at that time.
-        self.record(Fact::Rescheduled {
-            stream_seq,
-            time_ns: due_ns.saturating_sub(wait_ns),
-        });
         if delay_ns > 0 {
             self.redelivery.take(stream_seq);
-            self.redelivery.schedule(stream_seq, due_ns);
+            self.free_slot(stream_seq);
         } else {
             self.redelivery.queue(stream_seq);
         }
+        self.set_due(stream_seq, now_ns.saturating_add(delay_ns));
         Answer::Confirm
+    }
+
+    /// Lets a delayed message give up its slot, if the consumer allows one more to.
+    fn free_slot(&mut self, stream_seq: u64) {
+        let limit = (self.scheduler.lanes()).and_then(|lanes| lanes.settings().max_delayed);
+        if limit.is_some_and(|limit| (self.state.hold_count(Hold::Delayed) as u64) < limit)
+            && self.state.hold(stream_seq).is_none()
+        {
+            let hold = Some(Hold::Delayed);
+            self.record(Fact::Held { stream_seq, hold });
+        }
     }
 
     fn in_progress(&mut self, now_ns: i64, token: &AckToken) -> Answer {
@@ -167,9 +168,6 @@ impl Delivery {
         out: &mut Vec<Action>,
     ) -> Answer {
         let stream_seq = token.stream_seq;
-        if stream_seq >= self.next_seq {
-            return Answer::Silence;
-        }
         if self.has_dead_letter_stream() && self.state.pending().contains_key(&stream_seq) {
             if !self.add_dead_letter(now_ns, stream_seq, Some(reason)) {
                 return Answer::Silence;

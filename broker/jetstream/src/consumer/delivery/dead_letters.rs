@@ -1,6 +1,5 @@
 //! When a message becomes a dead letter, and when it is done. The engine copies it in between.
 
-use crate::consumer::action::{Action, Advisory};
 use crate::consumer::progress::Fact;
 use crate::dead_letter;
 
@@ -13,7 +12,7 @@ pub const MAX_DEAD_LETTERS_WAITING: usize = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Copying {
     /// The consumer has a dead-letter stream.
-    pub(super) is_configured: bool,
+    is_configured: bool,
     /// The feature level allows the facts. Until it does, a message that would become a dead letter stays pending.
     is_allowed: bool,
     pub(super) error: Option<String>,
@@ -49,45 +48,16 @@ impl Delivery {
         std::mem::replace(&mut self.dead_letters.error, error) != self.dead_letters.error
     }
 
-    /// Follows the configuration. Without a target, waiting messages stay in the stream like exhausted ones.
-    pub(super) fn follow_dead_letter_stream(&mut self) {
+    /// Follows the configuration. Without a target, waiting messages are treated like other exhausted ones.
+    pub(super) fn follow_dead_letter_stream(&mut self, now_ns: i64) {
         self.dead_letters.is_configured = self.config.dead_letter_stream().is_some();
         if let Some(dead) = self.state.dead_letters()
             && !self.dead_letters.is_configured
         {
             for stream_seq in Vec::from_iter(dead.waiting().keys().copied()) {
-                self.record(Fact::Exhausted { stream_seq });
+                self.block_or_leave(now_ns, stream_seq);
             }
         }
-    }
-
-    /// Makes a dead letter of a pending message that may not be delivered again. False if it may, or if the consumer has
-    /// no dead-letter stream.
-    pub(super) fn give_up(&mut self, now_ns: i64, stream_seq: u64, out: &mut Vec<Action>) -> bool {
-        if !self.dead_letters.is_configured {
-            return false;
-        }
-        let pending = self.state.pending().get(&stream_seq);
-        let deliveries = pending.map_or(0, |pending| pending.deliveries);
-        if !self.is_exhausted(deliveries) {
-            return false;
-        }
-        if self.add_dead_letter(now_ns, stream_seq, None) {
-            out.push(Action::Advisory(Advisory::MaxDeliveries {
-                stream_seq,
-                deliveries: u64::from(deliveries),
-            }));
-        } else {
-            self.record(Fact::Rescheduled {
-                stream_seq,
-                time_ns: now_ns,
-            });
-            let wait_ns = self.config.ack_wait_of_ns(deliveries);
-            self.redelivery.take(stream_seq);
-            self.redelivery
-                .schedule(stream_seq, now_ns.saturating_add(wait_ns));
-        }
-        true
     }
 
     /// Makes a dead letter of a pending message. False if the feature level does not allow it.

@@ -401,13 +401,18 @@ impl Pulls {
     }
 
     /// Ends the requests that do not wait, now that there is nothing to deliver. True if there
-    /// were any.
-    pub(super) fn end_of_stream(&mut self, out: &mut Vec<Action>) -> bool {
+    /// were any. While more is coming, only those end that have received a message.
+    pub(super) fn end_of_stream(
+        &mut self,
+        is_more_coming: impl FnOnce() -> bool,
+        out: &mut Vec<Action>,
+    ) -> bool {
         if self.no_wait == 0 {
             return false;
         }
+        let is_final = !is_more_coming();
         let ends = |waiting: &Waiting| {
-            waiting.no_wait && (waiting.expires_ns.is_none() || waiting.delivered > 0)
+            waiting.no_wait && (is_final && waiting.expires_ns.is_none() || waiting.delivered > 0)
         };
         self.remove_if(ends, |waiting| {
             send(waiting.reply, status::line(status::NO_MESSAGES), out)
@@ -432,7 +437,7 @@ impl Pulls {
         }
         let expired_ns = self.expire(now_ns, out);
         if is_stalled {
-            self.end_of_stream(out);
+            self.end_of_stream(|| false, out);
         }
         self.remove_uninterested(source);
         for waiting in &mut self.waiting {

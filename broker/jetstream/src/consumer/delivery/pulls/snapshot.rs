@@ -85,7 +85,7 @@ impl Delivery {
             return;
         };
         let consumer_seq = self.state.delivered().consumer_seq;
-        let is_idle = self.num_pending == 0
+        let is_idle = self.scheduler.num_pending() == 0
             && self
                 .redelivery
                 .next_deadline()

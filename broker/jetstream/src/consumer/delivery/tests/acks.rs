@@ -297,7 +297,7 @@ fn a_reset_starts_again() {
     let mut bench = Bench::new(explicit(), 3);
     bench.pull("3", "r");
     bench.ack("1.1.1", "", "");
-    bench.delivery.reset(2, &bench.stream);
+    bench.delivery.reset(bench.now_ns, 2, &bench.stream);
     let live = bench.delivery.live_info();
     assert_eq!((live.last_delivered_ns, live.last_acked_ns), (None, None));
     assert_eq!(bench.num_pending(), 2);

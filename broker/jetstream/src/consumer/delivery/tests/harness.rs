@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use messages::{Error, StoredMessage};
+use messages::{Error, Filters, StoredMessage};
 
 use crate::consumer::ack::{AckSubject, AckToken};
 use crate::consumer::action::{Action, Advisory};
 use crate::consumer::config::{AckPolicy, ConsumerConfig};
-use crate::consumer::delivery::{Delivery, End, News, Setup, Step};
+use crate::consumer::delivery::{Delivery, End, Setup, Step};
+use crate::consumer::feed::News;
 use crate::consumer::source::MessageSource;
 use crate::consumer::state::State;
 
@@ -62,6 +63,24 @@ impl MessageSource for Stream {
 
     fn next_matching(&self, from_seq: u64) -> Option<u64> {
         self.matching(from_seq).next().map(|message| message.seq)
+    }
+
+    fn next_in(&self, filters: &Filters, from_seq: u64) -> Option<u64> {
+        let mut all = self.matching(from_seq);
+        all.find(|it| filters.matches(&it.subject)).map(|it| it.seq)
+    }
+
+    fn count_in(&self, filters: &Filters, from_seq: u64) -> u64 {
+        let all = self.matching(from_seq);
+        all.filter(|it| filters.matches(&it.subject)).count() as u64
+    }
+
+    fn subject_of(&self, seq: u64) -> Option<&[u8]> {
+        self.messages.get(&seq).map(|message| &message.subject[..])
+    }
+
+    fn without_subject(&self) -> Vec<u64> {
+        Vec::new()
     }
 
     fn contains(&self, seq: u64) -> bool {
@@ -173,6 +192,7 @@ impl Bench {
         let news = News {
             added,
             removed,
+            removed_subjects: &[],
             removed_within: 0..=u64::MAX,
         };
         self.delivery.catch_up(&news, &self.stream, &mut out);

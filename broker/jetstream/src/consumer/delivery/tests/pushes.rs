@@ -301,6 +301,6 @@ fn a_new_reader_gets_what_the_one_before_did_not_acknowledge() {
         ..config
     };
     let (delivery, stream) = (&mut bench.delivery, &bench.stream);
-    delivery.update_config(moved.into(), 1024, stream);
+    delivery.update_config(bench.now_ns, moved.into(), 1024, stream);
     assert_eq!(bench.run(), ["new <- 2.2.3/0"]);
 }

@@ -218,7 +218,7 @@ fn a_start_beyond_all_sequences_can_be_stored() {
     );
     let reads_back = |state: &State| State::decode(state.encode()).as_ref() == Ok(state);
     assert!(reads_back(&bench.replicated));
-    bench.delivery.reset(u64::MAX, &bench.stream);
+    bench.delivery.reset(bench.now_ns, u64::MAX, &bench.stream);
     let progress = bench.delivery.take_progress().expect("it was reset");
     let progress = Progress::decode(progress.encode()).expect("the log can be read");
     let policy = bench.config.ack_policy;
@@ -240,8 +240,8 @@ fn a_reset_delivers_the_last_message_of_each_subject_again() {
     for subject in ["b", "a", "b"] {
         bench.publish(subject);
     }
-    bench.delivery.reset(2, &bench.stream);
-    bench.delivery.skip_superseded(&bench.stream);
+    bench.delivery.reset(bench.now_ns, 2, &bench.stream);
+    bench.delivery.skip_superseded(bench.now_ns, &bench.stream);
     bench.commit();
     bench.change_leader();
     assert_eq!(bench.pull("9", "r"), ["r <- 1.4.1/1", "r <- 1.5.2/0"]);

@@ -1,0 +1,117 @@
+//! What becomes of a message that has reached `max_deliver`, and the release of the keys that such messages block.
+
+use crate::consumer::action::{Action, Advisory};
+use crate::consumer::progress::{Fact, Hold};
+use crate::consumer::source::MessageSource;
+use crate::dead_letter::refusal;
+use crate::error::ApiError;
+
+use super::Delivery;
+
+/// With this many keys blocked, no new messages are delivered.
+pub const MAX_BLOCKED_KEYS: usize = 100_000;
+
+impl Delivery {
+    /// Whether a pending message may not be delivered again.
+    pub(super) fn is_exhausted(&self, stream_seq: u64) -> bool {
+        let limit = self.config.max_deliver;
+        let reaches_limit = |deliveries| u64::from(deliveries) >= limit.unsigned_abs();
+        limit > 0
+            && (self.state.pending().get(&stream_seq))
+                .is_some_and(|it| reaches_limit(it.deliveries))
+            && self.state.hold(stream_seq) != Some(Hold::Released)
+    }
+
+    /// Whether a failed last delivery takes effect at once. On nats-server it does only when the message is next to be
+    /// sent, but a dead letter or a key should not wait for a pull request.
+    pub(super) fn gives_up_at_once(&self) -> bool {
+        self.has_dead_letter_stream() || self.scheduler.lanes().is_some()
+    }
+
+    /// Makes an exhausted message a dead letter, blocks its key with it, or leaves it behind.
+    pub(super) fn give_up(&mut self, now_ns: i64, stream_seq: u64, out: &mut Vec<Action>) {
+        let pending = self.state.pending().get(&stream_seq);
+        let deliveries = pending.map_or(1, |pending| pending.deliveries);
+        self.redelivery.take(stream_seq);
+        if !self.has_dead_letter_stream() {
+            self.block_or_leave(now_ns, stream_seq);
+        } else if !self.add_dead_letter(now_ns, stream_seq, None) {
+            let wait_ns = self.config.ack_wait_of_ns(deliveries);
+            return self.set_due(stream_seq, now_ns.saturating_add(wait_ns));
+        }
+        out.push(Action::Advisory(Advisory::MaxDeliveries {
+            stream_seq,
+            deliveries: u64::from(deliveries),
+        }));
+    }
+
+    fn blocks_keys(&self) -> bool {
+        (self.scheduler.lanes()).is_some_and(|lanes| lanes.settings().blocks)
+    }
+
+    pub(super) fn block_or_leave(&mut self, now_ns: i64, stream_seq: u64) {
+        if !self.blocks_keys() {
+            return self.record(Fact::Exhausted { stream_seq });
+        }
+        // A blocked message has no ack wait, so its time says since when it blocks.
+        let (time_ns, hold) = (now_ns, Some(Hold::Blocked));
+        self.record(Fact::Rescheduled {
+            stream_seq,
+            time_ns,
+        });
+        self.record(Fact::Held { stream_seq, hold });
+    }
+
+    /// The messages that block their keys, in stream order.
+    pub(super) fn blocked(&self) -> impl Iterator<Item = u64> {
+        let holds = self.state.lanes().into_iter().flat_map(|it| it.holds());
+        holds.filter_map(|(seq, hold)| (*hold == Hold::Blocked).then_some(*seq))
+    }
+
+    /// Follows the configuration: once it no longer blocks keys, their messages become dead letters or are left behind.
+    pub(super) fn follow_blocking(&mut self, now_ns: i64) {
+        if self.state.hold_count(Hold::Blocked) == 0 || self.blocks_keys() {
+            return;
+        }
+        for stream_seq in Vec::from_iter(self.blocked()) {
+            let hold = None;
+            self.record(Fact::Held { stream_seq, hold });
+            self.set_due(stream_seq, now_ns);
+        }
+    }
+
+    /// Releases one blocked key, or all, and returns how many. With `retry` the message is delivered once more;
+    /// otherwise the key continues with its next message.
+    pub fn release(
+        &mut self,
+        now_ns: i64,
+        key: Option<&str>,
+        retry: bool,
+        source: &dyn MessageSource,
+    ) -> Result<u64, ApiError> {
+        let settings = self.scheduler.lanes().map(|lanes| lanes.settings());
+        let Some(settings) = settings.filter(|settings| settings.order_by.is_some()) else {
+            return Err(refusal("the consumer does not order by key"));
+        };
+        let is_asked = |seq: &u64| {
+            let lane = source
+                .subject_of(*seq)
+                .map(|subject| settings.lane_of(subject));
+            key.is_none_or(|key| lane.is_some_and(|lane| String::from_utf8_lossy(&lane) == key))
+        };
+        let released = Vec::from_iter(self.blocked().filter(is_asked));
+        if let Some(key) = key.filter(|_| released.is_empty()) {
+            return Err(refusal(format!("key {key:?} is not blocked")));
+        }
+        for &stream_seq in &released {
+            if retry {
+                let hold = Some(Hold::Released);
+                self.record(Fact::Held { stream_seq, hold });
+                self.set_due(stream_seq, now_ns);
+            } else {
+                self.record(Fact::Exhausted { stream_seq });
+            }
+        }
+        Ok(released.len() as u64)
+    }
+}

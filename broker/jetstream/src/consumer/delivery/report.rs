@@ -1,0 +1,124 @@
+//! What consumer info and the metrics show of a consumer with scheduling settings.
+
+use messages::MessageStore;
+
+use crate::consumer::info::{BlockedKey, PriorityInfo, SchedulingInfo};
+use crate::consumer::progress::Hold;
+use crate::consumer::scheduler::LaneScheduler;
+use crate::consumer::scheduling::{LEVEL_TOO_LOW, OrderBy};
+use crate::timestamp::Timestamp;
+
+use super::choice::ACK_PENDING_WHEN_SHORT;
+use super::{Delivery, MAX_BLOCKED_KEYS};
+
+/// How many blocked keys are listed.
+const LISTED_KEYS: usize = 10;
+
+impl Delivery {
+    /// `None` for an ordinary consumer. Only the index of `store` is read.
+    pub fn scheduling_info(&self, now_ns: i64, store: &dyn MessageStore) -> Option<SchedulingInfo> {
+        if self.scheduler.is_suspended() {
+            return Some(SchedulingInfo {
+                error: Some(LEVEL_TOO_LOW.to_owned()),
+                ..SchedulingInfo::default()
+            });
+        }
+        let scheduler = self.scheduler.lanes()?;
+        let (settings, state) = (scheduler.settings(), &self.state);
+        let is_ordered = settings.order_by.is_some();
+        let has_priorities = !settings.priorities.is_empty();
+        let blocked_keys = state.hold_count(Hold::Blocked);
+        let on_max_deliver = if settings.blocks { "block" } else { "continue" };
+        let priority_mode = match settings.is_strict {
+            true => "strict",
+            false => "weighted",
+        };
+        Some(SchedulingInfo {
+            order_by: settings.order_by.as_ref().map(order_by_text),
+            on_max_deliver: is_ordered.then(|| on_max_deliver.to_owned()),
+            fair_by: settings.fair_by.map(|index| index as u64 + 1),
+            max_in_flight_per_tenant: settings.max_in_flight_per_tenant,
+            max_delayed: settings.max_delayed,
+            priority_mode: has_priorities.then(|| priority_mode.to_owned()),
+            priorities: match has_priorities {
+                true => priorities(scheduler, now_ns),
+                false => Vec::new(),
+            },
+            active_keys: u64::from(is_ordered) * (state.pending().len() - blocked_keys) as u64,
+            blocked_keys: blocked_keys as u64,
+            lanes: state.lanes().map_or(0, |lanes| lanes.len()) as u64,
+            delayed: state.hold_count(Hold::Delayed) as u64,
+            oldest_blocked: self.oldest_blocked(scheduler, now_ns, store),
+            error: self.obstacle(scheduler),
+        })
+    }
+
+    fn oldest_blocked(
+        &self,
+        scheduler: &LaneScheduler,
+        now_ns: i64,
+        store: &dyn MessageStore,
+    ) -> Vec<BlockedKey> {
+        let blocked = self.blocked().filter_map(|seq| {
+            let pending = self.state.pending().get(&seq)?;
+            Some((pending.time_ns, seq, pending.deliveries))
+        });
+        let mut blocked = Vec::from_iter(blocked);
+        if blocked.len() > LISTED_KEYS {
+            blocked.select_nth_unstable(LISTED_KEYS);
+            blocked.truncate(LISTED_KEYS);
+        }
+        blocked.sort_unstable();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let keys = blocked.into_iter().map(|(since_ns, seq, deliveries)| {
+            let subject = store.subject_of(seq).unwrap_or_default();
+            BlockedKey {
+                key: text(&scheduler.settings().lane_of(subject)),
+                subject: text(subject),
+                stream_seq: seq,
+                deliveries: u64::from(deliveries),
+                since: Timestamp(self.wall_ns(since_ns)),
+                age_ns: now_ns.saturating_sub(since_ns).max(0),
+            }
+        });
+        keys.collect()
+    }
+
+    /// The limit that holds new messages back, if any does.
+    fn obstacle(&self, scheduler: &LaneScheduler) -> Option<String> {
+        let is_limited =
+            scheduler.is_out_of_lanes() || self.state.pending().len() >= ACK_PENDING_WHEN_SHORT;
+        let text = if self.state.hold_count(Hold::Blocked) >= MAX_BLOCKED_KEYS {
+            "too many keys are blocked; release some"
+        } else if self.is_short_of_memory && is_limited {
+            "the account's memory budget is nearly used up; later messages wait"
+        } else if scheduler.is_out_of_lanes() {
+            "too many keys or tenants have a backlog; later messages wait"
+        } else {
+            return None;
+        };
+        Some(text.to_owned())
+    }
+}
+
+fn order_by_text(order_by: &OrderBy) -> String {
+    match order_by {
+        OrderBy::Subject => "subject".to_owned(),
+        OrderBy::Tokens(indexes) => {
+            let positions = indexes.iter().map(|index| (index + 1).to_string());
+            Vec::from_iter(positions).join(",")
+        }
+    }
+}
+
+fn priorities(scheduler: &LaneScheduler, now_ns: i64) -> Vec<PriorityInfo> {
+    let settings = scheduler.settings();
+    let classes = (settings.priorities.iter()).map(|it| (it.filter.as_str(), it.weight));
+    let classes = classes.chain([("", 1)]).zip(scheduler.passed_over_ns());
+    let infos = classes.map(|((filter, weight), since_ns)| PriorityInfo {
+        filter: filter.to_owned(),
+        weight: (!settings.is_strict).then_some(weight),
+        passed_over_ns: since_ns.map_or(0, |since_ns| now_ns.saturating_sub(since_ns).max(0)),
+    });
+    infos.collect()
+}

@@ -1,0 +1,315 @@
+//! Chooses the message that a consumer sends next. It does no I/O, and knows nothing of receivers.
+//!
+//! Every consumer has a [`Cursor`] over its matching messages. An ordinary one sends redeliveries, and then the message
+//! at the cursor. One with [`Scheduling`] settings may move the cursor past messages, which then wait in lanes.
+
+mod cursor;
+mod lanes;
+mod queues;
+#[cfg(test)]
+mod tests;
+
+use messages::Error;
+
+use super::config::ConsumerConfig;
+use super::feed::News;
+use super::progress::{Fact, LaneKey, Progress};
+use super::redelivery::Redelivery;
+use super::scheduling::Scheduling;
+use super::source::MessageSource;
+use super::state::State;
+
+use cursor::Cursor;
+pub(super) use lanes::LaneScheduler;
+
+/// Work of one turn, in messages that the cursor passes.
+const TURN_BUDGET: usize = 16 * 1024;
+/// The work of a step that records a fact or searches the index.
+const FACT_COST: usize = 16;
+
+/// What a scheduler works on.
+pub(super) struct Context<'a> {
+    pub config: &'a ConsumerConfig,
+    /// The working copy.
+    pub state: &'a mut State,
+    pub progress: &'a mut Progress,
+    pub redelivery: &'a mut Redelivery,
+    pub source: &'a dyn MessageSource,
+    pub budget: &'a mut Budget,
+    pub is_short_of_memory: bool,
+}
+
+impl Context<'_> {
+    fn record(&mut self, fact: Fact) {
+        let policy = self.config.ack_policy;
+        self.state.apply_fact(&fact, policy, &mut Vec::new());
+        self.progress.push(fact);
+    }
+}
+
+/// The work that is left in a turn besides sending. It bounds how long the stream stays locked.
+pub(super) struct Budget(usize);
+
+impl Budget {
+    pub(super) fn new() -> Budget {
+        Budget(TURN_BUDGET)
+    }
+
+    /// Pays for a step that records a fact. False if the turn is over.
+    pub(super) fn spend_on_fact(&mut self) -> bool {
+        self.spend(FACT_COST)
+    }
+
+    fn spend(&mut self, cost: usize) -> bool {
+        self.0 = self.0.saturating_sub(cost);
+        self.0 > 0
+    }
+}
+
+/// What the limits on unacknowledged messages allow now.
+#[derive(Clone, Copy)]
+pub(super) struct Admission {
+    /// One more message may be in flight.
+    pub has_slot: bool,
+    /// And it may be one that is not pending yet.
+    pub takes_new: bool,
+}
+
+/// The message to send next.
+pub(super) enum Pick {
+    Redelivery(u64),
+    /// The message at the cursor.
+    Next(u64),
+    /// The first message of a lane, and the one that follows it there.
+    Head {
+        stream_seq: u64,
+        lane: LaneKey,
+        next_seq: Option<u64>,
+    },
+}
+
+impl Pick {
+    pub(super) fn stream_seq(&self) -> u64 {
+        match *self {
+            Pick::Redelivery(seq) | Pick::Next(seq) => seq,
+            Pick::Head { stream_seq, .. } => stream_seq,
+        }
+    }
+}
+
+/// Why nothing can be sent now.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    /// For messages, or for a receiver.
+    Input,
+    /// For acknowledgements, because too many messages lack one.
+    Acks,
+    /// For a deadline.
+    Time,
+    /// For the next turn, because this one has used its budget.
+    Turn,
+    /// For memory for more lanes.
+    Memory,
+}
+
+enum Policy {
+    StreamOrder,
+    /// It has scheduling settings, but the feature level does not allow their facts yet. Nothing is sent.
+    Suspended,
+    Lanes(Box<LaneScheduler>),
+}
+
+pub(super) struct Scheduler {
+    cursor: Cursor,
+    policy: Policy,
+}
+
+impl Scheduler {
+    /// Call [`Scheduler::configure`] before anything else.
+    pub(super) fn new(state: &State) -> Scheduler {
+        Scheduler {
+            cursor: Cursor::at(state.next_seq()),
+            policy: Policy::StreamOrder,
+        }
+    }
+
+    /// Follows the configuration, and counts the undelivered messages.
+    pub(super) fn configure(&mut self, cx: &mut Context<'_>, now_ns: i64) {
+        self.cursor.list_newest(cx.state, cx.source);
+        match cx.config.scheduling() {
+            None => self.policy = Policy::StreamOrder,
+            // Only feature level 3 writes lanes.
+            Some(_) if cx.state.lanes().is_none() => self.policy = Policy::Suspended,
+            Some(settings) => self.start_lanes(settings, cx, now_ns),
+        }
+    }
+
+    pub(super) fn is_suspended(&self) -> bool {
+        matches!(self.policy, Policy::Suspended)
+    }
+
+    /// Ends a suspension.
+    pub(super) fn activate(&mut self, cx: &mut Context<'_>, now_ns: i64) {
+        if let Some(settings) = cx.config.scheduling() {
+            self.start_lanes(settings, cx, now_ns);
+        }
+    }
+
+    fn start_lanes(&mut self, settings: Scheduling, cx: &mut Context<'_>, now_ns: i64) {
+        match &mut self.policy {
+            Policy::Lanes(lanes) => lanes.rebuild(settings, &self.cursor, cx),
+            _ => {
+                let lanes = LaneScheduler::new(settings, &self.cursor, cx, now_ns);
+                self.policy = Policy::Lanes(Box::new(lanes));
+            }
+        }
+    }
+
+    pub(super) fn lanes(&self) -> Option<&LaneScheduler> {
+        match &self.policy {
+            Policy::Lanes(lanes) => Some(lanes),
+            _ => None,
+        }
+    }
+
+    pub(super) fn lanes_mut(&mut self) -> Option<&mut LaneScheduler> {
+        match &mut self.policy {
+            Policy::Lanes(lanes) => Some(lanes),
+            _ => None,
+        }
+    }
+
+    /// The position of the cursor.
+    pub(super) fn next_seq(&self) -> u64 {
+        self.cursor.next_seq()
+    }
+
+    /// The end of the last stretch of messages that the filters skipped.
+    pub(super) fn skipped_seq(&self) -> u64 {
+        self.cursor.skipped_seq()
+    }
+
+    /// Matching messages that have not been delivered.
+    pub(super) fn num_pending(&self) -> u64 {
+        self.cursor.remaining() + self.lanes().map_or(0, LaneScheduler::waiting)
+    }
+
+    /// Whether a message still awaits its first delivery by this leader.
+    pub(super) fn is_undelivered(&self, stream_seq: u64, source: &dyn MessageSource) -> bool {
+        stream_seq >= self.next_seq()
+            || (self.lanes()).is_some_and(|lanes| lanes.is_waiting(stream_seq, source))
+    }
+
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.cursor.memory_bytes() + self.lanes().map_or(0, LaneScheduler::memory_bytes)
+    }
+
+    /// Starts again at the position of the state, after a reset.
+    pub(super) fn restart(&mut self, cx: &mut Context<'_>, now_ns: i64) {
+        self.cursor = Cursor::at(cx.state.next_seq());
+        self.configure(cx, now_ns);
+    }
+
+    /// Counts again, after changes of the stream that are not known one by one.
+    pub(super) fn resync(&mut self, cx: &mut Context<'_>) {
+        self.cursor.recount(cx.state, cx.source);
+        if let Policy::Lanes(lanes) = &mut self.policy {
+            lanes.rebuild(lanes.settings().clone(), &self.cursor, cx);
+        }
+    }
+
+    /// Counts the stream's changes. `has_unfinished` tells whether removals behind the cursor can matter.
+    pub(super) fn count(&mut self, news: &News<'_>, has_unfinished: bool, cx: &Context<'_>) {
+        if let Policy::Lanes(lanes) = &mut self.policy
+            && has_unfinished
+        {
+            lanes.count_removals(news, self.cursor.next_seq());
+        }
+        self.cursor.count(news, cx.state, cx.source);
+    }
+
+    /// Starts a turn with the upkeep that needs no receiver. False if that has used up the turn.
+    pub(super) fn begin_turn(&mut self, cx: &mut Context<'_>) -> Result<bool, Error> {
+        *cx.budget = Budget::new();
+        self.cursor.follow(cx.state);
+        match &mut self.policy {
+            Policy::Lanes(lanes) => lanes.begin_turn(&self.cursor, cx),
+            _ => Ok(true),
+        }
+    }
+
+    /// The message to send next. It stays the choice until it is [dispatched](Scheduler::dispatch) or
+    /// [skipped](Scheduler::skip).
+    #[inline]
+    pub(super) fn pick(
+        &mut self,
+        admission: Admission,
+        cx: &mut Context<'_>,
+    ) -> Result<Pick, Wait> {
+        match &mut self.policy {
+            Policy::StreamOrder => match cx.redelivery.front() {
+                Some(stream_seq) => Ok(Pick::Redelivery(stream_seq)),
+                None if !admission.takes_new => Err(Wait::Acks),
+                None => self.cursor.peek(cx).map(Pick::Next).ok_or(Wait::Input),
+            },
+            Policy::Suspended => Err(Wait::Input),
+            Policy::Lanes(lanes) => lanes.pick(admission, &mut self.cursor, cx),
+        }
+    }
+
+    /// Passes a picked message that turned out to be gone or exhausted.
+    pub(super) fn skip(&mut self, pick: Pick, cx: &mut Context<'_>) {
+        match (pick, &mut self.policy) {
+            (Pick::Redelivery(stream_seq), _) => cx.redelivery.take(stream_seq),
+            (Pick::Next(stream_seq), _) => self.cursor.pass(stream_seq),
+            (Pick::Head { .. }, Policy::Lanes(lanes)) => {
+                lanes.rebuild(lanes.settings().clone(), &self.cursor, cx);
+            }
+            (Pick::Head { .. }, _) => {}
+        }
+    }
+
+    /// Notes that the picked message is being sent. Returns the fact that the caller must record.
+    #[inline]
+    pub(super) fn dispatch(&mut self, pick: Pick, sent: Sent<'_>) -> Fact {
+        if let Policy::Lanes(lanes) = &mut self.policy {
+            lanes.dispatch(&pick, &sent);
+        }
+        let (consumer_seq, time_ns) = (sent.consumer_seq, sent.time_ns);
+        match pick {
+            Pick::Redelivery(stream_seq) => Fact::Redelivered {
+                stream_seq,
+                consumer_seq,
+                deliveries: sent.deliveries,
+                time_ns,
+            },
+            Pick::Next(stream_seq) => {
+                self.cursor.take(stream_seq);
+                Fact::Delivered {
+                    stream_seq,
+                    consumer_seq,
+                    count: 1,
+                    time_ns,
+                }
+            }
+            Pick::Head {
+                stream_seq,
+                next_seq,
+                ..
+            } => Fact::HeadDelivered {
+                stream_seq,
+                consumer_seq,
+                time_ns,
+                next_seq,
+            },
+        }
+    }
+}
+
+/// A delivery.
+pub(super) struct Sent<'a> {
+    pub subject: &'a [u8],
+    pub consumer_seq: u64,
+    pub deliveries: u32,
+    pub time_ns: i64,
+}

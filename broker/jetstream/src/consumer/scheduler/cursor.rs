@@ -1,0 +1,149 @@
+//! A consumer's position among its matching messages, and the count of those ahead of it.
+
+use messages::SeqList;
+
+use super::Context;
+use crate::consumer::feed::News;
+use crate::consumer::progress::Fact;
+use crate::consumer::source::MessageSource;
+use crate::consumer::state::State;
+
+/// The log learns that the cursor has moved once it is this far ahead of the last delivery.
+const SKIP_REPORT_DISTANCE: u64 = 1024;
+
+pub(super) struct Cursor {
+    /// The search for the next message starts here.
+    next_seq: u64,
+    /// For `last_per_subject`: the newest message of each subject. These come first.
+    newest: SeqList,
+    /// Matching messages at or after `next_seq`.
+    remaining: u64,
+    /// It starts at a sequence that the stream has not reached, so not all new messages count.
+    starts_beyond_end: bool,
+    skipped_seq: u64,
+}
+
+impl Cursor {
+    pub(super) fn at(next_seq: u64) -> Cursor {
+        Cursor {
+            next_seq,
+            newest: SeqList::default(),
+            remaining: 0,
+            starts_beyond_end: false,
+            skipped_seq: 0,
+        }
+    }
+
+    pub(super) fn next_seq(&self) -> u64 {
+        self.next_seq
+    }
+
+    pub(super) fn remaining(&self) -> u64 {
+        self.remaining
+    }
+
+    pub(super) fn skipped_seq(&self) -> u64 {
+        self.skipped_seq
+    }
+
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.newest.memory_bytes()
+    }
+
+    /// Catches up with a purge.
+    pub(super) fn follow(&mut self, state: &State) {
+        self.next_seq = self.next_seq.max(state.next_seq());
+    }
+
+    /// The next message. If there is none, the cursor moves to the end of the stream.
+    #[inline]
+    pub(super) fn peek(&mut self, cx: &mut Context<'_>) -> Option<u64> {
+        let from_seq = self.next_seq.max(cx.state.last_per_subject_until() + 1);
+        let next = self.newest.front();
+        let next = next.or_else(|| cx.source.next_matching(from_seq));
+        if next.is_none() {
+            self.reach_end(cx);
+        }
+        next
+    }
+
+    /// Moves past a message that is delivered, or waits in a lane.
+    pub(super) fn take(&mut self, stream_seq: u64) {
+        debug_assert!(self.remaining > 0, "a stored message went uncounted");
+        self.remaining = self.remaining.saturating_sub(1);
+        self.pass(stream_seq);
+    }
+
+    /// Moves past a message that is no longer counted.
+    pub(super) fn pass(&mut self, stream_seq: u64) {
+        if self.newest.front() == Some(stream_seq) {
+            self.newest.pop_front();
+        }
+        self.next_seq = self.next_seq.max(stream_seq + 1);
+    }
+
+    fn reach_end(&mut self, cx: &mut Context<'_>) {
+        let last_seq = cx.source.last_seq();
+        debug_assert_eq!(self.remaining, 0, "a change of the stream went uncounted");
+        self.remaining = 0;
+        if last_seq > self.next_seq {
+            self.skipped_seq = last_seq;
+        }
+        self.next_seq = self.next_seq.max(last_seq + 1);
+        self.report(cx);
+    }
+
+    /// Records a long move, so that the next leader need not repeat the search.
+    pub(super) fn report(&self, cx: &mut Context<'_>) {
+        if self.next_seq - cx.state.next_seq() >= SKIP_REPORT_DISTANCE {
+            cx.record(Fact::Skipped {
+                stream_seq: self.next_seq - 1,
+            });
+        }
+    }
+
+    /// Counts the messages that were added or removed ahead of the cursor.
+    pub(super) fn count(&mut self, news: &News<'_>, state: &State, source: &dyn MessageSource) {
+        let (lowest, highest) = (*news.removed_within.start(), *news.removed_within.end());
+        let until = state.last_per_subject_until();
+        let removed = if lowest >= self.next_seq.max(until + 1) {
+            news.removed.len()
+        } else if highest >= self.next_seq {
+            subject::work::add(news.removed.len());
+            let ahead = news.removed.iter().filter(|seq| **seq >= self.next_seq);
+            let counted = ahead.filter(|seq| **seq > until || self.newest.contains(**seq));
+            counted.count()
+        } else {
+            0
+        };
+        self.remaining = (self.remaining + news.added).saturating_sub(removed as u64);
+        if self.starts_beyond_end {
+            self.recount(state, source);
+        }
+    }
+
+    /// Lists the newest message of each subject, if those come first, and counts.
+    pub(super) fn list_newest(&mut self, state: &State, source: &dyn MessageSource) {
+        let until = state.last_per_subject_until();
+        let newest = match self.next_seq <= until {
+            true => source.last_per_subject(until),
+            false => Vec::new(),
+        };
+        let ahead = newest.into_iter().filter(|seq| *seq >= self.next_seq);
+        self.newest = ahead.collect();
+        self.count_remaining(state, source);
+    }
+
+    /// Counts again. No older message takes the place of a newest one that is gone.
+    pub(super) fn recount(&mut self, state: &State, source: &dyn MessageSource) {
+        let is_left = |seq: &u64| *seq >= self.next_seq && source.contains(*seq);
+        self.newest = SeqList::from_iter(self.newest.iter().filter(is_left));
+        self.count_remaining(state, source);
+    }
+
+    fn count_remaining(&mut self, state: &State, source: &dyn MessageSource) {
+        let from_seq = self.next_seq.max(state.last_per_subject_until() + 1);
+        self.starts_beyond_end = from_seq > source.last_seq() + 1;
+        self.remaining = self.newest.len() + source.count_matching(from_seq);
+    }
+}

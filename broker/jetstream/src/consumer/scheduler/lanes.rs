@@ -1,0 +1,621 @@
+//! The policy for consumers with [`Scheduling`] settings.
+//!
+//! A message that the cursor passes without sending it waits in its lane. The head of a lane is queued once its key is
+//! free, which it is when the settlement of its previous message is committed. A new leader can therefore never repeat
+//! a message after its successor. Everything here can be rebuilt from the replicated state and the subject index.
+
+mod search;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::Hash;
+
+use ahash::RandomState;
+use hashbrown::HashMap;
+use messages::Error;
+
+use super::cursor::Cursor;
+use super::queues::{Choice, Entry, Kind, Place, Queues, TenantName};
+use super::{Admission, Context, Pick, Sent, Wait};
+use crate::consumer::feed::News;
+use crate::consumer::progress::{Fact, LaneKey};
+use crate::consumer::scheduling::{LaneSearch, Scheduling};
+use crate::consumer::source::MessageSource;
+use crate::consumer::state::{Lanes, State};
+
+/// The most that lanes may add to a consumer's encoded state, which has to fit into one command and one backup entry.
+const MAX_ENCODED_LANE_BYTES: u64 = 24 << 20;
+/// So many lanes are allowed even while the account is short of memory.
+const LANES_WHEN_SHORT: usize = 1000;
+
+/// Estimated memory of a lane with its search and its place in a queue, and of a tracked message.
+const LANE_BYTES: u64 = 384;
+const TRACKED_BYTES: u64 = 192;
+
+/// Exists while it has waiting or unsettled messages.
+#[derive(Default)]
+struct Lane {
+    waiting: Option<Waiting>,
+    /// With `order_by`: its messages that are pending, or whose settlement is not committed.
+    unsettled: u32,
+}
+
+struct Waiting {
+    head: u64,
+    /// No later message waits.
+    last: u64,
+    status: Status,
+    search: Option<Box<LaneSearch>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Status {
+    /// The head may be gone.
+    Unverified,
+    Idle,
+    Queued,
+}
+
+/// A pending message.
+struct Tracked {
+    /// The key that it holds.
+    lane: Option<LaneKey>,
+    class: u8,
+    tenant: TenantName,
+    is_in_flight: bool,
+    /// Where it is queued for redelivery.
+    place: Option<Place>,
+}
+
+pub(in crate::consumer) struct LaneScheduler {
+    settings: Scheduling,
+    lanes: HashMap<LaneKey, Lane, RandomState>,
+    key_bytes: u64,
+    /// Messages that wait in lanes.
+    waiting: u64,
+    /// Lanes to verify and queue at the start of the next turn.
+    changed: VecDeque<LaneKey>,
+    tracked: BTreeMap<u64, Tracked>,
+    queues: Queues,
+    /// Counts the messages that became due for redelivery.
+    due_count: u64,
+    /// The number of the last [`Fact::Barrier`].
+    barrier: u64,
+    /// Keys whose message is settled, each with the barrier that frees it.
+    settling: VecDeque<(u64, LaneKey)>,
+    /// A rebuild forgets which keys were settling, so first deliveries wait for this barrier.
+    rebuilt_at: Option<u64>,
+    /// The end of the stream when the current look-ahead began.
+    horizon: Option<u64>,
+    /// Why this turn's look-ahead stopped.
+    looked_ahead: Option<Wait>,
+    is_out_of_lanes: bool,
+    /// A subject was unknown because of corruption.
+    is_incomplete: bool,
+}
+
+/// Returns the memory of a map that has become much smaller.
+pub(super) fn shrink<K: Eq + Hash, V>(map: &mut HashMap<K, V, RandomState>) {
+    const CAPACITY_KEPT: usize = 4096;
+    if map.capacity() > CAPACITY_KEPT && map.len() < map.capacity() / 8 {
+        map.shrink_to(2 * map.len());
+    }
+}
+
+impl LaneScheduler {
+    /// Barriers count from the time, so that those of an earlier leader or consumer free nothing.
+    pub(super) fn new(
+        settings: Scheduling,
+        cursor: &Cursor,
+        cx: &mut Context<'_>,
+        now_ns: i64,
+    ) -> LaneScheduler {
+        Self::build(settings, now_ns.max(0).unsigned_abs(), cursor, cx)
+    }
+
+    pub(super) fn rebuild(&mut self, settings: Scheduling, cursor: &Cursor, cx: &mut Context<'_>) {
+        *self = Self::build(settings, self.barrier, cursor, cx);
+    }
+
+    fn build(
+        settings: Scheduling,
+        last_barrier: u64,
+        cursor: &Cursor,
+        cx: &mut Context<'_>,
+    ) -> LaneScheduler {
+        let barrier = last_barrier + 1;
+        let mut this = LaneScheduler {
+            lanes: HashMap::default(),
+            key_bytes: 0,
+            waiting: 0,
+            changed: VecDeque::new(),
+            tracked: BTreeMap::new(),
+            queues: Queues::new(&settings),
+            due_count: 0,
+            barrier,
+            settling: VecDeque::new(),
+            rebuilt_at: settings.order_by.is_some().then_some(barrier),
+            horizon: None,
+            looked_ahead: None,
+            is_out_of_lanes: false,
+            is_incomplete: first_without_subject(cx).is_some(),
+            settings,
+        };
+        let end = cursor.next_seq();
+        for (head, key) in cx.state.lanes().into_iter().flat_map(Lanes::iter) {
+            this.waiting += search::count(&this.settings, key, head..end, cx);
+            this.lane(key).1.waiting = Some(Waiting {
+                head,
+                last: end - 1,
+                status: Status::Unverified,
+                search: None,
+            });
+            this.changed.push_back(key.clone());
+        }
+        for stream_seq in Vec::from_iter(cx.state.pending().keys().copied()) {
+            if cx.source.contains(stream_seq) {
+                let subject = cx.source.subject_of(stream_seq).unwrap_or_default();
+                let tenant = this.queues.add_in_flight(this.settings.tenant_of(subject));
+                this.track(stream_seq, subject, tenant);
+                this.follow(stream_seq, cx.state);
+            } else {
+                cx.redelivery.take(stream_seq);
+                let count = 1;
+                cx.record(Fact::Acked { stream_seq, count });
+            }
+        }
+        cx.redelivery.announce_all();
+        cx.record(Fact::Barrier { number: barrier });
+        this
+    }
+
+    pub(in crate::consumer) fn settings(&self) -> &Scheduling {
+        &self.settings
+    }
+
+    pub(super) fn waiting(&self) -> u64 {
+        self.waiting
+    }
+
+    /// Whether the cursor has stopped because no more lanes are allowed.
+    pub(in crate::consumer) fn is_out_of_lanes(&self) -> bool {
+        self.is_out_of_lanes
+    }
+
+    /// For each priority class, since when it has been passed over.
+    pub(in crate::consumer) fn passed_over_ns(&self) -> impl Iterator<Item = Option<i64>> {
+        self.queues.passed_over_ns()
+    }
+
+    /// Whether the next turn has upkeep to do.
+    pub(in crate::consumer) fn has_upkeep(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Whether a commit that is under way will make a message available.
+    pub(in crate::consumer) fn awaits_commit(&self) -> bool {
+        let has_successor = |key| self.lanes.get(key).is_some_and(|it| it.waiting.is_some());
+        self.rebuilt_at.is_some() || self.settling.iter().any(|(_, key)| has_successor(key))
+    }
+
+    pub(super) fn is_waiting(&self, stream_seq: u64, source: &dyn MessageSource) -> bool {
+        let lane = || {
+            let key = self.settings.lane_of(source.subject_of(stream_seq)?);
+            self.lanes.get(&*key)?.waiting.as_ref()
+        };
+        self.waiting > 0
+            && !self.tracked.contains_key(&stream_seq)
+            && lane().is_some_and(|waiting| waiting.head <= stream_seq)
+    }
+
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.lanes.len() as u64 * LANE_BYTES
+            + self.key_bytes
+            + self.tracked.len() as u64 * TRACKED_BYTES
+            + self.queues.memory_bytes()
+    }
+
+    /// The barrier to record after the settlements so far, if one is needed.
+    pub(in crate::consumer) fn next_barrier(&mut self) -> Option<Fact> {
+        let (number, _) = self.settling.back().filter(|(at, _)| *at > self.barrier)?;
+        self.barrier = *number;
+        Some(Fact::Barrier { number: *number })
+    }
+
+    /// Frees the keys that were settled before a barrier, which is committed.
+    pub(in crate::consumer) fn barrier_committed(&mut self, number: u64) {
+        self.rebuilt_at = self.rebuilt_at.filter(|at| *at > number);
+        while let Some((_, key)) = self.settling.pop_front_if(|(at, _)| *at <= number) {
+            let Some(lane) = self.lanes.get_mut(&key) else {
+                continue;
+            };
+            lane.unsettled -= 1;
+            match lane.waiting {
+                Some(_) => self.changed.push_back(key),
+                None => self.drop_if_unused(&key),
+            }
+        }
+    }
+
+    /// Follows a fact that the delivery has just applied to `state`.
+    pub(in crate::consumer) fn observe(&mut self, fact: &Fact, state: &State) {
+        match *fact {
+            Fact::Acked { stream_seq, count } => {
+                (stream_seq..stream_seq + count).for_each(|seq| self.follow(seq, state));
+            }
+            Fact::Exhausted { stream_seq }
+            | Fact::Died { stream_seq, .. }
+            | Fact::DeadLetterStored { stream_seq }
+            | Fact::Held { stream_seq, .. } => self.follow(stream_seq, state),
+            Fact::Purged { first_seq } => {
+                let purged = self.tracked.range(..first_seq).map(|(seq, _)| *seq);
+                for stream_seq in Vec::from_iter(purged) {
+                    self.follow(stream_seq, state);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Updates a tracked message from the state. It is no longer due for redelivery.
+    fn follow(&mut self, stream_seq: u64, state: &State) {
+        self.unqueue(stream_seq);
+        let Some(tracked) = self.tracked.get_mut(&stream_seq) else {
+            return;
+        };
+        let is_pending = state.pending().contains_key(&stream_seq);
+        let is_in_flight =
+            is_pending && !state.is_dead(stream_seq) && state.hold(stream_seq).is_none();
+        match std::mem::replace(&mut tracked.is_in_flight, is_in_flight) {
+            true if !is_in_flight => self.queues.remove_in_flight(&tracked.tenant),
+            false if is_in_flight => drop(self.queues.add_in_flight(&tracked.tenant)),
+            _ => {}
+        }
+        if !is_pending && let Some(key) = self.tracked.remove(&stream_seq).and_then(|it| it.lane) {
+            self.settling.push_back((self.barrier + 1, key));
+        }
+    }
+
+    fn unqueue(&mut self, stream_seq: u64) {
+        if let Some(tracked) = self.tracked.get_mut(&stream_seq)
+            && let Some(place) = tracked.place.take()
+        {
+            self.queues.remove(&tracked.tenant, place);
+        }
+    }
+
+    /// Takes account of waiting messages that left the stream. The cursor is at `end`.
+    pub(super) fn count_removals(&mut self, news: &News<'_>, end: u64) {
+        if self.waiting == 0 {
+            return;
+        }
+        for (seq, subject) in news.removals().filter(|(seq, _)| *seq < end) {
+            let key = self.settings.lane_of(subject);
+            let Some((key, lane)) = self.lanes.get_key_value_mut(&*key) else {
+                continue;
+            };
+            let Some(waiting) = lane.waiting.as_mut().filter(|it| it.head <= seq) else {
+                continue;
+            };
+            self.waiting = self.waiting.saturating_sub(1);
+            if waiting.head == seq {
+                if std::mem::replace(&mut waiting.status, Status::Unverified) == Status::Queued {
+                    let place = first_place(&self.settings, seq, subject);
+                    self.queues.remove(self.settings.tenant_of(subject), place);
+                }
+                self.changed.push_back(key.clone());
+            }
+        }
+    }
+
+    /// See [`Scheduler::begin_turn`](super::Scheduler::begin_turn).
+    pub(super) fn begin_turn(
+        &mut self,
+        cursor: &Cursor,
+        cx: &mut Context<'_>,
+    ) -> Result<bool, Error> {
+        // A message without a subject could belong to any key.
+        if let Some(seq) = first_without_subject(cx) {
+            self.is_incomplete = true;
+            return Err(Error::Damaged { seq });
+        }
+        if self.is_incomplete {
+            self.rebuild(self.settings.clone(), cursor, cx);
+        }
+        self.looked_ahead = None;
+        while let Some(key) = self.changed.pop_front() {
+            self.verify(&key, cx);
+            self.queue_head(&key, cx.source);
+            if !cx.budget.spend_on_fact() {
+                return Ok(false);
+            }
+        }
+        self.changed.shrink_to(LANES_WHEN_SHORT);
+        Ok(true)
+    }
+
+    /// Finds a lane's head again if it may be gone.
+    fn verify(&mut self, key: &LaneKey, cx: &mut Context<'_>) {
+        let Some(lane) = self.lanes.get_mut(key) else {
+            return;
+        };
+        let Some(waiting) = (lane.waiting.as_mut()).filter(|it| it.status == Status::Unverified)
+        else {
+            return;
+        };
+        let stream_seq = waiting.head;
+        let next_seq = waiting.find(stream_seq, &self.settings, key, cx);
+        lane.advance(next_seq);
+        if next_seq != Some(stream_seq) {
+            cx.record(Fact::HeadSkipped {
+                stream_seq,
+                next_seq,
+            });
+            self.drop_if_unused(key);
+        }
+    }
+
+    /// Queues a lane's head if its key is free.
+    fn queue_head(&mut self, key: &LaneKey, source: &dyn MessageSource) {
+        if let Some(lane) = self.lanes.get_mut(key).filter(|lane| lane.unsettled == 0)
+            && let Some(waiting) = lane.waiting.as_mut().filter(|it| it.status == Status::Idle)
+        {
+            waiting.status = Status::Queued;
+            let subject = source.subject_of(waiting.head).unwrap_or_default();
+            let place = first_place(&self.settings, waiting.head, subject);
+            let tenant = self.settings.tenant_of(subject);
+            self.queues.push(tenant, place, Entry::Head(key.clone()));
+        }
+    }
+
+    pub(super) fn pick(
+        &mut self,
+        admission: Admission,
+        cursor: &mut Cursor,
+        cx: &mut Context<'_>,
+    ) -> Result<Pick, Wait> {
+        let (admitted, mut wait) = match (admission.takes_new, self.rebuilt_at) {
+            (true, None) => (Kind::First, Wait::Input),
+            (true, Some(_)) => (Kind::Return, Wait::Input),
+            (false, _) if admission.has_slot => (Kind::Return, Wait::Acks),
+            (false, _) => (Kind::Redelivery, Wait::Acks),
+        };
+        if self.has_upkeep() {
+            return Err(Wait::Turn);
+        }
+        let looks_ahead = self.settings.looks_ahead();
+        if admitted == Kind::First && looks_ahead {
+            wait = self.look_ahead(cursor, cx).ok_or(Wait::Turn)?;
+        }
+        let choice = self.choose(admitted, cx);
+        let is_turn_of_new = |it: &Choice| it.place.kind != Kind::First && it.follows_redelivery;
+        if admitted == Kind::First && !looks_ahead && choice.as_ref().is_none_or(is_turn_of_new) {
+            match self.scan(cursor, cx) {
+                Ok(stream_seq) => return Ok(Pick::Next(stream_seq)),
+                Err(reason) => wait = reason,
+            }
+        }
+        let Choice { place, entry, .. } = choice.ok_or(wait)?;
+        Ok(match entry {
+            Entry::Pending(stream_seq) => Pick::Redelivery(stream_seq),
+            Entry::Head(lane) => {
+                let waiting = self.lanes.get_mut(&lane).and_then(|it| it.waiting.as_mut());
+                Pick::Head {
+                    stream_seq: place.order,
+                    next_seq: waiting
+                        .and_then(|it| it.find(place.order + 1, &self.settings, &lane, cx)),
+                    lane,
+                }
+            }
+        })
+    }
+
+    /// The first entry of the queues, after adding the redeliveries that have become due.
+    fn choose(&mut self, admitted: Kind, cx: &mut Context<'_>) -> Option<Choice> {
+        while let Some(stream_seq) = cx.redelivery.next_announced() {
+            let Some(tracked) = self.tracked.get_mut(&stream_seq) else {
+                cx.redelivery.take(stream_seq);
+                continue;
+            };
+            self.due_count += 1;
+            let place = *tracked.place.get_or_insert(Place {
+                class: tracked.class,
+                kind: match tracked.is_in_flight {
+                    true => Kind::Redelivery,
+                    false => Kind::Return,
+                },
+                order: self.due_count,
+            });
+            let entry = Entry::Pending(stream_seq);
+            self.queues.push(&tracked.tenant, place, entry);
+        }
+        loop {
+            let choice = self.queues.choose(admitted)?;
+            match choice.entry {
+                // A delayed NAK came after it was due.
+                Entry::Pending(seq) if !cx.redelivery.is_queued(seq) => self.unqueue(seq),
+                _ => return Some(choice),
+            }
+        }
+    }
+
+    /// Moves the cursor to the end of the stream, and returns why it stopped. `None` if it has yet to see a message
+    /// that was stored when it set out; later ones do not hold deliveries back.
+    fn look_ahead(&mut self, cursor: &mut Cursor, cx: &mut Context<'_>) -> Option<Wait> {
+        if self.looked_ahead.is_none() {
+            let horizon = *self.horizon.get_or_insert(cx.source.last_seq());
+            let stop = self.scan(cursor, cx).err().unwrap_or(Wait::Input);
+            if stop != Wait::Turn || cursor.next_seq() > horizon {
+                (self.horizon, self.looked_ahead) = (None, Some(stop));
+            }
+        }
+        self.looked_ahead
+    }
+
+    /// Puts the messages at the cursor into their lanes. Unless the consumer looks ahead, it stops at the first one
+    /// whose key is free, and returns it: that one needs no lane.
+    fn scan(&mut self, cursor: &mut Cursor, cx: &mut Context<'_>) -> Result<u64, Wait> {
+        let (source, looks_ahead) = (cx.source, self.settings.looks_ahead());
+        let outcome = loop {
+            let Some(stream_seq) = cursor.peek(cx) else {
+                break Err(Wait::Input);
+            };
+            let subject = source.subject_of(stream_seq).unwrap_or_default();
+            let key = self.settings.lane_of(subject);
+            let has_budget = match self.lanes.get_mut(&*key).map(|lane| &mut lane.waiting) {
+                Some(Some(waiting)) => {
+                    waiting.last = stream_seq;
+                    cx.budget.spend(1)
+                }
+                None if !looks_ahead => break Ok(stream_seq),
+                _ if !has_room_for_lane(&key, cx) => break Err(Wait::Memory),
+                _ => {
+                    self.open(&key, stream_seq, cx);
+                    cx.budget.spend_on_fact()
+                }
+            };
+            cursor.take(stream_seq);
+            self.waiting += 1;
+            if !has_budget {
+                break Err(Wait::Turn);
+            }
+        };
+        cursor.report(cx);
+        self.is_out_of_lanes = outcome == Err(Wait::Memory);
+        outcome
+    }
+
+    fn open(&mut self, key: &[u8], stream_seq: u64, cx: &mut Context<'_>) {
+        let (key, lane) = self.lane(key);
+        lane.waiting = Some(Waiting {
+            head: stream_seq,
+            last: stream_seq,
+            status: Status::Idle,
+            search: None,
+        });
+        self.queue_head(&key, cx.source);
+        cx.record(Fact::Deferred {
+            stream_seq,
+            lane: key,
+        });
+    }
+
+    /// Notes that the picked message is being sent.
+    pub(super) fn dispatch(&mut self, pick: &Pick, sent: &Sent<'_>) {
+        let stream_seq = pick.stream_seq();
+        if let Pick::Redelivery(_) = pick {
+            if let Some(tracked) = self.tracked.get_mut(&stream_seq)
+                && let Some(place) = tracked.place.take()
+            {
+                tracked.is_in_flight = true;
+                self.queues.serve(&tracked.tenant, place, sent.time_ns);
+            }
+            return;
+        }
+        let place = first_place(&self.settings, stream_seq, sent.subject);
+        let name = self.settings.tenant_of(sent.subject);
+        let tenant = self.queues.serve(name, place, sent.time_ns);
+        self.track(stream_seq, sent.subject, tenant);
+        if let Pick::Head { lane, next_seq, .. } = pick
+            && let Some(found) = self.lanes.get_mut(lane)
+        {
+            self.waiting = self.waiting.saturating_sub(1);
+            found.advance(*next_seq);
+            match &mut found.waiting {
+                // Only a lane without a key order is free at once, and all its messages have one class and tenant.
+                Some(waiting) if found.unsettled == 0 => {
+                    waiting.status = Status::Queued;
+                    let order = waiting.head;
+                    let entry = Entry::Head(lane.clone());
+                    self.queues.push(name, Place { order, ..place }, entry);
+                }
+                Some(_) => {}
+                None => self.drop_if_unused(lane),
+            }
+        }
+    }
+
+    /// Starts to track a message that its tenant already counts as in flight.
+    fn track(&mut self, stream_seq: u64, subject: &[u8], tenant: TenantName) {
+        let lane = self.settings.order_by.is_some().then(|| {
+            let (key, lane) = self.lane(&self.settings.lane_of(subject));
+            lane.unsettled += 1;
+            key
+        });
+        let tracked = Tracked {
+            lane,
+            class: self.settings.class_of(subject),
+            tenant,
+            is_in_flight: true,
+            place: None,
+        };
+        self.tracked.insert(stream_seq, tracked);
+    }
+
+    /// A lane with its shared key. It is created if necessary.
+    fn lane(&mut self, key: &[u8]) -> (LaneKey, &mut Lane) {
+        let entry = self.lanes.raw_entry_mut().from_key(key);
+        let (key, lane) = entry.or_insert_with(|| {
+            self.key_bytes += key.len() as u64;
+            (key.into(), Lane::default())
+        });
+        (key.clone(), lane)
+    }
+
+    fn drop_if_unused(&mut self, key: &[u8]) {
+        let is_unused = |lane: &Lane| lane.waiting.is_none() && lane.unsettled == 0;
+        if self.lanes.get(key).is_some_and(is_unused) {
+            self.lanes.remove(key);
+            self.key_bytes -= key.len() as u64;
+            shrink(&mut self.lanes);
+        }
+    }
+}
+
+impl Lane {
+    /// Gives it a head that is not queued, or none.
+    fn advance(&mut self, next_seq: Option<u64>) {
+        match (&mut self.waiting, next_seq) {
+            (Some(waiting), Some(head)) => (waiting.head, waiting.status) = (head, Status::Idle),
+            _ => self.waiting = None,
+        }
+    }
+}
+
+impl Waiting {
+    /// The lane's first waiting message at or after `from_seq`.
+    fn find(
+        &mut self,
+        from_seq: u64,
+        settings: &Scheduling,
+        key: &[u8],
+        cx: &Context<'_>,
+    ) -> Option<u64> {
+        if from_seq > self.last {
+            return None;
+        }
+        let search = (self.search).get_or_insert_with(|| Box::new(settings.search(cx.config, key)));
+        search::matches(settings, key, search, from_seq..self.last + 1, cx.source).next()
+    }
+}
+
+fn first_place(settings: &Scheduling, stream_seq: u64, subject: &[u8]) -> Place {
+    Place {
+        class: settings.class_of(subject),
+        kind: Kind::First,
+        order: stream_seq,
+    }
+}
+
+fn has_room_for_lane(key: &[u8], cx: &Context<'_>) -> bool {
+    cx.state.lanes().is_none_or(|lanes| {
+        lanes.encoded_bytes() + key.len() as u64 <= MAX_ENCODED_LANE_BYTES
+            && !(cx.is_short_of_memory && lanes.len() >= LANES_WHEN_SHORT)
+    })
+}
+
+/// The first message, among those that the consumer has not finished, whose subject was lost to corruption.
+fn first_without_subject(cx: &Context<'_>) -> Option<u64> {
+    let first_undelivered = cx.state.first_undelivered();
+    let mut all = cx.source.without_subject().into_iter();
+    all.find(|seq| *seq >= first_undelivered || cx.state.pending().contains_key(seq))
+}

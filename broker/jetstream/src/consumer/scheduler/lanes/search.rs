@@ -1,0 +1,46 @@
+//! Finds and counts a lane's messages with the subject index.
+
+use std::ops::Range;
+
+use crate::consumer::scheduler::Context;
+use crate::consumer::scheduling::{LaneSearch, Scheduling};
+use crate::consumer::source::MessageSource;
+
+/// The sequences of a lane's messages among `seqs`, ascending.
+pub(super) fn matches(
+    settings: &Scheduling,
+    lane: &[u8],
+    search: &LaneSearch,
+    seqs: Range<u64>,
+    source: &dyn MessageSource,
+) -> impl Iterator<Item = u64> {
+    let mut from_seq = seqs.start;
+    let candidates = std::iter::from_fn(move || {
+        let seq = source.next_in(search.filters.as_ref()?, from_seq)?;
+        from_seq = seq + 1;
+        (seq < seqs.end).then_some(seq)
+    });
+    candidates.filter(move |seq| {
+        let subject = || source.subject_of(*seq);
+        search.is_exact || subject().is_some_and(|subject| *settings.lane_of(subject) == *lane)
+    })
+}
+
+/// How many of a lane's messages are among `seqs`. They are visited only if no filters describe the lane.
+pub(super) fn count(settings: &Scheduling, lane: &[u8], seqs: Range<u64>, cx: &Context<'_>) -> u64 {
+    let count_matches = |search: LaneSearch| {
+        search.filters.map_or(0, |filters| {
+            let [from_start, from_end] =
+                [seqs.start, seqs.end].map(|seq| cx.source.count_in(&filters, seq));
+            from_start.saturating_sub(from_end)
+        })
+    };
+    let search = settings.search(cx.config, lane);
+    if search.is_exact {
+        return count_matches(search);
+    }
+    match settings.complement(cx.config, lane) {
+        Some((all, others)) => count_matches(all).saturating_sub(others.map(count_matches).sum()),
+        None => matches(settings, lane, &search, seqs.clone(), cx.source).count() as u64,
+    }
+}

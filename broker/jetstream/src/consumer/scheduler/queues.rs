@@ -1,0 +1,280 @@
+//! Orders the messages that can be sent: by priority class, then by tenant, then by age.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ahash::RandomState;
+use hashbrown::HashMap;
+
+use crate::consumer::progress::LaneKey;
+use crate::consumer::scheduling::Scheduling;
+
+/// A delivery advances the virtual time of its class by this, divided by the class's weight.
+const STRIDE: u128 = 1 << 32;
+/// Estimated memory of a tenant with one node of its queue, without its name.
+const TENANT_BYTES: u64 = 768;
+
+pub(super) type TenantName = Arc<[u8]>;
+
+/// What sending a message takes. A tenant's kinds are served in rotation, so that none starves the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// Nothing: it is in flight already.
+    Redelivery,
+    /// A slot, which it gave up while it was delayed or blocked.
+    Return,
+    /// A slot, and room for one more pending message.
+    First,
+}
+
+const KINDS: [Kind; 3] = [Kind::Redelivery, Kind::Return, Kind::First];
+
+/// A place in a tenant's queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    pub class: u8,
+    pub kind: Kind,
+    /// The stream sequence for a first delivery; else the order in which messages became due.
+    pub order: u64,
+}
+
+#[derive(Clone)]
+pub(super) enum Entry {
+    Pending(u64),
+    Head(LaneKey),
+}
+
+/// The tenant with the lowest rank is served.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// Messages that workers have.
+    load: u64,
+    turn: u64,
+    /// Unique.
+    arrival: u64,
+    last_kind: Kind,
+}
+
+struct Tenant {
+    name: TenantName,
+    in_flight: u64,
+    /// How many of those are queued for redelivery.
+    due: u64,
+    /// When it was last served. A new tenant goes just before the one that was served last.
+    turn: u64,
+    arrival: u64,
+    last_kind: Kind,
+    queue: BTreeMap<Place, Entry>,
+}
+
+impl Tenant {
+    fn rank(&self) -> Rank {
+        Rank {
+            load: self.in_flight.saturating_sub(self.due),
+            turn: self.turn,
+            arrival: self.arrival,
+            last_kind: self.last_kind,
+        }
+    }
+
+    /// The first place of each class and kind.
+    fn fronts(&self) -> impl Iterator<Item = Place> {
+        std::iter::successors(self.queue.keys().next().copied(), |front| {
+            let end = Place {
+                order: u64::MAX,
+                ..*front
+            };
+            self.queue.range(end..).next().map(|(place, _)| *place)
+        })
+    }
+}
+
+struct Class {
+    weight: u32,
+    /// The virtual time at which its last delivery ends.
+    finish: u128,
+    /// For each kind, the tenants that have such a message and may be sent it.
+    ready: [BTreeMap<Rank, TenantName>; KINDS.len()],
+    /// Since when others have been served while it had a message.
+    passed_over_ns: Option<i64>,
+}
+
+impl Class {
+    fn is_ready(&self) -> bool {
+        self.ready.iter().any(|tenants| !tenants.is_empty())
+    }
+}
+
+/// The next entry to serve.
+pub(super) struct Choice {
+    pub place: Place,
+    pub entry: Entry,
+    /// Whether the tenant's last delivery was not a first one.
+    pub follows_redelivery: bool,
+}
+
+pub(super) struct Queues {
+    classes: Vec<Class>,
+    is_strict: bool,
+    tenant_cap: u64,
+    tenants: HashMap<TenantName, Tenant, RandomState>,
+    name_bytes: u64,
+    /// Virtual time for start-time fair queuing among the classes.
+    clock: u128,
+    /// Odd for a tenant that was served, even for a new one.
+    turn: u64,
+    arrivals: u64,
+}
+
+impl Queues {
+    pub(super) fn new(settings: &Scheduling) -> Queues {
+        let weights = settings.priorities.iter().map(|priority| priority.weight);
+        let classes = weights.chain([1]).map(|weight| Class {
+            weight,
+            finish: 0,
+            ready: Default::default(),
+            passed_over_ns: None,
+        });
+        Queues {
+            classes: classes.collect(),
+            is_strict: settings.is_strict,
+            tenant_cap: settings.max_in_flight_per_tenant.unwrap_or(u64::MAX),
+            tenants: HashMap::default(),
+            name_bytes: 0,
+            clock: 0,
+            turn: 0,
+            arrivals: 0,
+        }
+    }
+
+    /// Without the entries, which their lanes and messages account for.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.tenants.len() as u64 * TENANT_BYTES + self.name_bytes
+    }
+
+    /// For each class, since when it has been passed over.
+    pub(super) fn passed_over_ns(&self) -> impl Iterator<Item = Option<i64>> {
+        let since = |class: &Class| class.passed_over_ns.filter(|_| class.is_ready());
+        self.classes.iter().map(since)
+    }
+
+    pub(super) fn push(&mut self, tenant: &[u8], place: Place, entry: Entry) {
+        self.update(tenant, |tenant| {
+            let is_new = tenant.queue.insert(place, entry).is_none();
+            tenant.due += u64::from(is_new && place.kind == Kind::Redelivery);
+        });
+    }
+
+    pub(super) fn remove(&mut self, tenant: &[u8], place: Place) {
+        self.update(tenant, |tenant| tenant.remove(place));
+    }
+
+    /// Counts a message of the tenant as in flight, and returns the shared name.
+    pub(super) fn add_in_flight(&mut self, tenant: &[u8]) -> TenantName {
+        self.update(tenant, |tenant| {
+            tenant.in_flight += 1;
+            tenant.name.clone()
+        })
+    }
+
+    pub(super) fn remove_in_flight(&mut self, tenant: &[u8]) {
+        self.update(tenant, |tenant| tenant.in_flight -= 1);
+    }
+
+    /// The entry to serve next, among the kinds up to `admitted`.
+    pub(super) fn choose(&self, admitted: Kind) -> Option<Choice> {
+        let mut candidates = (0..).zip(&self.classes).filter_map(|(index, class)| {
+            let kinds = KINDS.into_iter().filter(|kind| *kind <= admitted);
+            let firsts = kinds.filter_map(|kind| {
+                let (rank, name) = class.ready[kind as usize].first_key_value()?;
+                let rotation = (kind <= rank.last_kind, kind);
+                Some((*rank, rotation, name))
+            });
+            let (_, (_, kind), name) =
+                firsts.min_by_key(|(rank, rotation, _)| (*rank, *rotation))?;
+            Some((class.finish.max(self.clock), index, kind, name))
+        });
+        let (_, class, kind, name) = match self.is_strict {
+            true => candidates.next(),
+            false => candidates.min_by_key(|(start, ..)| *start),
+        }?;
+        let tenant = self.tenants.get(name)?;
+        let front = Place {
+            class,
+            kind,
+            order: 0,
+        };
+        let (place, entry) = tenant.queue.range(front..).next()?;
+        Some(Choice {
+            place: *place,
+            entry: entry.clone(),
+            follows_redelivery: tenant.last_kind != Kind::First,
+        })
+    }
+
+    /// Notes the delivery of the message at `place`, which need not be queued. Returns the tenant's shared name.
+    pub(super) fn serve(&mut self, tenant: &[u8], place: Place, now_ns: i64) -> TenantName {
+        self.turn += 2;
+        let turn = self.turn + 1;
+        let name = self.update(tenant, |tenant| {
+            tenant.remove(place);
+            tenant.in_flight += u64::from(place.kind != Kind::Redelivery);
+            (tenant.turn, tenant.last_kind) = (turn, place.kind);
+            tenant.name.clone()
+        });
+        for (index, class) in (0..).zip(&mut self.classes) {
+            if index == place.class {
+                self.clock = self.clock.max(class.finish);
+                class.finish = self.clock + STRIDE / u128::from(class.weight);
+            }
+            let is_passed_over = index != place.class && class.is_ready();
+            let since_ns = class.passed_over_ns.unwrap_or(now_ns);
+            class.passed_over_ns = is_passed_over.then_some(since_ns);
+        }
+        name
+    }
+
+    /// Changes a tenant, and keeps its ranks current. A tenant exists while it has messages queued or in flight.
+    fn update<T>(&mut self, name: &[u8], change: impl FnOnce(&mut Tenant) -> T) -> T {
+        let tenant = match self.tenants.get_mut(name) {
+            Some(tenant) => tenant,
+            None => {
+                self.arrivals += 1;
+                self.name_bytes += name.len() as u64;
+                let name = TenantName::from(name);
+                self.tenants.entry(name.clone()).or_insert(Tenant {
+                    name,
+                    in_flight: 0,
+                    due: 0,
+                    turn: self.turn,
+                    arrival: self.arrivals,
+                    last_kind: Kind::First,
+                    queue: BTreeMap::new(),
+                })
+            }
+        };
+        for Place { class, kind, .. } in tenant.fronts() {
+            self.classes[usize::from(class)].ready[kind as usize].remove(&tenant.rank());
+        }
+        let result = change(tenant);
+        for Place { class, kind, .. } in tenant.fronts() {
+            if kind == Kind::Redelivery || tenant.in_flight < self.tenant_cap {
+                let ready = &mut self.classes[usize::from(class)].ready[kind as usize];
+                ready.insert(tenant.rank(), tenant.name.clone());
+            }
+        }
+        if tenant.in_flight == 0 && tenant.queue.is_empty() {
+            self.tenants.remove(name);
+            self.name_bytes -= name.len() as u64;
+            super::lanes::shrink(&mut self.tenants);
+        }
+        result
+    }
+}
+
+impl Tenant {
+    fn remove(&mut self, place: Place) {
+        let was_queued = self.queue.remove(&place).is_some();
+        self.due -= u64::from(was_queued && place.kind == Kind::Redelivery);
+    }
+}

@@ -1,0 +1,48 @@
+use std::iter::repeat_n;
+
+use super::rig::{Rig, config, seqs};
+
+#[test]
+fn memory_and_state_do_not_grow_with_the_backlog_of_a_key() {
+    let sizes = [1000, 50_000].map(|backlog| {
+        let mut rig = Rig::new(config("order-by=1"));
+        rig.publish(repeat_n("hot.x", backlog).chain(["other.x"]));
+        assert_eq!(seqs(&rig.fetch(10)), [1, backlog as u64 + 1]);
+        rig.commit();
+        let state = &rig.replicated().state;
+        assert!(state.encode().len() < 100);
+        (rig.delivery().memory_bytes(), state.memory_bytes())
+    });
+    assert_eq!(sizes[0], sizes[1]);
+}
+
+#[test]
+fn keys_that_are_free_get_no_lanes() {
+    let mut rig = Rig::new(config("order-by=subject"));
+    rig.publish((0..5000).map(|number| format!("k.{}", number % 2500)));
+    for _ in 0..10 {
+        let received = rig.fetch(500);
+        assert_eq!((received.len(), rig.info().lanes), (500, 0));
+        rig.finish(&received);
+    }
+    assert_eq!(rig.delivery().memory_bytes(), 0);
+}
+
+#[test]
+fn short_of_memory_it_opens_no_more_lanes_and_loses_nothing() {
+    let mut rig = Rig::new(config("order-by=subject; fair-by=1"));
+    rig.with(|delivery, _| delivery.set_short_of_memory(true));
+    rig.publish((0..3000).map(|number| format!("t.{number}")));
+    let mut all = rig.fetch(1);
+    let info = rig.info();
+    assert_eq!(info.lanes, 999);
+    assert!(info.error.unwrap().contains("memory budget"));
+    rig.finish(&all);
+    for _ in 0..6 {
+        let received = rig.fetch(500);
+        rig.finish(&received);
+        all.extend(received);
+    }
+    assert_eq!(seqs(&all), Vec::from_iter(1..=3000));
+    assert_eq!(rig.info().error, None);
+}

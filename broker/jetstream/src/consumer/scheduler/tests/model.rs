@@ -1,0 +1,261 @@
+//! Random publishes, answers, removals, updates and failovers, checked against the guarantees.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::rig::{ACK_WAIT, Received, Rig, config};
+use crate::command::{Action as Change, Purge};
+use crate::config::Retention;
+use crate::consumer::{ConsumerConfig, Scheduling};
+use crate::stream::Consumer;
+
+const SEEDS: u64 = 360;
+const STEPS: usize = 250;
+const WINDOW: usize = 6;
+const SETTINGS: [&str; 8] = [
+    "order-by=subject",
+    "order-by=2; on-max-deliver=continue; max-delayed=2",
+    "order-by=1,3; fair-by=1; max-in-flight-per-tenant=2",
+    "order-by=2; fair-by=1; priorities=*.*.x=3; max-delayed=1",
+    "order-by=3; dead-letter-stream=D",
+    "fair-by=2; max-in-flight-per-tenant=3; max-delayed=2",
+    "fair-by=3; priorities=a.1.> b.*; priority-mode=strict",
+    "priorities=a.>=2",
+];
+
+struct Model {
+    rig: Rig,
+    settings: Scheduling,
+    random: u64,
+    /// What workers have received and not answered, from any leader.
+    unanswered: Vec<Received>,
+    newest_by_key: BTreeMap<Vec<u8>, u64>,
+    delivered: BTreeSet<u64>,
+    /// What the consumer has to deliver.
+    owed: BTreeSet<u64>,
+}
+
+impl Model {
+    fn below(&mut self, bound: usize) -> usize {
+        self.random = (self.random).wrapping_mul(6_364_136_223_846_793_005) ^ 0x5DEE_CE66D;
+        self.random = self.random.wrapping_add(1_442_695_040_888_963_407);
+        (self.random >> 33) as usize % bound
+    }
+
+    fn one_of<T: Copy>(&mut self, all: &[T]) -> T {
+        all[self.below(all.len())]
+    }
+
+    /// The stream's messages that the consumer wants.
+    fn stored(&self) -> Vec<(u64, Vec<u8>)> {
+        let (store, filters) = (
+            self.rig.machine.store(),
+            self.rig.replicated().filters.clone(),
+        );
+        let first = store.next_matching(&filters, 0);
+        let seqs = std::iter::successors(first, |seq| store.next_matching(&filters, seq + 1));
+        seqs.map(|seq| (seq, store.subject_of(seq).unwrap().to_vec()))
+            .collect()
+    }
+
+    fn step(&mut self) {
+        match self.below(100) {
+            0..20 => self.publish(),
+            20..42 => {
+                let batch = 1 + self.below(4);
+                self.fetch(batch);
+            }
+            42..70 if !self.unanswered.is_empty() => {
+                let index = self.below(self.unanswered.len());
+                let message = self.unanswered.swap_remove(index);
+                let delayed = r#"-NAK {"delay":9000000000}"#;
+                let verb = self.one_of(&["+ACK", "+ACK", "+ACK", "+TERM", "-NAK", delayed, "+WPI"]);
+                self.rig.answer(&message, verb);
+            }
+            70..86 => drop(self.rig.commit_one()),
+            86..89 => self.rig.now_ns += ACK_WAIT / 2,
+            89..91 => self.rig.fail_over(),
+            91..94 => self.remove(),
+            94 => self.rig.restore(self.rig.backup()),
+            95 => self.rig.relocate(),
+            96 => self.rig.update(self.rig.replicated().config.clone()),
+            _ => {
+                let retry = self.below(2) == 0;
+                self.unblock(retry);
+            }
+        }
+    }
+
+    fn publish(&mut self) {
+        for _ in 0..=self.below(3) {
+            let tokens = [
+                self.one_of(&["a", "b", "c"]),
+                self.one_of(&[".1", ".2", ".3"]),
+                self.one_of(&["", ".x", ".y", ".x.z", ".*"]),
+            ];
+            self.rig.publish([tokens.concat()]);
+        }
+        let stored = self.stored();
+        self.owed.extend(stored.into_iter().map(|(seq, _)| seq));
+    }
+
+    fn remove(&mut self) {
+        let last_seq = self.rig.machine.store().last_seq();
+        let seq = 1 + self.below(last_seq as usize + 1) as u64;
+        let purge = |filter: &'static str, upto_seq| {
+            Change::Purge(Purge {
+                filter: filter.into(),
+                upto_seq,
+                keep: 0,
+            })
+        };
+        let before = self.stored();
+        let change = match self.below(6) {
+            0 => purge("", seq),
+            1 => purge("a.>", 0),
+            _ => Change::DeleteMsg {
+                seq,
+                no_erase: true,
+            },
+        };
+        self.rig.apply(change);
+        for (seq, _) in before {
+            if !self.rig.machine.store().contains(seq) {
+                self.owed.remove(&seq);
+            }
+        }
+    }
+
+    fn unblock(&mut self, retry: bool) {
+        let dead = self.rig.replicated().state.dead_letters();
+        for seq in Vec::from_iter(dead.into_iter().flat_map(|it| it.waiting().keys().copied())) {
+            self.rig
+                .with(|delivery, _| delivery.dead_letter_stored(seq));
+        }
+        self.rig.release(None, retry);
+    }
+
+    fn fetch(&mut self, batch: usize) {
+        for message in self.rig.fetch(batch) {
+            if self.settings.order_by.is_some() {
+                self.check_order(&message);
+            }
+            self.delivered.insert(message.seq);
+            self.unanswered.push(message);
+        }
+    }
+
+    fn check_order(&mut self, message: &Received) {
+        let key = self.settings.lane_of(message.subject.as_bytes()).to_vec();
+        let committed = self.rig.replicated();
+        for (seq, subject) in self.stored() {
+            let is_unsettled = committed.needs(seq, Some(&subject))
+                && !committed.state.exhausted().contains_key(&seq);
+            assert!(
+                seq >= message.seq || *self.settings.lane_of(&subject) != *key || !is_unsettled,
+                "{message:?} came before {seq} was settled"
+            );
+        }
+        let newest = self.newest_by_key.insert(key, message.seq);
+        assert!(newest <= Some(message.seq), "{message:?} after {newest:?}");
+    }
+
+    fn check_counts(&self) {
+        let delivery = self.rig.delivery();
+        let live = Consumer {
+            state: delivery.state().clone(),
+            ..self.rig.replicated().clone()
+        };
+        let (state, floor) = (&live.state, live.state.ack_floor().stream_seq);
+        let (mut undelivered, mut by_tenant) = (0, BTreeMap::<Vec<u8>, u64>::new());
+        for (seq, subject) in self.stored() {
+            if state.pending().contains_key(&seq) {
+                let is_in_flight = state.hold(seq).is_none() && !state.is_dead(seq);
+                let tenant = self.settings.tenant_of(&subject).to_vec();
+                *by_tenant.entry(tenant).or_default() += u64::from(is_in_flight);
+            } else if live.needs(seq, Some(&subject)) && !state.exhausted().contains_key(&seq) {
+                undelivered += 1;
+            } else {
+                assert!(self.delivered.contains(&seq), "{seq} was passed over");
+                continue;
+            }
+            assert!(floor < seq, "the ack floor {floor} has passed {seq}");
+        }
+        assert_eq!(delivery.live_info().num_pending, undelivered);
+        assert!(state.in_flight() <= WINDOW);
+        let cap = self.settings.max_in_flight_per_tenant.unwrap_or(u64::MAX);
+        assert!(by_tenant.values().all(|count| *count <= cap));
+    }
+
+    fn drain(&mut self) {
+        for _ in 0..self.stored().len() + 4 {
+            self.unblock(true);
+            self.fetch(WINDOW);
+            if self.unanswered.is_empty() {
+                self.rig.now_ns += ACK_WAIT;
+            }
+            for message in std::mem::take(&mut self.unanswered) {
+                self.rig.answer(&message, "+ACK");
+            }
+            self.rig.commit();
+        }
+        assert_eq!(self.owed.difference(&self.delivered).next(), None);
+        let state = &self.rig.replicated().state;
+        assert!(state.pending().is_empty() && state.lanes().unwrap().is_empty());
+        assert_eq!(state.ack_floor(), state.delivered());
+        if self.rig.machine.config().retention != Retention::Limits {
+            let left = self.stored();
+            assert!(
+                left.iter()
+                    .all(|(seq, _)| state.exhausted().contains_key(seq))
+            );
+        }
+        let lanes = self.rig.delivery().memory_bytes();
+        assert_eq!(lanes, 0, "the scheduler keeps nothing");
+    }
+}
+
+struct NamesSeed(u64);
+
+impl Drop for NamesSeed {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("seed {}", self.0);
+        }
+    }
+}
+
+#[test]
+fn keys_stay_in_order_and_every_message_is_delivered() {
+    let retentions = [Retention::Limits, Retention::Interest, Retention::WorkQueue];
+    let filters: [&[&str]; 5] = [
+        &[],
+        &[],
+        &["a.>", "b.*"],
+        &["*.*.x", "b.>"],
+        &["*.1.>", "b.*"],
+    ];
+    for seed in 0..SEEDS {
+        let _names_seed = NamesSeed(seed);
+        let at = seed as usize;
+        let config = ConsumerConfig {
+            max_ack_pending: WINDOW as i64,
+            max_deliver: [-1, 1, 2, 3][at / 24 % 4],
+            filter_subjects: Vec::from_iter(filters[at % 5].iter().map(|it| it.to_string())),
+            ..config(SETTINGS[at % 8])
+        };
+        let mut model = Model {
+            settings: config.scheduling().unwrap(),
+            rig: Rig::with_retention(config, retentions[at % 3]),
+            random: seed,
+            unanswered: Vec::new(),
+            newest_by_key: BTreeMap::new(),
+            delivered: BTreeSet::new(),
+            owed: BTreeSet::new(),
+        };
+        for _ in 0..STEPS {
+            model.step();
+            model.check_counts();
+        }
+        model.drain();
+    }
+}

@@ -1,0 +1,262 @@
+//! Reads and validates the scheduling settings in a consumer's metadata.
+
+use std::fmt::Display;
+
+use subject::pattern::tokens;
+
+use super::{OrderBy, Priority, Scheduling};
+use crate::consumer::config::{AckPolicy, ConsumerConfig, DeliverPolicy, ReplayPolicy};
+use crate::dead_letter::{self, refusal};
+use crate::error::ApiError;
+
+const PREFIX: &str = "weir.dev/";
+const ORDER_BY: &str = "weir.dev/order-by";
+const ON_MAX_DELIVER: &str = "weir.dev/on-max-deliver";
+const FAIR_BY: &str = "weir.dev/fair-by";
+const TENANT_CAP: &str = "weir.dev/max-in-flight-per-tenant";
+const PRIORITIES: &str = "weir.dev/priorities";
+const PRIORITY_MODE: &str = "weir.dev/priority-mode";
+const MAX_DELAYED: &str = "weir.dev/max-delayed";
+const KEYS: [&str; 7] = [
+    ORDER_BY,
+    FAIR_BY,
+    PRIORITIES,
+    MAX_DELAYED,
+    ON_MAX_DELIVER,
+    TENANT_CAP,
+    PRIORITY_MODE,
+];
+
+const MAX_TOKEN_POSITION: u64 = 16;
+const MAX_PRIORITIES: usize = 16;
+const MAX_WEIGHT: u64 = 1000;
+/// Largest cap of a tenant, and most delayed messages.
+const MAX_MESSAGES: u64 = 1_000_000;
+/// Each lane's search is built from the consumer's filters.
+const MAX_FILTERS: usize = 64;
+
+pub const LEVEL_TOO_LOW: &str =
+    "scheduling by key, tenant or priority requires feature level 3; upgrade all servers first";
+
+fn invalid(key: &str, problem: impl Display) -> ApiError {
+    refusal(format!("metadata {key} {problem}"))
+}
+
+impl ConsumerConfig {
+    /// `None` for an ordinary consumer. An older release may have stored invalid settings, which have no effect.
+    pub fn scheduling(&self) -> Option<Scheduling> {
+        self.parse_scheduling().ok().flatten()
+    }
+
+    pub(crate) fn check_scheduling(&self) -> Result<(), ApiError> {
+        // A misspelt key would leave the consumer unordered without a word.
+        let letters = |key: &str| key.replace(['-', '_', ' '], "").to_ascii_lowercase();
+        let is_ours = |key: &&String| {
+            let prefix = key.trim_start().get(..PREFIX.len());
+            prefix.is_some_and(|prefix| prefix.eq_ignore_ascii_case(PREFIX))
+        };
+        for key in self.metadata.keys().filter(is_ours) {
+            let meant = KEYS.iter().find(|known| letters(known) == letters(key));
+            if let Some(meant) = meant.filter(|meant| *meant != key) {
+                return Err(invalid(key, format_args!("is unknown; use {meant}")));
+            }
+        }
+        self.parse_scheduling().map(drop)
+    }
+
+    /// Refuses an update that would put messages into other lanes.
+    pub(crate) fn check_same_lanes(&self, new: &ConsumerConfig) -> Result<(), ApiError> {
+        let [old, new] = [self, new].map(|config| config.scheduling().unwrap_or_default());
+        let [old_filters, new_filters] =
+            [&old, &new].map(|it| it.priorities.iter().map(|priority| &priority.filter));
+        let (key, what) = if old.order_by != new.order_by {
+            (ORDER_BY, "")
+        } else if old.fair_by != new.fair_by {
+            (FAIR_BY, "")
+        } else if !old_filters.eq(new_filters) {
+            (PRIORITIES, ", except for its weights")
+        } else {
+            return Ok(());
+        };
+        let problem = format!("cannot be added, changed or removed{what}; create a new consumer");
+        Err(invalid(key, problem))
+    }
+
+    fn parse_scheduling(&self) -> Result<Option<Scheduling>, ApiError> {
+        let Some(first) = KEYS.iter().find(|key| self.metadata.contains_key(**key)) else {
+            return Ok(None);
+        };
+        for (key, needed) in [
+            (ON_MAX_DELIVER, ORDER_BY),
+            (TENANT_CAP, FAIR_BY),
+            (PRIORITY_MODE, PRIORITIES),
+        ] {
+            if self.setting(key).is_some() && self.setting(needed).is_none() {
+                return Err(invalid(key, format_args!("requires {needed}")));
+            }
+        }
+        self.check_can_be_scheduled(first)?;
+        let is_strict = self.choice(PRIORITY_MODE, "strict", "weighted")? == Some(true);
+        let order_by = self.setting(ORDER_BY).map(|text| self.order_by(text));
+        let fair_by = self.setting(FAIR_BY).map(|text| self.token(FAIR_BY, text));
+        let priorities = (self.setting(PRIORITIES)).map(|text| self.priorities(text, is_strict));
+        Ok(Some(Scheduling {
+            blocks: order_by.is_some() && self.blocks()?,
+            order_by: order_by.transpose()?,
+            fair_by: fair_by.transpose()?,
+            max_in_flight_per_tenant: self.message_count(TENANT_CAP)?,
+            priorities: priorities.transpose()?.unwrap_or_default(),
+            is_strict,
+            max_delayed: self.message_count(MAX_DELAYED)?,
+        }))
+    }
+
+    fn setting(&self, key: &str) -> Option<&str> {
+        self.metadata.get(key).map(|value| value.trim())
+    }
+
+    fn check_can_be_scheduled(&self, key: &str) -> Result<(), ApiError> {
+        let problem = if self.ack_policy != AckPolicy::Explicit {
+            "requires the ack policy explicit".to_owned()
+        } else if self.deliver_policy == DeliverPolicy::LastPerSubject {
+            "cannot be combined with the deliver policy last_per_subject".to_owned()
+        } else if self.replay_policy == ReplayPolicy::Original {
+            "cannot be combined with the replay policy original".to_owned()
+        } else if self.is_copying() {
+            "cannot be set on the consumer of a mirror or source".to_owned()
+        } else if self.filters().count() > MAX_FILTERS {
+            format!("allows at most {MAX_FILTERS} filter subjects")
+        } else {
+            return Ok(());
+        };
+        Err(invalid(key, problem))
+    }
+
+    /// Whether a setting is `yes` rather than `no`.
+    fn choice(&self, key: &str, yes: &str, no: &str) -> Result<Option<bool>, ApiError> {
+        match self.setting(key) {
+            Some(value) if value != yes && value != no => {
+                Err(invalid(key, format_args!("must be {yes} or {no}")))
+            }
+            value => Ok(value.map(|value| value == yes)),
+        }
+    }
+
+    fn message_count(&self, key: &str) -> Result<Option<u64>, ApiError> {
+        let problem = || {
+            invalid(
+                key,
+                format_args!("must be a number from 1 to {MAX_MESSAGES}"),
+            )
+        };
+        let count = |text| number(text, MAX_MESSAGES).ok_or_else(problem);
+        self.setting(key).map(count).transpose()
+    }
+
+    fn blocks(&self) -> Result<bool, ApiError> {
+        let has_dead_letters = self.dead_letter_stream().is_some();
+        match self.choice(ON_MAX_DELIVER, "block", "continue")? {
+            Some(true) if has_dead_letters => Err(invalid(
+                ON_MAX_DELIVER,
+                format_args!("cannot be block with {}", dead_letter::TARGET_KEY),
+            )),
+            blocks => Ok(blocks.unwrap_or(!has_dead_letters)),
+        }
+    }
+
+    fn order_by(&self, text: &str) -> Result<OrderBy, ApiError> {
+        if text == "subject" {
+            return Ok(OrderBy::Subject);
+        }
+        let indexes = text.split(',').map(|text| self.token(ORDER_BY, text));
+        let mut indexes = indexes.collect::<Result<Vec<_>, _>>()?;
+        indexes.sort_unstable();
+        match indexes.windows(2).any(|pair| pair[0] == pair[1]) {
+            true => Err(invalid(ORDER_BY, "names a token twice")),
+            false => Ok(OrderBy::Tokens(indexes)),
+        }
+    }
+
+    /// The index of a token position.
+    fn token(&self, key: &str, text: &str) -> Result<usize, ApiError> {
+        let Some(position) = number(text, MAX_TOKEN_POSITION) else {
+            let what = match key {
+                ORDER_BY => "subject, or comma-separated token positions",
+                _ => "a token position",
+            };
+            let problem = format!("must be {what} from 1 to {MAX_TOKEN_POSITION}");
+            return Err(invalid(key, problem));
+        };
+        let index = position as usize - 1;
+        let has_token = |filter: &[u8]| {
+            tokens(filter).nth(index).is_some() || tokens(filter).last() == Some(b">")
+        };
+        match self.has_filter_that(has_token) {
+            true => Ok(index),
+            false => Err(invalid(
+                key,
+                format_args!("names token {position}, which no filter subject of the consumer has"),
+            )),
+        }
+    }
+
+    /// Also true without filters.
+    fn has_filter_that(&self, fits: impl Fn(&[u8]) -> bool) -> bool {
+        self.filters().next().is_none() || self.filters().any(|filter| fits(filter.as_bytes()))
+    }
+
+    fn priorities(&self, text: &str, is_strict: bool) -> Result<Vec<Priority>, ApiError> {
+        let entries = text.split(|c: char| c == ',' || c.is_whitespace());
+        let entries: Vec<&str> = entries.filter(|entry| !entry.is_empty()).collect();
+        if !(1..=MAX_PRIORITIES).contains(&entries.len()) {
+            let problem = format!("must list 1 to {MAX_PRIORITIES} subject filters");
+            return Err(invalid(PRIORITIES, problem));
+        }
+        let mut all: Vec<Priority> = Vec::new();
+        for entry in entries {
+            let priority = priority(entry, is_strict)?;
+            let filter = priority.filter.as_str();
+            let overlaps = |other: &[u8]| subject::overlaps(filter.as_bytes(), other);
+            if let Some(other) = all.iter().find(|other| overlaps(other.filter.as_bytes())) {
+                let problem = format!("has overlapping filters: {} and {filter}", other.filter);
+                return Err(invalid(PRIORITIES, problem));
+            }
+            if !self.has_filter_that(overlaps) {
+                let problem = format!("has {filter}, which is outside the consumer's filters");
+                return Err(invalid(PRIORITIES, problem));
+            }
+            all.push(priority);
+        }
+        Ok(all)
+    }
+}
+
+fn priority(entry: &str, is_strict: bool) -> Result<Priority, ApiError> {
+    let (filter, weight) = match entry.split_once('=') {
+        Some(_) if is_strict => {
+            let problem = format!("has a weight in {entry:?}, but {PRIORITY_MODE} is strict");
+            return Err(invalid(PRIORITIES, problem));
+        }
+        Some((filter, weight)) => (filter, number(weight, MAX_WEIGHT)),
+        None => (entry, is_strict.then_some(1)),
+    };
+    let Some(weight) = weight else {
+        let problem = format!(
+            "needs FILTER=WEIGHT with a weight from 1 to {MAX_WEIGHT}, not {entry:?}, unless {PRIORITY_MODE} is strict"
+        );
+        return Err(invalid(PRIORITIES, problem));
+    };
+    if !subject::is_valid_subscribe(filter.as_bytes()) {
+        let problem = format!("has the invalid subject filter {filter:?}");
+        return Err(invalid(PRIORITIES, problem));
+    }
+    Ok(Priority {
+        filter: filter.to_owned(),
+        weight: weight as u32,
+    })
+}
+
+fn number(text: &str, max: u64) -> Option<u64> {
+    let number = text.trim().parse().ok();
+    number.filter(|number| (1..=max).contains(number))
+}
