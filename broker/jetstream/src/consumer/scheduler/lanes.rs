@@ -387,8 +387,8 @@ impl LaneScheduler {
             wait = self.look_ahead(cursor, cx).ok_or(Wait::Turn)?;
         }
         let choice = self.choose(admitted, cx);
-        let is_turn_of_new = |it: &Choice| it.place.kind != Kind::First && it.follows_redelivery;
-        if admitted == Kind::First && !looks_ahead && choice.as_ref().is_none_or(is_turn_of_new) {
+        let is_turn_of_new = choice.as_ref().is_none_or(|it| it.skips_first);
+        if admitted == Kind::First && !looks_ahead && is_turn_of_new {
             match self.scan(cursor, cx) {
                 Ok(stream_seq) => return Ok(Pick::Next(stream_seq)),
                 Err(reason) => wait = reason,

@@ -109,8 +109,8 @@ impl Class {
 pub(super) struct Choice {
     pub place: Place,
     pub entry: Entry,
-    /// Whether the tenant's last delivery was not a first one.
-    pub follows_redelivery: bool,
+    /// Whether it is the turn of a first delivery, of which the tenant has none queued.
+    pub skips_first: bool,
 }
 
 pub(super) struct Queues {
@@ -208,7 +208,7 @@ impl Queues {
         Some(Choice {
             place: *place,
             entry: entry.clone(),
-            follows_redelivery: tenant.last_kind != Kind::First,
+            skips_first: tenant.last_kind != Kind::First && kind <= tenant.last_kind,
         })
     }
 
