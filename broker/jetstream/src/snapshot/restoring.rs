@@ -235,7 +235,7 @@ impl Restoring {
 
     fn message(&mut self, entry: Entry) -> Result<CopiedMessage, RestoreError> {
         let seq = entry.seq;
-        if seq == 0 || !subject::is_literal(&entry.name) || entry.name.is_empty() {
+        if seq == 0 || entry.name.is_empty() {
             return Err(RestoreError::NoMessage);
         }
         if seq <= self.last_seq || seq > SEQ_MAX {
