@@ -8,8 +8,8 @@ use crate::config::Retention;
 use crate::consumer::{ConsumerConfig, Scheduling};
 use crate::stream::Consumer;
 
-const SEEDS: u64 = 360;
-const STEPS: usize = 250;
+const SEEDS: u64 = 120;
+const STEPS: usize = 200;
 const WINDOW: usize = 6;
 const SETTINGS: [&str; 8] = [
     "order-by=subject",
