@@ -15,7 +15,7 @@ const API: [&str; 3] = ["$JS.API.>", "$JSC.>", "$NRG.>"];
 /// Buckets of the same name may exist in several domains.
 const BUCKETS: [&str; 2] = ["$KV.>", "$OBJ.>"];
 /// Subjects that each cluster of one system handles locally.
-const PER_CLUSTER: [&str; 18] = [
+const PER_CLUSTER: [&str; 19] = [
     "$JS.API.INFO",
     "$JS.API.STREAM.>",
     "$JS.API.META.>",
