@@ -137,7 +137,12 @@ impl Scheduler {
     pub(super) fn configure(&mut self, cx: &mut Context<'_>, now_ns: i64) {
         self.cursor.list_newest(cx.state, cx.source);
         match cx.config.scheduling() {
-            None => self.policy = Policy::StreamOrder,
+            None => {
+                if self.lanes().is_some() {
+                    cx.redelivery.announce_all();
+                }
+                self.policy = Policy::StreamOrder;
+            }
             // Only feature level 3 writes lanes.
             Some(_) if cx.state.lanes().is_none() => self.policy = Policy::Suspended,
             Some(settings) => self.start_lanes(settings, cx, now_ns),

@@ -190,7 +190,9 @@ impl Restoring {
 
     fn add_consumer(&mut self, name: String, file: ConsumerFile) -> Result<Restore, RestoreError> {
         let config = self.checked(&name, file.config)?;
-        let fits = |state: &State| state.lanes().is_none() || config.scheduling().is_some();
+        let fits = |state: &State| {
+            state.lanes().is_none_or(|it| it.is_empty()) || config.scheduling().is_some()
+        };
         let Some(state) = file.state.state().filter(fits) else {
             return Err(RestoreError::ConsumerState(name));
         };

@@ -104,3 +104,18 @@ fn delayed_messages_give_up_their_slots_up_to_the_limit() {
     rig.finish(&third);
     assert_eq!((seqs(&rig.fetch(10)), rig.info().delayed), (vec![1], 0));
 }
+
+#[test]
+fn without_max_delayed_a_consumer_is_ordinary_again() {
+    let mut rig = Rig::new(config("max-delayed=1"));
+    rig.publish(repeat_n("a", 3));
+    for message in rig.fetch(3) {
+        rig.answer(&message, "-NAK");
+    }
+    assert_eq!(seqs(&rig.fetch(1)), [1]);
+    rig.update(config(""));
+    assert_eq!(seqs(&rig.fetch(3)), [2, 3]);
+    rig.commit();
+    rig.restore(rig.backup());
+    assert_eq!(rig.replicated().state.pending().len(), 3);
+}
