@@ -10,7 +10,7 @@ use hashbrown::HashMap;
 use subject::work;
 
 /// Tokens behind this many are not indexed.
-const POSITIONS: usize = 8;
+const POSITIONS: usize = 16;
 /// A search of the trie with fewer steps is no reason for an index.
 const LONG_SEARCH_STEPS: usize = 256;
 /// Ends a list. It is the id of the trie's root, which is no subject.
