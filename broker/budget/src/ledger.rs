@@ -78,6 +78,11 @@ impl Share {
         self.limit().saturating_sub(self.used())
     }
 
+    /// Whether less than a quarter is left. Work that only prepares for later should stop.
+    pub fn is_tight(&self) -> bool {
+        self.used() / 3 >= self.limit() / 4
+    }
+
     /// Whether less than an eighth is left. What can wait should, so that publishes are the last to be refused.
     pub fn is_short(&self) -> bool {
         self.used() / 7 >= self.limit() / 8

@@ -11,6 +11,9 @@ use crate::index::Cursor;
 
 /// More patterns than this are indexed rather than tried one by one.
 const UNINDEXED_MAX: usize = 4;
+/// Estimated memory of a pattern besides its text, and of each of its tokens in the index.
+const PATTERN_BYTES: usize = 64;
+const INDEXED_TOKEN_BYTES: usize = 256;
 
 /// A set of subject filters; a message matches if any of them does. Without filters, everything
 /// matches.
@@ -74,6 +77,15 @@ impl Filters {
             .iter()
             .map(|pattern| &pattern[..])
             .chain(everything)
+    }
+
+    /// An estimate of its memory, with the matches that it remembers.
+    pub fn memory_bytes(&self) -> u64 {
+        let per_token = self.index.as_ref().map_or(0, |_| INDEXED_TOKEN_BYTES);
+        let patterns = self.patterns.iter().map(|pattern| {
+            PATTERN_BYTES + pattern.len() + subject::pattern::tokens(pattern).count() * per_token
+        });
+        (size_of::<Filters>() + patterns.sum::<usize>() + self.cursor.lock().memory_bytes()) as u64
     }
 
     pub fn is_everything(&self) -> bool {

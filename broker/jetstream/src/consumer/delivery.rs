@@ -99,6 +99,7 @@ pub struct Delivery {
     scheduler: Scheduler,
     budget: Budget,
     is_short_of_memory: bool,
+    is_tight_on_memory: bool,
     redelivery: Redelivery,
     dead_letters: dead_letters::Copying,
     mode: Mode,
@@ -135,6 +136,7 @@ impl Delivery {
             scheduler: Scheduler::new(&state),
             budget: Budget::new(),
             is_short_of_memory: false,
+            is_tight_on_memory: false,
             redelivery: Redelivery::new(&config, &state),
             dead_letters: dead_letters::Copying::default(),
             mode,
@@ -221,6 +223,17 @@ impl Delivery {
     /// While the server is short of memory, few messages may be unacknowledged whatever the configuration allows.
     pub fn set_short_of_memory(&mut self, is_short: bool) {
         self.is_short_of_memory = is_short;
+    }
+
+    /// While memory is tight, which it is before it is short, the scheduler opens few lanes. Looking ahead thus takes
+    /// nothing from publishes and other consumers.
+    pub fn set_tight_on_memory(&mut self, is_tight: bool) {
+        self.is_tight_on_memory = is_tight;
+    }
+
+    /// Whether it has a scheduler with lanes.
+    pub fn has_lanes(&self) -> bool {
+        self.scheduler.lanes().is_some()
     }
 
     /// How far its filters have skipped messages. The log has only long stretches.

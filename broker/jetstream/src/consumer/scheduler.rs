@@ -36,7 +36,7 @@ pub(super) struct Context<'a> {
     pub redelivery: &'a mut Redelivery,
     pub source: &'a dyn MessageSource,
     pub budget: &'a mut Budget,
-    pub is_short_of_memory: bool,
+    pub is_tight_on_memory: bool,
 }
 
 impl Context<'_> {
@@ -143,6 +143,7 @@ impl Scheduler {
                 }
                 self.policy = Policy::StreamOrder;
             }
+            Some(settings) if self.lanes().is_some_and(|it| it.is_for(&settings, cx)) => {}
             // Only feature level 3 writes lanes.
             Some(_) if cx.state.lanes().is_none() => self.policy = Policy::Suspended,
             Some(settings) => self.start_lanes(settings, cx, now_ns),
@@ -212,6 +213,9 @@ impl Scheduler {
     /// Starts again at the position of the state, after a reset.
     pub(super) fn restart(&mut self, cx: &mut Context<'_>, now_ns: i64) {
         self.cursor = Cursor::at(cx.state.next_seq());
+        if let Policy::Lanes(lanes) = &mut self.policy {
+            lanes.rebuild(lanes.settings().clone(), &self.cursor, cx);
+        }
         self.configure(cx, now_ns);
     }
 

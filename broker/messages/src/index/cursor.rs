@@ -29,6 +29,12 @@ pub struct Cursor {
     mismatches: usize,
 }
 
+impl Cursor {
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.matches.capacity() * size_of::<u64>()
+    }
+}
+
 impl<D> Index<D> {
     pub(super) fn advance(&self, filters: &Filters, from_seq: u64) -> Option<u64> {
         let cursor = &mut *filters.cursor.lock();

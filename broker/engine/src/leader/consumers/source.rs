@@ -219,6 +219,9 @@ impl Consumer {
         }
         delivery.set_clock_offset(machine.timeline().offset_ns());
         delivery.set_short_of_memory(replica.memory_share().is_short());
+        if delivery.has_lanes() {
+            delivery.set_tight_on_memory(replica.memory_share().is_tight());
+        }
         if delivery.has_dead_letter_stream() {
             delivery.allow_dead_letters(replica.env.level.get() >= Level::V2);
         }

@@ -33,7 +33,7 @@ impl Delivery {
             redelivery: &mut self.redelivery,
             source,
             budget: &mut self.budget,
-            is_short_of_memory: self.is_short_of_memory,
+            is_tight_on_memory: self.is_tight_on_memory,
         };
         (&mut self.scheduler, context)
     }

@@ -86,12 +86,14 @@ impl Delivery {
 
     /// The limit that holds new messages back, if any does.
     fn obstacle(&self, scheduler: &LaneScheduler) -> Option<String> {
-        let is_limited =
-            scheduler.is_out_of_lanes() || self.state.pending().len() >= ACK_PENDING_WHEN_SHORT;
-        let text = if self.state.hold_count(Hold::Blocked) >= MAX_BLOCKED_KEYS {
+        let lacks_memory = self.is_tight_on_memory && scheduler.is_out_of_lanes()
+            || self.is_short_of_memory && self.state.pending().len() >= ACK_PENDING_WHEN_SHORT;
+        let text = if scheduler.is_incomplete() {
+            "a corrupt message has no known key; restore it from a replica or delete it"
+        } else if self.state.hold_count(Hold::Blocked) >= MAX_BLOCKED_KEYS {
             "too many keys are blocked; release some"
-        } else if self.is_short_of_memory && is_limited {
-            "the account's memory budget is nearly used up; later messages wait"
+        } else if lacks_memory {
+            "the account's memory budget is mostly used; later messages wait"
         } else if scheduler.is_out_of_lanes() {
             "too many keys or tenants have a backlog; later messages wait"
         } else {

@@ -11,7 +11,7 @@ use std::hash::Hash;
 
 use ahash::RandomState;
 use hashbrown::HashMap;
-use messages::Error;
+use messages::{Error, Filters};
 
 use super::cursor::Cursor;
 use super::queues::{Choice, Entry, Kind, Place, Queues, TenantName};
@@ -24,11 +24,14 @@ use crate::consumer::state::{Lanes, State};
 
 /// The most that lanes may add to a consumer's encoded state, which has to fit into one command and one backup entry.
 const MAX_ENCODED_LANE_BYTES: u64 = 24 << 20;
-/// So many lanes are allowed even while the account is short of memory.
-const LANES_WHEN_SHORT: usize = 1000;
+/// So many lanes are allowed even while the account's memory is tight.
+const LANES_WHEN_TIGHT: usize = 1000;
 
-/// Estimated memory of a lane with its search and its place in a queue, and of a tracked message.
-const LANE_BYTES: u64 = 384;
+/// Lanes whose messages a rebuild counts at once. The others are counted in the next turns.
+const LANES_COUNTED_AT_ONCE: usize = 1024;
+
+/// Estimated memory of a lane with its place in a queue, and of a tracked message.
+const LANE_BYTES: u64 = 224;
 const TRACKED_BYTES: u64 = 192;
 
 /// Exists while it has waiting or unsettled messages.
@@ -44,11 +47,14 @@ struct Waiting {
     /// No later message waits.
     last: u64,
     status: Status,
-    search: Option<Box<LaneSearch>>,
+    /// Kept between deliveries, with its memory.
+    search: Option<Box<(LaneSearch, u64)>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Status {
+    /// Its messages are not in the count of waiting ones yet, and the head may be gone.
+    Uncounted,
     /// The head may be gone.
     Unverified,
     Idle,
@@ -68,8 +74,11 @@ struct Tracked {
 
 pub(in crate::consumer) struct LaneScheduler {
     settings: Scheduling,
+    /// The consumer's filter subjects, which the searches include.
+    filters: Vec<String>,
     lanes: HashMap<LaneKey, Lane, RandomState>,
     key_bytes: u64,
+    search_bytes: u64,
     /// Messages that wait in lanes.
     waiting: u64,
     /// Lanes to verify and queue at the start of the next turn.
@@ -126,6 +135,8 @@ impl LaneScheduler {
         let mut this = LaneScheduler {
             lanes: HashMap::default(),
             key_bytes: 0,
+            search_bytes: 0,
+            filters: cx.config.filters().map(str::to_owned).collect(),
             waiting: 0,
             changed: VecDeque::new(),
             tracked: BTreeMap::new(),
@@ -142,11 +153,16 @@ impl LaneScheduler {
         };
         let end = cursor.next_seq();
         for (head, key) in cx.state.lanes().into_iter().flat_map(Lanes::iter) {
-            this.waiting += search::count(&this.settings, key, head..end, cx);
+            let status = if this.changed.len() < LANES_COUNTED_AT_ONCE {
+                this.waiting += search::count(&this.settings, key, head..end, cx);
+                Status::Unverified
+            } else {
+                Status::Uncounted
+            };
             this.lane(key).1.waiting = Some(Waiting {
                 head,
                 last: end - 1,
-                status: Status::Unverified,
+                status,
                 search: None,
             });
             this.changed.push_back(key.clone());
@@ -168,12 +184,22 @@ impl LaneScheduler {
         this
     }
 
+    /// Whether it needs no rebuild for this configuration.
+    pub(super) fn is_for(&self, settings: &Scheduling, cx: &Context<'_>) -> bool {
+        self.settings == *settings && cx.config.filters().eq(&self.filters)
+    }
+
     pub(in crate::consumer) fn settings(&self) -> &Scheduling {
         &self.settings
     }
 
     pub(super) fn waiting(&self) -> u64 {
         self.waiting
+    }
+
+    /// Whether nothing is sent because a message's subject is unknown.
+    pub(in crate::consumer) fn is_incomplete(&self) -> bool {
+        self.is_incomplete
     }
 
     /// Whether the cursor has stopped because no more lanes are allowed.
@@ -202,7 +228,7 @@ impl LaneScheduler {
             let key = self.settings.lane_of(source.subject_of(stream_seq)?);
             self.lanes.get(&*key)?.waiting.as_ref()
         };
-        self.waiting > 0
+        (self.waiting > 0 || self.has_upkeep())
             && !self.tracked.contains_key(&stream_seq)
             && lane().is_some_and(|waiting| waiting.head <= stream_seq)
     }
@@ -210,6 +236,7 @@ impl LaneScheduler {
     pub(super) fn memory_bytes(&self) -> u64 {
         self.lanes.len() as u64 * LANE_BYTES
             + self.key_bytes
+            + self.search_bytes
             + self.tracked.len() as u64 * TRACKED_BYTES
             + self.queues.memory_bytes()
     }
@@ -293,7 +320,8 @@ impl LaneScheduler {
             let Some((key, lane)) = self.lanes.get_key_value_mut(&*key) else {
                 continue;
             };
-            let Some(waiting) = lane.waiting.as_mut().filter(|it| it.head <= seq) else {
+            let is_counted = |it: &&mut Waiting| it.head <= seq && it.status != Status::Uncounted;
+            let Some(waiting) = lane.waiting.as_mut().filter(is_counted) else {
                 continue;
             };
             self.waiting = self.waiting.saturating_sub(1);
@@ -329,27 +357,68 @@ impl LaneScheduler {
                 return Ok(false);
             }
         }
-        self.changed.shrink_to(LANES_WHEN_SHORT);
+        self.changed.shrink_to(LANES_WHEN_TIGHT);
         Ok(true)
     }
 
-    /// Finds a lane's head again if it may be gone.
+    /// Counts a lane after a rebuild, and finds its head again if that may be gone.
     fn verify(&mut self, key: &LaneKey, cx: &mut Context<'_>) {
-        let Some(lane) = self.lanes.get_mut(key) else {
-            return;
-        };
-        let Some(waiting) = (lane.waiting.as_mut()).filter(|it| it.status == Status::Unverified)
-        else {
+        let Some(waiting) = self.lanes.get(key).and_then(|lane| lane.waiting.as_ref()) else {
             return;
         };
         let stream_seq = waiting.head;
-        let next_seq = waiting.find(stream_seq, &self.settings, key, cx);
-        lane.advance(next_seq);
+        match waiting.status {
+            Status::Idle | Status::Queued => return,
+            Status::Unverified => {}
+            Status::Uncounted => {
+                self.waiting +=
+                    search::count(&self.settings, key, stream_seq..waiting.last + 1, cx);
+            }
+        }
+        let next_seq = self.find(key, stream_seq, false, cx);
+        self.advance(key, next_seq);
         if next_seq != Some(stream_seq) {
             cx.record(Fact::HeadSkipped {
                 stream_seq,
                 next_seq,
             });
+        }
+    }
+
+    /// A lane's first waiting message at or after `from_seq`. A search that is kept remembers the matches ahead.
+    fn find(
+        &mut self,
+        key: &[u8],
+        from_seq: u64,
+        keeps_search: bool,
+        cx: &Context<'_>,
+    ) -> Option<u64> {
+        let waiting = self.lanes.get_mut(key)?.waiting.as_mut();
+        let waiting = waiting.filter(|waiting| from_seq <= waiting.last)?;
+        let new = || Box::new((self.settings.search(cx.config, key), 0));
+        let mut kept = waiting.search.take().unwrap_or_else(new);
+        let (search, bytes) = &mut *kept;
+        let seqs = from_seq..waiting.last + 1;
+        let found = search::matches(&self.settings, key, search, seqs, cx.source).next();
+        self.search_bytes -= *bytes;
+        if keeps_search && !cx.is_tight_on_memory {
+            *bytes = search.filters.as_ref().map_or(0, Filters::memory_bytes);
+            self.search_bytes += *bytes;
+            waiting.search = Some(kept);
+        }
+        found
+    }
+
+    /// Gives a lane a head that is not queued, or none.
+    fn advance(&mut self, key: &[u8], next_seq: Option<u64>) {
+        let Some(lane) = self.lanes.get_mut(key) else {
+            return;
+        };
+        if let (Some(waiting), Some(head)) = (&mut lane.waiting, next_seq) {
+            (waiting.head, waiting.status) = (head, Status::Idle);
+        } else {
+            let search = lane.waiting.take().and_then(|waiting| waiting.search);
+            self.search_bytes -= search.map_or(0, |search| search.1);
             self.drop_if_unused(key);
         }
     }
@@ -397,15 +466,11 @@ impl LaneScheduler {
         let Choice { place, entry, .. } = choice.ok_or(wait)?;
         Ok(match entry {
             Entry::Pending(stream_seq) => Pick::Redelivery(stream_seq),
-            Entry::Head(lane) => {
-                let waiting = self.lanes.get_mut(&lane).and_then(|it| it.waiting.as_mut());
-                Pick::Head {
-                    stream_seq: place.order,
-                    next_seq: waiting
-                        .and_then(|it| it.find(place.order + 1, &self.settings, &lane, cx)),
-                    lane,
-                }
-            }
+            Entry::Head(lane) => Pick::Head {
+                stream_seq: place.order,
+                next_seq: self.find(&lane, place.order + 1, true, cx),
+                lane,
+            },
         })
     }
 
@@ -515,22 +580,18 @@ impl LaneScheduler {
         let name = self.settings.tenant_of(sent.subject);
         let tenant = self.queues.serve(name, place, sent.time_ns);
         self.track(stream_seq, sent.subject, tenant);
-        if let Pick::Head { lane, next_seq, .. } = pick
-            && let Some(found) = self.lanes.get_mut(lane)
+        let Pick::Head { lane, next_seq, .. } = pick else {
+            return;
+        };
+        self.waiting = self.waiting.saturating_sub(1);
+        self.advance(lane, *next_seq);
+        // Without a key order the lane is free at once, and all its messages have one class and tenant.
+        if self.settings.order_by.is_none()
+            && let Some(waiting) = self.lanes.get_mut(lane).and_then(|it| it.waiting.as_mut())
         {
-            self.waiting = self.waiting.saturating_sub(1);
-            found.advance(*next_seq);
-            match &mut found.waiting {
-                // Only a lane without a key order is free at once, and all its messages have one class and tenant.
-                Some(waiting) if found.unsettled == 0 => {
-                    waiting.status = Status::Queued;
-                    let order = waiting.head;
-                    let entry = Entry::Head(lane.clone());
-                    self.queues.push(name, Place { order, ..place }, entry);
-                }
-                Some(_) => {}
-                None => self.drop_if_unused(lane),
-            }
+            waiting.status = Status::Queued;
+            let (order, entry) = (waiting.head, Entry::Head(lane.clone()));
+            self.queues.push(name, Place { order, ..place }, entry);
         }
     }
 
@@ -571,33 +632,6 @@ impl LaneScheduler {
     }
 }
 
-impl Lane {
-    /// Gives it a head that is not queued, or none.
-    fn advance(&mut self, next_seq: Option<u64>) {
-        match (&mut self.waiting, next_seq) {
-            (Some(waiting), Some(head)) => (waiting.head, waiting.status) = (head, Status::Idle),
-            _ => self.waiting = None,
-        }
-    }
-}
-
-impl Waiting {
-    /// The lane's first waiting message at or after `from_seq`.
-    fn find(
-        &mut self,
-        from_seq: u64,
-        settings: &Scheduling,
-        key: &[u8],
-        cx: &Context<'_>,
-    ) -> Option<u64> {
-        if from_seq > self.last {
-            return None;
-        }
-        let search = (self.search).get_or_insert_with(|| Box::new(settings.search(cx.config, key)));
-        search::matches(settings, key, search, from_seq..self.last + 1, cx.source).next()
-    }
-}
-
 fn first_place(settings: &Scheduling, stream_seq: u64, subject: &[u8]) -> Place {
     Place {
         class: settings.class_of(subject),
@@ -609,7 +643,7 @@ fn first_place(settings: &Scheduling, stream_seq: u64, subject: &[u8]) -> Place 
 fn has_room_for_lane(key: &[u8], cx: &Context<'_>) -> bool {
     cx.state.lanes().is_none_or(|lanes| {
         lanes.encoded_bytes() + key.len() as u64 <= MAX_ENCODED_LANE_BYTES
-            && !(cx.is_short_of_memory && lanes.len() >= LANES_WHEN_SHORT)
+            && !(cx.is_tight_on_memory && lanes.len() >= LANES_WHEN_TIGHT)
     })
 }
 

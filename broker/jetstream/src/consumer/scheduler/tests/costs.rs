@@ -29,9 +29,9 @@ fn keys_that_are_free_get_no_lanes() {
 }
 
 #[test]
-fn short_of_memory_it_opens_no_more_lanes_and_loses_nothing() {
+fn with_tight_memory_it_opens_no_more_lanes_and_loses_nothing() {
     let mut rig = Rig::new(config("order-by=subject; fair-by=1"));
-    rig.with(|delivery, _| delivery.set_short_of_memory(true));
+    rig.with(|delivery, _| delivery.set_tight_on_memory(true));
     rig.publish((0..3000).map(|number| format!("t.{number}")));
     let mut all = rig.fetch(1);
     let info = rig.info();
@@ -45,4 +45,23 @@ fn short_of_memory_it_opens_no_more_lanes_and_loses_nothing() {
     }
     assert_eq!(seqs(&all), Vec::from_iter(1..=3000));
     assert_eq!(rig.info().error, None);
+}
+
+#[test]
+fn a_new_leader_counts_many_lanes_over_several_turns() {
+    let mut rig = Rig::new(config("order-by=2; fair-by=1"));
+    rig.publish((0..6000).map(|number| format!("t.{}", number % 3000)));
+    let first = rig.fetch(1);
+    rig.finish(&first);
+    rig.fail_over();
+    let (seq, no_erase) = (2900, true);
+    rig.apply(crate::command::Action::DeleteMsg { seq, no_erase });
+    rig.run();
+    assert_eq!(rig.delivery().live_info().num_pending, 5998);
+    rig.commit();
+    let pause = subject::work::measure(|| rig.update(config("order-by=2; fair-by=1")));
+    assert!(
+        pause < 100,
+        "an update that keeps the lanes took {pause} steps"
+    );
 }
