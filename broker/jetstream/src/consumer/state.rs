@@ -157,19 +157,24 @@ impl State {
     /// Everything up to here is acknowledged. With lanes this visits the pending messages, since the first in the
     /// stream need not be the first that was delivered.
     pub fn ack_floor(&self) -> SequencePair {
-        let Some(lanes) = &self.lanes else {
+        if self.lanes.is_none() {
             return self.ack_floor;
-        };
-        let below = |first: Option<u64>, last: u64| {
-            first.map_or(last, |first| first.saturating_sub(1).min(last))
-        };
+        }
         let first_delivery = self.pending.values().map(|it| it.consumer_seq).min();
-        let unfinished = self.pending.keys().next().copied().into_iter();
-        let first_message = unfinished.chain(lanes.oldest_head()).min();
         SequencePair {
             consumer_seq: below(first_delivery, self.delivered.consumer_seq),
-            stream_seq: below(first_message, self.delivered.stream_seq),
+            stream_seq: self.ack_floor_seq(),
         }
+    }
+
+    /// The stream sequence of the ack floor, without that cost.
+    pub fn ack_floor_seq(&self) -> u64 {
+        let Some(lanes) = &self.lanes else {
+            return self.ack_floor.stream_seq;
+        };
+        let unfinished = self.pending.keys().next().copied().into_iter();
+        let first = unfinished.chain(lanes.oldest_head()).min();
+        below(first, self.delivered.stream_seq)
     }
 
     /// How many deliveries are over: acknowledged, or followed by another one of the same message. Only a
@@ -592,6 +597,11 @@ impl State {
         };
         below.max(self.ack_floor.consumer_seq)
     }
+}
+
+/// The sequence before `first`, at most `last`.
+fn below(first: Option<u64>, last: u64) -> u64 {
+    first.map_or(last, |first| first.saturating_sub(1).min(last))
 }
 
 fn count_repeated(pending: &BTreeMap<u64, Pending>) -> usize {

@@ -150,7 +150,7 @@ impl StreamMachine {
                 false if consumer.filters.is_within(purged) => left.unwrap_or(state.last_seq + 1),
                 _ => state.first_seq,
             };
-            if first_seq <= consumer.state.ack_floor().stream_seq + 1 {
+            if first_seq <= consumer.state.ack_floor_seq() + 1 {
                 // It is done with all that.
                 continue;
             }

@@ -54,8 +54,13 @@ impl Delivery {
         if let Some(dead) = self.state.dead_letters()
             && !self.dead_letters.is_configured
         {
-            for stream_seq in Vec::from_iter(dead.waiting().keys().copied()) {
-                self.block_or_leave(now_ns, stream_seq);
+            let waiting = dead.waiting().iter();
+            let waiting = waiting.map(|(seq, letter)| (*seq, letter.termination.is_some()));
+            for (stream_seq, is_terminated) in Vec::from_iter(waiting) {
+                match is_terminated {
+                    true => self.record(Fact::Exhausted { stream_seq }),
+                    false => self.block_or_leave(now_ns, stream_seq),
+                }
             }
         }
     }

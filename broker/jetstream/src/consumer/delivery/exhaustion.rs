@@ -65,7 +65,8 @@ impl Delivery {
     /// The messages that block their keys, in stream order.
     pub(super) fn blocked(&self) -> impl Iterator<Item = u64> {
         let holds = self.state.lanes().into_iter().flat_map(|it| it.holds());
-        holds.filter_map(|(seq, hold)| (*hold == Hold::Blocked).then_some(*seq))
+        let blocked = holds.filter_map(|(seq, hold)| (*hold == Hold::Blocked).then_some(*seq));
+        blocked.take(self.state.hold_count(Hold::Blocked))
     }
 
     /// Follows the configuration: once it no longer blocks keys, their messages become dead letters or are left behind.
