@@ -28,6 +28,10 @@ spec:
     - jsonPath: .status.ackPending
       name: Unacked
       type: integer
+    - jsonPath: .status.scheduling.blockedKeys
+      name: Blocked
+      priority: 1
+      type: integer
     - jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
       type: string
@@ -367,6 +371,8 @@ spec:
                 x-kubernetes-validations:
                 - message: keys starting with _nats or weir.dev/ are reserved; choose another key
                   rule: self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))
+                - message: a key is a misspelled scheduling setting; set spec.scheduling instead
+                  rule: self.all(key, key.startsWith('weir.dev/') || !key.matches('(?i)^weir[.]dev/(order.?by|on.?max.?deliver|fair.?by|max.?in.?flight.?per.?tenant|priorities|priority.?mode|max.?delayed)$'))
               name:
                 description: 'Durable name of the consumer on the server. Immutable. Default: `metadata.name`.'
                 maxLength: 255
@@ -497,6 +503,113 @@ spec:
                 maximum: 100.0
                 minimum: 1.0
                 type: integer
+              scheduling:
+                description: |-
+                  Order by key, fairness between tenants, and priorities of messages. Needs feature level 3. With a server that
+                  ignores it, such as nats-server, the Consumer is not `Ready`.
+                properties:
+                  fairBy:
+                    description: |-
+                      Position of the subject token that names the tenant, from 1. The tenant with the fewest messages in flight is
+                      served first. Immutable.
+                    maximum: 16.0
+                    minimum: 1.0
+                    type: integer
+                  maxDelayed:
+                    description: |-
+                      Up to this many messages that wait after a delayed NAK count neither towards `ack.maxPending` nor as in flight
+                      for their tenant. Default: all count.
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    type: integer
+                  maxInFlightPerTenant:
+                    description: 'Maximum number of messages in flight for one tenant. Default: only `ack.maxPending` applies.'
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    type: integer
+                  onMaxDeliver:
+                    description: |-
+                      What a key does when a message reaches `ack.maxDeliver`: `block` until `weir release`, or `continue` with its
+                      next message. Default: `block`; with `deadLetter`, `continue`.
+                    enum:
+                    - block
+                    - continue
+                    - Block
+                    - Continue
+                    - null
+                    type: string
+                  orderBy:
+                    description: The key. At most one message of a key is unacknowledged, in stream order. Immutable.
+                    properties:
+                      subject:
+                        description: The whole subject is the key.
+                        type: boolean
+                      tokens:
+                        description: Positions of the subject tokens that form the key, from 1. Their order does not matter.
+                        items:
+                          maximum: 16.0
+                          minimum: 1.0
+                          type: integer
+                        maxItems: 16
+                        minItems: 1
+                        type: array
+                        x-kubernetes-validations:
+                        - message: scheduling.orderBy.tokens repeats a position; list each once
+                          rule: self.all(t, self.exists_one(u, u == t))
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'scheduling.orderBy requires exactly one of subject: true and tokens'
+                      rule: (has(self.subject) && self.subject) != has(self.tokens)
+                  priorities:
+                    description: |-
+                      Priority classes of messages, highest first if strict. All other subjects form a last class of weight 1. The
+                      filters and their order are immutable.
+                    items:
+                      description: The messages on some subjects, and their share of deliveries.
+                      properties:
+                        filter:
+                          description: Subject filter of at most 16 tokens, without `,` and `=`. It must not overlap that of another class.
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: a priority's filter must be a subject filter of at most 16 tokens, without spaces, commas and equals signs
+                            rule: self.matches('^([^[:space:].,=>]+[.]){0,15}([^[:space:].,=>]+|>)$')
+                        weight:
+                          description: The class's share of deliveries. Required unless `priorityMode` is `strict`.
+                          maximum: 1000.0
+                          minimum: 1.0
+                          type: integer
+                      required:
+                      - filter
+                      type: object
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                    x-kubernetes-validations:
+                    - message: the filters of scheduling.priorities overlap; each subject may match only one of them
+                      rule: 'self.map(p, p.filter.split(''.'')).all(a, self.map(q, q.filter.split(''.'')).exists_one(b, (size(a) == size(b) || (size(a) < size(b) ? a[size(a) - 1] : b[size(b) - 1]) == ''>'') && [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15].all(i, i >= size(a) || i >= size(b) || a[i] in [''*'', ''>'', b[i]] || b[i] in [''*'', ''>''])))'
+                  priorityMode:
+                    description: |-
+                      `weighted` shares deliveries among the classes by weight. `strict` serves a class only when no higher one has
+                      a deliverable message. Default: `weighted`.
+                    enum:
+                    - weighted
+                    - strict
+                    - Weighted
+                    - Strict
+                    - null
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: scheduling.onMaxDeliver requires scheduling.orderBy; set it or remove onMaxDeliver
+                  rule: '!has(self.onMaxDeliver) || has(self.orderBy)'
+                - message: scheduling.maxInFlightPerTenant requires scheduling.fairBy; set it or remove maxInFlightPerTenant
+                  rule: '!has(self.maxInFlightPerTenant) || has(self.fairBy)'
+                - message: scheduling.priorityMode requires scheduling.priorities; set them or remove priorityMode
+                  rule: '!has(self.priorityMode) || has(self.priorities)'
+                - message: 'give each of scheduling.priorities a weight, or none of them with priorityMode: strict'
+                  rule: '!has(self.priorities) || self.priorities.all(p, has(p.weight) != (has(self.priorityMode) && self.priorityMode.lowerAscii() == ''strict''))'
               streamName:
                 description: Name on the server of the stream to consume from, for streams without a Stream resource. Immutable.
                 maxLength: 255
@@ -536,6 +649,26 @@ spec:
               rule: self.ack.policy.lowerAscii() != 'flowcontrol' || self.type == 'Push'
             - message: 'deadLetter requires ack.policy: explicit'
               rule: '!has(self.deadLetter) || self.ack.policy == ''explicit'''
+            - message: 'scheduling requires ack.policy: explicit'
+              rule: '!has(self.scheduling) || self.ack.policy.lowerAscii() == ''explicit'''
+            - message: 'scheduling does not allow replayPolicy: original or deliver.policy: lastPerSubject'
+              rule: '!has(self.scheduling) || (self.replayPolicy.lowerAscii() != ''original'' && (!has(self.deliver) || self.deliver.policy.lowerAscii() != ''lastpersubject''))'
+            - message: 'scheduling.onMaxDeliver: block contradicts deadLetter, with which a key continues after the copy; remove one of them'
+              rule: '!has(self.deadLetter) || !has(self.scheduling) || !has(self.scheduling.onMaxDeliver) || self.scheduling.onMaxDeliver.lowerAscii() != ''block'''
+            - message: scheduling allows at most 64 filterSubjects
+              rule: '!has(self.scheduling) || !has(self.filterSubjects) || size(self.filterSubjects) <= 64'
+            - message: scheduling.orderBy.tokens has a position that no subject of filterSubjects has; positions count from 1
+              rule: '!(has(self.scheduling) && has(self.scheduling.orderBy)) || !has(self.filterSubjects) || size(self.filterSubjects) == 0 || self.filterSubjects.exists(f, f == ''>'' || f.endsWith(''.>'') || [size(f.split(''.''))].all(n, !has(self.scheduling.orderBy.tokens) || self.scheduling.orderBy.tokens.all(t, t <= n)))'
+            - message: scheduling.fairBy is a position that no subject of filterSubjects has; positions count from 1
+              rule: '!(has(self.scheduling) && has(self.scheduling.fairBy)) || !has(self.filterSubjects) || size(self.filterSubjects) == 0 || self.filterSubjects.exists(f, f == ''>'' || f.endsWith(''.>'') || [size(f.split(''.''))].all(n, self.scheduling.fairBy <= n))'
+            - message: a filter of scheduling.priorities overlaps none of filterSubjects, so its class would have no messages
+              rule: '!(has(self.scheduling) && has(self.scheduling.priorities)) || !has(self.filterSubjects) || size(self.filterSubjects) == 0 || size(self.filterSubjects) > 64 || self.scheduling.priorities.map(p, p.filter.split(''.'')).all(a, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63].exists(j, j < size(self.filterSubjects) && [self.filterSubjects[j].split(''.'')].exists(b, (size(a) == size(b) || (size(a) < size(b) ? a[size(a) - 1] : b[size(b) - 1]) == ''>'') && [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15].all(i, i >= size(a) || i >= size(b) || a[i] in [''*'', ''>'', b[i]] || b[i] in [''*'', ''>'']))))'
+            - message: scheduling.orderBy is immutable; create a new Consumer with another name
+              rule: '(has(self.scheduling) && has(self.scheduling.orderBy)) ? (has(oldSelf.scheduling) && has(oldSelf.scheduling.orderBy)) && (has(self.scheduling.orderBy.tokens) ? has(oldSelf.scheduling.orderBy.tokens) && size(self.scheduling.orderBy.tokens) == size(oldSelf.scheduling.orderBy.tokens) && self.scheduling.orderBy.tokens.all(t, t in oldSelf.scheduling.orderBy.tokens) : !has(oldSelf.scheduling.orderBy.tokens)) : !(has(oldSelf.scheduling) && has(oldSelf.scheduling.orderBy))'
+            - message: scheduling.fairBy is immutable; create a new Consumer with another name
+              rule: '(has(self.scheduling) && has(self.scheduling.fairBy)) ? (has(oldSelf.scheduling) && has(oldSelf.scheduling.fairBy)) && (self.scheduling.fairBy == oldSelf.scheduling.fairBy) : !(has(oldSelf.scheduling) && has(oldSelf.scheduling.fairBy))'
+            - message: the filters of scheduling.priorities and their order are immutable; create a new Consumer with another name
+              rule: '(has(self.scheduling) && has(self.scheduling.priorities)) ? (has(oldSelf.scheduling) && has(oldSelf.scheduling.priorities)) && (self.scheduling.priorities.map(p, p.filter) == oldSelf.scheduling.priorities.map(p, p.filter)) : !(has(oldSelf.scheduling) && has(oldSelf.scheduling.priorities))'
             - message: 'priority requires type: Pull; set it or remove priority'
               rule: '!has(self.priority) || self.type == ''Pull'''
             - message: deliver is immutable; create a new Consumer with another name
@@ -675,6 +808,48 @@ spec:
                 description: Number of redelivered messages not yet acknowledged.
                 minimum: 0.0
                 type: integer
+              scheduling:
+                description: Active and blocked keys, if the server applies `spec.scheduling`.
+                properties:
+                  activeKeys:
+                    default: 0
+                    description: Number of keys that have an unacknowledged message and are not blocked.
+                    minimum: 0.0
+                    type: integer
+                  blockedKeys:
+                    default: 0
+                    description: Number of keys that wait for `weir release`.
+                    minimum: 0.0
+                    type: integer
+                  delayed:
+                    default: 0
+                    description: Number of messages that wait after a delayed NAK, outside `ack.maxPending`.
+                    minimum: 0.0
+                    type: integer
+                  error:
+                    description: 'Why delivery is held back: the memory budget, a limit, or the feature level.'
+                    type: string
+                  oldestBlocked:
+                    description: The keys that have been blocked longest, at most 10.
+                    items:
+                      description: A key whose message has reached `ack.maxDeliver`.
+                      properties:
+                        key:
+                          default: ''
+                          description: The key, as `weir release` takes it.
+                          type: string
+                        sequence:
+                          default: 0
+                          description: Stream sequence of the message.
+                          minimum: 0.0
+                          type: integer
+                        since:
+                          description: When the key was blocked.
+                          format: date-time
+                          type: string
+                      type: object
+                    type: array
+                type: object
               stream:
                 description: Name of the consumer's stream on the server.
                 type: string

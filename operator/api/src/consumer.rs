@@ -1,5 +1,7 @@
 //! A view of a stream that remembers what has been delivered and acknowledged.
 
+mod scheduling;
+
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -10,6 +12,10 @@ use serde::{Deserialize, Serialize};
 use crate::{
     AccountRef, AdoptionPolicy, Connection, DeletionPolicy, Duration, ManagementPolicy, Policies,
     Quantity, StreamRef, SyncStatus,
+};
+use scheduling::rules;
+pub use scheduling::{
+    BlockedKey, OnMaxDeliver, OrderBy, PriorityClass, PriorityMode, Scheduling, SchedulingStatus,
 };
 
 /// Desired state of the consumer.
@@ -37,6 +43,12 @@ use crate::{
     printcolumn(name = "Pending", type_ = "integer", json_path = ".status.pending"),
     printcolumn(name = "Unacked", type_ = "integer", json_path = ".status.ackPending"),
     printcolumn(
+        name = "Blocked",
+        type_ = "integer",
+        json_path = ".status.scheduling.blockedKeys",
+        priority = 1
+    ),
+    printcolumn(
         name = "Reason",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
@@ -62,6 +74,37 @@ use crate::{
 ))]
 #[x_kube(validation = Rule::new("!has(self.deadLetter) || self.ack.policy == 'explicit'").message(
     "deadLetter requires ack.policy: explicit"
+))]
+#[x_kube(validation = Rule::new("!has(self.scheduling) || self.ack.policy.lowerAscii() == 'explicit'").message(
+    "scheduling requires ack.policy: explicit"
+))]
+#[x_kube(validation = Rule::new(
+    "!has(self.scheduling) || (self.replayPolicy.lowerAscii() != 'original' && (!has(self.deliver) || self.deliver.policy.lowerAscii() != 'lastpersubject'))"
+).message("scheduling does not allow replayPolicy: original or deliver.policy: lastPerSubject"))]
+#[x_kube(validation = Rule::new(
+    "!has(self.deadLetter) || !has(self.scheduling) || !has(self.scheduling.onMaxDeliver) || self.scheduling.onMaxDeliver.lowerAscii() != 'block'"
+).message(
+    "scheduling.onMaxDeliver: block contradicts deadLetter, with which a key continues after the copy; remove one of them"
+))]
+#[x_kube(validation = Rule::new(rules::filters_are_few()).message("scheduling allows at most 64 filterSubjects"))]
+#[x_kube(validation = Rule::new(rules::key_tokens_exist()).message(
+    "scheduling.orderBy.tokens has a position that no subject of filterSubjects has; positions count from 1"
+))]
+#[x_kube(validation = Rule::new(rules::tenant_token_exists()).message(
+    "scheduling.fairBy is a position that no subject of filterSubjects has; positions count from 1"
+))]
+#[x_kube(validation = Rule::new(rules::priorities_overlap_filters()).message(
+    "a filter of scheduling.priorities overlaps none of filterSubjects, so its class would have no messages"
+))]
+#[x_kube(validation = Rule::new(rules::unchanged(
+    "orderBy",
+    "has(NEW.tokens) ? has(OLD.tokens) && size(NEW.tokens) == size(OLD.tokens) && NEW.tokens.all(t, t in OLD.tokens) : !has(OLD.tokens)"
+)).message("scheduling.orderBy is immutable; create a new Consumer with another name"))]
+#[x_kube(validation = Rule::new(rules::unchanged("fairBy", "NEW == OLD")).message(
+    "scheduling.fairBy is immutable; create a new Consumer with another name"
+))]
+#[x_kube(validation = Rule::new(rules::unchanged("priorities", "NEW.map(p, p.filter) == OLD.map(p, p.filter)")).message(
+    "the filters of scheduling.priorities and their order are immutable; create a new Consumer with another name"
 ))]
 #[x_kube(validation = Rule::new("!has(self.priority) || self.type == 'Pull'").message(
     "priority requires type: Pull; set it or remove priority"
@@ -140,6 +183,10 @@ pub struct ConsumerSpec {
     /// nats-server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetter>,
+    /// Order by key, fairness between tenants, and priorities of messages. Needs feature level 3. With a server that
+    /// ignores it, such as nats-server, the Consumer is not `Ready`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scheduling: Option<Scheduling>,
     /// `instant` delivers stored messages as fast as possible, `original` at the rate they were published. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self.lowerAscii() == oldSelf.lowerAscii()").message(
@@ -187,6 +234,9 @@ pub struct ConsumerSpec {
     #[x_kube(validation = Rule::new("self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))").message(
         "keys starting with _nats or weir.dev/ are reserved; choose another key"
     ))]
+    #[x_kube(validation = Rule::new(
+        "self.all(key, key.startsWith('weir.dev/') || !key.matches('(?i)^weir[.]dev/(order.?by|on.?max.?deliver|fair.?by|max.?in.?flight.?per.?tenant|priorities|priority.?mode|max.?delayed)$'))"
+    ).message("a key is a misspelled scheduling setting; set spec.scheduling instead"))]
     pub metadata: BTreeMap<String, String>,
     /// Which changes the operator makes on the server. `Full` creates, updates and corrects drift. `CreateOnly`
     /// creates, then only reports drift. `Observe` changes nothing and reports drift.
@@ -476,6 +526,9 @@ pub struct ConsumerStatus {
     /// Dead letters, if `spec.deadLetter` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetterStatus>,
+    /// Active and blocked keys, if the server applies `spec.scheduling`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scheduling: Option<SchedulingStatus>,
     /// Server that is the consumer's leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,

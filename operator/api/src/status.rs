@@ -22,6 +22,8 @@ pub const CONFLICT: &str = "Conflict";
 pub const MQTT_AVAILABLE: &str = "MqttAvailable";
 /// A Consumer's dead-letter stream can take its dead letters. Absent unless it has one.
 pub const DEAD_LETTER_READY: &str = "DeadLetterReady";
+/// A Consumer has blocked keys, or the broker holds its delivery back. Absent unless its `scheduling` is active.
+pub const DELIVERY_BLOCKED: &str = "DeliveryBlocked";
 /// A Stream's mirror, or each of its sources, reports no error. Absent unless it has any.
 pub const REPLICATING: &str = "Replicating";
 

@@ -15,7 +15,7 @@ use crate::owner::{DEAD_LETTER_STREAM_KEY, Mark, OwnerId};
 use crate::plan::{Contents, History, Observed, Plan, Why, plan, plan_deletion};
 use crate::report::{Action, Status};
 use crate::set::Lookup;
-use crate::status::Verdict;
+use crate::status::{Verdict, scheduling};
 use crate::validate::{Address, ValidatedAsset, complete_consumer};
 
 /// The field of consumers that has a request of its own.
@@ -190,6 +190,10 @@ fn settled(
     verdict: Verdict,
 ) -> Reconciled {
     let mut status = status(wanted.id.kind, info.as_ref());
+    let verdict = match &info {
+        Some(info) => scheduling::require_active(&wanted.config, info, verdict),
+        None => verdict,
+    };
     // A stream that is somebody else's is not this resource's to lose.
     if !matches!(verdict, Verdict::Conflict(_)) {
         status.sync_mut().last_seen = session.history.record(info.as_ref());
@@ -369,6 +373,7 @@ fn status(kind: Kind, info: Option<&Value>) -> Status {
             ack_floor: info["ack_floor"]["stream_seq"].as_u64(),
             paused: Some(info["paused"].as_bool().unwrap_or_default()),
             dead_letter: dead_letter(info),
+            scheduling: scheduling::status(info),
             leader,
             ..ConsumerStatus::default()
         }),

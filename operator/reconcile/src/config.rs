@@ -10,6 +10,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use api::consumer::Scheduling;
 use api::{Duration, FieldDiff, Quantity};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};
@@ -336,6 +337,7 @@ fn labels_of_people(value: &Value) -> Value {
         .iter()
         .filter(|(key, _)| {
             is_theirs(key)
+                || Scheduling::KEYS.contains(&key.as_str())
                 || [
                     DEAD_LETTER_STREAM_KEY,
                     MESSAGE_RATE_KEY,
@@ -349,6 +351,9 @@ fn labels_of_people(value: &Value) -> Value {
     let origins = dead_letter_origins(value);
     if !origins.is_empty() {
         labels.insert(DEAD_LETTERS_FROM_KEY.to_owned(), origins.join(",").into());
+    }
+    if let Ok(scheduling) = Scheduling::from_metadata(value) {
+        labels.extend(scheduling.to_metadata());
     }
     labels.into()
 }

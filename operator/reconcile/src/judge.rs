@@ -13,7 +13,9 @@ use crate::owner::OwnerId;
 use crate::plan::History;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
-use crate::status::{Verdict, dead_letter_condition, mqtt_condition, replication, sync_status};
+use crate::status::{
+    Verdict, dead_letter_condition, mqtt_condition, replication, scheduling, sync_status,
+};
 use crate::validate::{Approval, Validated, ValidatedAccount, ValidatedAsset, validate};
 
 /// What judging a resource needs.
@@ -108,6 +110,9 @@ fn outcome(
         let error = dead_letter.error.clone();
         let condition = dead_letter_condition(error, generation, before, environment.now());
         consumer.sync.conditions.push(condition);
+    }
+    if let Status::Consumer(consumer) = &mut status {
+        scheduling::report(consumer, before, environment.now());
     }
     replication::report(&mut status, before, environment.now());
     let outcome = Outcome {

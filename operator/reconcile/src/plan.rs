@@ -5,6 +5,7 @@ mod loss;
 mod tests;
 mod vanished;
 
+use api::consumer::Scheduling;
 use api::{AdoptionPolicy, DeletionPolicy, FieldDiff, ManagementPolicy};
 
 use crate::config::{Change, Config, Difference, compare};
@@ -168,13 +169,16 @@ fn others(wanted: &ValidatedAsset, owner: &Mark) -> String {
 fn illegal(differences: &[Difference]) -> Option<String> {
     differences
         .iter()
-        .find(|found| found.is_illegal())
+        .find_map(|found| match found.is_illegal() {
+            true => Some(found.shown()),
+            false => found.immutable_scheduling(),
+        })
         .map(|found| {
             let FieldDiff {
                 field,
                 observed,
                 desired,
-            } = found.shown();
+            } = found;
             format!(
                 "{field} cannot be changed from {observed} to {desired} on the server; revert it, or use \
                  another name to create a new one"
@@ -191,6 +195,12 @@ impl Difference {
             Change::OnlyRemoved => !self.desired.is_null(),
             Change::Retention => self.observed == "workqueue" || self.desired == "workqueue",
         }
+    }
+
+    /// The immutable scheduling setting that a change of the metadata includes.
+    fn immutable_scheduling(&self) -> Option<FieldDiff> {
+        let observed = Scheduling::from_metadata(&self.observed).ok()?;
+        observed.immutable_change(&Scheduling::from_metadata(&self.desired).ok()?)
     }
 
     /// Pull consumers stay pull consumers, and push consumers push.

@@ -1,6 +1,7 @@
 //! Step 5: the conditions that tell how far a resource has got. Pure.
 
 pub(crate) mod replication;
+pub(crate) mod scheduling;
 #[cfg(test)]
 mod tests;
 

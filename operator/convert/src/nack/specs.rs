@@ -1,5 +1,6 @@
 //! The fields of NACK's kinds. Where its defaults differ from Weir's, they are written out.
 
+use api::consumer::Scheduling;
 use serde_json::{Value, json};
 
 use crate::source::{Field, Source, duration, flag, limit, object, same, set, size};
@@ -198,6 +199,7 @@ fn origins(
 pub fn consumer(source: &mut Source, out: &mut Conversion) -> Value {
     let mut spec = object();
     source.copy(CONSUMER, &mut spec);
+    scheduling(source, &mut spec, out);
     if spec.get("filterSubjects").is_none() {
         set(
             &mut spec,
@@ -253,6 +255,26 @@ pub fn consumer(source: &mut Source, out: &mut Conversion) -> Value {
         ),
     }
     spec
+}
+
+/// Moves the settings that a Consumer has fields for out of its metadata.
+fn scheduling(source: &Source, spec: &mut Value, out: &mut Conversion) {
+    let Some(mut metadata) = spec.as_object_mut().and_then(|it| it.remove("metadata")) else {
+        return;
+    };
+    match Scheduling::from_metadata(&metadata) {
+        Ok(settings) => set(spec, "scheduling", same(json!(settings))),
+        Err(key) => source.note(
+            Severity::Error,
+            "metadata",
+            &format!("{key} has an invalid value"),
+            out,
+        ),
+    }
+    if let Some(entries) = metadata.as_object_mut() {
+        entries.retain(|key, _| !Scheduling::KEYS.contains(&key.as_str()));
+    }
+    set(spec, "metadata", same(metadata));
 }
 
 fn acknowledgements(source: &mut Source, spec: &mut Value, out: &mut Conversion) {

@@ -1,5 +1,6 @@
 //! Configurations of servers in the words of resources. What a resource would say by default is left out.
 
+use api::consumer::Scheduling;
 use api::{Duration, Quantity};
 use serde_json::{Map, Value, json};
 
@@ -246,6 +247,8 @@ pub(super) fn consumer(config: &Value) -> Map<String, Value> {
     if let Some(stream) = config["metadata"][DEAD_LETTER_STREAM_KEY].as_str() {
         words.set("deadLetter", json!({ "stream": stream }));
     }
+    let scheduling = Scheduling::from_metadata(&config["metadata"]);
+    words.set("scheduling", json!(scheduling.ok()));
     words.choice("replay_policy", "replayPolicy", "instant");
     words.flag("headers_only", "headersOnly");
     let sample = config["sample_freq"].as_str().unwrap_or_default();

@@ -230,3 +230,23 @@ fn stale_reads_survive_an_export() {
         assert!(found[0].lost.is_empty(), "{:?}", found[0].lost);
     }
 }
+
+#[test]
+fn scheduling_survives_an_export_unless_it_is_invalid() {
+    let export = |metadata: Value| {
+        let consumer = json!({
+            "durable_name": "c", "name": "c", "deliver_policy": "all", "ack_policy": "explicit",
+            "ack_wait": 30_000_000_000_u64, "replay_policy": "instant", "max_waiting": 512,
+            "max_ack_pending": 1000, "metadata": metadata,
+        });
+        exported(vec![plain("ORDERS", json!({}))], vec![consumer]).remove(1)
+    };
+    let found = export(json!({"weir.dev/order-by": "3, 2", "weir.dev/priorities": "a.>=8 b=1"}));
+    let classes = json!([{"filter": "a.>", "weight": 8}, {"filter": "b", "weight": 1}]);
+    assert_eq!(
+        found.document["spec"]["scheduling"],
+        json!({"orderBy": {"tokens": [3, 2]}, "priorities": classes})
+    );
+    assert!(found.lost.is_empty(), "{:?}", found.lost);
+    assert_eq!(export(json!({"weir.dev/fair-by": "x"})).lost, ["metadata"]);
+}

@@ -5,6 +5,7 @@ mod causes;
 mod keys;
 mod passwords;
 mod revocation;
+mod scheduling;
 mod tenancy;
 mod vanished;
 

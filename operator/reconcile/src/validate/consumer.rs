@@ -67,7 +67,9 @@ fn config(consumer: &Consumer) -> Result<Config, Invalid> {
         "pause_until",
         spec.pause_until.as_ref().map(|time| time.0.to_string()),
     );
-    config.set("metadata", json!(spec.metadata));
+    let mut metadata = spec.scheduling.clone().unwrap_or_default().to_metadata();
+    metadata.extend((spec.metadata.iter()).map(|(key, value)| (key.clone(), json!(value))));
+    config.set("metadata", metadata);
     if let Some(dead_letter) = &spec.dead_letter {
         config.set_label(DEAD_LETTER_STREAM_KEY, &dead_letter.stream);
     }

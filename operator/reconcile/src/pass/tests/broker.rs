@@ -26,6 +26,7 @@ pub(super) struct FakeBroker {
     claims: Mutex<BTreeMap<String, String>>,
     /// By `STREAM` or `STREAM.CONSUMER`.
     configs: Mutex<BTreeMap<String, Value>>,
+    scheduling: Mutex<Value>,
 }
 
 impl FakeBroker {
@@ -40,6 +41,7 @@ impl FakeBroker {
             requests: AtomicUsize::new(0),
             claims: Mutex::default(),
             configs: Mutex::default(),
+            scheduling: Mutex::default(),
         }
     }
 
@@ -63,6 +65,11 @@ impl FakeBroker {
     pub(super) fn meddle(&self, name: &str, field: &str, value: Value) {
         let mut configs = self.configs.lock();
         configs.get_mut(name).expect("it exists")[field] = value;
+    }
+
+    /// Sets `scheduling` in the info of consumers.
+    pub(super) fn show_scheduling(&self, scheduling: Value) {
+        *self.scheduling.lock() = scheduling;
     }
 
     /// Removes a stream with its consumers, and returns its configuration.
@@ -140,7 +147,8 @@ impl FakeBroker {
     /// A page holds two streams.
     fn info(&self, config: &Value, state: &Value) -> Value {
         let created = self.losses.load(Ordering::Relaxed).to_string();
-        json!({"config": config, "created": created, "state": state})
+        let scheduling = self.scheduling.lock().clone();
+        json!({"config": config, "created": created, "state": state, "scheduling": scheduling})
     }
 
     fn list(&self, offset: u64) -> Value {

@@ -1,0 +1,89 @@
+//! Whether a consumer's `scheduling` is in effect, and which of its keys are blocked. Pure.
+
+use api::consumer::{BlockedKey, Scheduling, SchedulingStatus};
+use api::status::DELIVERY_BLOCKED;
+use api::{ConsumerStatus, SyncStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::Value;
+
+use super::{Say, Verdict};
+use crate::config::Config;
+
+const NOT_ACTIVE: &str = "SchedulingNotActive";
+const IGNORED: &str = "the server ignores spec.scheduling and delivers without order, fairness or priorities; it needs \
+                       Weir 0.2.0 or later at feature level 3";
+
+/// From a consumer's info.
+pub(crate) fn status(info: &Value) -> Option<SchedulingStatus> {
+    let found = info.get("scheduling").filter(|found| found.is_object())?;
+    let count = |name: &str| found[name].as_u64().unwrap_or_default();
+    let blocked = found["oldest_blocked"].as_array().into_iter().flatten();
+    let blocked = blocked.map(|key| BlockedKey {
+        key: key["key"].as_str().unwrap_or_default().to_owned(),
+        sequence: key["stream_seq"].as_u64().unwrap_or_default(),
+        since: key["since"].as_str().and_then(whole_seconds),
+    });
+    Some(SchedulingStatus {
+        active_keys: count("active_keys"),
+        blocked_keys: count("blocked_keys"),
+        delayed: count("delayed"),
+        oldest_blocked: blocked.collect(),
+        error: found["error"].as_str().map(str::to_owned),
+    })
+}
+
+/// The API server stores no fractions, so a status with one would differ at every reconciliation.
+fn whole_seconds(time: &str) -> Option<Time> {
+    let seconds = time.parse::<Timestamp>().ok()?.as_second();
+    Timestamp::from_second(seconds).ok().map(Time)
+}
+
+/// Replaces a verdict that would make the Consumer ready while its `scheduling` has no effect. nats-server and Weir 0.1.0
+/// store the settings as plain metadata, so only the consumer's info tells.
+pub(crate) fn require_active(wanted: &Config, info: &Value, verdict: Verdict) -> Verdict {
+    let metadata = wanted.get("metadata").unwrap_or(&Value::Null);
+    let is_wanted = Scheduling::KEYS
+        .iter()
+        .any(|key| metadata.get(key).is_some());
+    let is_ready = matches!(
+        verdict,
+        Verdict::Synced | Verdict::Changed(_) | Verdict::Reported(_)
+    );
+    if !is_wanted || !is_ready {
+        return verdict;
+    }
+    match status(info).map(|status| status.error) {
+        None => Verdict::stalled(NOT_ACTIVE, &IGNORED),
+        Some(Some(error)) if error.contains("feature level") => {
+            Verdict::retrying(NOT_ACTIVE, &error)
+        }
+        Some(_) => verdict,
+    }
+}
+
+/// Adds the condition `DeliveryBlocked`. It does not affect `Ready`: other keys keep flowing.
+pub(crate) fn report(consumer: &mut ConsumerStatus, before: Option<&SyncStatus>, now: Timestamp) {
+    let Some(scheduling) = &consumer.scheduling else {
+        return;
+    };
+    let (status, reason, message) = match (&scheduling.error, scheduling.oldest_blocked.first()) {
+        (Some(error), _) => ("True", "HeldBack", error.clone()),
+        (None, Some(oldest)) => {
+            let message = format!(
+                "blocked keys: {}; the oldest is {:?}, at sequence {}; see weir release",
+                scheduling.blocked_keys, oldest.key, oldest.sequence
+            );
+            ("True", "KeysBlocked", message)
+        }
+        (None, None) => ("False", "NothingBlocked", String::new()),
+    };
+    let say = Say {
+        type_: DELIVERY_BLOCKED,
+        status,
+        reason,
+        message,
+    };
+    let condition = say.condition(consumer.sync.observed_generation, before, now);
+    consumer.sync.conditions.push(condition);
+}
