@@ -138,24 +138,34 @@ pub(crate) async fn replay(
 /// A consumer that has seen nothing after `last_seq`.
 fn rewound(consumer: &RawValue, last_seq: u64) -> Result<String> {
     let mut consumer: Value = serde_json::from_str(consumer.get())?;
+    // A consumer with per-key order, fairness or priorities has its exact state beside the standard one.
+    for pointer in ["/state", "/state/weir_scheduled"] {
+        if let Some(state) = consumer.pointer_mut(pointer) {
+            rewind(state, last_seq);
+        }
+    }
+    Ok(consumer.to_string())
+}
+
+/// The broker drops the lanes and holds above `delivered`.
+fn rewind(state: &mut Value, last_seq: u64) {
     for pointer in [
-        "/state/delivered/stream_seq",
-        "/state/ack_floor/stream_seq",
-        "/state/last_per_subject_until",
+        "/delivered/stream_seq",
+        "/ack_floor/stream_seq",
+        "/last_per_subject_until",
     ] {
-        if let Some(seq) = consumer
+        if let Some(seq) = state
             .pointer_mut(pointer)
             .filter(|seq| seq.as_u64() > Some(last_seq))
         {
             *seq = last_seq.into();
         }
     }
-    for pointer in ["/state/pending", "/state/redelivered"] {
-        if let Some(Value::Object(by_seq)) = consumer.pointer_mut(pointer) {
+    for field in ["pending", "redelivered"] {
+        if let Some(Value::Object(by_seq)) = state.get_mut(field) {
             by_seq.retain(|seq, _| seq.parse().is_ok_and(|seq: u64| seq <= last_seq));
         }
     }
-    Ok(consumer.to_string())
 }
 
 struct Sender {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use client::progress::say;
-use client::{code, codes};
+use client::{ConsumerInfo, code, codes};
 use serde_json::Value;
 
 use crate::account::StreamInfo;
@@ -264,7 +264,10 @@ impl<'a> Restore<'a> {
             );
         }
         let error = match self.restore(step, &index).await {
-            Ok(info) => return Ok(info),
+            Ok(info) => {
+                self.check_scheduling(step, &index).await;
+                return Ok(info);
+            }
             Err(error) => error,
         };
         let Some(live) = live else {
@@ -311,6 +314,23 @@ impl<'a> Restore<'a> {
             tried.push(key);
         }
         Ok(())
+    }
+
+    /// Warns of restored consumers whose per-key order, fairness or priorities the server ignores.
+    async fn check_scheduling(&mut self, step: &Step<'_>, index: &Index) {
+        let mut consumers = (index.consumers.iter())
+            .filter_map(|(_, raw)| serde_json::from_str::<ConsumerInfo>(raw.get()).ok());
+        if !consumers.any(|consumer| consumer.wants_scheduling()) {
+            return;
+        }
+        let warnings = step.account.api.scheduling_warnings(&step.stream.name);
+        let warnings = warnings.await.unwrap_or_else(|error| {
+            vec![format!(
+                "cannot check that its consumers keep their per-key order, fairness and priorities: {error:#}"
+            )]
+        });
+        let labelled = |warning| format!("stream {}: {warning}", step.label());
+        (self.done.warnings).extend(warnings.into_iter().map(labelled));
     }
 
     async fn adapted_index(&self, step: &Step<'_>, adapt: impl Fn(&mut Value)) -> Result<Index> {

@@ -141,6 +141,19 @@ impl Endpoint {
             .await
     }
 
+    /// A warning for each consumer of the stream whose per-key order, fairness or priorities the server ignores.
+    pub async fn scheduling_warnings(&self, stream: &str) -> Result<Vec<String>> {
+        let consumers = self.consumers(stream).await?.into_iter();
+        let ignored = consumers.filter(|it| it.wants_scheduling() && !it.is_scheduled());
+        let warnings = ignored.map(|consumer| {
+            format!(
+                "the {} ignores the per-key order, fairness and priorities of consumer {}; they need Weir 0.2.0 or later",
+                self.role, consumer.name
+            )
+        });
+        Ok(warnings.collect())
+    }
+
     /// The items in `field` of all pages. An incomplete listing is an error.
     pub async fn list<T: DeserializeOwned>(&self, call: &str, field: &str) -> Result<Vec<T>> {
         let (mut pager, mut all) = (Pager::new(PAGES_MAX), Vec::new());

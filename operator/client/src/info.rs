@@ -136,6 +136,8 @@ pub struct ConsumerInfo {
     pub num_waiting: u64,
     pub push_bound: bool,
     pub paused: bool,
+    /// Present if the server applies per-key order, fairness, priorities or `max-delayed`.
+    pub scheduling: Option<Value>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
@@ -155,11 +157,28 @@ impl ConsumerInfo {
         ["all", "by_start_sequence", "by_start_time"].contains(&self.deliver_policy())
     }
 
+    /// Whether its metadata asks for per-key order, fairness or priorities. nats-server and Weir 0.1.0 ignore that.
+    pub fn wants_scheduling(&self) -> bool {
+        let keys = [
+            "weir.dev/order-by",
+            "weir.dev/fair-by",
+            "weir.dev/priorities",
+        ];
+        (keys.iter()).any(|key| self.config["metadata"][key].is_string())
+    }
+
+    /// Whether it may deliver a message before earlier ones.
+    pub fn is_scheduled(&self) -> bool {
+        self.wants_scheduling() && self.scheduling.is_some()
+    }
+
     /// The first sequence that it has not finished with.
     pub fn resume_seq(&self) -> u64 {
-        let done = match self.num_ack_pending {
-            0 => self.delivered.stream_seq,
-            _ => self.ack_floor.stream_seq,
+        let may_have_passed_over =
+            self.is_scheduled() && self.num_pending > 0 && self.delivered.consumer_seq > 0;
+        let done = match self.num_ack_pending > 0 || may_have_passed_over {
+            true => self.ack_floor.stream_seq,
+            false => self.delivered.stream_seq,
         };
         (done + 1).max(self.config["opt_start_seq"].as_u64().unwrap_or(0))
     }
@@ -198,5 +217,27 @@ pub fn forget_server_metadata(config: &mut Value) {
         {
             fields.remove("metadata");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_scheduled_consumer_resumes_before_the_messages_that_it_passed_over() {
+        let resume_seq = |scheduling: Value, num_pending: u64| {
+            let info = json!({
+                "config": {"metadata": {"weir.dev/fair-by": "1"}}, "scheduling": scheduling,
+                "delivered": {"consumer_seq": 3, "stream_seq": 9}, "ack_floor": {"stream_seq": 2},
+                "num_pending": num_pending,
+            });
+            ConsumerInfo::deserialize(info).unwrap().resume_seq()
+        };
+        assert_eq!(resume_seq(json!({"fair_by": 1}), 6), 3);
+        assert_eq!(resume_seq(json!({"fair_by": 1}), 0), 10);
+        assert_eq!(resume_seq(Value::Null, 6), 10);
     }
 }

@@ -87,6 +87,11 @@ pub async fn carry_over(migration: &Migration, stream: &str) -> Result<usize> {
         let moved = carry_one(migration, stream, consumer).await;
         moved.with_context(|| format!("cannot move consumer {}", consumer.name))?;
     }
+    if consumers.iter().any(ConsumerInfo::wants_scheduling) {
+        for warning in migration.target.scheduling_warnings(stream).await? {
+            say(stream, format_args!("warning: {warning}"));
+        }
+    }
     resume(&migration.target, stream).await?;
     Ok(consumers.len())
 }

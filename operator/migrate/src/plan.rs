@@ -35,7 +35,7 @@ pub struct Choices {
     pub by_backup: Vec<String>,
     /// Move everything by backup.
     pub offline: bool,
-    /// Change the deliver policy of consumers that cannot be positioned otherwise.
+    /// Move consumers live although that changes their deliver policy, or loses the positions of their keys.
     pub rewrite_consumers: bool,
     pub replicas: Option<u32>,
     /// The domain under which the target reaches the source, if it is not to be detected.
@@ -395,18 +395,20 @@ fn why_not_live(
     if let Some((_, reason)) = reasons.into_iter().find(|(applies, _)| *applies) {
         return Some(reason.to_owned());
     }
-    let fixed = survey
-        .source
-        .consumers_of(stream)
-        .iter()
-        .find(|consumer| !consumer.can_be_reset());
-    fixed.filter(|_| !choices.rewrite_consumers).map(|consumer| {
-        format!(
-            "consumer {} has deliver policy {}, whose position cannot be set (see --rewrite-consumers)",
-            consumer.name,
-            consumer.deliver_policy()
-        )
-    })
+    let consumers = survey.source.consumers_of(stream).iter();
+    let mut obstacles = consumers.filter_map(|consumer| {
+        let why = if !consumer.can_be_reset() {
+            let policy = consumer.deliver_policy();
+            format!("has deliver policy {policy}, whose position cannot be set")
+        } else if consumer.is_scheduled() {
+            "has a position for each key or tenant, which only a backup keeps".to_owned()
+        } else {
+            return None;
+        };
+        let name = &consumer.name;
+        Some(format!("consumer {name} {why} (see --rewrite-consumers)"))
+    });
+    obstacles.next().filter(|_| !choices.rewrite_consumers)
 }
 
 /// A note for a moved stream whose configuration still has additions of the migration.
@@ -472,6 +474,18 @@ fn notes(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
                 consumer.name
             )
         }));
+    }
+    let consumers = survey.source.consumers_of(stream).iter();
+    for consumer in consumers.filter(|consumer| consumer.wants_scheduling()) {
+        let name = &consumer.name;
+        notes.push(format!(
+            "consumer {name} asks for per-key order, fairness or priorities: the target must be Weir at feature level 3"
+        ));
+        if *method == Method::Live && consumer.is_scheduled() {
+            notes.push(format!(
+                "consumer {name} restarts at its ack floor: it repeats later messages, and those of blocked keys"
+            ));
+        }
     }
     notes
 }

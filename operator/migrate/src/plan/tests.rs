@@ -238,3 +238,23 @@ fn the_streams_of_mqtt_sessions_stay_behind_with_a_note() {
         "{text}"
     );
 }
+
+#[test]
+fn a_scheduled_consumer_moves_by_backup_unless_it_may_repeat_messages() {
+    let mut survey = with_consumer(survey(vec![stream("S", json!({}))], vec![]), "all");
+    let notes = |survey: &Survey, choices: Choices| {
+        plan(survey, &choices).unwrap().steps[0].notes.join("; ")
+    };
+    let consumer = &mut survey.source.consumers.get_mut("S").unwrap()[0];
+    consumer.config["metadata"] = json!({"weir.dev/order-by": "subject"});
+    // The source ignores the setting, so there is one position.
+    assert_eq!(by_default(&survey), "S:Live");
+
+    survey.source.consumers.get_mut("S").unwrap()[0].scheduling = Some(json!({}));
+    let mut choices = Choices::default();
+    assert_eq!(methods(&survey, &choices), "S:Backup");
+    assert!(notes(&survey, choices.clone()).ends_with("Weir at feature level 3"));
+    choices.rewrite_consumers = true;
+    assert_eq!(methods(&survey, &choices), "S:Live");
+    assert!(notes(&survey, choices).contains("restarts at its ack floor"));
+}
