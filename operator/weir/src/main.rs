@@ -25,6 +25,7 @@ mod notice;
 mod operations;
 mod output;
 mod redrive;
+mod release;
 mod status;
 mod system;
 mod table;
@@ -77,6 +78,8 @@ enum Command {
     Restore(Box<backup::restore::Options>),
     /// Send dead letters back to the streams they came from.
     Redrive(Box<redrive::Options>),
+    /// Let blocked keys of a consumer with per-key order continue.
+    Release(Box<release::Options>),
     /// Print a shell completion script.
     Completions {
         /// The shell to complete for.
@@ -126,6 +129,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Backup(command) => backup::run(*command).await,
         Command::Restore(options) => backup::restore::run(*options).await,
         Command::Redrive(options) => redrive::run(*options).await,
+        Command::Release(options) => release::run(*options).await,
         Command::Completions { shell } => completions(shell),
     }
 }

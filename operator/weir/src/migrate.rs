@@ -28,7 +28,7 @@ pub struct Options {
     /// Move all streams by backup, which needs no leafnode link.
     #[arg(long)]
     offline: bool,
-    /// Change deliver policies new, last and last_per_subject to by_start_sequence, so that their streams can move live.
+    /// Change deliver policies new, last and last_per_subject to by_start_sequence, and give consumers with per-key order, fairness or priorities a single position, so that their streams can move live.
     #[arg(long)]
     rewrite_consumers: bool,
     /// Replicas of each stream on the target. Default: as on the source.

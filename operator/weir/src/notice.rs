@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use api::status::MQTT_AVAILABLE;
+use api::status::{DELIVERY_BLOCKED, MQTT_AVAILABLE};
 use api::user::AuthMethod;
 use api::{Resource, ResourceId, User};
 use kube::ResourceExt as _;
@@ -165,6 +165,18 @@ pub fn dead_letter_notes(report: &Report) -> Vec<String> {
             outcome.id,
             status.dead_letter.as_ref()?.error.as_ref()?
         ))
+    });
+    notes.collect()
+}
+
+/// Blocked keys of ready Consumers, and why their delivery is held back.
+pub fn scheduling_notes(report: &Report) -> Vec<String> {
+    let notes = report.outcomes.iter().filter_map(|outcome| {
+        let mut conditions = outcome.sync().conditions.iter();
+        let found =
+            conditions.find(|found| found.type_ == DELIVERY_BLOCKED && found.status == "True")?;
+        let note = format!("{}: {}", outcome.id, found.message);
+        outcome.error.is_none().then_some(note)
     });
     notes.collect()
 }

@@ -18,6 +18,7 @@ fn status(all: &[Found]) -> String {
         text += &of_cluster(cluster);
     }
     text += &of_streams(all);
+    text += &of_blocked_consumers(all);
     text += &of_bridges(all);
     text += &counts(all);
     let waiting = all.iter().filter(|found| !found.is_ready());
@@ -115,6 +116,15 @@ fn of_streams(all: &[Found]) -> String {
         ["RESOURCE", "STREAM", "LEADER", "FOLLOWERS", "MESSAGES"],
         &rows,
     )
+}
+
+/// They are ready, so nothing else would list them.
+fn of_blocked_consumers(all: &[Found]) -> String {
+    let line = |consumer: &Found| match consumer.condition(api::status::DELIVERY_BLOCKED)? {
+        ("True", reason, message) => Some(format!("{}: {reason}: {message}\n", consumer.id())),
+        _ => None,
+    };
+    all.iter().filter_map(line).collect()
 }
 
 fn of_bridges(all: &[Found]) -> String {
@@ -215,13 +225,20 @@ mod tests {
                 "replicas": [{"name": "a-1", "current": true}, {"name": "a-2", "lag": 7}],
             }),
         );
-        let text = status(&[cluster, stream]);
+        let blocked = json!({"type": "DeliveryBlocked", "status": "True", "reason": "KeysBlocked", "message": "k"});
+        let consumer = found(
+            "Consumer",
+            json!({}),
+            json!({"conditions": [ready, blocked]}),
+        );
+        let text = status(&[cluster, stream, consumer]);
         for line in [
             "Cluster/shop/a: 2/3 servers ready, meta leader a-0",
             "  SafeToRestart is False: R: m",
             "  a-0     default  -     ready, restart pending  -",
             "Stream/shop/a  ORDERS  a-0     a-1, a-2 (lag 7)  5",
-            "ready: Cluster 1/1, Stream 0/1",
+            "Consumer/shop/a: KeysBlocked: k",
+            "ready: Cluster 1/1, Stream 0/1, Consumer 1/1",
             "  Stream/shop/a: NoLeader: wait",
         ] {
             assert!(

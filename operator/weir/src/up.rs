@@ -270,6 +270,7 @@ impl Session {
             }
             let mut notes = notice::mqtt_notes(&self.manifests.set, &report);
             notes.extend(notice::dead_letter_notes(&report));
+            notes.extend(notice::scheduling_notes(&report));
             if is_worth_telling {
                 notes.extend_from_slice(self.logins.problems());
             }
