@@ -10,6 +10,7 @@ mod jetstream;
 mod links;
 mod mqtt;
 mod process;
+mod scheduling;
 mod sheet;
 mod tasks;
 mod wal;
@@ -35,6 +36,8 @@ const MAX_REMOTES: usize = 100;
 const MAX_STREAMS: usize = 1000;
 /// Consumers shown under their own names.
 const MAX_CONSUMERS: usize = 1000;
+/// Priority classes of consumers shown under their own names.
+const MAX_CLASSES: usize = 1000;
 
 /// The page.
 pub(crate) fn page(sources: &Arc<Sources>) -> Result<String, prometheus::Error> {

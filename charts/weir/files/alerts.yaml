@@ -155,6 +155,22 @@ groups:
           summary: Dead letters of consumer {{ $labels.consumer }} of stream {{ $labels.stream }} were lost
           description: A limit, purge or deletion removed the messages before they were copied to the dead-letter stream.
           runbook_url: docs/troubleshooting.md#weirdeadlettersdropped
+      - alert: WeirKeysBlocked
+        expr: |
+          max by (namespace, cluster, account, stream, consumer) (weir_consumer_oldest_blocked_key_age_seconds) > 300
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} has blocked keys
+          description: A message reached max_deliver more than 5 minutes ago. The later messages of its key wait for weir release.
+          runbook_url: docs/troubleshooting.md#weirkeysblocked
+      - alert: WeirDeliveryHeldBack
+        expr: max by (namespace, cluster, account, stream, consumer) (weir_consumer_held_back) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The broker holds back messages of consumer {{ $labels.consumer }} of stream {{ $labels.stream }}
+          description: The memory budget, a limit or the feature level is the cause. The Consumer's status.scheduling.error says which.
+          runbook_url: docs/troubleshooting.md#weirdeliveryheldback
   - name: weir-bridges
     rules:
       # The operator also knows of Bridges without a pod. During a rollout, one of two pods is on standby.

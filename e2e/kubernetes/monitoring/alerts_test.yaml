@@ -162,6 +162,21 @@ tests:
         exp_samples:
           - {labels: '{alertname="WeirDeadLettersBlocked", consumer="stuck"}', value: 1}
           - {labels: '{alertname="WeirDeadLettersDropped", consumer="lossy"}', value: 1}
+  - name: keys that stay blocked, also across a leader change, and delivery that stays held back
+    interval: 1m
+    input_series:
+      - {series: 'weir_consumer_oldest_blocked_key_age_seconds{pod="c-0", consumer="stuck"}', values: "0+60x9 stale"}
+      - {series: 'weir_consumer_oldest_blocked_key_age_seconds{pod="c-1", consumer="stuck"}', values: "_x10 600+60x2"}
+      - {series: 'weir_consumer_oldest_blocked_key_age_seconds{pod="c-0", consumer="recent"}', values: "0x8 60+60x3"}
+      - {series: 'weir_consumer_oldest_blocked_key_age_seconds{pod="c-0", consumer="released"}', values: "0+60x8 0x3"}
+      - {series: 'weir_consumer_held_back{pod="c-0", consumer="short"}', values: "1x12"}
+      - {series: 'weir_consumer_held_back{pod="c-0", consumer="recent"}', values: "0x8 1x3"}
+    promql_expr_test:
+      - expr: 'count by (alertname, consumer) (ALERTS{alertstate="firing", alertname=~"WeirKeysBlocked|WeirDeliveryHeldBack"})'
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="WeirKeysBlocked", consumer="stuck"}', value: 1}
+          - {labels: '{alertname="WeirDeliveryHeldBack", consumer="short"}', value: 1}
   - name: mirrors and sources alert when they fail, miss messages or stay far behind
     interval: 1m
     input_series:

@@ -224,6 +224,20 @@ definitions! {
         "Dead letters stored in the dead-letter stream since the consumer was created.";
     DEAD_LETTERS_DROPPED: COUNTER "weir_consumer_dead_letters_dropped_total" ["account", "stream", "consumer"]
         "Dead letters whose original was removed by a limit, purge or deletion before its copy was confirmed.";
+    CONSUMER_ACTIVE_KEYS: GAUGE "weir_consumer_active_keys" ["account", "stream", "consumer"]
+        "Keys that have an unacknowledged message and are not blocked. Reported by the stream leader, for consumers with scheduling settings.";
+    CONSUMER_BLOCKED_KEYS: GAUGE "weir_consumer_blocked_keys" ["account", "stream", "consumer"]
+        "Keys whose message has reached `max_deliver`, and that wait to be released.";
+    CONSUMER_OLDEST_BLOCKED_KEY: GAUGE "weir_consumer_oldest_blocked_key_age_seconds" ["account", "stream", "consumer"]
+        "How long the oldest blocked key has been blocked; 0 if none is.";
+    CONSUMER_DELAYED: GAUGE "weir_consumer_delayed_messages" ["account", "stream", "consumer"]
+        "Messages that wait after a delayed NAK and do not count towards `max_ack_pending`.";
+    CONSUMER_LANES: GAUGE "weir_consumer_lanes" ["account", "stream", "consumer"]
+        "Keys, or tenants and priority classes, whose waiting messages the consumer tracks.";
+    CONSUMER_HELD_BACK: GAUGE "weir_consumer_held_back" ["account", "stream", "consumer"]
+        "1 while the memory budget, a limit or the feature level holds delivery back. Consumer info has the cause.";
+    CONSUMER_PASSED_OVER: GAUGE "weir_consumer_priority_passed_over_seconds" ["account", "stream", "consumer", "class"]
+        "How long a priority class has had a deliverable message while others were served. The class is its filter, or `all other subjects`.";
 
     // Clocks.
     CLOCK_DOUBTED: GAUGE "weir_clock_doubted" []

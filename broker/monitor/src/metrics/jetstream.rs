@@ -9,6 +9,7 @@ use engine::{ConsumerNumbers, Engine, LocalStream};
 use jetstream::config::Storage;
 
 use super::definitions::*;
+use super::scheduling::SchedulingSeries;
 use super::sheet::Sheet;
 use super::{MAX_CONSUMERS, MAX_STREAMS, OTHER};
 
@@ -142,9 +143,13 @@ fn fill_origins(engine: &Engine, assets: &[Arc<LocalStream>], sheet: &mut Sheet)
 fn fill_consumers(engine: &Engine, assets: &[Arc<LocalStream>], sheet: &mut Sheet) {
     let mut shown = 0;
     let mut other: Option<ConsumerNumbers> = None;
+    let mut scheduling = SchedulingSeries::default();
     for asset in assets {
         let (account, stream) = asset.replica.key();
         for numbers in engine.consumer_numbers(asset) {
+            if let Some(info) = &numbers.scheduling {
+                scheduling.add([&account, &stream, &numbers.name], info);
+            }
             if shown < MAX_CONSUMERS {
                 shown += 1;
                 fill_consumer([&account, &stream, &numbers.name], &numbers, sheet);
@@ -159,6 +164,7 @@ fn fill_consumers(engine: &Engine, assets: &[Arc<LocalStream>], sheet: &mut Shee
     if let Some(other) = other {
         fill_consumer([OTHER; 3], &other, sheet);
     }
+    scheduling.fill(sheet);
 }
 
 fn fill_consumer(names: [&str; 3], numbers: &ConsumerNumbers, sheet: &mut Sheet) {
