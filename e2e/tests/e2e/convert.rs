@@ -133,6 +133,25 @@ fn nack_resources_keep_their_meaning_and_the_rest_is_listed() {
 }
 
 #[test]
+fn scheduling_metadata_becomes_fields() {
+    let consumer = |order_by: &str| {
+        let metadata = json!({"weir.dev/order-by": order_by, "team": "shop"});
+        let spec = json!({"streamName": "S", "ackPolicy": "explicit", "metadata": metadata});
+        let document = json!({
+            "apiVersion": "jetstream.nats.io/v1beta2", "kind": "Consumer", "metadata": {"name": "c"}, "spec": spec,
+        });
+        convert(document.to_string(), &[])
+    };
+    let converted = consumer("2,3");
+    let spec = converted.spec("Consumer", "c");
+    assert_eq!(spec["scheduling"], json!({"orderBy": {"tokens": [2, 3]}}));
+    assert_eq!(spec["metadata"], json!({"team": "shop"}));
+    let refused = consumer("second");
+    let is_named = refused.notes.contains("order-by has an invalid value");
+    assert!(!refused.is_done && is_named, "{}", refused.notes);
+}
+
+#[test]
 fn kept_servers_get_their_logins_from_secrets() {
     let converted = convert(NACK, &["--keep-servers"]);
     let connection = |secret: &str, username: &str, password: &str| {

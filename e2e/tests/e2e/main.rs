@@ -36,6 +36,7 @@ mod mqtt_failover;
 mod mqtt_listener;
 mod mqtt_routing;
 mod neighbours;
+mod ordering_tools;
 mod quorum_loss;
 mod quotas;
 mod rate_limits;

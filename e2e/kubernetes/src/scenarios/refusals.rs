@@ -63,6 +63,54 @@ const WRONG: &[Wrong] = &[
         "ack.policy: none does not allow wait, maxPending, maxDeliver or backoff; remove them",
     ),
     (
+        "Consumer",
+        "bad",
+        "{accountRef: {name: shop}, streamName: ORDERS, scheduling: {orderBy: {tokens: [2, 2]}}}",
+        "scheduling.orderBy.tokens repeats a position",
+    ),
+    (
+        "Consumer",
+        "bad",
+        "{accountRef: {name: shop}, streamName: ORDERS, scheduling: {orderBy: {subject: true}}, ack: {policy: all}}",
+        "scheduling requires ack.policy: explicit",
+    ),
+    (
+        "Consumer",
+        "bad",
+        "{accountRef: {name: shop}, streamName: ORDERS, scheduling: {orderBy: {subject: true}, onMaxDeliver: block}, deadLetter: {stream: FAILED}}",
+        "scheduling.onMaxDeliver: block contradicts deadLetter",
+    ),
+    (
+        "Consumer",
+        "bad",
+        "{accountRef: {name: shop}, streamName: ORDERS, scheduling: {orderBy: {tokens: [3]}}, filterSubjects: [orders.*]}",
+        "scheduling.orderBy.tokens has a position that no subject of filterSubjects has",
+    ),
+    (
+        "Consumer",
+        "bad",
+        "{accountRef: {name: shop}, streamName: ORDERS, scheduling: {maxInFlightPerTenant: 5}}",
+        "scheduling.maxInFlightPerTenant requires scheduling.fairBy",
+    ),
+    (
+        "Consumer",
+        "bad",
+        "{accountRef: {name: shop}, streamName: ORDERS, scheduling: {priorities: [{filter: orders.>, weight: 8}, {filter: '*.eu', weight: 1}]}}",
+        "the filters of scheduling.priorities overlap",
+    ),
+    (
+        "Consumer",
+        "bad",
+        "{accountRef: {name: shop}, streamName: ORDERS, scheduling: {priorities: [{filter: jobs.>, weight: 8}]}, filterSubjects: [orders.>]}",
+        "a filter of scheduling.priorities overlaps none of filterSubjects",
+    ),
+    (
+        "Consumer",
+        "bad",
+        "{accountRef: {name: shop}, streamName: ORDERS, metadata: {weir.dev/order-by: subject}}",
+        "keys starting with _nats or weir.dev/ are reserved",
+    ),
+    (
         "KVBucket",
         "bad",
         "{bucket: bad}",
@@ -212,6 +260,12 @@ pub async fn of_changes(world: &mut World) -> anyhow::Result<Outcome> {
             "shipping",
             json!({"ack": {"policy": "all"}}),
             "ack.policy is immutable; create a new Consumer with another name",
+        ),
+        (
+            CONSUMER,
+            "shipping",
+            json!({"scheduling": {"orderBy": {"subject": true}}}),
+            "scheduling.orderBy is immutable; create a new Consumer with another name",
         ),
         (
             KV_BUCKET,
