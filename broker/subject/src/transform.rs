@@ -28,6 +28,8 @@ pub struct Transform {
 pub enum TransformError {
     #[error("invalid subject")]
     BadSubject,
+    #[error("invalid mapping destination: invalid transform")]
+    BadDestination,
     #[error("invalid mapping destination: longer than {DESTINATION_BYTES_MAX} bytes")]
     TooLong,
     #[error("invalid mapping destination: {reason} in {token}")]
@@ -118,7 +120,10 @@ fn functions(
     let bad = |token: &str| {
         token.is_empty() || (!token.starts_with("{{") && token.contains(char::is_whitespace))
     };
-    if tokens().any(|token| token == "*" || bad(token)) || open(source) != open(destination) {
+    if tokens().any(bad) {
+        return Err(TransformError::BadDestination);
+    }
+    if tokens().any(|token| token == "*") || open(source) != open(destination) {
         return Err(TransformError::BadSubject);
     }
     let mut parsed: Vec<Function> = tokens().map(Function::parse).collect::<Result<_, _>>()?;
@@ -133,7 +138,7 @@ fn functions(
         .iter()
         .position(|function| *function == Function::Rest);
     if rest.is_some_and(|position| position + 1 != parsed.len()) {
-        return Err(TransformError::BadSubject);
+        return Err(TransformError::BadDestination);
     }
     for (function, token) in parsed.iter().zip(tokens()) {
         let beyond = |index: &&usize| **index == 0 || **index > wildcards.len();
@@ -193,6 +198,21 @@ mod tests {
         }
         assert_eq!(rewrite("foo.*", "bar.$1", "baz.a"), None);
         assert_eq!(rewrite("foo.*", "", "foo.a").as_deref(), Some("foo.a"));
+    }
+
+    #[test]
+    fn refusals_have_the_texts_of_nats_server() {
+        for (destination, expected) in [
+            (".a", "invalid transform"),
+            (
+                "{{account-hash()}}",
+                "function is not available in this context",
+            ),
+        ] {
+            let error = Transform::new("a", destination).unwrap_err().to_string();
+            let expected = format!("invalid mapping destination: {expected}");
+            assert!(error.starts_with(&expected), "{error}");
+        }
     }
 
     #[test]

@@ -232,6 +232,10 @@ fn call_function(token: &str, name: &str, arguments: &[&str]) -> Result<Function
         "slicefromright" => cut(Cut::SliceFromRight),
         "left" => cut(Cut::Left),
         "right" => cut(Cut::Right),
+        // The configuration resolves these where they are allowed.
+        "account-hash" | "account-hash-import" | "account-hash-leaf-remote" => {
+            Err(refuse(token, "function is not available in this context"))
+        }
         _ => Err(refuse(token, "unknown function")),
     }
 }
