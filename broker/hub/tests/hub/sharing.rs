@@ -507,7 +507,11 @@ async fn responses_and_snapshot_chunks_do_not_reach_jetstream_through_an_alias()
         b.send(format!("PUB {reply} 0\r\n\r\n")).await;
         b.sync().await;
     }
-    for (reply, arrives) in [("$JS.SNAPSHOT.ACK.S.1", false), ("inbox", true)] {
+    for (reply, arrives) in [
+        ("$JS.SNAPSHOT.ACK.S.1", false),
+        ("", false),
+        ("inbox", true),
+    ] {
         let publish = hub::Publish {
             subject: b"alias.API.STREAM.PURGE.S",
             reply: reply.as_bytes(),

@@ -84,6 +84,13 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
     {
         return false;
     }
+    // The same for a response that this server sends directly. Its own requests all have a reply subject.
+    if message.origin.kind == Origin::SYSTEM.kind
+        && message.reply.is_none()
+        && reserved::is_api_request(&subject)
+    {
+        return false;
+    }
     // Its new reply subject would hide that from `Handler::reads_consumers`.
     if reserved::is_server_api(&subject)
         && import_chain::includes(Some(&chain), Crossing::FromConsumer)
