@@ -87,6 +87,35 @@ async fn retained_qos_2_messages_are_withheld_once_qos_2_is_disabled() {
 }
 
 #[tokio::test]
+async fn retained_messages_and_wills_are_withheld_once_their_user_may_not_publish_them() {
+    let (files, port) = (TempDir::new().unwrap(), free_port());
+    let mut setup = Setup::alone("one", files.path());
+    setup.extra += &format!(
+        "mqtt {{ listen: '127.0.0.1:{port}', js_api_timeout: 60s }}\n\
+         no_auth_user: u\n\
+         authorization {{ users: [{{ user: u, password: p, permissions: {{ publish: {{ deny: none }} }} }}] }}\n"
+    );
+    let broker = Broker::start(setup).await;
+    let mut watcher = Client::connect(port, V311, "watcher").await;
+    watcher.subscribe("a/will", 1).await;
+    let will = Message::new("a/will", "x", 1).retained();
+    let (mut device, _) = Connect::new(V311, "device").will(will).open(port).await;
+    for topic in ["a/state", "b"] {
+        device.publish(Message::new(topic, "x", 1).retained()).await;
+    }
+    drop(device);
+    watcher.receive().await;
+
+    let mut setup = broker.stop().await;
+    setup.extra = setup.extra.replace("deny: none", "deny: 'a.>'");
+    let _broker = Broker::start(setup).await;
+    let mut watcher = Client::connect(port, V311, "watcher").await;
+    watcher.subscribe("a/+", 1).await;
+    watcher.subscribe("b", 1).await;
+    assert_eq!(watcher.receive().await.topic, "b");
+}
+
+#[tokio::test]
 async fn a_broker_publishes_the_wills_before_it_stops() {
     let (broker, port, _files) = start().await;
     let will = Message::new("state", "offline", 1).retained();

@@ -2,7 +2,7 @@
 
 use wire::mqtt::StoreQueue;
 
-use super::publish::{Buffers, TOO_LARGE};
+use super::publish::{Buffers, TOO_LARGE, with_source};
 use super::{
     CONTROL_BYTES, Credentials, Host, MAX_CONNECT_SIZE, Machine, Phase, RECEIVE_MAXIMUM, Step,
     TOPIC_ALIAS_MAXIMUM,
@@ -140,6 +140,9 @@ impl Machine {
             Some(will.retain),
             &mut buffers.body,
         );
+        if let Some(headers) = with_source(&buffers.body, will.retain, host) {
+            buffers.body = headers;
+        }
         let message = session::Message {
             subject: &buffers.subject[..],
             reply: &buffers.reply,

@@ -260,14 +260,7 @@ impl Machine {
                 Pending::ExactlyOnce(packet_id, Box::new(Undecided { copy, captured }))
             }
         };
-        let source = host
-            .source()
-            .filter(|name| publish.retain && properties::is_plain_value(name));
-        let headers = source.map(|name| {
-            Builder::extending(message.headers)
-                .add(SOURCE, name)
-                .build()
-        });
+        let headers = with_source(message.headers, publish.retain, host);
         let message = Message {
             headers: headers.as_deref().unwrap_or(message.headers),
             ..message
@@ -336,4 +329,11 @@ impl Machine {
         body.extend_from_slice(message.payload);
         (header_len, body)
     }
+}
+
+/// The headers for the store's copy of a retained message, if they can name the user who published it.
+pub(super) fn with_source(headers: &[u8], retain: bool, host: &impl Host) -> Option<Vec<u8>> {
+    let source = host.source();
+    let name = source.filter(|name| retain && properties::is_plain_value(name))?;
+    Some(Builder::extending(headers).add(SOURCE, name).build())
 }

@@ -228,6 +228,12 @@ impl Store {
         if wire::mqtt::Marks::read(will.headers).is_stored() {
             self.publish_always(&will, Some(key));
         }
+        let is_source = |name: &[u8]| name == wire::mqtt::SOURCE.as_bytes();
+        let headers = wire::headers::without(will.headers, is_source);
+        let will = Message {
+            headers: &headers[..],
+            ..will
+        };
         self.output_bytes += will.size();
         (self.round.wills).push(will.map(|part| Bytes::copy_from_slice(part)));
     }
