@@ -26,6 +26,7 @@ impl Clients {
                 info.host = websocket.host.clone();
                 info.port = self.shared.websocket_port.load(Ordering::Relaxed) as u16;
                 info.tls_required = websocket.tls.is_some();
+                info.tls_available = info.tls_required;
                 info.tls_verify = websocket.tls.as_ref().is_some_and(|tls| tls.verify);
             }
             _ => {
