@@ -1,4 +1,4 @@
-//! Rate limits slow a tenant down and lose nothing. See `docs/rate-limits.md`.
+//! Rate limits slow a tenant down and lose nothing. See `docs/limits.md#rate-limits`.
 
 use std::time::{Duration, Instant};
 
