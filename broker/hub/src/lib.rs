@@ -1,7 +1,8 @@
 //! Live connections: the listeners and sessions of clients, routes, leafnodes and gateways.
 //!
-//! The hub owns the sockets and speaks the protocols; [`routing`] decides where messages go. The hub must not know what
-//! JetStream is, read configuration, or authenticate users (an [`Authenticator`] does).
+//! The hub owns the sockets and speaks the protocols; [`routing`] decides where messages go. The hub must not depend on
+//! the JetStream engine, read configuration, or authenticate users (an [`Authenticator`] does). It knows JetStream's reserved
+//! subjects, and its MQTT relay creates the session stream through the JetStream API, as a client would.
 //!
 //! Start with [`Hub`], then `drive` (the task of one connection) and `client` (the protocol of one client).
 
