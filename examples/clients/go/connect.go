@@ -1,0 +1,21 @@
+package main
+
+import (
+	"os"
+
+	"github.com/nats-io/nats.go"
+)
+
+func connect(onClose func()) (*nats.Conn, error) {
+	options := []nats.Option{
+		nats.Name("bookshop"),
+		nats.UserCredentials(os.Getenv("NATS_CREDS")), // read at every reconnect
+		nats.MaxReconnects(-1),
+		nats.IgnoreAuthErrorAbort(), // new credentials may still be on their way
+		nats.ClosedHandler(func(*nats.Conn) { onClose() }),
+	}
+	if ca := os.Getenv("NATS_CA"); ca != "" {
+		options = append(options, nats.RootCAs(ca))
+	}
+	return nats.Connect(os.Getenv("NATS_URL"), options...)
+}
