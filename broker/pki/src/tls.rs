@@ -2,6 +2,7 @@
 
 mod any_purpose;
 mod certificates;
+mod client_chain;
 mod expiry;
 mod names;
 mod pins;
@@ -29,6 +30,7 @@ use crate::ocsp::{self, clients::Registry};
 
 use certificates::{CertificateResolver, identity};
 pub use certificates::{certificate_files, certificates, has_certificate};
+pub use client_chain::ClientAuthorities;
 pub use expiry::not_after;
 pub use names::{is_for_host, names, subject, subject_and_issuer};
 pub use pins::is_pinned;

@@ -2,6 +2,8 @@
 //!
 //! Each request has its own reply subject; one subscription per account receives all responses.
 
+mod authorities;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -23,6 +25,8 @@ use parking_lot::{Mutex, RwLock};
 use pki::now_s;
 use tokio::sync::oneshot;
 
+pub use self::authorities::Authorities;
+
 /// Characters in a line of PEM.
 const PEM_LINE: usize = 64;
 
@@ -37,6 +41,7 @@ pub struct Callouts {
     /// The accounts in which the reply inbox is subscribed.
     subscribed: Mutex<HashSet<String>>,
     tags: RwLock<Vec<String>>,
+    authorities: RwLock<Authorities>,
 }
 
 /// A response, and the user key of its request.
@@ -55,6 +60,7 @@ impl Callouts {
             pending: Arc::default(),
             subscribed: Mutex::default(),
             tags: RwLock::default(),
+            authorities: RwLock::default(),
         }
     }
 
@@ -66,6 +72,10 @@ impl Callouts {
     /// Sets the server tags that requests carry.
     pub fn set_tags(&self, tags: &[String]) {
         *self.tags.write() = tags.to_vec();
+    }
+
+    pub fn set_authorities(&self, authorities: Authorities) {
+        *self.authorities.write() = authorities;
     }
 
     /// Must be called before the first request.
@@ -177,7 +187,7 @@ impl Callouts {
             user_nkey: user.to_owned(),
             client_info: asking_client(delegation, request),
             connect_opts: presented_options(delegation, request),
-            client_tls: presented_tls(request),
+            client_tls: presented_tls(request, &self.authorities.read()),
         };
         let token = claims.encode(&self.server_key, now_s)?;
         let Some(recipient) = &delegation.xkey else {
@@ -294,10 +304,13 @@ fn presented_options(delegation: &Delegation, request: &ConnectRequest) -> Prese
     }
 }
 
-/// The TLS details of a request. The chain counts as verified, because the handshake accepts no other.
-fn presented_tls(request: &ConnectRequest) -> Option<PresentedTls> {
+/// The TLS details of a request. There are no unverified certificates, because the handshake accepts none.
+fn presented_tls(request: &ConnectRequest, authorities: &Authorities) -> Option<PresentedTls> {
     let tls = request.tls.as_ref()?;
-    let chain: Vec<String> = tls.certificates.iter().map(|der| pem(der)).collect();
+    let chain = authorities
+        .of(request.kind)
+        .verified_chain(&tls.certificates);
+    let chain: Vec<String> = chain.iter().map(|der| pem(der)).collect();
     Some(PresentedTls {
         version: tls.version.to_owned(),
         cipher: tls.cipher.clone(),

@@ -26,6 +26,7 @@ use settings::reload::{Part, Plan};
 use settings::{Options, unserved};
 use tokio::runtime::Handle;
 
+use crate::callout::Authorities;
 use crate::claims::Claims;
 use crate::files::Files;
 use crate::https::{self, Certificates};
@@ -109,6 +110,7 @@ struct Prepared {
     routes: Vec<RouteUrl>,
     leafnodes: LeafOptions,
     gateway: Option<GatewayOptions>,
+    authorities: Authorities,
     /// The new source of account JWTs, if it has changed.
     place: Option<Backend>,
 }
@@ -227,6 +229,7 @@ impl Reloader {
         let parts = &self.parts;
         let changed = plan.parts();
         client_port::log_protocol(after);
+        parts.trust.callouts.set_authorities(prepared.authorities);
         parts.hub.clients.set_tls(prepared.tls);
         if let (Some(certificates), Some(new)) = (&parts.monitoring, prepared.monitoring) {
             certificates.store(new);
@@ -364,6 +367,7 @@ fn prepare(
         routes: routes::urls(options)?,
         leafnodes: leafnodes::hub_options(options, ocsp_registry)?,
         gateway: gateways::hub_options(options)?,
+        authorities: Authorities::read(options)?,
         place: None,
     })
 }

@@ -17,7 +17,7 @@ use settings::Options;
 use tokio::sync::Notify;
 
 use crate::auth::Gate;
-use crate::callout::Callouts;
+use crate::callout::{Authorities, Callouts};
 use crate::{auth_rules, client_port, operators};
 
 /// The parts of a server that authenticate connections. A reload updates them.
@@ -73,6 +73,7 @@ impl Trust {
         let mut hub_options = client_port::hub_options(options, server_id, &self.ocsp_registry)?;
         hub_options.server.xkey = Some(self.callouts.xkey());
         let hub = Hub::new(hub_options, Arc::new(gate));
+        self.callouts.set_authorities(Authorities::read(options)?);
         self.callouts.attach(&hub);
         hub.mqtt.attach_streams(Arc::new(self.jetstream.clone()));
         Ok(hub)

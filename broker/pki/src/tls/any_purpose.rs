@@ -35,7 +35,7 @@ pub fn accept(roots: Arc<RootCertStore>, provider: Arc<CryptoProvider>) -> Verif
 fn is_valid(peer: &PeerCertificate<'_>, roots: &RootCertStore, provider: &CryptoProvider) -> bool {
     let purpose = match peer.server {
         Some(_) => Purpose(SERVER, KeyUsage::server_auth()),
-        None => Purpose(CLIENT, KeyUsage::client_auth()),
+        None => Purpose::client(),
     };
     let Ok(certificate) = EndEntityCert::try_from(peer.certificate) else {
         return false;
@@ -56,7 +56,13 @@ fn is_valid(peer: &PeerCertificate<'_>, roots: &RootCertStore, provider: &Crypto
 }
 
 /// The extended key usage that a certificate and its issuers must allow, unless they allow any.
-struct Purpose(KeyPurposeId<'static>, KeyUsage);
+pub struct Purpose(KeyPurposeId<'static>, KeyUsage);
+
+impl Purpose {
+    pub fn client() -> Purpose {
+        Purpose(CLIENT, KeyUsage::client_auth())
+    }
+}
 
 impl ExtendedKeyUsageValidator for Purpose {
     fn validate(&self, allowed: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
