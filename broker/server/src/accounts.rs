@@ -145,10 +145,10 @@ pub fn admit(options: &Options, engine: &Engine) {
 /// get an error.
 pub fn grant_jetstream(options: &Options, engine: &Engine) {
     let granted = with_jetstream(options);
-    let system = system_account::name(options);
+    let (system, domain) = (system_account::name(options), Domain::of(options));
     for account in &options.accounts {
         if account.name != system && granted.iter().all(|(name, _)| *name != account.name) {
-            let imports = sharing::imported_services(&sharing::configured(account));
+            let imports = domain.answered_elsewhere(&account.name, &sharing::configured(account));
             engine.disable_account(&account.name, imports);
         }
     }

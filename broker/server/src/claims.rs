@@ -78,7 +78,7 @@ impl Claims {
         if quota.is_none() {
             mappings = domain.add_default_to(account, mappings);
         }
-        let imports = sharing::imported_services(&sharing);
+        let imports = domain.answered_elsewhere(account, &sharing);
         hub.router.set_sharing(account, sharing);
         if let Err(error) = hub.router.set_mappings(account, &mappings) {
             tracing::warn!(account, %error, "ignoring invalid subject mappings in account JWT");

@@ -71,6 +71,16 @@ impl Domain {
         mappings
     }
 
+    /// For an account without JetStream: the subjects that are answered elsewhere. An empty `default_js_domain` leaves
+    /// the whole API to the other side of a leafnode link.
+    pub fn answered_elsewhere(&self, account: &str, sharing: &Sharing) -> Vec<String> {
+        let mut subjects = imported_services(sharing);
+        if self.defaults.get(account).is_some_and(String::is_empty) {
+            subjects.push("$JS.API.>".to_owned());
+        }
+        subjects
+    }
+
     /// For an account without JetStream: sends requests without a prefix to its `default_js_domain`.
     pub fn add_default_to(&self, account: &str, mut mappings: Vec<Mapping>) -> Vec<Mapping> {
         if let Some(domain) = self

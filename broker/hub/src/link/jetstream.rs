@@ -53,7 +53,9 @@ pub(crate) fn leaf_filter(
     let may_extend = !is_solicited
         || !leafnodes.never_extends
             && remotes.any(|remote| remote.settings.account == shared.router.system_account());
-    if shares_domain && may_extend && remote.weir_link > 0 {
+    let mut open = leafnodes.open_jetstream_accounts.iter();
+    let is_open = open.any(|open| open == account);
+    if shares_domain && may_extend && !is_open && remote.weir_link > 0 {
         return within_one_system(is_system);
     }
     if shares_domain && is_system && remote.weir_link == 0 {
@@ -66,8 +68,7 @@ pub(crate) fn leaf_filter(
         blocks_reserved: true,
         ..Filter::default()
     };
-    let mut open = leafnodes.open_jetstream_accounts.iter();
-    if open.any(|open| open == account) {
+    if is_open {
         return filter;
     }
     filter.blocked = [&API[..], &BUCKETS].concat();
