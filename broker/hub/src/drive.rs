@@ -25,6 +25,7 @@ use routing::{
     batch::{self, Lag},
     connection::{Connection, NewConnection, Socket, signal},
     delivery::OriginKind,
+    protocol_log,
 };
 use tokio::{
     io::AsyncWrite,
@@ -419,7 +420,8 @@ impl<P: Protocol> Driver<P> {
         if self.needed > GATHER_BYTES {
             return self.read_long(cx);
         }
-        let read_bytes = match budget.is_tight() {
+        // Logging every operation of a long read would keep the worker from other connections and their pings.
+        let read_bytes = match budget.is_tight() || protocol_log::is_enabled() {
             true => SMALL_READ_BYTES,
             false => self.read_bytes,
         };

@@ -21,10 +21,15 @@ pub fn set_protocol_log(payload_bytes: usize, headers_only: bool) {
     HEADERS_ONLY.store(headers_only, Ordering::Relaxed);
 }
 
+#[inline]
+pub fn is_enabled() -> bool {
+    tracing::enabled!(tracing::Level::TRACE)
+}
+
 /// Logs complete operations received from a connection.
 #[inline]
 pub fn received(connection: &Connection, operations: &[u8]) {
-    if tracing::enabled!(tracing::Level::TRACE) {
+    if is_enabled() {
         log(connection, "<<-", operations);
     }
 }
@@ -32,7 +37,7 @@ pub fn received(connection: &Connection, operations: &[u8]) {
 /// Logs operations that are about to be written to a connection.
 #[inline]
 pub fn sent(connection: &Connection, operations: &[u8]) {
-    if tracing::enabled!(tracing::Level::TRACE) {
+    if is_enabled() {
         log(connection, "->>", operations);
     }
 }
