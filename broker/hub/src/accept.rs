@@ -90,18 +90,6 @@ pub(crate) async fn write_and_close(stream: &mut TcpStream, line: &[u8]) {
     }
 }
 
-/// Describes a handshake failure, with the certificate verifier's own message if there is one.
-fn reason(error: &std::io::Error) -> String {
-    use rustls::{CertificateError, Error::InvalidCertificate};
-    let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
-    match inner {
-        Some(InvalidCertificate(CertificateError::Other(reason))) => {
-            format!("invalid peer certificate: {reason}")
-        }
-        _ => error.to_string(),
-    }
-}
-
 pub(crate) async fn speaks_tls(stream: &TcpStream) -> bool {
     let mut first = [0];
     matches!(stream.peek(&mut first).await, Ok(1) if first[0] == TLS_HANDSHAKE_BYTE)
@@ -161,8 +149,7 @@ impl Shared {
                     ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
                 ) => {}
             Ok(Err(error)) => {
-                let reason = reason(&error);
-                self.log_handshake_error(peer, cid, format_args!("TLS handshake error: {reason}"));
+                self.log_handshake_error(peer, cid, format_args!("TLS handshake error: {error}"));
             }
             Err(_) => self.log_handshake_error(peer, cid, "TLS handshake timeout"),
         }

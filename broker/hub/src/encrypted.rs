@@ -3,6 +3,8 @@
 //! rustls reads a socket 4 KiB at a time, and each read costs as much as copying tens of kilobytes. So it is fed from
 //! one large read instead.
 
+mod errors;
+
 use std::{
     cell::RefCell,
     io::{self, BufRead, ErrorKind, Write},
@@ -23,6 +25,8 @@ use tokio_rustls::{
         server::Acceptor,
     },
 };
+
+pub(crate) use self::errors::describe;
 
 use crate::{
     linger,
@@ -66,7 +70,7 @@ impl Encrypted {
             }
             Err((error, mut socket)) => {
                 linger::close_gracefully(&mut socket).await;
-                Err(error)
+                Err(describe(error))
             }
         }
     }
@@ -78,7 +82,11 @@ impl Encrypted {
         name: ServerName<'static>,
     ) -> io::Result<Encrypted> {
         let connector = TlsConnector::from(config.clone());
-        let (socket, session) = connector.connect(name, socket).await?.into_inner();
+        let (socket, session) = connector
+            .connect(name, socket)
+            .await
+            .map_err(describe)?
+            .into_inner();
         Ok(Encrypted::new(socket, Connection::Client(session)))
     }
 

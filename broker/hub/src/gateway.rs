@@ -192,6 +192,11 @@ impl Gateways {
     /// Dials the clusters that this server's route peers are connected to.
     pub(crate) fn discover_from_peers(self: &Arc<Self>) {
         for (name, addresses) in self.routes.advertised(|peer| &peer.gateways) {
+            if self.options().is_none() {
+                return self.shared.log_link_error(format_args!(
+                    "Received information about gateway {name:?} from a route, but gateway is not configured"
+                ));
+            }
             self.discover(&name, &addresses);
         }
     }

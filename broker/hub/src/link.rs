@@ -151,11 +151,6 @@ pub(crate) fn tls_name<'a>(
     configured.find(is_name).unwrap_or(host)
 }
 
-/// Whether the failure of this attempt, counted from 1, is logged.
-pub(crate) fn should_log(attempt: u64, log_every: u64) -> bool {
-    attempt == 1 || attempt.is_multiple_of(log_every)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,13 +7,14 @@ mod watch;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
-use routing::{Router, rate::Rate};
+use routing::Router;
 use std::{
     collections::VecDeque,
     sync::{Arc, atomic::AtomicU64},
     time::SystemTime,
 };
 
+pub(crate) use self::error_log::{is_attempt_reported, log_failed_attempt};
 use self::history::ClosedTotals;
 pub use self::{
     history::ByKind,
@@ -57,8 +58,6 @@ pub struct Shared {
     pub(crate) closed_totals: ClosedTotals,
     pub(crate) panics: Arc<PanicCounter>,
     pub(crate) open: OpenConnections,
-    /// Rate limiter for the log lines about peers' errors.
-    pub(crate) error_rate: Rate,
     client_watcher: ArcSwapOption<ClientWatcher>,
     link_changes: Sender<u64>,
     phase: Sender<Phase>,
@@ -91,7 +90,6 @@ impl Shared {
             closed_totals: ClosedTotals::default(),
             panics: Arc::default(),
             open: OpenConnections::default(),
-            error_rate: Rate::new(),
             client_watcher: ArcSwapOption::empty(),
             link_changes: Sender::new(0),
             phase: Sender::new(Phase::Running),

@@ -20,11 +20,15 @@ use crate::{
     memory::Memory,
     mesh::Mesh,
     publisher::Publisher,
+    rate::Rate,
     sharing::Definitions,
     subscription::{NewSub, Sub, Target},
     trace::TraceWatcher,
     worklist::Worklist,
 };
+
+/// Peers that keep retrying must not fill the disk.
+const ERROR_LINES_PER_SECOND: u64 = 100;
 
 pub struct RouterOptions {
     pub server_name: String,
@@ -59,6 +63,7 @@ pub struct Router {
     pub(crate) sharing: Mutex<Definitions>,
     pub(crate) trace_watcher: ArcSwapOption<TraceWatcher>,
     next_id: AtomicU64,
+    error_rate: Rate,
 }
 
 impl Router {
@@ -81,7 +86,21 @@ impl Router {
             sharing: Mutex::default(),
             trace_watcher: ArcSwapOption::empty(),
             next_id: AtomicU64::new(1),
+            error_rate: Rate::new(),
         })
+    }
+
+    /// Logs a peer's error, subject to a rate limit that all connections share.
+    #[cold]
+    pub fn log_error(&self, line: impl FnOnce() -> String) {
+        if self.error_rate.allows(ERROR_LINES_PER_SECOND) {
+            tracing::error!("{}", line());
+        }
+    }
+
+    /// How many errors the rate limit has suppressed since the last call.
+    pub fn take_unlogged_errors(&self) -> u64 {
+        self.error_rate.take_refused()
     }
 
     pub fn server_name(&self) -> &str {

@@ -16,10 +16,10 @@ use wire::headers;
 
 use self::{
     report::{Event, Report},
-    request::{DESTINATION, HOP, Request},
+    request::{DESTINATION, HOP, ORIGIN_ACCOUNT, Request},
 };
 use crate::{
-    account::Account, connection::Connection, deliver::Message, delivery::OriginKind,
+    account::Account, connection::Connection, deliver::Message, delivery::OriginKind, protocol_log,
     router::Router, subscription::Sub,
 };
 
@@ -79,6 +79,12 @@ impl Router {
 }
 
 impl Arrival<'_> {
+    /// Logs why the message is not traced.
+    pub(crate) fn log_error(&self, reason: fmt::Arguments<'_>) {
+        self.router
+            .log_error(|| format!("{} - {reason}", protocol_log::name(self.connection)));
+    }
+
     /// Decides whether the message is traced. `may_publish` checks its sender's publish permissions.
     pub fn decide(&self, may_publish: impl Fn(&[u8]) -> bool) -> TraceDecision {
         let Message {
@@ -95,10 +101,9 @@ impl Arrival<'_> {
             false => decision,
         };
         if request.names_an_account {
-            tracing::debug!(
-                cid = self.connection.id,
-                "message not traced: legacy trace origin account header is not supported"
-            );
+            self.log_error(format_args!(
+                "Message tracing disabled because of header {ORIGIN_ACCOUNT:?}"
+            ));
             return unless_dry_run(TraceDecision::Disabled(disabled(block)));
         }
         let destination = match request.destination {
@@ -115,7 +120,9 @@ impl Arrival<'_> {
         };
         if !is_valid_publish(&destination) {
             let destination = String::from_utf8_lossy(&destination);
-            tracing::debug!(%destination, "message not traced: trace destination is not a valid publish subject");
+            self.log_error(format_args!(
+                "Destination {destination:?} is not valid, won't be able to trace events"
+            ));
             return unless_dry_run(TraceDecision::NotTraced);
         }
         if !may_publish(&destination) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hub::{Hub, host_and_port};
 use settings::Options;
-use settings::options::{Port, Tls};
+use settings::options::{HandshakeFirst, Port, Tls};
 use tokio::net::TcpListener;
 
 use crate::files::{self, Ports};
@@ -112,12 +112,29 @@ impl Listeners<TcpListener> {
             "Listening for client connections on {}",
             host_and_port(&options.host, port_of(&self.clients)?)
         );
+        log_client_tls(options);
         if options.proxy_protocol {
             tracing::info!("PROXY protocol enabled for client connections");
         }
         let (hub, clients) = (hub.clone(), self.clients);
         task_cpu::spawn("listener", async move { hub.clients.serve(clients).await });
         Ok(())
+    }
+}
+
+fn log_client_tls(options: &Options) {
+    let Some(tls) = &options.tls else {
+        return;
+    };
+    let is_always_first = tls.handshake_first == HandshakeFirst::Always;
+    match options.allow_non_tls && !is_always_first {
+        true => tracing::info!("TLS available for client connections"),
+        false => tracing::info!("TLS required for client connections"),
+    }
+    if is_always_first {
+        tracing::warn!(
+            "Clients that are not using \"TLS Handshake First\" option will fail to connect"
+        );
     }
 }
 

@@ -86,12 +86,14 @@ fn check_version(asserted: &str) -> anyhow::Result<()> {
     }
     let wanted =
         parse(asserted).with_context(|| format!("invalid assert_server_version {asserted:?}"))?;
-    if Some(wanted) > parse(NATS_VERSION) {
-        bail!(
-            "requires server version {asserted}, but this server is compatible with {NATS_VERSION}"
-        );
+    let own = parse(NATS_VERSION).unwrap_or_default();
+    let mut parts = ["major", "minor", "update"].iter().zip(wanted).zip(own);
+    match parts.find(|((_, wanted), own)| wanted != own) {
+        Some(((part, wanted), own)) if wanted > own => {
+            bail!("expected {part} version {wanted} > server {part} version {own}")
+        }
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// The sentinel must be a bearer token: a client without credentials cannot sign the nonce.

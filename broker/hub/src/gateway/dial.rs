@@ -13,7 +13,7 @@ use crate::{
     address::host_and_port,
     link::{self, Handshake, refused},
     options::{ClientTls, RouteUrl},
-    shared::Phase,
+    shared::{Phase, is_attempt_reported, log_failed_attempt},
 };
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,35 +32,34 @@ pub(super) async fn keep_connected(
     let (mut failures, mut was_connected) = (0, false);
     while let Some(options) = gateways.options() {
         woken.mark_unchanged();
-        let mut failure = None;
+        let report_every = match was_connected {
+            true => options.reconnect_error_reports,
+            false => options.connect_error_reports,
+        };
+        let kind = options.remote(&name).map_or("implicit", |_| "explicit");
+        let (attempt, mut has_failed) = (failures + 1, false);
         for url in urls(&gateways, &options, &name) {
+            let address = host_and_port(&url.host, url.port);
+            let target = format!("{kind} gateway {name:?} ({address}) at {address}");
+            match is_attempt_reported(attempt, report_every) {
+                true => tracing::info!("Connecting to {target} (attempt {attempt})"),
+                false => tracing::debug!("Connecting to {target} (attempt {attempt})"),
+            }
             let outcome = connect(&gateways, &options, &name, &url, failures, woken.clone()).await;
             if woken.has_changed().is_err() || gateways.shared.phase() == Phase::Stopped {
                 return;
             }
-            failure = outcome
-                .err()
-                .map(|error| (host_and_port(&url.host, url.port), error));
-            let Some((_, error)) = &failure else {
+            has_failed = outcome.is_err();
+            let Err(error) = outcome else {
                 break;
             };
+            let what = format!("Error connecting to {target}");
+            log_failed_attempt(what, attempt, report_every, &error);
             gateways.record_error(&name, error.to_string());
         }
-        match failure {
-            None => (failures, was_connected) = (0, true),
-            Some((address, error)) => {
-                failures += 1;
-                let log_every = if was_connected {
-                    options.reconnect_error_reports
-                } else {
-                    options.connect_error_reports
-                };
-                if link::should_log(failures, log_every) {
-                    tracing::error!(
-                        "Error connecting to gateway {name:?} at {address} (attempt {failures}): {error}"
-                    );
-                }
-            }
+        match has_failed {
+            true => failures = attempt,
+            false => (failures, was_connected) = (0, true),
         }
         if options.remote(&name).is_none()
             && failures > u64::from(options.connect_retries)
@@ -154,7 +153,7 @@ async fn connect(
     let table = gateways.table.lock();
     match table.clusters.get(name) {
         Some(cluster) if connection.started_at.elapsed() < ESTABLISHED_AFTER => {
-            Err(refused(cluster.error.clone()))
+            Err(io::Error::other(cluster.error.clone()))
         }
         _ => Ok(()),
     }
@@ -210,7 +209,7 @@ async fn open(
     }
     gateways
         .check_server_name(&info.server_name)
-        .map_err(io::Error::other)?;
+        .map_err(|error| refused(error.to_string()))?;
     let (user, pass) = url
         .user
         .clone()

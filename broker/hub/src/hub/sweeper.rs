@@ -78,7 +78,7 @@ async fn run(hub: Weak<Hub>) {
             if refused > 0 {
                 tracing::warn!("Rejected {refused} connections due to TLS rate limiting");
             }
-            let unlogged = hub.shared.error_rate.take_refused();
+            let unlogged = hub.router.take_unlogged_errors();
             if unlogged > 0 {
                 tracing::warn!("{unlogged} more client errors were not logged (rate limited)");
             }

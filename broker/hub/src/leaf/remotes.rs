@@ -1,6 +1,6 @@
 //! One task per configured remote, which maintains a link to one of its addresses.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -18,7 +18,7 @@ use crate::{
     address::host_and_port,
     link::{self, LeafRemoteStatus},
     options::{LeafRemote, LeafUrl},
-    shared::Phase,
+    shared::{Phase, log_failed_attempt},
 };
 
 /// Reconnect delays after errors that a retry will not fix, by a substring of the error. The values are nats-server's.
@@ -157,21 +157,20 @@ async fn keep_connected(leaves: Arc<Leaves>, remote: Arc<Remote>) {
     for round in 0.. {
         let urls = remote.urls_for_round();
         for (position, url) in urls.iter().enumerate() {
-            let is_established = connect(&leaves, &remote, url, round).await;
+            let outcome = connect(&leaves, &remote, url, round).await;
+            let is_established = outcome.is_ok();
             if *remote.is_removed.borrow() || leaves.shared.phase() != Phase::Running {
                 return;
             }
             let (options, error) = (leaves.options(), remote.state.lock().error.clone());
-            if is_established {
-                (failures, log_every) = (0, options.reconnect_error_reports);
-            } else {
+            if let Err(error) = &outcome {
                 failures += 1;
-                if link::should_log(failures, log_every) {
-                    let address = host_and_port(&url.host, url.port);
-                    tracing::error!(
-                        "Error trying to connect as leafnode to remote server {address:?} (attempt {failures}): {error}"
-                    );
-                }
+                let address = host_and_port(&url.host, url.port);
+                let what =
+                    format!("Error trying to connect as leafnode to remote server {address:?}");
+                log_failed_attempt(what, failures, log_every, error);
+            } else {
+                (failures, log_every) = (0, options.reconnect_error_reports);
             }
             let pause = match DELAYS.iter().find(|(part, _)| error.contains(part)) {
                 Some((_, delay)) => *delay,
@@ -195,15 +194,20 @@ async fn keep_connected(leaves: Arc<Leaves>, remote: Arc<Remote>) {
     }
 }
 
-/// Runs one connection until it closes. Returns whether the link was established.
-async fn connect(leaves: &Arc<Leaves>, remote: &Arc<Remote>, url: &LeafUrl, round: u64) -> bool {
+/// Runs one connection until it closes. Fails if the link was never established.
+async fn connect(
+    leaves: &Arc<Leaves>,
+    remote: &Arc<Remote>,
+    url: &LeafUrl,
+    round: u64,
+) -> io::Result<()> {
     let config = remote.config.load_full();
     let configured = config.settings.urls.iter().map(|url| url.host.as_str());
     let tls_name = link::tls_name(&url.host, configured, round);
     let solicited = tokio::select! {
         solicited = Box::pin(solicit(leaves, &config, url, tls_name)) => solicited,
-        () = remote.removed() => return false,
-        () = leaves.shared.reached(Phase::Stopped) => return false,
+        () = remote.removed() => return Err(io::ErrorKind::Interrupted.into()),
+        () = leaves.shared.reached(Phase::Stopped) => return Err(io::ErrorKind::Interrupted.into()),
     };
     let Solicited {
         handshake,
@@ -213,7 +217,7 @@ async fn connect(leaves: &Arc<Leaves>, remote: &Arc<Remote>, url: &LeafUrl, roun
         Ok(solicited) => solicited,
         Err(error) => {
             remote.record_disconnect(error.to_string());
-            return false;
+            return Err(error);
         }
     };
     remote.discover(&info);
@@ -238,5 +242,9 @@ async fn connect(leaves: &Arc<Leaves>, remote: &Arc<Remote>, url: &LeafUrl, roun
             running.await;
         }
     }
-    std::mem::take(&mut remote.state.lock().was_established)
+    let mut state = remote.state.lock();
+    match std::mem::take(&mut state.was_established) {
+        true => Ok(()),
+        false => Err(io::Error::other(state.error.clone())),
+    }
 }

@@ -6,7 +6,8 @@ use std::{
 };
 
 use routing::{
-    account::Account, connection::Connection, link::Link, reply_routes::digest, snapshot::rtt,
+    account::Account, connection::Connection, link::Link, protocol_log, reply_routes::digest,
+    snapshot::rtt,
 };
 use wire::{CloseReason, Error, encode};
 
@@ -82,6 +83,10 @@ impl Leaves {
 }
 
 fn close_duplicate(connection: &Arc<Connection>) {
+    tracing::warn!(
+        "{} - Replacing connection from same server",
+        protocol_log::name(connection)
+    );
     let reason = CloseReason::DuplicateRemoteLeafNode;
     let text = reason.name().to_owned();
     close::disconnect(connection, &Error::LinkRefused { text, reason }, reason);

@@ -177,7 +177,15 @@ impl LeafSession {
                 .receive(&self.leaves.router, &bound.link, message),
             &self.role,
         ) {
-            (Err(refusal), Role::Accepted) => refusal.error().map_or(Ok(()), Err),
+            (Err(refusal), Role::Accepted) => {
+                let error = refusal.error();
+                if let Some(Error::PublishDenied { subject }) = &error {
+                    self.record_error(format!(
+                        "Publish Violation on {subject:?} - Check other side configuration"
+                    ));
+                }
+                error.map_or(Ok(()), Err)
+            }
             // A message that this side's own rules deny is not the hub's error.
             _ => Ok(()),
         }

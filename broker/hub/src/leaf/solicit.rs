@@ -48,10 +48,14 @@ pub(super) async fn solicit(
         let missing = || refused("the remote server requires TLS: add a tls block to the remote");
         remote.tls.as_ref().ok_or_else(missing)
     };
-    if settings.tls_first || settings.requires_tls && url.websocket_path.is_some() {
-        handshake = handshake.connect_tls(tls()?, tls_name).await?;
-    }
     if let Some(path) = &url.websocket_path {
+        let failed = |error| refused(format!("Error soliciting websocket connection: {error}"));
+        if settings.tls_first || settings.requires_tls {
+            handshake = handshake
+                .connect_tls(tls()?, tls_name)
+                .await
+                .map_err(failed)?;
+        }
         let request = Request {
             host: &host_and_port(&url.host, url.port),
             path: &format!("{}/leafnode", path.trim_end_matches('/')),
@@ -59,8 +63,11 @@ pub(super) async fn solicit(
             no_masking: settings.websocket_no_masking,
         };
         let upgrade = handshake.upgrade_to_websocket(&request, leaves.shared.limits().max_payload);
-        handshake =
-            with_timeout(settings.first_info_timeout, "WebSocket handshake", upgrade).await?;
+        handshake = with_timeout(settings.first_info_timeout, "WebSocket handshake", upgrade)
+            .await
+            .map_err(failed)?;
+    } else if settings.tls_first {
+        handshake = handshake.connect_tls(tls()?, tls_name).await?;
     }
     let mut info = handshake.read_info(settings.first_info_timeout).await?;
     if info.client_id == 0 || info.leafnode_urls.is_empty() && !info.info_on_connect {

@@ -233,7 +233,8 @@ impl Handshake {
                 Stream::Layered(below) => {
                     let stream = TlsConnector::from(tls.config.clone())
                         .connect(name, below)
-                        .await?;
+                        .await
+                        .map_err(encrypted::describe)?;
                     (
                         encrypted::peer_of(stream.get_ref().1),
                         Transport::Tunnelled(Box::new(stream)),

@@ -29,7 +29,7 @@ use super::{
 use crate::{
     address::host_and_port,
     options::{ClusterOptions, RouteUrl},
-    shared::Phase,
+    shared::{Phase, log_failed_attempt},
 };
 
 /// How often a name is resolved again while it leads to a connected server, or only to this one.
@@ -229,10 +229,9 @@ impl Backoff {
 
     pub fn record_failure(&mut self, address: &str, error: &io::Error) {
         self.failures = self.failures.saturating_add(1);
-        let failures = self.failures;
-        if failures == 1 || u64::from(failures).is_multiple_of(self.log_every) {
-            tracing::info!(%address, %error, failures, "cannot connect to route; retrying");
-        }
+        let error = io::Error::new(error.kind(), format!("{address}: {error}"));
+        let what = "Error trying to connect to route";
+        log_failed_attempt(what, self.failures.into(), self.log_every, &error);
     }
 
     /// The next delay, with jitter and at most `max`.
@@ -381,8 +380,11 @@ async fn probe(routes: &Routes, target: &Target, address: SocketAddr) -> io::Res
         return Ok(ProbeResult::Connected(server_id.clone()));
     }
     if opened.info.server_name == server.server_name {
-        let text = format!("duplicate server name {:?}", server.server_name);
-        return Err(io::Error::other(text));
+        let text = format!(
+            "Remote server has a duplicate name: {:?}",
+            server.server_name
+        );
+        return Err(opened.refuse(text).await);
     }
     Ok(ProbeResult::New(Box::new(opened)))
 }

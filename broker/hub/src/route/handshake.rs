@@ -89,6 +89,15 @@ impl Opened {
     pub fn into_stream(self) -> Box<dyn AsyncStream> {
         self.io.into_stream()
     }
+
+    /// Closes the connection with an error, so that both servers log it.
+    pub async fn refuse(mut self, text: String) -> io::Error {
+        let mut line = Vec::new();
+        wire::encode::err(&mut line, &text);
+        // The line fits in the socket's buffer, and the other server may be gone already.
+        let _ = self.io.write(&line).await;
+        io::Error::new(io::ErrorKind::PermissionDenied, text)
+    }
 }
 
 /// Reads until `buffer` starts with a whole line, and returns its length including the terminator.

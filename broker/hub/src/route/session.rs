@@ -28,6 +28,7 @@ use super::{
 use crate::{
     compressed::CurrentLevel,
     drive::{InboundBudget, Next, Protocol},
+    link::peer_error,
     shared::Phase,
 };
 
@@ -237,8 +238,10 @@ impl RouteSession {
             Op::Info(json) => self.info(json)?,
             Op::Ok | Op::Invalid | Op::AccountSub(_) | Op::AccountUnsub(_) => {}
             Op::Err(text) => {
-                let text = String::from_utf8_lossy(text);
-                tracing::warn!(peer = %self.connection.peer, %text, "route rejected by the remote server");
+                let (label, text) = (protocol_log::name(&self.connection), peer_error(text));
+                self.routes
+                    .shared
+                    .log_link_error(format_args!("{label} - Route Error '{text}'"));
                 self.connection.close(CloseReason::ClientClosed);
             }
         }

@@ -1,45 +1,65 @@
-//! Rate-limited logging of client errors, so that an operator can see why a client cannot connect or publish.
+//! Rate-limited logging of errors, so that an operator can see why a client or server cannot connect or publish.
 
-use std::{fmt::Display, net::SocketAddr};
+use std::{
+    fmt::Display,
+    io::{self, ErrorKind},
+    net::SocketAddr,
+};
 
 use routing::{claimed::Claimed, connection::Connection, protocol_log};
 use wire::Error;
 
 use super::Shared;
 
-/// Clients that keep retrying must not fill the disk.
-const LINES_PER_SECOND: u64 = 100;
-
 impl Shared {
     /// Logs a rejected client operation.
     #[cold]
     pub(crate) fn log_violation(&self, connection: &Connection, error: &Error) {
-        if self.error_rate.allows(LINES_PER_SECOND) {
+        self.router.log_error(|| {
             let label = protocol_log::name(connection);
             let message = text(error, &connection.facts.lock().claimed);
-            tracing::error!("{label} - {message}");
-        }
+            format!("{label} - {message}")
+        });
     }
 
     /// Logs why an MQTT connection is refused or ended.
     pub(crate) fn log_client_error(&self, connection: &Connection, reason: impl Display) {
-        if self.error_rate.allows(LINES_PER_SECOND) {
-            tracing::error!("{} - {reason}", protocol_log::name(connection));
-        }
+        self.router
+            .log_error(|| format!("{} - {reason}", protocol_log::name(connection)));
     }
 
-    /// Logs why a leafnode or gateway connection was refused or ended.
+    /// Logs why a connection to another server was refused or ended.
     pub(crate) fn log_link_error(&self, line: impl Display) {
-        if self.error_rate.allows(LINES_PER_SECOND) {
-            tracing::error!("{line}");
-        }
+        self.router.log_error(|| line.to_string());
     }
 
     /// Logs a client failure that occurred before CONNECT.
     pub(crate) fn log_handshake_error(&self, peer: SocketAddr, cid: u64, reason: impl Display) {
-        if self.error_rate.allows(LINES_PER_SECOND) {
-            tracing::error!("{peer} - cid:{cid} - {reason}");
-        }
+        self.router
+            .log_error(|| format!("{peer} - cid:{cid} - {reason}"));
+    }
+}
+
+/// Whether this attempt to reach a server, counted from 1, is logged above the debug level.
+pub(crate) fn is_attempt_reported(attempt: u64, report_every: u64) -> bool {
+    attempt == 1 || attempt.is_multiple_of(report_every)
+}
+
+/// Logs a failed attempt to dial a route, gateway or leafnode remote. A failed handshake is always an error: it must
+/// not be hidden by earlier attempts that found the server down.
+pub(crate) fn log_failed_attempt(
+    what: impl Display,
+    attempt: u64,
+    report_every: u64,
+    error: &io::Error,
+) {
+    let is_refusal = matches!(
+        error.kind(),
+        ErrorKind::InvalidData | ErrorKind::PermissionDenied
+    );
+    match is_refusal || is_attempt_reported(attempt, report_every) {
+        true => tracing::error!("{what} (attempt {attempt}): {error}"),
+        false => tracing::debug!("{what} (attempt {attempt}): {error}"),
     }
 }
 

@@ -261,6 +261,10 @@ fn deliver_traced(
             }
             deliver::deliver(&message, matches, Some(&trace));
         }
-        TraceDecision::Dropped | TraceDecision::Denied(_) => {}
+        TraceDecision::Dropped => {}
+        TraceDecision::Denied(destination) => {
+            let subject = String::from_utf8_lossy(&destination);
+            arrival.log_error(format_args!("Publish Violation - Subject {subject:?}"));
+        }
     }
 }

@@ -15,7 +15,7 @@ const ONLY: &str = "Nats-Trace-Only";
 pub(super) const HOP: &str = "Nats-Trace-Hop";
 /// A legacy header between servers that names the account for reports. Only a client sends it now, to redirect reports
 /// into another account.
-const ORIGIN_ACCOUNT: &str = "Nats-Trace-Origin-Account";
+pub(super) const ORIGIN_ACCOUNT: &str = "Nats-Trace-Origin-Account";
 /// The W3C Trace Context header, matched case-insensitively.
 const TRACEPARENT: &str = "traceparent";
 

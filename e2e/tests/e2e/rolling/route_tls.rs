@@ -142,7 +142,7 @@ async fn reloads_enable_and_rotate_route_tls_and_expel_outsiders() {
 
     let sibling = tls(dir, &issue(dir, &ca), &[]);
     let sibling = outsider(&cluster, dir, "sibling", Some(&sibling)).await;
-    sibling.logs("cannot connect to route").await;
+    sibling.logs("Error trying to connect to route").await;
     let leaked = outsider(&cluster, dir, "leaked", Some(&tls(dir, &old, &[]))).await;
     leaked.logs("Route connection created").await;
     step(&mut cluster, &old, &[&old, &new]).await;
