@@ -1,6 +1,6 @@
 //! The INFO lines sent to clients.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::atomic::Ordering;
 
 use routing::{
     batch,
@@ -83,7 +83,16 @@ impl Clients {
     }
 
     /// Sends the new topology to every client that supports asynchronous INFO.
-    pub(crate) fn announce(self: &Arc<Self>) {
+    pub(crate) fn announce(&self) {
+        self.broadcast(false);
+    }
+
+    /// Asks those clients to leave. Later updates do not ask again, since libraries call a handler each time.
+    pub(crate) fn announce_lame_duck(&self) {
+        self.broadcast(true);
+    }
+
+    fn broadcast(&self, is_lame_duck: bool) {
         match self.shared.phase() {
             Phase::Running if self.shared.advertised.load().no_advertise => return,
             // Routes close one by one during shutdown. That says nothing about the other servers, and the clients are
@@ -97,15 +106,16 @@ impl Clients {
                 .iter()
                 .filter(|client| client.has_trait(traits::ASYNC_INFO))
             {
-                let info = self.update_info(client);
+                let info = self.update_info(client, is_lame_duck);
                 client.send(0, |out| wire::encode::info(out, &info));
             }
         });
     }
 
     /// The asynchronous INFO that announces a change in the cluster.
-    fn update_info(&self, client: &Connection) -> ServerInfo {
+    fn update_info(&self, client: &Connection, is_lame_duck: bool) -> ServerInfo {
         ServerInfo {
+            ldm: is_lame_duck,
             connect_info: false,
             remote_account: String::new(),
             acc_is_sys: false,
@@ -120,10 +130,7 @@ impl Clients {
         if !client.has_trait(traits::ASYNC_INFO) {
             return Err(LameDuckError::Unsupported);
         }
-        let info = ServerInfo {
-            ldm: true,
-            ..self.update_info(&client)
-        };
+        let info = self.update_info(&client, true);
         batch::run(|| client.send(0, |out| wire::encode::info(out, &info)));
         Ok(())
     }
@@ -140,6 +147,8 @@ pub enum LameDuckError {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::{AllowAll, Hub, Options};
 

@@ -399,7 +399,7 @@ fn store_now(to: &AtomicU64, connection: &Connection) {
 /// on the other servers.
 pub(crate) async fn drain_clients(hub: &Arc<Hub>) {
     let started = Instant::now();
-    hub.clients.announce();
+    hub.clients.announce_lame_duck();
     hub.routes.announce();
     let limits = hub.shared.limits().clone();
     sleep(limits.lame_duck_grace).await;
