@@ -1,6 +1,8 @@
 //! The `leafnodes` and `gateway` blocks: authentication modes, TLS and reloads.
 
+mod callout_chain;
 pub mod credentials;
+mod diagnostics;
 mod newer_options;
 mod proxy;
 
@@ -245,6 +247,44 @@ async fn default_js_domain_sends_requests_without_a_prefix_to_the_hub() {
     let context = async_nats::jetstream::new(leaf.client().await);
     let account = until("the hub answers", async || context.query_account().await).await;
     assert_eq!(account.domain.as_deref(), Some("hub"));
+}
+
+#[tokio::test]
+async fn an_empty_default_js_domain_lets_a_hub_use_its_leafnode() {
+    let site = Site::new();
+    let common = |jetstream: &str| {
+        format!(
+            "accounts {{ A {{ jetstream: {jetstream}, users: [{{user: a, password: a}}] }}\n\
+             SYS {{ users: [{{user: s, password: s}}] }} }}\n\
+             system_account: SYS\ndefault_js_domain {{ A: '' }}\n"
+        )
+    };
+    let store = |name: &str| {
+        format!(
+            "jetstream {{ store_dir: {:?} }}\n",
+            site.0.path().join(name)
+        )
+    };
+    for (name, hub_jetstream) in [("plain", String::new()), ("storing", store("hub"))] {
+        let port = free_port();
+        let config = common("disabled") + &hub_jetstream + &listener(port, "");
+        let hub = site.broker(name, &config).await;
+        let remotes = format!(
+            "leafnodes {{ remotes: [{{ url: 'nats://a:a@127.0.0.1:{port}', account: A }},\n\
+             {{ url: 'nats://s:s@127.0.0.1:{port}', account: SYS }}] }}"
+        );
+        let config = common("enabled") + &store(name) + &remotes;
+        let leaf = site.broker("leaf", &config).await;
+        let (near, far) = (client(&hub, "a").await, client(&leaf, "a").await);
+        crosses(&near, &far).await;
+        let mut context = async_nats::jetstream::new(near);
+        context.set_timeout(e2e::DEADLINE);
+        context
+            .create_stream("S")
+            .await
+            .expect("the leafnode answers");
+        assert_eq!(leaf.setup.json("/jsz").await["streams"], 1, "{name}");
+    }
 }
 
 #[tokio::test]
