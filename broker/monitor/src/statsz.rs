@@ -103,6 +103,8 @@ pub struct ServerStats {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jetstream: Option<JetStreamVarz>,
     pub gomaxprocs: usize,
+    /// Only Weir has this; [`ServerInfo::ver`] is that of the nats-server it replaces.
+    pub weir_version: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -184,6 +186,7 @@ pub fn statsz(sources: &Sources) -> ServerStats {
         .collect();
     let cores = process::cores();
     ServerStats {
+        weir_version: sources.facts().product_version.clone(),
         start: text::timestamp(hub.shared.started()),
         mem: process::memory_bytes(),
         cores,

@@ -198,6 +198,7 @@ async fn the_ping_response_has_the_fields_that_tools_expect() {
         "start",
         "subscriptions",
         "total_connections",
+        "weir_version",
     ];
     let mut statsz_keys = keys(&response["statsz"]);
     statsz_keys.sort_unstable();
