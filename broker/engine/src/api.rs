@@ -20,6 +20,7 @@ mod leaders;
 mod messages;
 mod missing;
 mod moves;
+mod mqtt_sessions;
 mod offline;
 pub(crate) mod readers;
 mod scheduling;
@@ -156,6 +157,7 @@ const SUBJECTS: &[&str] = &[
     "STREAM.SNAPSHOT.*",
     "STREAM.RESTORE.*",
     "STREAM.MSG.>",
+    "STREAM.SESSIONS.*",
     "STREAM.PEER.>",
     "STREAM.LEADER.>",
     "STREAM.CANCEL_MOVE.*",
@@ -277,8 +279,8 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
         Outcome::Refused(error) => refuse(&error),
         Outcome::RefusedWith(error, headers) => (headers, refuse(&error).1),
     };
-    // Reading a message is no administration: it is neither counted nor told.
-    let is_read = request.verb == Verb::StreamMsgGet && !is_refused;
+    // Reading what a stream holds is no administration: it is neither counted nor told.
+    let is_read = matches!(request.verb, Verb::StreamMsgGet | Verb::StreamSessions) && !is_refused;
     if !is_read {
         api.accounts.count_request(&job.account, is_refused);
     }
@@ -452,6 +454,7 @@ async fn dispatch_to_stream(
         StreamPurge => streams::purge(&local.replica, job).await,
         StreamMsgGet => messages::get(local, job).await,
         StreamMsgDelete => messages::delete(&local.replica, job).await,
+        StreamSessions => mqtt_sessions::list(local, job, request).await,
         StreamLeaderStepDown | ConsumerLeaderStepDown => {
             leaders::step_down(&api.cluster, local, job, request).await
         }

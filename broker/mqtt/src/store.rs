@@ -8,7 +8,7 @@
 //! - `sessions`: connecting, disconnecting, wills and expiry; `late_wills`: those of a failed broker.
 //! - `subscriptions`, `retained`, `token_index`, `id_map`: the indexes.
 //! - `publish`: from a message to queues; `shared`: to which member; `delivery`: from queues to devices.
-//! - `tickets`: QoS 2 from a device into a stream.
+//! - `tickets`: QoS 2 from a device into a stream; `listing`: sessions, for monitoring.
 
 mod access;
 mod checkpoint;
@@ -17,6 +17,7 @@ mod domains;
 mod edges;
 mod id_map;
 mod late_wills;
+mod listing;
 mod pinned;
 mod publish;
 mod retained;
@@ -40,6 +41,7 @@ use self::checkpoint::Checkpoint;
 use self::delivery::{Pace, Ready};
 pub use self::domains::RetainedUpdate;
 use self::edges::Edge;
+pub use self::listing::{Listing, SessionSummary};
 use self::pinned::Pinned;
 use self::publish::Recipient;
 use self::shared::Declined;

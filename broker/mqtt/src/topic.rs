@@ -70,6 +70,26 @@ pub fn filter(text: &str) -> Option<Filter> {
     })
 }
 
+/// The inverse of [`filter`].
+pub(crate) fn from_filter(filter: &Filter) -> Vec<u8> {
+    let mut text = Vec::new();
+    if !filter.share.is_empty() {
+        text.extend_from_slice(SHARE_PREFIX.as_bytes());
+        put_level(&mut text, &filter.share);
+        text.push(b'/');
+    }
+    for token in filter.subject.split(|byte| *byte == b'.') {
+        match token {
+            b"*" => text.push(b'+'),
+            b">" => text.push(b'#'),
+            _ => put_level(&mut text, token),
+        }
+        text.push(b'/');
+    }
+    text.pop();
+    text
+}
+
 fn is_escaped(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | 0x0C | 0x7F)
 }

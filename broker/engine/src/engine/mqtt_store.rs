@@ -16,6 +16,7 @@ use mqtt::frame;
 use mqtt::limits::{STREAM, Stats};
 use mqtt::session::Filter;
 use mqtt::store::{RetainedUpdate, Round};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use wire::mqtt::{RETAINED, RETAINED_QUEUE, STATE, StoreQueue};
 
@@ -32,6 +33,8 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RESTART_PAUSE: Duration = Duration::from_secs(30);
 /// Least time between two warnings about an account's limits.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
+/// Further requests for a list of sessions are refused.
+const MAX_QUEUED_LISTINGS: usize = 4;
 
 /// Never ends. Does nothing for other streams.
 pub(super) async fn run(
@@ -68,7 +71,9 @@ async fn serve(
     let id = replica.assignment.read().created_ns as u64;
     let memory = replica.env.memory.queues.holding(&replica.account());
     let inbox = Arc::new(Inbox::new(memory));
-    let mut rounds = Rounds::new(replica, id, state, inbox.clone()).spawn(tasks);
+    let (requests, listings) = mpsc::channel(MAX_QUEUED_LISTINGS);
+    let mut rounds = Rounds::new(replica, id, state, inbox.clone(), listings).spawn(tasks);
+    *leadership.mqtt_listings.lock() = Some(requests);
     let (mut port, mut warner) = (Port::open(replica, id, inbox), Warner::default());
     while let Some(computed) = rounds.recv().await {
         let Computed {

@@ -71,6 +71,7 @@ pub fn is_read(verb: Verb) -> bool {
             | StreamList
             | StreamInfo
             | StreamMsgGet
+            | StreamSessions
             | ConsumerNames
             | ConsumerList
             | ConsumerInfo
@@ -85,6 +86,7 @@ pub fn is_for_stream(verb: Verb) -> bool {
         StreamInfo
             | StreamPurge
             | StreamMsgGet
+            | StreamSessions
             | StreamMsgDelete
             | ConsumerCreate
             | ConsumerDurableCreate

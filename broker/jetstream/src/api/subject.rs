@@ -57,6 +57,7 @@ verbs! {
     StreamRestore "STREAM.RESTORE" "stream_restore_response";
     StreamMsgGet "STREAM.MSG.GET" "stream_msg_get_response";
     StreamMsgDelete "STREAM.MSG.DELETE" "stream_msg_delete_response";
+    StreamSessions "STREAM.SESSIONS" "stream_sessions_response";
     StreamPeerRemove "STREAM.PEER.REMOVE" "stream_remove_peer_response";
     StreamPeerEvacuate "STREAM.PEER.EVACUATE" "stream_evacuate_peer_response";
     StreamLeaderStepDown "STREAM.LEADER.STEPDOWN" "stream_leader_stepdown_response";

@@ -12,11 +12,14 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use super::inbox::Inbox;
+use crate::leader::ListingRequest;
 use crate::level::Level;
 use crate::replica::Replica;
 use crate::tasks::Tasks;
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
+/// Listing more sessions would hold up the worker's other tasks.
+const MANY_SESSIONS: u64 = 10_000;
 
 /// A round to commit and send.
 pub(super) struct Computed {
@@ -31,18 +34,26 @@ pub(super) struct Rounds {
     store: Store,
     inbox: Arc<Inbox>,
     inputs: VecDeque<Input>,
+    listings: mpsc::Receiver<ListingRequest>,
     memory: Holding,
     next_tick: Instant,
 }
 
 impl Rounds {
-    pub fn new(replica: &Arc<Replica>, id: u64, state: State, inbox: Arc<Inbox>) -> Rounds {
+    pub fn new(
+        replica: &Arc<Replica>,
+        id: u64,
+        state: State,
+        inbox: Arc<Inbox>,
+        listings: mpsc::Receiver<ListingRequest>,
+    ) -> Rounds {
         let limits = replica.env.offer().ceilings.mqtt;
         Rounds {
             replica: replica.clone(),
             store: crate::blocking::run(true, || Store::new(id, state, limits, now_ms(replica))),
             inbox,
             inputs: VecDeque::new(),
+            listings,
             memory: Holding::new(replica.memory_share()),
             next_tick: Instant::now() + TICK,
         }
@@ -80,13 +91,24 @@ impl Rounds {
     }
 
     async fn until_work(&mut self) {
-        if self.inputs.is_empty() && !self.store.has_work() {
+        // A busy store answers one for each round.
+        if let Ok(request) = self.listings.try_recv() {
+            self.list(request);
+        }
+        while self.inputs.is_empty() && !self.store.has_work() {
             tokio::select! {
                 biased;
-                () = self.inbox.filled() => {}
-                () = sleep_until(self.next_tick), if !self.store.is_dormant() => {}
+                () = self.inbox.filled() => return,
+                () = sleep_until(self.next_tick), if !self.store.is_dormant() => return,
+                Some(request) = self.listings.recv() => self.list(request),
             }
         }
+    }
+
+    fn list(&self, (filter, reply): ListingRequest) {
+        let is_long = self.store.stats().sessions > MANY_SESSIONS;
+        let listing = crate::blocking::run(is_long, || self.store.list(&filter));
+        reply.send(listing).ok();
     }
 
     /// Computes the next round while the last one is committed and sent.

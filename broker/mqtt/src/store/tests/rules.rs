@@ -45,6 +45,31 @@ fn a_session_resumes_elsewhere_within_its_new_window() {
 }
 
 #[test]
+fn a_listing_is_bounded_and_begins_with_the_longest_queue() {
+    let mut world = World::new(Limits::default());
+    for number in 0..300 {
+        world.device(&format!("idle-{number:03}"));
+    }
+    let (valve, writer) = (world.device("valve"), world.device("writer"));
+    world.subscribe(valve, "pool:a.*.v1//2.>", AtLeastOnce);
+    world.subscribe(valve, "b", AtLeastOnce);
+    world.disconnect(valve, false);
+    world.publish(writer, message("b", "open"));
+
+    let all = world.store.list("");
+    assert_eq!((all.total, all.sessions.len()), (302, 256));
+    assert_eq!(all.sessions[255].client_id, "idle-254");
+    let first = &all.sessions[0];
+    assert_eq!((&*first.client_id, first.queued), ("valve", 1));
+    assert!(first.disconnected_ms.is_some() && first.expires_ms.is_none());
+    let shared = ("$share/pool/a/+/v1.2/#".to_owned(), AtLeastOnce);
+    assert!(first.subscriptions.contains(&shared), "{first:?}");
+
+    let found = world.store.list("rit");
+    assert_eq!((found.total, found.sessions[0].disconnected_ms), (1, None));
+}
+
+#[test]
 fn a_connect_that_timed_out_leaves_the_next_connection_alone() {
     let mut world = World::new(Limits::default());
     world.settle();

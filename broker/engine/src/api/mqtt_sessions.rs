@@ -1,0 +1,88 @@
+//! `STREAM.SESSIONS`: lists the MQTT sessions of an account. The leader of their stream answers.
+
+use std::time::Duration;
+
+use jetstream::ApiError;
+use jetstream::api::ApiRequest;
+use jetstream::timestamp::Timestamp;
+use mqtt::limits::STREAM;
+use mqtt::store::SessionSummary;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use super::{Job, Outcome};
+use crate::leader::LocalStream;
+
+/// The store lists between two rounds, so it does not answer while a commit is stuck.
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct SessionsRequest {
+    /// Only client ids that contain it.
+    filter: String,
+}
+
+pub async fn list(local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+    if request.stream != STREAM {
+        return ApiError::stream_general_error(format!("only {STREAM} has sessions")).into();
+    }
+    let filter = match job.read_if_any::<SessionsRequest>() {
+        Ok(body) => body.filter,
+        Err(error) => return error.into(),
+    };
+    let Some(leadership) = local.leadership() else {
+        return Outcome::Leaderless;
+    };
+    let (reply, listing) = oneshot::channel();
+    if let Some(store) = &*leadership.mqtt_listings.lock() {
+        // A full or closed queue drops `reply`.
+        store.try_send((filter, reply)).ok();
+    } else {
+        drop(reply);
+    }
+    let Ok(Ok(listing)) = tokio::time::timeout(STORE_TIMEOUT, listing).await else {
+        return ApiError::CLUSTER_NOT_AVAIL.into();
+    };
+    let stats = listing.stats;
+    let response = json!({
+        "state": {
+            "sessions": stats.sessions,
+            "connected": stats.connected_sessions,
+            "subscriptions": stats.subscriptions,
+            "queued": stats.queued_messages,
+            "retained": stats.retained_messages,
+            "dropped": stats.dropped_messages,
+            "bytes": stats.state_bytes,
+        },
+        "total": listing.total,
+        "sessions": listing.sessions.iter().map(session).collect::<Vec<_>>(),
+    });
+    Outcome::respond(request.verb, &response)
+}
+
+fn session(session: &SessionSummary) -> Value {
+    let time = |ms: u64| {
+        Timestamp(
+            i64::try_from(ms)
+                .unwrap_or(i64::MAX)
+                .saturating_mul(1_000_000),
+        )
+    };
+    let subscriptions = session.subscriptions.iter();
+    let subscriptions =
+        subscriptions.map(|(filter, qos)| json!({"filter": filter, "qos": *qos as u8}));
+    json!({
+        "client_id": session.client_id,
+        "connected": session.disconnected_ms.is_none(),
+        "disconnected": session.disconnected_ms.map(time),
+        "expires": session.expires_ms.map(time),
+        "has_will": session.has_will,
+        "num_subscriptions": session.subscription_count,
+        "subscriptions": subscriptions.collect::<Vec<_>>(),
+        "queued": session.queued,
+        "in_flight": session.in_flight,
+        "bytes": session.bytes,
+    })
+}
