@@ -26,6 +26,7 @@ pub(crate) mod readers;
 mod scheduling;
 mod servers;
 mod streams;
+mod unacked;
 
 mod workers;
 

@@ -10,6 +10,7 @@ pub mod publish;
 pub mod source;
 pub mod stream;
 mod subject;
+pub mod unacked;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

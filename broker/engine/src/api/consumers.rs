@@ -14,7 +14,7 @@ use jetstream::level;
 
 use super::account::config_fits;
 use super::consumer_info::{complete, consumer_info, describe};
-use super::{Job, Outcome, account, dead_letters, readers};
+use super::{Job, Outcome, account, dead_letters, readers, unacked};
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
@@ -376,7 +376,7 @@ pub fn info(
     request: &ApiRequest<'_>,
 ) -> Outcome {
     if !jetstream::json::says_nothing(&job.payload) {
-        return ApiError::NOT_EMPTY_REQUEST.into();
+        return unacked::info(cluster, replica, job, request.consumer);
     }
     respond_info(cluster, replica, request.verb, request.consumer)
 }

@@ -1,0 +1,37 @@
+//! Consumer info with the list of unacknowledged messages.
+
+use std::sync::Arc;
+
+use jetstream::ApiError;
+use jetstream::api::Verb;
+use jetstream::api::unacked::{InfoRequest, InfoResponse};
+
+use super::consumer_info::{complete, describe};
+use super::{Job, Outcome};
+use crate::cluster::Cluster;
+use crate::leader::LocalStream;
+
+pub fn info(cluster: &Arc<Cluster>, local: &LocalStream, job: &Job, name: &str) -> Outcome {
+    let Ok(request) = serde_json::from_slice::<InfoRequest>(&job.payload) else {
+        return ApiError::NOT_EMPTY_REQUEST.into();
+    };
+    let Some(leadership) = local.leadership() else {
+        return Outcome::Leaderless;
+    };
+    let replica = &local.replica;
+    let found = leadership.with_settled_consumers(replica, |consumers| {
+        let delivery = consumers.inspect(replica, name);
+        let unacked = match delivery {
+            Some(delivery) => request.unacked.list(delivery.state()),
+            None => replica.read(|machine| {
+                Some(request.unacked.list(&machine.consumers().get(name)?.state))
+            })?,
+        };
+        Some((describe(replica, name, delivery)?, unacked))
+    });
+    let Some((info, unacked)) = found else {
+        return ApiError::CONSUMER_NOT_FOUND.into();
+    };
+    let info = complete(cluster, local, info);
+    Outcome::respond(Verb::ConsumerInfo, &InfoResponse { info, unacked })
+}
