@@ -8,7 +8,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { jetstream } from "@nats-io/jetstream";
 import { Kvm } from "@nats-io/kv";
 import { connect, credsAuthenticator } from "@nats-io/transport-node";
-import { Rig, click, freePort, screenshot, shows, until } from "./rig.js";
+import { device } from "./mqtt.js";
+import { Rig, click, freePort, screenshot, shows, until, visit } from "./rig.js";
 
 /** @type {(kind: string, name: string, spec: object) => string} */
 const resource = (kind, name, spec) => JSON.stringify({ apiVersion: "weir.dev/v1alpha1", kind, metadata: { name }, spec });
@@ -21,6 +22,7 @@ const consumer = (name, of, more) => resource("Consumer", name, { accountRef, st
 const MANIFESTS = [
   resource("Account", "shop", { jetstreamLimits: { fileStore: "1Gi" } }),
   resource("User", "clerk", { accountRef }),
+  resource("User", "scanner", { accountRef, authMethod: "Bearer" }),
   stream("orders"),
   stream("payments"),
   stream("emails", { retention: "workqueue" }),
@@ -32,7 +34,7 @@ const MANIFESTS = [
   resource("KVBucket", "settings", { accountRef, bucket: "settings", history: 5, replicas: 3 }),
 ];
 
-let rig, page, client, up;
+let rig, page, client, up, address, port, mqttPort;
 let isBusy = true;
 
 /** Publishes in waves. Two consumers keep up, and two do not. */
@@ -53,12 +55,14 @@ async function traffic() {
 
 before(async () => {
   rig = await Rig.create();
-  const [port, file] = [await freePort(), join(rig.dir, "shop.yaml")];
+  port = await freePort();
+  mqttPort = await until("other free ports", () => freePort().then((found) => Math.abs(found - port) % 2000 > 10 && Math.abs(found - port) % 2000 < 1990 && found));
+  const file = join(rig.dir, "shop.yaml");
   await writeFile(file, MANIFESTS.join("\n---\n"));
-  up = rig.start(process.env.WEIR, ["up", file, `--port=${port}`, "--mqtt-port=0", `--data=${rig.dir}/data`]);
-  const address = await up.address();
+  up = rig.start(process.env.WEIR, ["up", file, `--port=${port}`, `--mqtt-port=${mqttPort}`, `--data=${rig.dir}/data`]);
+  address = await up.address();
   const creds = await until("the credentials", () => readFile(join(rig.dir, "data/keys/users/default/clerk.creds")));
-  client = await until("a login", () => connect({ servers: `127.0.0.1:${port}`, authenticator: credsAuthenticator(creds) }));
+  client = await until("a login", () => connect({ servers: `127.0.0.1:${port}`, name: "checkout", authenticator: credsAuthenticator(creds) }));
   rig.defer(() => client.close());
   await until("the consumers", () => Promise.all([["ORDERS", "shipping"], ["PAYMENTS", "ledger"]].map((names) => jetstream(client).consumers.get(...names))));
   const busy = traffic();
@@ -95,7 +99,7 @@ test("rates are plotted as they are measured", async () => {
 
 test("servers, their links and the meta leader are listed", async () => {
   await click(page, "nav a", "Servers");
-  await shows(page, "weir-0", "weir-1", "weir-2", "meta leader", /In [1-9]/);
+  await shows(page, "weir-0", "weir-1", "weir-2", "meta leader", /Weir \d+\.\d+/, /In [1-9]/);
   await until("six routes", async () => (await page.$$('[aria-label="Links"] tbody tr')).length === 6);
   await screenshot(page, "servers");
 });
@@ -133,6 +137,32 @@ test("a bucket shows keys, deletions and history", async () => {
   await click(page, "button", "History");
   await shows(page, /History of checkout.theme[^]*dark[^]*light/);
   await screenshot(page, "bucket");
+});
+
+test("the logins of weir up and of a User may send every request", async () => {
+  const token = await readFile(join(rig.dir, "data/keys/users/default/scanner.jwt"), "utf8");
+  const scanner = await until("a device", () => device(mqttPort, { id: "scanner-1", filter: "labels/#", user: "any", password: token.trim() }));
+  rig.defer(async () => scanner.destroy());
+  const waiting = await (await jetstream(client).consumers.get("ORDERS", "analytics")).next();
+  const creds = join(rig.dir, "data/keys/users/default/clerk.creds");
+  const asUser = await rig.start(process.env.WEIR, ["console", "-s", `127.0.0.1:${port + 1}`, "--creds", creds]).address();
+  for (const served of [asUser, address]) {
+    await page.goto(served);
+    await click(page, "nav a", "Connections");
+    await shows(page, "3 servers answered", /checkout\s+clerk/, /scanner-1\s+mqtt\s+U[A-Z2-7]{55}/);
+    await screenshot(page, "cluster-connections");
+    const responses = page.waitForResponse((response) => response.url().includes("/api/connections"));
+    assert.doesNotMatch(await (await responses).text(), /eyJ/, "no JWT reaches the browser");
+    await click(page, "td a", "checkout");
+    await shows(page, "_INBOX.");
+    await click(page, "nav a", "MQTT sessions");
+    await shows(page, /scanner-1\s+connected\s+labels\/#/);
+    await visit(page, { view: "consumers", name: "ORDERS", item: "analytics" });
+    await shows(page, "Ack floor", new RegExp(`\\s${waiting.seq}\\s+orders.placed`));
+    await visit(page, { view: "streams", name: "ORDERS" });
+    await click(page, "button", "Live tail");
+    await until("more than the first rows", async () => (await page.$$(".message")).length > 10);
+  }
 });
 
 test("the page says when its command has stopped", async () => {

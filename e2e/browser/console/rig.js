@@ -2,11 +2,12 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, mkdtemp, rm } from "node:fs/promises";
+import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { connect } from "@nats-io/transport-node";
 import puppeteer from "puppeteer-core";
 
 /** @import {Page} from "puppeteer-core" */
@@ -91,6 +92,27 @@ export class Rig {
     return { stop, address };
   }
 
+  /**
+   * Starts a standalone broker, and connects to it as the user `app` with the password `secret`.
+   * @param {string} config
+   */
+  async broker(config) {
+    const [port, file] = [await freePort(), join(this.dir, "broker.conf")];
+    await writeFile(file, `listen: "127.0.0.1:${port}"\n${config}`);
+    this.start(process.env.WEIR_SERVER, ["-c", file]);
+    const client = await until("a login", () => connect({ servers: `127.0.0.1:${port}`, user: "app", pass: "secret", name: "tests" }));
+    this.defer(() => client.close());
+    /** @type {(call: string, body?: object) => Promise<object>} */
+    const api = async (call, body = {}) => {
+      const reply = (await client.request(`$JS.API.${call}`, JSON.stringify(body), { timeout: DEADLINE_MS })).json();
+      if (reply.error) throw new Error(`${call}: ${reply.error.description}`);
+      return reply;
+    };
+    /** @type {(user: string, ...flags: string[]) => Promise<string>} Starts a console, and returns its address. */
+    const serve = (user, ...flags) => this.start(process.env.WEIR, ["console", "-s", `nats://${user}:secret@127.0.0.1:${port}`, ...flags]).address();
+    return { port, client, api, serve };
+  }
+
   /** @returns {Promise<Page>} */
   async page() {
     const browser = await puppeteer.launch({
@@ -106,7 +128,8 @@ export class Rig {
     page.on("pageerror", (error) => this.problems.push(String(error)));
     page.on("dialog", (dialog) => (this.problems.push("a dialog opened"), dialog.dismiss()));
     page.on("console", (line) => /Content Security|Trusted/.test(line.text()) && this.problems.push(line.text()));
-    page.on("request", (request) => request.url().startsWith("http://127.0.0.1:") || this.problems.push(request.url()));
+    // Chromium draws the icon of a date input from a data URL.
+    page.on("request", (request) => /^(http:\/\/127\.0\.0\.1:|data:)/.test(request.url()) || this.problems.push(request.url()));
     return page;
   }
 }
@@ -137,6 +160,52 @@ export const click = (page, selector, text) =>
       }
     }
     return false;
+  });
+
+/**
+ * Opens a view of the first account.
+ * @param {Page} page
+ * @param {Record<string, string>} place
+ */
+export const visit = (page, place) =>
+  page.evaluate(
+    (hash) => {
+      document.querySelector("main").replaceChildren();
+      history.replaceState(null, "", hash);
+      dispatchEvent(new HashChangeEvent("hashchange"));
+    },
+    `#${new URLSearchParams(place)}`,
+  );
+
+/**
+ * Submits the view's form with these values, and all other inputs empty.
+ * @param {Page} page
+ * @param {Record<string, string>} values
+ */
+export async function submit(page, values) {
+  await page.waitForSelector("form input");
+  await page.$eval(
+    "form:has(input)",
+    (form, values) => {
+      for (const input of form.querySelectorAll("input")) input.value = values[input.name] ?? "";
+      form.requestSubmit();
+    },
+    values,
+  );
+}
+
+/**
+ * Waits until a list of messages has loaded, and has these sequences.
+ * @param {Page} page
+ * @param {number[]} sequences
+ */
+export const lists = (page, sequences) =>
+  until(`the page lists ${sequences}`, async () => {
+    const [status, ...shown] = await page.evaluate(() =>
+      [document.querySelector(".status"), ...document.querySelectorAll(".message > summary > :first-child")].map((found) => found.textContent),
+    );
+    if (!/Loading|Searching/.test(status) && String(shown) === String(sequences)) return true;
+    throw new Error(`${status} ${shown}`);
   });
 
 /**

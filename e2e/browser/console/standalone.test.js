@@ -1,11 +1,9 @@
 // `weir console` on one broker: awkward names and payloads, restricted users and many streams.
 
 import assert from "node:assert/strict";
-import { writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { connect, headers } from "@nats-io/transport-node";
-import { DEADLINE_MS, Rig, click, freePort, screenshot, shows, until } from "./rig.js";
+import { headers } from "@nats-io/transport-node";
+import { DEADLINE_MS, Rig, click, screenshot, shows, until } from "./rig.js";
 
 const STREAMS = 2000;
 const CREATORS = 32;
@@ -13,36 +11,20 @@ const CREATORS = 32;
 const NAME = `<img&"'#?%=ü`;
 const MARKUP = '<img src=x onerror="alert(1)"><script>alert(1)</script>';
 
-let rig, page, client, port;
-
-/** @type {(call: string, body: object) => Promise<void>} */
-async function api(call, body) {
-  const reply = await client.request(`$JS.API.${call}`, JSON.stringify(body), { timeout: DEADLINE_MS });
-  assert.equal(reply.json().error, undefined);
-}
+let rig, page, client, api, serve;
 
 /** @param {string} user */
-async function open(user) {
-  const address = await rig.start(process.env.WEIR, ["console", "-s", `nats://${user}:secret@127.0.0.1:${port}`]).address();
-  await page.goto(address);
-  return address;
-}
+const open = async (user) => page.goto(await serve(user));
 
 before(async () => {
   rig = await Rig.create();
-  port = await freePort();
   const users = [
     "{user: app, password: secret}",
     '{user: lister, password: secret, permissions: {publish: ["$JS.API.STREAM.LIST", "$JS.API.STREAM.INFO.*"]}}',
   ];
-  const config = `listen: "127.0.0.1:${port}"
-    jetstream { store_dir: "${rig.dir}/store", max_mem: 1GB }
-    accounts { APP: { jetstream: enabled, users: [${users}] } }`;
-  await writeFile(join(rig.dir, "broker.conf"), config);
-  rig.start(process.env.WEIR_SERVER, ["-c", join(rig.dir, "broker.conf")]);
-  client = await until("a login", () => connect({ servers: `127.0.0.1:${port}`, user: "app", pass: "secret" }));
-  rig.defer(() => client.close());
-  await until("JetStream", () => api("INFO", {}).then(() => true));
+  ({ client, api, serve } = await rig.broker(`jetstream { store_dir: "${rig.dir}/store", max_mem: 1GB }
+    accounts { APP: { jetstream: enabled, users: [${users}] } }`));
+  await until("JetStream", () => api("INFO"));
   await api(`STREAM.CREATE.${NAME}`, { name: NAME, subjects: ["odd.>"], storage: "memory", description: MARKUP });
   await api(`CONSUMER.CREATE.${NAME}.${NAME}`, { stream_name: NAME, config: { durable_name: NAME, ack_policy: "explicit" } });
   page = await rig.page();
@@ -80,6 +62,12 @@ test("messages are filtered, and a bad filter is explained", async () => {
   await shows(page, "invalid filter");
 });
 
+test("a consumer with such a name opens", async () => {
+  await click(page, "td a", NAME);
+  await shows(page, `Consumer of ${NAME}`, /Not yet delivered\s+6\s/);
+  assert.deepEqual(await page.$$("main :is(img, script, b)"), []);
+});
+
 test("a denied view says so, and the rest works", async () => {
   await open("lister");
   await shows(page, NAME, "Consumers are not shown");
@@ -89,6 +77,8 @@ test("a denied view says so, and the rest works", async () => {
   await click(page, "td a", NAME);
   await shows(page, "Not permitted", `may not publish to $JS.API.STREAM.MSG.GET.${NAME}`, "memory storage");
   await screenshot(page, "denied");
+  await click(page, "nav a", "Connections");
+  await shows(page, "may not publish to $SYS.REQ.SERVER.PING.CONNZ");
 });
 
 test("without the token there is no data", async () => {
@@ -120,7 +110,7 @@ test(`${STREAMS} streams are paged, filtered and sorted`, async () => {
   await page.type("[type=search]", "s.1999");
   await until("one row", async () => (await page.$$("tbody tr")).length === 1);
   await client.request("s.1999", "work", { timeout: DEADLINE_MS });
-  await shows(page, /s\.1999\s+1\s/);
+  await shows(page, /S1999\s+memory\s+1\s/);
   assert.equal(await page.evaluate(() => document.activeElement.value), "s.1999", "a refresh keeps the filter and its focus");
   await click(page, "nav a", "Consumers");
   await shows(page, "1–50 of 2,000", /Replicas\s+worker\s+S1777/);

@@ -5,6 +5,7 @@ use futures::StreamExt as _;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
+use crate::json::{items, number};
 use crate::query::{Name, Query};
 use crate::session::Session;
 
@@ -14,6 +15,10 @@ const ROWS_MAX: usize = 20_000;
 const LISTINGS_IN_FLIGHT: usize = 8;
 /// Subjects of a stream in a listing; its own page has all.
 const SUBJECTS_MAX: usize = 8;
+/// Sources of a stream that are shown.
+const ORIGINS_MAX: usize = 256;
+/// An origin sends a heartbeat every second.
+const ORIGIN_SILENCE_MAX_NS: i64 = 30_000_000_000;
 /// Offline streams or consumers that a warning names.
 const NAMED_MAX: usize = 10;
 /// Under load, a healthy follower is always a few entries behind. It counts as current up to this lag and this silence.
@@ -73,7 +78,7 @@ pub async fn detail(session: &Session, name: &Name) -> Result<Value, Failure> {
 
 pub async fn consumers(session: &Session) -> Result<Value, Failure> {
     let streams = session.streams.get(streams(session)).await?;
-    let rows = streams["rows"].as_array().into_iter().flatten();
+    let rows = items(&streams["rows"]);
     let names: Vec<Name> = rows
         .filter(|row| row["consumers"] != 0)
         .filter_map(|row| Name::new(row["name"].as_str()?).ok())
@@ -122,8 +127,8 @@ async fn list<'a>(
     let mut pager = Pager::new(ROWS_MAX);
     let mut listing = Listing::default();
     while let Some(offset) = pager.offset().filter(|offset| *offset < ROWS_MAX) {
-        let items = pager.read(session.ask(page(offset)).await?, field);
-        listing.rows.extend(items.iter().map(row));
+        let found = pager.read(session.ask(page(offset)).await?, field);
+        listing.rows.extend(found.iter().map(row));
     }
     listing.missing = pager.missing;
     Ok(listing)
@@ -131,11 +136,11 @@ async fn list<'a>(
 
 fn stream(info: &Value) -> Value {
     let (config, state) = (&info["config"], &info["state"]);
-    let subjects = config["subjects"].as_array().into_iter().flatten();
+    let subjects = items(&config["subjects"]);
     json!({
         "name": config["name"],
         "subjects": subjects.take(SUBJECTS_MAX).collect::<Vec<_>>(),
-        "mirrorOf": info["mirror"]["name"],
+        "origins": origins(info),
         "retention": config["retention"],
         "storage": config["storage"],
         "history": config["max_msgs_per_subject"],
@@ -144,13 +149,51 @@ fn stream(info: &Value) -> Value {
         "bytes": state["bytes"],
         "lastSequence": state["last_seq"],
         "lastTime": state["last_ts"],
-        "subjectCount": state["num_subjects"].as_u64().unwrap_or_default(),
+        "subjectCount": number(&state["num_subjects"]),
         "consumers": state["consumer_count"],
         "group": group(&info["cluster"]),
     })
 }
 
-fn consumer(info: &Value) -> Value {
+/// The mirror or the sources of a stream, those that do not work first.
+fn origins(info: &Value) -> Vec<Value> {
+    let mirror = Some(&info["mirror"]).filter(|mirror| mirror.is_object());
+    let all = mirror.into_iter().chain(items(&info["sources"]));
+    let all = all.map(|origin| {
+        let silence = origin["active"].as_i64().filter(|ns| *ns >= 0);
+        let state = match silence {
+            _ if origin["error"].is_object() => "failing",
+            None => "connecting",
+            Some(ORIGIN_SILENCE_MAX_NS..) => "silent",
+            Some(_) => "copying",
+        };
+        let transforms = items(&origin["subject_transforms"]).map(|it| &it["src"]);
+        let filters = transforms.chain([&origin["filter_subject"]]);
+        let filters = filters.filter_map(Value::as_str).filter(|it| !it.is_empty());
+        let gap = origin["gap"].is_object().then(|| {
+            let field = |name: &str| number(&origin["gap"][name]);
+            json!({"first": field("first_seq").to_string(), "last": field("last_seq").to_string(), "missing": field("missing")})
+        });
+        json!({
+            "name": origin["name"],
+            "isMirror": mirror.is_some(),
+            "api": origin["external"]["api"],
+            "filters": filters.take(SUBJECTS_MAX).collect::<Vec<_>>(),
+            "state": state,
+            "lag": number(&origin["lag"]),
+            "silence": silence,
+            "error": origin["error"]["description"],
+            "gap": gap,
+        })
+    });
+    let mut all: Vec<Value> = all.collect();
+    all.sort_by_key(|origin| (origin["state"] == "copying", origin["gap"].is_null()));
+    all.truncate(ORIGINS_MAX);
+    all
+}
+
+pub fn consumer(info: &Value) -> Value {
+    let scheduling = &info["scheduling"];
     json!({
         "name": info["name"],
         "stream": info["stream_name"],
@@ -161,6 +204,11 @@ fn consumer(info: &Value) -> Value {
         "lastActive": info["delivered"]["last_active"],
         "isPaused": info["paused"] == true,
         "deadLetter": info["dead_letter"],
+        "scheduling": scheduling.is_object().then(|| json!({
+            "blockedKeys": number(&scheduling["blocked_keys"]),
+            "oldestAge": scheduling["oldest_blocked"][0]["age"],
+            "error": scheduling["error"],
+        })),
         "group": group(&info["cluster"]),
     })
 }
@@ -170,9 +218,9 @@ fn group(cluster: &Value) -> Value {
     if cluster["name"].is_null() && cluster["replicas"].is_null() {
         return Value::Null;
     }
-    let followers = cluster["replicas"].as_array().into_iter().flatten();
+    let followers = items(&cluster["replicas"]);
     let followers = followers.map(|replica| {
-        let lag = replica["lag"].as_u64().unwrap_or_default();
+        let lag = number(&replica["lag"]);
         let is_heard = replica["active"]
             .as_u64()
             .is_some_and(|ns| (1..SILENCE_MAX_NS).contains(&ns));

@@ -4,13 +4,20 @@
 //! can send nothing but the requests in `query`. The pages in `web/` are plain ES modules, embedded as they are.
 
 mod assets;
+mod buckets;
 mod cache;
+mod connections;
+mod consumer;
 mod failure;
 mod guard;
 mod jetstream;
+mod json;
 mod messages;
+mod mqtt;
+mod parameters;
 mod query;
 mod routes;
+mod search;
 mod servers;
 mod session;
 
@@ -39,6 +46,14 @@ struct Logins {
     /// For the view of the servers, or why there is none.
     system: Result<Arc<Session>, Failure>,
     accounts: Mutex<BTreeMap<String, Arc<Session>>>,
+}
+
+impl Logins {
+    fn account(&self, name: &str) -> Result<Arc<Session>, Failure> {
+        let found = self.accounts.lock().get(name).cloned();
+        let unknown = || Failure::Denied("The console has no login to this account.".to_owned());
+        found.ok_or_else(unknown)
+    }
 }
 
 impl Console {

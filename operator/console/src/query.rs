@@ -1,13 +1,16 @@
 //! Every request that the console can send. None changes anything, creates a consumer or removes a message from a work queue.
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
 
 const NAME_BYTES_MAX: usize = 255;
 const FILTER_BYTES_MAX: usize = 4096;
+/// Of each server.
+const CONNECTIONS_MAX: usize = 1024;
 
-/// A stream name that is exactly one literal token of a subject.
+/// The name of a stream or a consumer, which is exactly one literal token of a subject.
 #[derive(Clone, Debug)]
 pub struct Name(String);
 
@@ -15,7 +18,7 @@ impl Name {
     pub fn new(text: &str) -> Result<Name, Failure> {
         let is_special = |c: char| c.is_ascii_whitespace() || matches!(c, '.' | '*' | '>' | '\0');
         if text.is_empty() || text.len() > NAME_BYTES_MAX || text.contains(is_special) {
-            return Err(Failure::Invalid(format!("invalid stream name {text:?}")));
+            return Err(Failure::Invalid(format!("invalid name {text:?}")));
         }
         Ok(Name(text.to_owned()))
     }
@@ -35,6 +38,10 @@ impl Filter {
         }
         Ok(Filter(text.to_owned()))
     }
+
+    pub fn matches(&self, subject: &str) -> bool {
+        subject::matches(self.0.as_bytes(), subject.as_bytes())
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +50,12 @@ pub enum Query<'a> {
     Routes,
     Leafnodes,
     Gateways,
+    /// The open connections that were active last.
+    Connections,
+    /// The connections that closed last.
+    ClosedConnections,
+    /// By the name of its server and its id there.
+    Connection(&'a str, u64),
     /// From an offset.
     Streams(usize),
     Stream(&'a Name),
@@ -50,6 +63,17 @@ pub enum Query<'a> {
     Subjects(&'a Name, &'a Filter, usize),
     /// From an offset.
     Consumers(&'a Name, usize),
+    /// By stream and name.
+    Consumer(&'a Name, &'a Name),
+    /// A consumer's unacknowledged messages from a sequence. Only Weir lists them.
+    Unacked(&'a Name, &'a Name, u64),
+    /// Those of them that were delivered more than once.
+    Redelivered(&'a Name, &'a Name, u64),
+    /// The sessions in a stream whose client id contains a text. Only Weir lists them.
+    MqttSessions(&'a Name, &'a str),
+    Message(&'a Name, u64),
+    /// The first message at or after a time.
+    MessageAt(&'a Name, Timestamp),
     /// The first message at or after a sequence.
     NextMessage(&'a Name, &'a Filter, u64),
     LastMessage(&'a Name, &'a str),
@@ -63,14 +87,43 @@ impl Query<'_> {
             Query::Routes => "$SYS.REQ.SERVER.PING.ROUTEZ".to_owned(),
             Query::Leafnodes => "$SYS.REQ.SERVER.PING.LEAFZ".to_owned(),
             Query::Gateways => "$SYS.REQ.SERVER.PING.GATEWAYZ".to_owned(),
+            // In an ordinary account, servers answer with that account's connections.
+            Query::Connections | Query::ClosedConnections | Query::Connection(..) => {
+                "$SYS.REQ.SERVER.PING.CONNZ".to_owned()
+            }
             Query::Streams(_) => format!("{api}.STREAM.LIST"),
             Query::Stream(Name(name)) | Query::Subjects(Name(name), ..) => {
                 format!("{api}.STREAM.INFO.{name}")
             }
             Query::Consumers(Name(name), _) => format!("{api}.CONSUMER.LIST.{name}"),
-            Query::NextMessage(Name(name), ..) | Query::LastMessage(Name(name), _) => {
-                format!("{api}.STREAM.MSG.GET.{name}")
+            Query::Consumer(Name(stream), Name(name))
+            | Query::Unacked(Name(stream), Name(name), _)
+            | Query::Redelivered(Name(stream), Name(name), _) => {
+                format!("{api}.CONSUMER.INFO.{stream}.{name}")
             }
+            Query::MqttSessions(Name(name), _) => format!("{api}.STREAM.SESSIONS.{name}"),
+            Query::Message(Name(name), _)
+            | Query::MessageAt(Name(name), _)
+            | Query::NextMessage(Name(name), ..)
+            | Query::LastMessage(Name(name), _) => format!("{api}.STREAM.MSG.GET.{name}"),
+        }
+    }
+
+    /// What it means if the request has no responders.
+    pub fn unserved(self) -> Failure {
+        let unavailable = |text: &str| Failure::Unavailable(text.to_owned());
+        match self {
+            Query::Servers | Query::Routes | Query::Leafnodes | Query::Gateways => Failure::Denied(
+                "Only the system account can see servers. Pass its credentials with --system-creds."
+                    .to_owned(),
+            ),
+            Query::Connections | Query::ClosedConnections | Query::Connection(..) => {
+                unavailable("These servers have no system account, so they do not list connections.")
+            }
+            Query::MqttSessions(..) => unavailable("Listing sessions needs Weir 0.2.0 or later."),
+            _ => unavailable(
+                "JetStream does not answer: it is not enabled for this account or domain, or has no leader",
+            ),
         }
     }
 
@@ -80,7 +133,24 @@ impl Query<'_> {
             | Query::Routes
             | Query::Leafnodes
             | Query::Gateways
-            | Query::Stream(_) => json!({}),
+            | Query::Stream(_)
+            | Query::Consumer(..) => json!({}),
+            Query::Connections => json!({"auth": true, "sort": "last", "limit": CONNECTIONS_MAX}),
+            // State 1 is closed, and 2 is any.
+            Query::ClosedConnections => {
+                json!({"auth": true, "state": 1, "sort": "stop", "limit": CONNECTIONS_MAX})
+            }
+            Query::Connection(server, cid) => json!({
+                "server_name": server, "exact_match": true,
+                "cid": cid, "state": 2, "auth": true, "subscriptions_detail": true,
+            }),
+            Query::Unacked(_, _, seq) => json!({"unacked": {"seq": seq}}),
+            Query::Redelivered(_, _, seq) => json!({"unacked": {"seq": seq, "redelivered": true}}),
+            Query::MqttSessions(_, filter) => json!({"filter": filter}),
+            Query::Message(_, seq) => json!({"seq": seq}),
+            Query::MessageAt(_, time) => {
+                json!({"start_time": time.to_string(), "next_by_subj": ">"})
+            }
             Query::Streams(offset) | Query::Consumers(_, offset) => json!({"offset": offset}),
             Query::Subjects(_, Filter(filter), offset) => {
                 json!({"subjects_filter": filter, "offset": offset})

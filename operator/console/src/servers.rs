@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
+use crate::json::items;
 use crate::query::Query;
 use crate::session::Session;
 
@@ -50,6 +51,7 @@ fn server(answer: &Value) -> Value {
         "name": server["name"],
         "cluster": server["cluster"],
         "version": server["ver"],
+        "weirVersion": stats["weir_version"],
         "started": stats["start"],
         "cpu": stats["cpu"],
         "memory": stats["mem"],
@@ -128,8 +130,4 @@ fn link(answer: &Value, kind: &str, peer: &str, connections: &[&Value]) -> Value
         "sent": sum("out_msgs"),
         "pending": sum("pending_size").max(sum("pending_bytes")),
     })
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }

@@ -43,6 +43,8 @@ pub struct Session {
     pub servers: Cache,
     pub streams: Cache,
     pub consumers: Cache,
+    pub connections: Cache,
+    pub closed_connections: Cache,
 }
 
 /// The replies to one request.
@@ -64,6 +66,8 @@ impl Session {
             servers: Cache::default(),
             streams: Cache::default(),
             consumers: Cache::default(),
+            connections: Cache::default(),
+            closed_connections: Cache::default(),
         })
     }
 
@@ -74,11 +78,8 @@ impl Session {
     /// A request to the JetStream API.
     pub async fn ask(&self, query: Query<'_>) -> Result<Value, Failure> {
         let _permit = self.in_flight.acquire().await;
-        let answer = self.send(query).await?.first().await?.ok_or_else(|| {
-            let message = "JetStream does not answer: it is not enabled for this account or domain, or has no leader";
-            Failure::Unavailable(message.to_owned())
-        })?;
-        Ok(client::check(answer)?)
+        let answer = self.send(query).await?.first().await?;
+        Ok(client::check(answer.ok_or_else(|| query.unserved())?)?)
     }
 
     /// A request that every server answers. `expected` reads from the first answer how many there are.
@@ -89,17 +90,18 @@ impl Session {
     ) -> Result<Vec<Value>, Failure> {
         let _permit = self.in_flight.acquire().await;
         let mut replies = self.send(query).await?;
-        let first = replies.first().await?.ok_or_else(|| {
-            let message = "Only the system account can see servers. Pass its credentials with --system-creds.";
-            Failure::Denied(message.to_owned())
-        })?;
+        let first = replies.first().await?.ok_or_else(|| query.unserved())?;
         let expected = expected(&first).min(ANSWERS_MAX);
         let deadline = Instant::now() + STRAGGLER_TIMEOUT;
         let mut answers = vec![first];
         while answers.len() < expected
             && let Ok(Ok(Some(answer))) = timeout_at(deadline, replies.next()).await
         {
-            answers.push(answer);
+            // Across a gateway to a nats-server, a server may answer twice.
+            let id = &answer["server"]["id"];
+            if !answers.iter().any(|known| known["server"]["id"] == *id) {
+                answers.push(answer);
+            }
         }
         Ok(answers)
     }

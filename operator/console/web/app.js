@@ -2,12 +2,17 @@
 
 import { get, takeToken } from "./api.js";
 import { failed, h, href, patch } from "./dom.js";
+import { bridges } from "./views/bridges.js";
 import { bucket, buckets } from "./views/buckets.js";
+import { connection, connections } from "./views/connections.js";
+import { consumer } from "./views/consumer.js";
 import { consumers } from "./views/consumers.js";
 import { deadLetters } from "./views/dead-letters.js";
+import { mqtt } from "./views/mqtt.js";
+import { objectBucket, objectBuckets } from "./views/objects.js";
 import { overview } from "./views/overview.js";
 import { servers } from "./views/servers.js";
-import { stream, streams } from "./views/streams.js";
+import { copies, stream, streams } from "./views/streams.js";
 
 /** @import {Place, Section, View} from "./dom.js" */
 
@@ -16,11 +21,16 @@ const REFRESH_MS = 2000;
 /** @type {{id: string, title: string, all: (place: Place) => View, one?: (place: Place) => View}[]} */
 const VIEWS = [
   { id: "overview", title: "Overview", all: overview },
-  { id: "servers", title: "Servers", all: servers },
   { id: "streams", title: "Streams", all: streams, one: stream },
-  { id: "consumers", title: "Consumers", all: consumers },
-  { id: "buckets", title: "KV buckets", all: buckets, one: bucket },
+  { id: "consumers", title: "Consumers", all: consumers, one: consumer },
   { id: "dead-letters", title: "Dead letters", all: deadLetters },
+  { id: "buckets", title: "KV buckets", all: buckets, one: bucket },
+  { id: "objects", title: "Object buckets", all: objectBuckets, one: objectBucket },
+  { id: "copies", title: "Mirrors and sources", all: copies },
+  { id: "bridges", title: "Bridges", all: bridges },
+  { id: "connections", title: "Connections", all: connections, one: connection },
+  { id: "mqtt", title: "MQTT sessions", all: mqtt },
+  { id: "servers", title: "Servers", all: servers },
 ];
 
 /** @param {string} id */
@@ -60,7 +70,7 @@ async function navigate() {
   try {
     const accounts = await get("accounts");
     if (left.aborted) return;
-    const place = { account: address.get("account") || (accounts[0] ?? ""), name: address.get("name") ?? "" };
+    const place = { account: address.get("account") || (accounts[0] ?? ""), name: address.get("name") ?? "", item: address.get("item") ?? "", left };
     const wanted = address.get("view") ?? (accounts.length > 0 ? "overview" : "servers");
     const current = VIEWS.find(({ id }) => id === wanted) ?? VIEWS[0];
     patch(picker, accounts.map((name) => h("option", { value: name }, name)));
@@ -70,6 +80,8 @@ async function navigate() {
       h("a", { href: href(id, place.account), ...(id === current.id && { "aria-current": "page" }) }, title),
     );
     patch(byId("navigation"), links);
+    // On a narrow screen the links scroll sideways.
+    document.querySelector("nav [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
 
     const { title, lead, parts } = ((place.name && current.one) || current.all)(place);
     document.title = `${title} · Weir console`;

@@ -6,8 +6,10 @@ import { visible } from "./format.js";
 /**
  * @typedef {Node | string | null | false} Child
  * @typedef {"good" | "warn" | "bad" | "info" | "plain"} Tone
- * @typedef {{account: string, name: string}} Place The account, and the stream if the view is about one.
- * @typedef {{title: string, lead?: string, parts: Section[]}} View
+ * @typedef {{account: string, name: string, item: string, left: AbortSignal}} Place A view may be about one stream, bucket or
+ *   server (`name`), and about one of its consumers or connections (`item`). `left` aborts when another view is opened.
+ * @typedef {{tone: Tone, title: string, text: string}} Problem
+ * @typedef {{title: string, lead?: Child, parts: Section[]}} View
  * @typedef {{element: HTMLElement, refresh?: () => Promise<boolean>}} Section `refresh` tells whether it got data.
  */
 
@@ -58,8 +60,10 @@ export function patch(parent, children) {
  * @param {string} view
  * @param {string} account
  * @param {string} [name]
+ * @param {string} [item]
  */
-export const href = (view, account, name) => `#${new URLSearchParams({ view, account, ...(name && { name }) })}`;
+export const href = (view, account, name, item) =>
+  `#${new URLSearchParams({ view, account, ...(name && { name }), ...(item && { item }) })}`;
 
 /**
  * Text of any length in a table cell; a link if it has a target.
@@ -99,9 +103,53 @@ export const tile = (title, value, detail) =>
 /**
  * @param {Tone} tone
  * @param {string} title
- * @param {string} text
+ * @param {...Child} text
  */
-const notice = (tone, title, text) => h("p", { class: `notice ${tone}`, role: "alert" }, h("strong", {}, title), text);
+export const notice = (tone, title, ...text) => h("p", { class: `notice ${tone}`, role: "alert" }, h("strong", {}, title), ...text);
+
+/**
+ * Names and values. Those without a value are left out.
+ * @param {Record<string, Child>} values
+ */
+export const facts = (values) =>
+  h("dl", { class: "facts" }, ...Object.entries(values).flatMap(([name, value]) => (value ? [h("dt", {}, name), h("dd", {}, value)] : [])));
+
+/**
+ * @param {string} title
+ * @param {...Child} content
+ */
+export const card = (title, ...content) => h("section", { class: "card", "aria-label": title }, h("header", {}, h("h2", {}, title)), ...content);
+
+/**
+ * A button that calls a function.
+ * @param {string} text
+ * @param {() => void} act
+ */
+export function button(text, act) {
+  const element = h("button", { type: "button" }, text);
+  element.addEventListener("click", act);
+  return element;
+}
+
+/**
+ * Panels of which one is on display. A panel is made when it is chosen, and its signal aborts when it is left.
+ * @param {AbortSignal} left
+ * @param {Record<string, (left: AbortSignal) => HTMLElement>} panels By title.
+ */
+export function tabs(left, panels) {
+  const shown = h("div");
+  let leave = new AbortController();
+  /** @param {string} chosen */
+  const choose = (chosen) => {
+    leave.abort();
+    leave = new AbortController();
+    for (const tab of buttons) tab.ariaPressed = String(tab.textContent === chosen);
+    shown.replaceChildren(panels[chosen](AbortSignal.any([left, leave.signal])));
+  };
+  const buttons = Object.keys(panels).map((title) => button(title, () => choose(title)));
+  choose(Object.keys(panels)[0]);
+  return h("div", { class: "card" }, h("div", { class: "tabs" }, ...buttons), shown);
+}
 
 /** @param {unknown} error */
 export const failed = (error) =>

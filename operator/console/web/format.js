@@ -11,6 +11,12 @@ const INVISIBLE = /[^\P{Cc}\n\t]|\p{Bidi_Control}/gu;
 /** @param {number} value */
 export const count = (value) => whole.format(value);
 
+/**
+ * @param {number} value
+ * @param {string} noun In the singular.
+ */
+export const counted = (value, noun) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
+
 /** @param {number} value */
 export const compact = (value) => short.format(value < 10 ? Math.round(value * 10) / 10 : value);
 
@@ -24,12 +30,27 @@ export function bytes(value) {
   return `${scaled.toFixed(power > 0 && scaled < 100 ? 1 : 0)} ${BYTE_UNITS[power]}`;
 }
 
-/** @param {string} time */
-export function age(time) {
-  const seconds = Math.max(0, (Date.now() - Date.parse(time)) / 1000);
+/**
+ * Rounded down to its largest unit.
+ * @param {number} seconds
+ */
+export function roughly(seconds) {
   const [size, unit] = TIME_UNITS.find(([size]) => seconds >= size) ?? [1, "s"];
-  return `${Math.floor(seconds / size)} ${unit}`;
+  return `${Math.floor(Math.max(0, seconds) / size)} ${unit}`;
 }
+
+/**
+ * A setting, in the largest unit that leaves it whole.
+ * @param {number} nanoseconds
+ */
+export function duration(nanoseconds) {
+  const seconds = nanoseconds / 1e9;
+  const [size, unit] = TIME_UNITS.find(([size]) => seconds > 0 && seconds % size === 0) ?? [1, "s"];
+  return seconds > 0 && seconds < 1 ? `${nanoseconds / 1e6} ms` : `${seconds / size} ${unit}`;
+}
+
+/** @param {string} time */
+export const age = (time) => roughly((Date.now() - Date.parse(time)) / 1000);
 
 /** @param {?string} time Servers send the year 1 for "never". */
 export const ago = (time) => (time && Date.parse(time) > 0 ? `${age(time)} ago` : "never");

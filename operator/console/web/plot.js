@@ -72,7 +72,7 @@ export function plot(title, format, step = 1000) {
       return [
         svg("line", { x1: `${LEFT}%`, x2: `${RIGHT}%`, y1: y, y2: y }),
         svg("text", { x: `${LEFT - 1}%`, y: y + 3, "text-anchor": "end" }, format(top * share)),
-        svg("text", { x, y: BOTTOM + 16, "text-anchor": "middle" }, time),
+        svg("text", { x, y: BOTTOM + 16, "text-anchor": share === 1 ? "end" : "middle" }, time),
       ];
     });
     const box = { x: `${LEFT}%`, y: TOP, width: `${RIGHT - LEFT}%`, height: BOTTOM - TOP, overflow: "visible" };

@@ -25,15 +25,16 @@ const collator = new Intl.Collator("en", { numeric: true });
  * @param {Column<Row>[]} options.columns Rows that are equal in the sorted column are ordered by the first.
  * @param {string} options.empty What to say if there are no rows.
  * @param {string} [options.sortBy] A column's title. Default: the first.
- * @param {{rows: number, href: string}} [options.excerpt] Shows only the first rows, and a link to all.
+ * @param {number} [options.pageRows]
+ * @param {string} [options.all] Shows only the first page, and this link to all rows.
+ * @param {boolean} [options.isFilteredByServer] The caller loads only the rows that match `filter()`.
  */
-export function table({ title, columns, empty, sortBy, excerpt }) {
+export function table({ title, columns, empty, sortBy, pageRows = PAGE_ROWS, all, isFilteredByServer }) {
   /** @type {Row[]} */
   let rows = [];
   let sorted = columns.find((column) => column.title === sortBy) ?? columns[0];
   let isReversed = false;
   let page = 0;
-  const pageRows = excerpt?.rows ?? PAGE_ROWS;
 
   const search = h("input", { type: "search", placeholder: "Filter", "aria-label": `Filter ${title}` });
   const body = h("tbody");
@@ -72,8 +73,8 @@ export function table({ title, columns, empty, sortBy, excerpt }) {
       head.ariaSort = columns[index] === sorted ? order : null;
     });
     nothing.hidden = found.length > 0;
-    nothing.textContent = rows.length > 0 ? "Nothing matches the filter." : empty;
-    footer.hidden = Boolean(excerpt) || found.length <= pageRows;
+    nothing.textContent = rows.length > 0 || (needle && isFilteredByServer) ? "Nothing matches the filter." : empty;
+    footer.hidden = Boolean(all) || found.length <= pageRows;
     position.textContent = `${count(start + 1)}–${count(start + shown.length)} of ${count(found.length)}`;
     previous.disabled = page === 0;
     next.disabled = start + pageRows >= found.length;
@@ -85,7 +86,7 @@ export function table({ title, columns, empty, sortBy, excerpt }) {
   const element = h(
     "section",
     { class: "card", "aria-label": title },
-    h("header", {}, h("h2", {}, title), excerpt ? h("a", { href: excerpt.href }, "View all") : search),
+    h("header", {}, h("h2", {}, title), all ? h("a", { href: all }, "View all") : search),
     h("div", { class: "scroll" }, h("table", {}, h("thead", {}, h("tr", {}, ...heads)), body)),
     nothing,
     footer,
@@ -95,5 +96,5 @@ export function table({ title, columns, empty, sortBy, excerpt }) {
     rows = latest;
     show(page);
   };
-  return { element, update };
+  return { element, update, filter: () => search.value.trim() };
 }

@@ -197,6 +197,10 @@ impl Console {
                     .get("messages?account=default+(default-app)&stream=ORDERS")
                     .await?;
                 ensure!(page["rows"][0]["subject"] == "orders.placed", "{page}");
+                let open = self
+                    .get("connections?account=default+(default-app)")
+                    .await?;
+                ensure!(open["rows"][0]["server"] == "main-0", "{open}");
                 Ok(())
             },
         )

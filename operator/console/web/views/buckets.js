@@ -1,15 +1,17 @@
 // All KV buckets, and the keys of one.
 
 import { get } from "../api.js";
-import { h, href, label, patch, section, tile } from "../dom.js";
+import { button, card, h, href, inline, label, patch, section, tile } from "../dom.js";
 import { ago, bytes, count } from "../format.js";
+import { field, pager } from "../pager.js";
 import { table } from "../table.js";
-import { keyBrowser, messageBrowser } from "./messages.js";
+import { entry, heads } from "./message.js";
+import { originBadge, originNotices } from "./origins.js";
 import { REPLICA_COLUMNS } from "./replicas.js";
 import { loadStreams } from "./streams.js";
 
 /**
- * @import {Stream} from "../api.js"
+ * @import {Message, Stream} from "../api.js"
  * @import {Place, View} from "../dom.js"
  * @import {Column} from "../table.js"
  */
@@ -20,6 +22,9 @@ const PREFIX = "KV_";
 /** @param {Stream} row */
 const bucketName = (row) => row.name.slice(PREFIX.length);
 
+/** @param {Message} message */
+export const keyOf = (message) => message.subject.split(".").slice(2).join(".");
+
 /**
  * @param {Place} place
  * @returns {View}
@@ -27,7 +32,7 @@ const bucketName = (row) => row.name.slice(PREFIX.length);
 export function buckets({ account }) {
   /** @type {Column<Stream>[]} */
   const columns = [
-    { title: "Bucket", text: bucketName, cell: (row) => label(bucketName(row), href("buckets", account, bucketName(row))) },
+    { title: "Bucket", text: bucketName, cell: (row) => inline(label(bucketName(row), href("buckets", account, bucketName(row))), originBadge(row)) },
     { title: "Keys", number: (row) => row.subjectCount, cell: (row) => count(row.subjectCount) },
     { title: "Revisions", number: (row) => row.messages, cell: (row) => count(row.messages) },
     { title: "Size", number: (row) => row.bytes, cell: (row) => bytes(row.bytes) },
@@ -47,11 +52,13 @@ export function buckets({ account }) {
  * @param {Place} place
  * @returns {View}
  */
-export function bucket({ account, name }) {
+export function bucket({ account, name, left }) {
   const stream = PREFIX + name;
   const tiles = h("div", { class: "tiles" });
-  const summary = section([tiles], async () => {
+  const notices = h("div", { class: "stack notices" });
+  const summary = section([notices, tiles], async () => {
     const { stream: row } = await get("stream", { account, stream });
+    patch(notices, originNotices(row));
     patch(tiles, [
       tile("Keys", count(row.subjectCount), `last write: ${ago(row.lastTime)}`),
       tile("Revisions", count(row.messages), row.history > 0 && `up to ${row.history} for each key`),
@@ -60,9 +67,28 @@ export function bucket({ account, name }) {
     return [];
   });
   const history = h("div");
-  const keys = keyBrowser(account, stream, (key, subject) => {
-    history.replaceChildren(messageBrowser(account, stream, `History of ${key}`, subject));
+  /** @type {(key: string, filter: string) => void} */
+  const showHistory = (key, filter) => {
+    const revisions = pager({
+      head: heads("Revision", "Key", "Value"),
+      load: (parameters, signal) => get("messages", { ...parameters, account, stream, filter }, signal),
+      row: (message) => entry(message, key),
+      empty: "This key has no revisions.",
+      left,
+    });
+    history.replaceChildren(card(`History of ${key}`, revisions));
     history.scrollIntoView();
+  };
+  const keys = pager({
+    head: heads("Revision", "Key", "Value"),
+    fields: [field("filter", "Key", { placeholder: "With * or >" })],
+    load: (parameters, signal) => get("keys", { ...parameters, account, stream }, signal),
+    row(message) {
+      const key = keyOf(message);
+      return entry(message, key, button("History", () => showHistory(key, message.subject)));
+    },
+    empty: "No keys found.",
+    left,
   });
-  return { title: name, parts: [summary, { element: keys }, { element: history }] };
+  return { title: name, parts: [summary, { element: card("Keys", keys) }, { element: history }] };
 }

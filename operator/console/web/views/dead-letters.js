@@ -26,7 +26,7 @@ export function deadLetterStreams(streams, consumers) {
  * @param {Place} place With the stream whose messages are shown. Default: the one with the most.
  * @returns {View}
  */
-export function deadLetters({ account, name }) {
+export function deadLetters({ account, name, left }) {
   /** @type {Column<Stream>[]} */
   const streamColumns = [
     { title: "Stream", text: (row) => row.name, cell: (row) => label(row.name, href("dead-letters", account, row.name)) },
@@ -37,7 +37,7 @@ export function deadLetters({ account, name }) {
   ];
   /** @type {Column<Consumer & {target: DeadLetter}>[]} */
   const consumerColumns = [
-    { title: "Consumer", text: (row) => row.name, cell: (row) => label(row.name) },
+    { title: "Consumer", text: (row) => row.name, cell: (row) => label(row.name, href("consumers", account, row.stream, row.name)) },
     { title: "Stream", text: (row) => row.stream, cell: (row) => label(row.stream, href("streams", account, row.stream)) },
     { title: "Target", text: (row) => row.target.stream, cell: (row) => label(row.target.stream) },
     { title: "Waiting", number: (row) => row.target.pending ?? 0, cell: (row) => count(row.target.pending ?? 0) },
@@ -45,7 +45,7 @@ export function deadLetters({ account, name }) {
   ];
   const targets = table({ title: "Dead-letter streams", columns: streamColumns, sortBy: "Messages", empty: "No stream accepts dead letters." });
   const writers = table({ title: "Consumers", columns: consumerColumns, sortBy: "Waiting", empty: "No consumer sets deadLetter." });
-  const messages = h("div");
+  const messages = h("div", { class: "stack" });
   const part = section([h("div", { class: "columns" }, targets.element, writers.element), messages], async () => {
     const [streams, consumers] = await Promise.all([
       loadStreams(account),
@@ -55,7 +55,9 @@ export function deadLetters({ account, name }) {
     targets.update(rows);
     writers.update(consumers.rows.flatMap((row) => (row.deadLetter ? [{ ...row, target: row.deadLetter }] : [])));
     const chosen = name || rows.toSorted((a, b) => b.messages - a.messages)[0]?.name;
-    if (chosen && !messages.firstChild) messages.append(messageBrowser(account, chosen, `Messages in ${chosen}`));
+    if (chosen && !messages.firstChild) {
+      messages.append(h("h2", {}, `Dead letters in ${chosen}`), messageBrowser({ account, stream: chosen, left, areDeadLetters: true }));
+    }
     return [...streams.warnings, ...consumers.warnings];
   });
   const lead = "Messages that exhausted their deliveries or were terminated. Send them back with weir redrive.";

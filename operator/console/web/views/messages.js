@@ -1,158 +1,124 @@
-// Pages of stored messages or KV entries. They load on request only, so that they hold still while somebody reads.
+// The search of a stream's messages, and its live tail.
 
 import { get } from "../api.js";
-import { badge, failed, h } from "../dom.js";
-import { bytes, dateTime } from "../format.js";
-import { payloadOf } from "../payload.js";
+import { button, failed, h, tabs } from "../dom.js";
+import { field, form, pager } from "../pager.js";
+import { entry, heads, originalSubject } from "./message.js";
 
 /**
- * @import {Message, Page} from "../api.js"
- * @import {Child} from "../dom.js"
+ * @import {Message} from "../api.js"
+ * @typedef {{account: string, stream: string, left: AbortSignal, areDeadLetters?: boolean}} Source Dead letters are shown and
+ *   filtered by their original subject.
  */
 
-const DEAD_LETTER = "Weir-Dead-Letter-";
+const TAIL_POLL_MS = 1000;
+/** Rows at the start, rows that one poll adds, and rows that are kept. */
+const [TAIL_FIRST_ROWS, TAIL_POLL_ROWS, TAIL_ROWS_MAX] = [10, 100, 200];
+/** A poll that has read so many messages skips the older ones. */
+const TAIL_POLL_MESSAGES_MAX = 2000;
 
-/** @type {(message: Message, name: string) => string | undefined} */
-const header = (message, name) => message.headers.find(([found]) => found === name)?.[1];
-
-/**
- * Why a dead letter is one, in a sentence.
- * @param {Message} message
- */
-function deadLetterStory(message) {
-  const [stream, consumer, bridge, sequence, deliveries, detail] = ["Stream", "Consumer", "Bridge", "Sequence", "Deliveries", "Detail"]
-    .map((name) => header(message, DEAD_LETTER + name));
-  const parts = [
-    stream && sequence && `Message ${sequence} of ${stream}.`,
-    bridge ? `Bridge: ${bridge}.` : consumer && `Consumer: ${consumer}.`,
-    deliveries && `Deliveries: ${deliveries}.`,
-    detail,
-  ];
-  return parts.filter(Boolean).join(" ");
-}
-
-/**
- * @param {Message} message
- * @param {string} name Its subject or key.
- * @param {Child} [action]
- */
-function entry(message, name, action = null) {
-  const payload = payloadOf(message);
-  const reason = header(message, `${DEAD_LETTER}Reason`);
-  const operation = header(message, "KV-Operation") ?? header(message, "Nats-Marker-Reason");
-  const badges = [reason && badge("bad", reason), operation && badge("warn", operation), payload.isBinary && badge("plain", "binary")];
-  const summary = h(
-    "summary",
-    {},
-    h("span", { title: message.sequence }, message.sequence),
-    h("span", { class: "mono", title: name }, name),
-    h("span", { class: "mono muted" }, ...badges.flatMap((found) => (found ? [found, " "] : [])), payload.preview),
-    h("span", { class: "number" }, bytes(message.size)),
-    h("span", { class: "number muted", title: message.time }, dateTime(message.time)),
-  );
-  const element = h("details", { class: "message" }, summary);
-  const expand = () => {
-    const headers = message.headers.flatMap(([key, value]) => [h("dt", {}, key), h("dd", {}, value)]);
-    const isCut = payload.shownBytes < message.size;
-    const parts = [
-      Boolean(reason) && h("div", {}, deadLetterStory(message)),
-      headers.length > 0 && h("dl", { class: "mono" }, ...headers),
-      message.hasMoreHeaders && h("div", { class: "muted" }, "Further headers are not shown."),
-      message.size > 0 ? h("pre", {}, payload.full()) : h("div", { class: "muted" }, "No payload."),
-      isCut && h("div", { class: "muted" }, `Showing the first ${bytes(payload.shownBytes)} of ${bytes(message.size)}.`),
-      action && h("div", {}, action),
-    ];
-    element.append(h("div", { class: "stack" }, ...parts));
+/** @param {Source} source */
+function layout({ areDeadLetters }) {
+  const subject = areDeadLetters ? "Original subject" : "Subject";
+  return {
+    head: heads("Sequence", subject, "Payload"),
+    /** @param {Message} message */
+    row: (message) => entry(message, areDeadLetters ? originalSubject(message) : message.subject),
+    fields: [
+      field(areDeadLetters ? "original" : "filter", subject, { placeholder: "With * or >" }),
+      field("header", "Header", { placeholder: "Name: value", title: "A name, or a name and a part of the value" }),
+      field("text", "Payload contains"),
+    ],
   };
-  element.addEventListener("toggle", expand, { once: true });
-  return element;
+}
+
+/** @param {Source} source */
+function search(source) {
+  const { account, stream, left } = source;
+  const { head, row, fields } = layout(source);
+  const time = { type: "datetime-local", step: "1", max: "9999-12-31T23:59:59" };
+  return pager({
+    head,
+    row,
+    fields: [...fields, field("since", "From", time), field("before", "Before", time), field("cursor", "Up to sequence", { inputmode: "numeric" })],
+    load: (parameters, signal) => get("messages", { ...parameters, account, stream }, signal),
+    empty: "Nothing found.",
+    left,
+  });
 }
 
 /**
- * @param {object} options
- * @param {string} options.title
- * @param {[string, string, string]} options.heads Of the sequence, subject and payload columns.
- * @param {HTMLInputElement[]} options.fields Sent under their names, unless they are empty.
- * @param {(parameters: Record<string, string>) => Promise<Page>} options.load
- * @param {(message: Message) => HTMLElement} options.row
+ * The newest matches, in as many steps as the servers' speed requires.
+ * @param {Record<string, string>} parameters
+ * @param {number} limit
+ * @param {AbortSignal} signal
  */
-function browser({ title, heads, fields, load, row }) {
-  const form = h("form", {}, ...fields, h("button", {}, "Load"));
-  const list = h("div");
-  const [previous, next] = [h("button", { disabled: "" }, "Previous"), h("button", { disabled: "" }, "Next")];
-  /** @type {Record<string, string>[]} The parameters of the pages up to the one on display. */
-  let trail = [];
-  let following = "";
+async function newest(parameters, limit, signal) {
+  const page = await get("messages", { ...parameters, limit: String(limit) }, signal);
+  let read = page.read ?? 0;
+  while (page.next && page.rows.length < limit && read < TAIL_POLL_MESSAGES_MAX) {
+    const step = await get("messages", { ...parameters, cursor: page.next, limit: String(limit - page.rows.length) }, signal);
+    page.rows.push(...step.rows);
+    [page.next, read] = [step.next, read + (step.read ?? 0)];
+  }
+  return page;
+}
 
-  /** @param {Record<string, string>[]} wanted */
-  async function show(wanted) {
-    trail = wanted;
-    previous.disabled = next.disabled = true;
-    list.ariaBusy = "true";
-    const page = await load(wanted[wanted.length - 1]).catch(failed);
-    if (trail !== wanted) return;
-    list.ariaBusy = null;
-    previous.disabled = trail.length === 1;
-    if (page instanceof HTMLElement) return list.replaceChildren(page);
-    following = page.next ?? "";
-    next.disabled = !following;
-    list.replaceChildren(...(page.rows.length > 0 ? page.rows.map(row) : [h("p", { class: "empty" }, "Nothing found.")]));
+/**
+ * Polls for the messages after the last one that it knows. Opening a message pauses it.
+ * @param {Source} source
+ */
+function tail(source) {
+  const { account, stream, left } = source;
+  const { head, row, fields } = layout(source);
+  const [list, problem, status] = [h("div", { class: "tail" }), h("div"), h("span", { class: "status", role: "status" })];
+  const note = h("p", { class: "note", hidden: "" }, "This stream removes acknowledged messages. Those that go within a second may never appear.");
+  let running = new AbortController();
+  let isPaused = false;
+  /** @param {boolean} wanted */
+  const pause = (wanted) => {
+    isPaused = wanted;
+    [toggle.textContent, status.textContent] = isPaused ? ["Resume", "Paused."] : ["Pause", "Following, newest first."];
+    status.classList.toggle("live", !isPaused);
+  };
+  const toggle = button("", () => pause(!isPaused));
+  list.addEventListener("click", () => pause(true));
+
+  /** @param {Record<string, string>} parameters */
+  async function follow(parameters) {
+    running.abort();
+    running = new AbortController();
+    const signal = AbortSignal.any([left, running.signal]);
+    list.replaceChildren();
+    pause(false);
+    let after = "";
+    const poll = async () => {
+      const wanted = { ...parameters, ...(after && { after }), account, stream };
+      const page = await newest(wanted, after ? TAIL_POLL_ROWS : TAIL_FIRST_ROWS, signal);
+      if (signal.aborted || isPaused) return;
+      if (after && BigInt(page.lastSequence) < BigInt(after)) {
+        after = "0";
+        return list.prepend(h("p", { class: "note" }, "The stream was recreated or restored."));
+      }
+      if (after && page.next) list.prepend(h("p", { class: "note" }, `Skipped sequences ${BigInt(after) + 1n} to ${page.next} to keep up.`));
+      list.prepend(...page.rows.map(row));
+      while (list.children.length > TAIL_ROWS_MAX) list.lastElementChild?.remove();
+      [after, note.hidden] = [page.lastSequence, page.keepsAcknowledged];
+    };
+    while (!signal.aborted) {
+      if (!isPaused && !document.hidden) {
+        const failure = await poll().then(() => null, failed);
+        if (!signal.aborted) problem.replaceChildren(...(failure ? [failure] : []));
+      }
+      await new Promise((resolve) => setTimeout(resolve, TAIL_POLL_MS));
+    }
   }
 
-  const start = () => {
-    const given = fields.map((field) => [field.name, field.value.trim()]).filter(([, value]) => value);
-    show([Object.fromEntries(given)]);
-  };
-  form.addEventListener("submit", (event) => {
-    event.preventDefault();
-    start();
-  });
-  previous.addEventListener("click", () => show(trail.slice(0, -1)));
-  next.addEventListener("click", () => show([...trail, { ...trail[0], cursor: following }]));
-  start();
-  const head = h(
-    "div",
-    { class: "message-head" },
-    ...heads.map((text) => h("span", {}, text)),
-    ...["Size", "Time"].map((text) => h("span", { class: "number" }, text)),
-  );
-  const top = h("header", {}, h("h2", {}, title), form);
-  return h("section", { class: "card", "aria-label": title }, top, head, list, h("footer", {}, previous, next));
+  const filters = form(fields, "Apply", follow);
+  filters.append(h("div", { class: "progress" }, status, toggle));
+  return h("div", {}, filters, problem, note, head, list);
 }
 
-/** @type {(name: string, placeholder: string, value?: string) => HTMLInputElement} */
-const field = (name, placeholder, value = "") => h("input", { name, placeholder, "aria-label": placeholder, value });
-
-/**
- * @param {string} account
- * @param {string} stream
- * @param {string} title
- * @param {string} [filter]
- */
-export const messageBrowser = (account, stream, title, filter) =>
-  browser({
-    title,
-    heads: ["Sequence", "Subject", "Payload"],
-    fields: [field("filter", "Subject, with * or >", filter), field("cursor", "Up to sequence")],
-    load: (parameters) => get("messages", { ...parameters, account, stream }),
-    row: (message) => entry(message, header(message, `${DEAD_LETTER}Subject`) ?? message.subject),
-  });
-
-/**
- * @param {string} account
- * @param {string} stream
- * @param {(key: string, subject: string) => void} showHistory
- */
-export const keyBrowser = (account, stream, showHistory) =>
-  browser({
-    title: "Keys",
-    heads: ["Revision", "Key", "Value"],
-    fields: [field("filter", "Key, with * or >")],
-    load: (parameters) => get("keys", { ...parameters, account, stream }),
-    row(message) {
-      const key = message.subject.split(".").slice(2).join(".");
-      const button = h("button", {}, "History");
-      button.addEventListener("click", () => showHistory(key, message.subject));
-      return entry(message, key, button);
-    },
-  });
+/** @param {Source} source */
+export const messageBrowser = (source) =>
+  tabs(source.left, { Messages: (left) => search({ ...source, left }), "Live tail": (left) => tail({ ...source, left }) });

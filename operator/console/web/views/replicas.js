@@ -5,6 +5,7 @@ import { count } from "../format.js";
 
 /**
  * @import {Follower, Group} from "../api.js"
+ * @import {Problem} from "../dom.js"
  * @import {Column} from "../table.js"
  */
 
@@ -15,9 +16,20 @@ const isBehind = (follower) => follower.isOffline || !follower.isCurrent;
  * Replicas that are offline or catching up; more than any count without a leader.
  * @param {?Group} group
  */
-export function trouble(group) {
+function trouble(group) {
   if (!group) return 0;
   return group.leader ? group.followers.filter(isBehind).length : Number.MAX_SAFE_INTEGER;
+}
+
+/**
+ * @param {?Group} group
+ * @returns {Problem[]}
+ */
+export function replicaProblems(group) {
+  if (!group || trouble(group) === 0) return [];
+  if (!group.leader) return [{ tone: "bad", title: "no leader", text: "It serves nothing until a majority of its replicas is back." }];
+  const states = group.followers.filter(isBehind).map(({ name, isOffline }) => `${name} is ${isOffline ? "offline" : "catching up"}`);
+  return [{ tone: "warn", title: "degraded", text: states.join("; ") }];
 }
 
 /** @param {Follower} follower */
@@ -27,7 +39,7 @@ export function followerState({ isOffline, isCurrent }) {
 }
 
 /** @param {?Group} group */
-function summary(group) {
+export function replicaSummary(group) {
   if (!group) return badge("plain", "standalone");
   if (!group.leader) return badge("bad", "no leader");
   const size = group.followers.length + 1;
@@ -41,5 +53,5 @@ function summary(group) {
 /** @type {Column<{group: ?Group}>[]} */
 export const REPLICA_COLUMNS = [
   { title: "Leader", text: (row) => row.group?.leader ?? "", cell: (row) => label(row.group?.leader ?? "–") },
-  { title: "Replicas", isLeft: true, number: (row) => trouble(row.group), cell: (row) => summary(row.group) },
+  { title: "Replicas", isLeft: true, number: (row) => trouble(row.group), cell: (row) => replicaSummary(row.group) },
 ];

@@ -15,6 +15,12 @@ import { table } from "../table.js";
 
 const rates = { received: new Rates(), sent: new Rates(), bytesReceived: new Rates(), bytesSent: new Rates() };
 
+/**
+ * Weir 0.1.0 reports only the NATS version that it is compatible with.
+ * @param {Server} row
+ */
+const version = (row) => (row.weirVersion ? `Weir ${row.weirVersion}` : `NATS ${row.version}`);
+
 /** @type {Column<Server>[]} */
 const SERVER_COLUMNS = [
   {
@@ -23,7 +29,7 @@ const SERVER_COLUMNS = [
     cell: (row) => inline(h("strong", {}, label(row.name)), row.isMetaLeader && badge("info", "meta leader")),
   },
   { title: "Cluster", text: (row) => row.cluster ?? "", cell: (row) => label(row.cluster ?? "–") },
-  { title: "Version", text: (row) => row.version, cell: (row) => row.version },
+  { title: "Version", text: version, cell: (row) => h("span", { title: `Speaks the protocol of nats-server ${row.version}` }, version(row)) },
   { title: "Uptime", number: (row) => -Date.parse(row.started), cell: (row) => age(row.started) },
   { title: "CPU", number: (row) => row.cpu, cell: (row) => `${Math.round(row.cpu)}%` },
   { title: "Memory", number: (row) => row.memory, cell: (row) => bytes(row.memory) },

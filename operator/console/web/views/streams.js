@@ -1,13 +1,14 @@
 // All streams, and one stream.
 
 import { get } from "../api.js";
-import { badge, h, href, inline, label, patch, section, tile } from "../dom.js";
+import { badge, card, h, href, inline, label, patch, section, tile } from "../dom.js";
 import { ago, bytes, compact, count, rate, sum } from "../format.js";
 import { Rates, historyOf } from "../history.js";
 import { plot, sparkline } from "../plot.js";
 import { table } from "../table.js";
 import { backlog, consumerTable, sampleDeliveries } from "./consumers.js";
 import { messageBrowser } from "./messages.js";
+import { copiesOf, originBadge, originColumns, originNotices } from "./origins.js";
 import { REPLICA_COLUMNS, followerState } from "./replicas.js";
 
 /**
@@ -15,6 +16,9 @@ import { REPLICA_COLUMNS, followerState } from "./replicas.js";
  * @import {Place, View} from "../dom.js"
  * @import {Column} from "../table.js"
  */
+
+/** Of the tables on a stream's page, which would push its messages out of sight. */
+const DETAIL_ROWS = 8;
 
 /** @param {string} account */
 export async function loadStreams(account) {
@@ -24,7 +28,7 @@ export async function loadStreams(account) {
 }
 
 /** @param {Stream} row */
-const origin = (row) => (row.mirrorOf ? `mirror of ${row.mirrorOf}` : row.subjects.join(", "));
+const origin = (row) => [...row.subjects, ...row.origins.map(({ name, isMirror }) => `${isMirror ? "mirror of" : "from"} ${name}`)].join(", ");
 
 /**
  * @param {string} account
@@ -39,11 +43,11 @@ export function streamColumns(account) {
       cell: (row) =>
         inline(
           label(row.name, href("streams", account, row.name)),
+          originBadge(row),
           row.retention !== "limits" && badge("plain", row.retention),
           row.storage === "memory" && badge("plain", "memory"),
         ),
     },
-    { title: "Subjects", text: origin, cell: (row) => h("span", { class: "mono muted" }, label(origin(row))) },
     { title: "Messages", number: (row) => row.messages, cell: (row) => count(row.messages) },
     { title: "Size", number: (row) => row.bytes, cell: (row) => bytes(row.bytes) },
     {
@@ -51,6 +55,7 @@ export function streamColumns(account) {
       number: (row) => stored.latest(row.name) ?? 0,
       cell: (row) => inline(sparkline(stored.points(row.name)), rate(stored.latest(row.name))),
     },
+    { title: "Subjects", text: origin, cell: (row) => h("span", { class: "mono muted" }, label(origin(row))) },
     { title: "Consumers", number: (row) => row.consumers, cell: (row) => count(row.consumers) },
     ...REPLICA_COLUMNS,
   ];
@@ -70,11 +75,24 @@ export function streams({ account }) {
   return { title: "Streams", lead: "Sort by Replicas to find those that lack a leader or a current replica.", parts: [part] };
 }
 
-/** @param {?Group} group */
+/**
+ * @param {Place} place
+ * @returns {View}
+ */
+export function copies({ account }) {
+  const list = table({ title: "Origins", columns: originColumns(account), sortBy: "State", empty: "No stream has a mirror or sources." });
+  const part = section([list.element], async () => {
+    const found = await loadStreams(account);
+    list.update(found.rows.flatMap(copiesOf));
+    return found.warnings;
+  });
+  return { title: "Mirrors and sources", lead: "Lag is the number of the origin's messages that are not copied yet.", parts: [part] };
+}
+
+/** @param {Group} group */
 function replicaRows(group) {
   /** @type {(name: string, state: HTMLElement, lag: string) => HTMLElement} */
   const row = (name, state, lag) => h("tr", {}, h("td", {}, label(name)), h("td", {}, state), h("td", { class: "number" }, lag));
-  if (!group) return [row("–", badge("plain", "standalone"), "")];
   return [
     row(group.leader ?? "–", group.leader ? badge("info", "leader") : badge("bad", "no leader"), ""),
     ...group.followers.map((follower) => row(follower.name, followerState(follower), `lag ${count(follower.lag)}`)),
@@ -85,17 +103,21 @@ function replicaRows(group) {
  * @param {Place} place
  * @returns {View}
  */
-export function stream({ account, name }) {
+export function stream({ account, name, left }) {
   const [stored, delivered] = [new Rates(), new Rates()];
   const tiles = h("div", { class: "tiles" });
   const rates = plot("Messages per second", compact);
   const replicas = h("tbody");
-  const consumers = consumerTable(account, delivered, { title: "Consumers" }, ["Stream"]);
+  const consumers = consumerTable(account, delivered, { title: "Consumers", pageRows: DETAIL_ROWS }, ["Stream"]);
   const config = h("div");
-  const group = h("section", { class: "card" }, h("header", {}, h("h2", {}, "Replicas")), h("table", {}, replicas));
+  const group = card("Replicas", h("table", {}, replicas));
+  const notices = h("div", { class: "stack notices" });
+  const origins = table({ title: "Origins", columns: originColumns(account).slice(1), sortBy: "State", empty: "", pageRows: DETAIL_ROWS });
   const content = [
+    notices,
     tiles,
     h("div", { class: "columns" }, rates.element, group),
+    origins.element,
     consumers.element,
     h("details", { class: "card" }, h("summary", {}, "Configuration"), config),
   ];
@@ -112,11 +134,15 @@ export function stream({ account, name }) {
       tile("Consumers", count(row.consumers), warnings.length === 0 && `backlog of ${count(sum(rows, backlog))}`),
     ]);
     rates.update({ Stored: stored.total, Delivered: delivered.total });
-    patch(replicas, replicaRows(row.group));
+    patch(replicas, row.group ? replicaRows(row.group) : []);
+    group.hidden = !row.group;
+    patch(notices, originNotices(row));
+    origins.update(copiesOf(row));
+    origins.element.hidden = row.origins.length === 0;
     consumers.update(rows);
     consumers.element.hidden = rows.length === 0;
     patch(config, [h("pre", {}, found.config)]);
     return warnings;
   });
-  return { title: name, parts: [part, { element: messageBrowser(account, name, "Messages") }] };
+  return { title: name, parts: [part, { element: messageBrowser({ account, stream: name, left }) }] };
 }
