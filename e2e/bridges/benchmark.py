@@ -7,10 +7,11 @@ import tempfile
 import time
 from pathlib import Path
 
+from weirkit import clean_up_on_sigterm, until
+
 from rig.bridge import MAX_RSS_MIB
 from rig.flow import Flow
 from rig.place import WINDOW, unique_name
-from rig.process import clean_up_on_sigterm, until
 from rig.setup import DIRECTIONS, EXACTLY_ONCE, FarSystems, Rig
 
 MESSAGES = int(os.environ.get("BRIDGE_MESSAGES", "200000"))

@@ -7,8 +7,9 @@ import signal
 import tempfile
 from pathlib import Path
 
+from weirkit import clean_up_on_sigterm
+
 from rig.pki import PASSWORD, USER
-from rig.process import clean_up_on_sigterm
 from rig.setup import SYSTEMS, FarSystems, Rig
 
 

@@ -7,6 +7,7 @@ from pprint import pformat
 
 from mqtt_rig import serve
 from scenarios import COMMON, VERSION_5, WITH_NATS, Scenario
+from weirkit import clean_up_on_sigterm
 
 COMPARISONS = [("mosquitto", "5", COMMON + VERSION_5), ("nats-server", "311", COMMON + WITH_NATS)]
 
@@ -32,6 +33,7 @@ def main(chosen: list[str]) -> int:
     if unknown := [name for name in chosen if name not in names]:
         print(f"unknown scenario {unknown[0]!r}; choose from: {' '.join(names)}", file=sys.stderr)
         return 2
+    clean_up_on_sigterm()
     failures = 0
     for reference, version, scenarios in COMPARISONS:
         for scenario in scenarios:

@@ -6,20 +6,19 @@ import queue
 import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import weirkit
 from paho.mqtt import client as paho
 from paho.mqtt.enums import CallbackAPIVersion, MQTTProtocolVersion
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 from paho.mqtt.subscribeoptions import SubscribeOptions
+from weirkit import DEADLINE, HOST, Client, Process, free_port
 
-HOST = "127.0.0.1"
-DEADLINE = 60
 END = "end"
 
 
@@ -40,38 +39,23 @@ class Server:
 @contextlib.contextmanager
 def serve(name: str, version: str) -> Iterator[Server]:
     """Runs weir, nats-server or mosquitto. Prints its log if the block fails."""
-    with socket.create_server((HOST, 0)) as first, socket.create_server((HOST, 0)) as second:
-        server = Server(first.getsockname()[1], second.getsockname()[1], version)
-    with tempfile.TemporaryDirectory() as directory:
-        config, log = Path(directory, "server.conf"), Path(directory, "server.log")
+    with tempfile.TemporaryDirectory() as temporary:
+        directory, port, nats_port = Path(temporary), free_port(), 0
         if name == "mosquitto":
-            program = name
-            config.write_text(f"listener {server.port} {HOST}\nallow_anonymous true\nset_tcp_nodelay true\n")
+            config = directory / "mosquitto.conf"
+            config.write_text(f"listener {port} {HOST}\nallow_anonymous true\nset_tcp_nodelay true\n")
+            process = Process(directory / "mosquitto.log", [name, "-c", config])
         else:
             program = os.environ["WEIR_SERVER" if name == "weir" else "NATS_SERVER"]
-            config.write_text(
-                f'server_name: compare\nlisten: "{HOST}:{server.nats_port}"\n'
-                f'jetstream {{ store_dir: "{directory}" }}\nmqtt {{ listen: "{HOST}:{server.port}" }}\n'
-            )
-        with log.open("w") as output, subprocess.Popen([program, "-c", config], stdout=output, stderr=output) as process:
+            process = weirkit.Server(directory, program, "compare", f'mqtt {{ listen: "{HOST}:{port}" }}')
+            nats_port = process.port
+        with process:
             try:
-                for port in [server.port] if name == "mosquitto" else [server.port, server.nats_port]:
-                    await_listener(port, process)
-                yield server
+                process.start(port)
+                yield Server(port, nats_port, version)
             except Exception:
-                print(f"--- log of {name}\n{log.read_text()[-3000:]}")
+                print(f"--- log of {name}\n{process.tail()}")
                 raise
-            finally:
-                process.kill()
-
-
-def await_listener(port: int, process: subprocess.Popen[bytes]) -> None:
-    deadline = time.monotonic() + DEADLINE
-    while process.poll() is None and time.monotonic() < deadline:
-        with contextlib.suppress(ConnectionRefusedError), socket.create_connection((HOST, port)):
-            return
-        time.sleep(0.02)
-    raise RuntimeError(f"the server does not listen on port {port}")
 
 
 def properties(packet: int, **values: object) -> Properties:
@@ -182,31 +166,17 @@ class Application:
     """A NATS client that subscribes to everything."""
 
     def __init__(self, server: Server) -> None:
-        self.socket = socket.create_connection((HOST, server.nats_port), DEADLINE)
-        self.input = self.socket.makefile("rb")
-        self.socket.sendall(b'CONNECT {"verbose":false,"headers":true,"echo":false}\r\nSUB > 1\r\nPING\r\n')
-        while self.line() != [b"PONG"]:
-            pass
-
-    def line(self) -> list[bytes]:
-        words = self.input.readline().split()
-        if not words:
-            raise RuntimeError("the NATS connection was closed")
-        if words == [b"PING"]:
-            self.socket.sendall(b"PONG\r\n")
-        return words
+        self.client = Client(server.nats_port, echo=False, no_responders=False)
+        self.client.subscribe(">")
+        self.client.flush()
 
     def publish(self, subject: str, payload: str) -> None:
-        self.socket.sendall(f"PUB {subject} {len(payload.encode())}\r\n{payload}\r\n".encode())
+        self.client.publish(subject, payload.encode())
 
     def receive(self) -> tuple[str, list[str], bytes]:
         """Subject, Nmqtt-Pub header lines and payload of the next message that is not the server's own."""
         while True:
-            words = self.line()
-            if words[0] not in (b"MSG", b"HMSG"):
-                continue
-            data = self.input.read(int(words[-1]) + 2)[:-2]
-            size = int(words[-2]) if words[0] == b"HMSG" else 0
-            if not words[1].startswith((b"$MQTT", b"$JS", b"$SYS", b"_INBOX")):
-                marks = [line for line in data[:size].decode().splitlines() if line.startswith("Nmqtt-Pub")]
-                return words[1].decode(), marks, data[size:]
+            message = self.client.receive()
+            if not message.subject.startswith(("$MQTT", "$JS", "$SYS", "_INBOX")):
+                marks = [line for line in message.headers.decode().splitlines() if line.startswith("Nmqtt-Pub")]
+                return message.subject, marks, message.payload

@@ -6,9 +6,11 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from weirkit import HOST, Process, free_port, output, until
+
 from rig.pki import PASSWORD, USER, Pki
 from rig.place import LOGIN, PAYLOAD_BYTES, Place, Rates, Record, Server, Spec, unique_name
-from rig.process import HOST, JAVA, TOOLS, Process, free_port, output, until
+from rig.tools import JAVA, TOOLS
 
 # Keeps a command or its answer within the client's heap.
 BATCH_BYTES = 16 << 20

@@ -7,8 +7,9 @@ from http.client import HTTPException
 from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
+from weirkit import DEADLINE, HOST, Process, free_port, until
+
 from rig.place import Spec
-from rig.process import DEADLINE, HOST, Process, free_port, until
 
 MAX_RSS_MIB = 128
 _opener = build_opener(ProxyHandler({}))

@@ -17,9 +17,9 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 from nats.errors import Error
 from nats.js.api import AckPolicy, ConsumerConfig, DeliverPolicy
+from weirkit import DEADLINE, Cluster, output, until
 
 from rig.place import PAYLOAD_BYTES, WINDOW, Place, Rates, Record, Server, Spec, unique_name
-from rig.process import DEADLINE, HOST, Process, free_port, output, until
 
 T = TypeVar("T")
 PROGRAMS = {"weir": "WEIR_SERVER", "nats-server": "NATS_SERVER"}
@@ -50,35 +50,24 @@ class Broker(Server):
 
     def __init__(self, directory: Path, program: str, size: int, settings: str = "", jetstream: str = "") -> None:
         self.directory = directory
-        self.ports = [free_port() for _ in range(size)]
-        self.urls = [f"nats://{HOST}:{port}" for port in self.ports]
+        cluster = Cluster(directory, os.environ[PROGRAMS[program]], "broker", [settings] * size, jetstream)
+        self.processes = {server.name: server for server in cluster.servers}
+        self.ports = [server.port for server in cluster.servers]
+        self.urls = [server.url for server in cluster.servers]
         self.address = ",".join(self.urls)
-        self.processes: dict[str, Process] = {}
         self.streams: list[str] = []
         self.connection: Client | None = None
-        routes = [f"{HOST}:{free_port()}" for _ in range(size)]
-        for number, port in enumerate(self.ports):
-            name = f"broker{number}"
-            config = (
-                f'server_name: {name}\nlisten: "{HOST}:{port}"\njetstream {{ store_dir: "{directory / name}"\n{jetstream} }}\n{settings}\n'
-            )
-            if size > 1:
-                urls = json.dumps([f"nats://{route}" for route in routes])
-                config += f'cluster {{ name: bridges, listen: "{routes[number]}", routes: {urls} }}\n'
-            path = directory / f"{name}.conf"
-            path.write_text(config)
-            self.processes[name] = Process(directory / f"{name}.log", [os.environ[PROGRAMS[program]], "-c", path])
 
     @property
     def client(self) -> Client:
         if not self.connection or self.connection.is_closed:
-            alive = [url for url, process in zip(self.urls, self.processes.values(), strict=True) if process.running]
+            alive = [process.url for process in self.processes.values() if process.running]
             self.connection = wait(nats.connect(alive, connect_timeout=30, ping_interval=3600, allow_reconnect=False))
         return self.connection
 
     def start(self) -> None:
-        for process, port in zip(self.processes.values(), self.ports, strict=True):
-            process.start(port)
+        for process in self.processes.values():
+            process.start()
         until("JetStream answers", lambda: self.api("INFO"), TRANSIENT)
         until("all replicas are current", lambda: all(map(self.is_current, self.streams)), TRANSIENT)
 

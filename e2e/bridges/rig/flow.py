@@ -6,9 +6,10 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
+from weirkit import DEADLINE, Process, until
+
 from rig.broker import Stream
 from rig.place import PAYLOAD_BYTES, Place, Record, Spec
-from rig.process import DEADLINE, Process, until
 from rig.web import Caller
 
 MESSAGES = int(os.environ.get("BRIDGE_MESSAGES", "100000"))

@@ -10,10 +10,11 @@ from typing import Any
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewPartitions, NewTopic
+from weirkit import DEADLINE, HOST, Process, free_port, output, until
 
 from rig.pki import PASSWORD, USER, Pki
 from rig.place import PAYLOAD_BYTES, Place, Rates, Record, Server, Spec, unique_name
-from rig.process import DEADLINE, HOST, JAVA, TOOLS, Process, free_port, output, until
+from rig.tools import JAVA, TOOLS
 
 PROTOCOLS = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
 PARTITIONS = 4

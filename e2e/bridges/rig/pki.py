@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from rig.process import HOST, output
+from weirkit import HOST, output
 
 USER = "bridge"
 # With the characters that URLs and SASL treat specially.

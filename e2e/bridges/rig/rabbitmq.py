@@ -9,10 +9,11 @@ from urllib.parse import quote
 
 import pika
 from pika.exceptions import AMQPError
+from weirkit import DEADLINE, HOST, Process, free_port, output, until
 
 from rig.pki import PASSWORD, USER, Pki
 from rig.place import LOGIN, PAYLOAD_BYTES, WINDOW, Place, Rates, Record, Server, Spec, unique_name
-from rig.process import DEADLINE, HOST, JAVA, TOOLS, Process, free_port, output, until
+from rig.tools import JAVA, TOOLS
 
 
 class RabbitMq(Server):

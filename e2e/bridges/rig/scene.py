@@ -4,9 +4,10 @@ import json
 import time
 from collections.abc import Callable
 
+from weirkit import until
+
 from rig.broker import wait
 from rig.place import Spec
-from rig.process import until
 from rig.setup import EXACTLY_ONCE, Rig
 
 BUCKET = "weir-bridges"

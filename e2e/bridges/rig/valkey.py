@@ -6,10 +6,11 @@ from pathlib import Path
 from typing import Any
 
 from redis import Redis, RedisError
+from weirkit import DEADLINE, HOST, Process, free_port, output, until
 
 from rig.pki import PASSWORD, USER, Pki
 from rig.place import LOGIN, PAYLOAD_BYTES, WINDOW, Place, Rates, Record, Server, Spec, unique_name
-from rig.process import DEADLINE, HOST, TOOLS, Process, free_port, output, until
+from rig.tools import TOOLS
 
 
 class Valkey(Server):

@@ -6,9 +6,11 @@ from base64 import b64decode, b64encode
 from collections.abc import Sequence
 from pathlib import Path
 
+from weirkit import HOST, Process, free_port, output, until
+
 from rig.pki import TOKEN
 from rig.place import PAYLOAD_BYTES, Place, Rates, Record, Server, Spec, unique_name
-from rig.process import HOST, TOOLS, Process, free_port, output, until
+from rig.tools import TOOLS
 
 PROGRAM = TOOLS / "httppeer/httppeer"
 CONNECTIONS = 64

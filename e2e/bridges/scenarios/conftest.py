@@ -5,8 +5,8 @@ from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
+from weirkit import clean_up_on_sigterm
 
-from rig.process import clean_up_on_sigterm
 from rig.setup import FarSystems, Rig
 
 clean_up_on_sigterm()

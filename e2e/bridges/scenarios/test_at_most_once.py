@@ -5,12 +5,12 @@ from collections.abc import Callable
 
 import pytest
 from nats.aio.msg import Msg
+from weirkit import Process, until
 
 from rig.bridge import MAX_RSS_MIB
 from rig.broker import wait
 from rig.flow import FEW, number_of, numbered
 from rig.place import LOGIN, Record, Server
-from rig.process import Process, until
 from rig.setup import Rig
 from rig.valkey import Valkey
 

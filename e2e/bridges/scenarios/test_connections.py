@@ -1,11 +1,11 @@
 """TLS, and failures to connect: they show in the status and heal without a restart."""
 
 import pytest
+from weirkit import until
 
 from rig.kafka import Kafka
 from rig.pki import PASSWORD, Pki
 from rig.place import TLS
-from rig.process import until
 from rig.setup import DIRECTIONS, EXACTLY_ONCE, Rig
 from rig.web import Receiver
 

@@ -1,11 +1,11 @@
 """A Bridge whose spec is edited after it has moved messages."""
 
 import pytest
+from weirkit import until
 
 from rig.bridge import Bridge
 from rig.flow import Flow
 from rig.place import Spec
-from rig.process import until
 from rig.setup import DIRECTIONS, EXACTLY_ONCE, Rig
 
 # The name of a source stream is immutable, and an endpoint has no place to change.

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPMessage, HTTPSConnection
 
 from nats.aio.msg import Msg
+from weirkit import DEADLINE, HOST, free_port, until
 
 from rig.flow import collect
 from rig.pki import TOKEN
 from rig.place import Spec
-from rig.process import DEADLINE, HOST, free_port, until
 from rig.setup import Rig
 
 

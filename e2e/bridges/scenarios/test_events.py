@@ -6,9 +6,9 @@ Queues have no positions. There the bridge must go on, and claim nothing.
 import time
 
 import pytest
+from weirkit import until
 
 from rig.flow import Flow
-from rig.process import until
 from rig.scene import HOUR_MILLIS, STEP, Scene
 from rig.setup import DIRECTIONS, EXACTLY_ONCE, Rig
 from rig.valkey import Valkey

@@ -5,11 +5,11 @@ import itertools
 import time
 
 import pytest
+from weirkit import until
 
 from rig.bridge import Bridge
 from rig.broker import background
 from rig.flow import FEW, Flow
-from rig.process import until
 from rig.setup import EXACTLY_ONCE, Rig
 
 INWARD = ["kafka-in", "redis-in"]

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
+from weirkit import DEADLINE, until
 
 from rig.broker import wait
 from rig.kafka import Topic
 from rig.place import Spec
-from rig.process import DEADLINE, until
 from rig.scene import BUCKET, STEP, Scene, read_record, write_record
 from rig.setup import EXACTLY_ONCE, Rig
 

@@ -2,12 +2,12 @@
 
 import pytest
 from confluent_kafka import Consumer
+from weirkit import DEADLINE, until
 
 from rig.flow import FEW, KEYS, Flow, collect, numbered
 from rig.kafka import Kafka, Topic
 from rig.pki import PASSWORD, USER
 from rig.place import LOGIN, TLS, Record, Spec
-from rig.process import DEADLINE, until
 from rig.setup import Rig
 
 # In the order of their numbers in a record batch.

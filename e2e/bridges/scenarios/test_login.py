@@ -5,8 +5,8 @@ import os
 import subprocess
 
 import pytest
+from weirkit import DEADLINE
 
-from rig.process import DEADLINE
 from rig.setup import Rig
 
 # The bridge's user gets no answers unless it takes the inbox prefix from the context.

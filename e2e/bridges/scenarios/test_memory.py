@@ -1,11 +1,11 @@
 """A backlog does not grow the bridge, neither while the sink is down nor while it catches up."""
 
 import pytest
+from weirkit import until
 
 from rig.bridge import MAX_RSS_MIB
 from rig.kafka import Topic
 from rig.place import WINDOW, Record, Spec
-from rig.process import until
 from rig.setup import DIRECTIONS, EXACTLY_ONCE, Rig
 
 MESSAGE_BYTES = 512 << 10

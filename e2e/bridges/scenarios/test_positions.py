@@ -4,8 +4,8 @@ import time
 from datetime import UTC, datetime
 
 import pytest
+from weirkit import until
 
-from rig.process import until
 from rig.setup import EXACTLY_ONCE, Rig
 
 REPLAYING = ["kafka-in", "redis-in", "redis-out"]

@@ -4,10 +4,10 @@ import time
 
 import pika
 import pytest
+from weirkit import until
 
 from rig.flow import collect
 from rig.place import Record
-from rig.process import until
 from rig.rabbitmq import RabbitMq
 from rig.setup import Rig
 

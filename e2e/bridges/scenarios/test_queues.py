@@ -1,10 +1,10 @@
 """What RabbitMQ and Artemis do to messages that a bridge holds, or that a full queue rejects."""
 
 import pytest
+from weirkit import until
 
 from rig.flow import Flow, collect, number_of
 from rig.place import Record, Spec
-from rig.process import until
 from rig.rabbitmq import Queue, RabbitMq
 from rig.setup import Rig
 

@@ -6,11 +6,11 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from nats.aio.msg import Msg
+from weirkit import DEADLINE, until
 
 from rig.flow import Flow, numbered
 from rig.kafka import Kafka, Topic
 from rig.place import Record, Spec
-from rig.process import DEADLINE, until
 from rig.scene import BUCKET, STEP, Scene, read_record, write_record
 from rig.setup import EXACTLY_ONCE, Rig
 from rig.valkey import Valkey

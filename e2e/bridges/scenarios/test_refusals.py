@@ -4,11 +4,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 import pytest
+from weirkit import until
 
 from rig.flow import Flow, collect
 from rig.kafka import Kafka
 from rig.place import Record, Spec
-from rig.process import until
 from rig.setup import SYSTEMS, Rig
 
 

@@ -9,10 +9,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from standardwebhooks.webhooks import Webhook
+from weirkit import HOST, free_port, until
 
 from rig.flow import collect
 from rig.place import TLS, Record
-from rig.process import HOST, free_port, until
 from rig.setup import Rig
 
 Answer = tuple[int, dict[str, str]]

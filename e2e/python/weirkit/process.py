@@ -1,51 +1,22 @@
-"""Child processes, ports and waiting."""
+"""Child processes."""
 
 import contextlib
 import os
-import random
 import shutil
 import signal
 import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import Self
 
-HOST = "127.0.0.1"
-DEADLINE = float(os.environ.get("BRIDGE_DEADLINE", "240"))
-TOOLS = Path(os.environ["BRIDGE_TOOLS"])
-JAVA = ["java", "-Xmx768m", "-XX:+UseSerialGC", "-Djava.net.preferIPv4Stack=true"]
-
-T = TypeVar("T")
-
-# Below the ephemeral range, so that no outgoing connection takes the port of a server while it restarts.
-_ports = random.sample(range(10_000, 20_000), 10_000)
-
-
-def free_port() -> int:
-    while True:
-        port = _ports.pop()
-        with contextlib.suppress(OSError), socket.create_server((HOST, port)):
-            return port
-
-
-def until(what: str, probe: Callable[[], T | None], tolerate: tuple[type[Exception], ...] = (), pause: float = 0.05) -> T:
-    """The first true result of the probe."""
-    deadline = time.monotonic() + DEADLINE
-    last: Exception | None = None
-    while time.monotonic() < deadline:
-        try:
-            if result := probe():
-                return result
-        except tolerate as error:
-            last = error
-        time.sleep(pause)
-    raise AssertionError(f"timed out waiting until {what}" + (f"; last error: {last!r}" if last else ""))
+from weirkit.ports import HOST
+from weirkit.waiting import until
 
 
 def output(*command: str | Path) -> str:
+    """Runs a command that must succeed."""
     result = subprocess.run(command, check=False, capture_output=True, text=True)
     if result.returncode != 0:
         raise RuntimeError(f"{command} failed:\n{result.stdout}{result.stderr}")
@@ -58,11 +29,17 @@ def clean_up_on_sigterm() -> None:
 
 
 class Process:
-    """A program that can be killed and started again. Signals reach its children too."""
+    """A program that can be killed and started again. Signals reach its children too. Leaving a `with` block kills it."""
 
     def __init__(self, log: Path, command: Sequence[str | Path], environment: Mapping[str, str] | None = None) -> None:
         self.log, self.command, self.environment = log, command, environment or {}
         self.child: subprocess.Popen[bytes] | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
 
     @property
     def running(self) -> bool:

@@ -1,0 +1,106 @@
+"""A blocking NATS client, for tests in which no client library is under test."""
+
+import itertools
+import json
+import os
+import socket
+from typing import Any, NamedTuple
+
+from weirkit.ports import HOST
+from weirkit.waiting import DEADLINE
+
+READ_BYTES = 1 << 20
+
+
+class Message(NamedTuple):
+    subject: str
+    sid: int
+    reply: str
+    headers: bytes
+    payload: bytes
+
+
+class Client:
+    """Reads only when asked. A read or write that takes longer than `timeout` seconds raises TimeoutError, and a read can be repeated."""
+
+    def __init__(self, port: int, timeout: float = DEADLINE, **options: object) -> None:
+        """`options` are further fields of CONNECT."""
+        self.timeout = timeout
+        self.socket = socket.create_connection((HOST, port), timeout)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._input = bytearray()
+        self._sids = itertools.count(1)
+        fields = {"verbose": False, "headers": True, "no_responders": True, **options}
+        self.send(f"CONNECT {json.dumps(fields)}\r\n".encode())
+
+    def send(self, data: bytes) -> None:
+        self.socket.settimeout(self.timeout)
+        self.socket.sendall(data)
+
+    def subscribe(self, subject: str) -> int:
+        sid = next(self._sids)
+        self.send(f"SUB {subject} {sid}\r\n".encode())
+        return sid
+
+    def inbox(self) -> tuple[int, str]:
+        """Subscribes to a new subject."""
+        subject = f"_INBOX.{os.urandom(8).hex()}"
+        return self.subscribe(subject), subject
+
+    def publish(self, subject: str, payload: bytes = b"", reply: str = "") -> None:
+        line = " ".join(filter(None, ["PUB", subject, reply, str(len(payload))]))
+        self.send(line.encode() + b"\r\n" + payload + b"\r\n")
+
+    def flush(self) -> None:
+        """Returns once the server has processed all that was sent. Drops the messages that arrive meanwhile."""
+        self.send(b"PING\r\n")
+        while self._operation(self.timeout) != "PONG":
+            pass
+
+    def receive(self, sid: int | None = None, timeout: float | None = None) -> Message:
+        """The next message. With a `sid`, drops those of other subscriptions."""
+        while True:
+            operation = self._operation(timeout or self.timeout)
+            if isinstance(operation, Message) and sid in (None, operation.sid):
+                return operation
+
+    def request(self, subject: str, payload: bytes = b"") -> Message:
+        sid, inbox = self.inbox()
+        self.publish(subject, payload, inbox)
+        try:
+            answer = self.receive(sid)
+        finally:
+            self.send(f"UNSUB {sid}\r\n".encode())
+        assert not answer.headers.startswith(b"NATS/1.0 503"), f"no responders on {subject}"
+        return answer
+
+    def call(self, subject: str, body: object = None) -> Any:
+        """A JetStream request that must succeed. A body other than bytes is sent as JSON."""
+        payload = body if isinstance(body, bytes) else b"" if body is None else json.dumps(body).encode()
+        answer = json.loads(self.request(subject, payload).payload)
+        assert "error" not in answer, f"{subject}: {answer['error']}"
+        return answer
+
+    def _operation(self, timeout: float) -> Message | str:
+        """The next message, or the verb of another operation."""
+        while (end := self._input.find(b"\r\n")) < 0:
+            self._fill(timeout)
+        verb, *fields = self._input[:end].decode().split()
+        size = int(fields.pop()) + 2 if verb in ("MSG", "HMSG") else 0
+        while len(self._input) < end + 2 + size:
+            self._fill(timeout)
+        body = bytes(self._input[end + 2 : end + size])
+        del self._input[: end + 2 + size]
+        if verb == "PING":
+            self.send(b"PONG\r\n")
+        if not size:
+            return verb
+        split = int(fields.pop()) if verb == "HMSG" else 0
+        return Message(fields[0], int(fields[1]), "".join(fields[2:]), body[:split], body[split:])
+
+    def _fill(self, timeout: float) -> None:
+        self.socket.settimeout(timeout)
+        data = self.socket.recv(READ_BYTES)
+        if not data:
+            raise ConnectionError("the server closed the connection")
+        self._input += data
