@@ -12,6 +12,7 @@
 //! - [`handshake`]: connection setup; [`dialling`]: the dial tasks and their retries; [`additional`]: the pooled
 //!   connections other than the first.
 //! - [`admission`]: authentication of peers.
+//! - [`lost_pulls`]: the pull requests that a failed route carried.
 //! - [`info`]: the INFO that servers exchange.
 
 mod additional;
@@ -19,6 +20,7 @@ mod admission;
 mod dialling;
 mod handshake;
 mod info;
+mod lost_pulls;
 mod peer;
 mod pool;
 mod session;
@@ -342,7 +344,10 @@ impl Routes {
             .flat_map(Peer::routes)
         {
             let flag = &route.connection.is_unresponsive;
-            flag.store(!is_responsive, Ordering::Relaxed);
+            let was_unresponsive = flag.swap(!is_responsive, Ordering::Relaxed);
+            if !is_responsive && !was_unresponsive {
+                lost_pulls::report(route.link.clone());
+            }
         }
     }
 

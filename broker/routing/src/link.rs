@@ -4,6 +4,7 @@
 //! - [`subscriptions`]: the interest that the other server has announced.
 //! - [`inbound`]: the messages that it sends.
 //! - `mqtt`: how its filter reaches the session store behind it.
+//! - [`pulls`]: the pull requests that were last forwarded on it.
 //! - [`announce`] and [`message`]: how interest and messages are written to it.
 
 mod announce;
@@ -11,6 +12,7 @@ pub mod filter;
 pub mod inbound;
 pub mod message;
 mod mqtt;
+pub mod pulls;
 pub mod subscriptions;
 
 use std::{
@@ -23,7 +25,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use self::filter::Filter;
+use self::{filter::Filter, pulls::ForwardedPulls};
 use crate::{connection::Connection, policy::LinkKind, reply_routes::Hash};
 
 /// Names the cluster, or the standalone server, at the other end of a leafnode link. Neither interest nor messages
@@ -58,6 +60,7 @@ pub enum Dialect {
         carries: Carries,
         /// The peer understands sites and gateway reply prefixes. Older versions do not.
         knows_sites: bool,
+        pulls: ForwardedPulls,
     },
     Leaf {
         site: Site,

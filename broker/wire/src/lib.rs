@@ -34,6 +34,7 @@ pub mod headers;
 mod info;
 pub mod leaf;
 mod lexer;
+pub mod lost_pull;
 pub mod mqtt;
 pub mod oversized;
 pub mod proxy;

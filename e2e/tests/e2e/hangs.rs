@@ -1,7 +1,7 @@
 //! A broker that stops answering while its connections stand, as when its machine loses power.
 
 use async_nats::jetstream::{self, consumer};
-use e2e::{Cluster, DEADLINE, create_stream, stream_config, until};
+use e2e::{Cluster, DEADLINE, create_stream, raw, stream_config, until};
 use rustix::process::Signal;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -45,5 +45,49 @@ async fn pulls_reach_the_new_leader_while_the_old_one_hangs() {
         let answer = client.send_request("$JS.API.CONSUMER.MSG.NEXT.JOBS.worker", pull);
         let status = answer.await.expect("the pull is answered").status;
         assert_eq!(status, Some(async_nats::StatusCode::NOT_FOUND));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pull_that_is_lost_with_the_leader_gets_a_status_and_others_do_not() {
+    for is_killed in [true, false] {
+        let mut cluster = Cluster::start(3).await;
+        let context = cluster.jetstream().await;
+        create_stream(&context, &stream_config("JOBS", 3)).await;
+        let old = cluster.settled(&context, "JOBS").await;
+        let other = cluster.broker((old + 1) % 3);
+        let reader = raw::Client::connect(other.setup.client_port, "").await;
+        reader.create_consumer("JOBS", "worker").await;
+        reader.request("jobs", "", "first").await;
+        reader.send("SUB served 1\r\nSUB lost 2\r\n").await;
+        let pull = async |inbox: &str, batch: &str| {
+            let subject = "$JS.API.CONSUMER.MSG.NEXT.JOBS.worker";
+            reader.publish(subject, inbox, "", batch).await;
+        };
+        // For a moment after an election, a follower takes its clients' pulls itself.
+        let subscriptions = "/subsz?subs=1&test=$JS.API.CONSUMER.MSG.NEXT.JOBS.worker";
+        until("only the leader takes pulls", async || {
+            let page = other.page(subscriptions).await.unwrap_or_default();
+            (!page.contains("NEXT.JOBS.*")).then_some(()).ok_or(page)
+        })
+        .await;
+        pull("served", "1").await;
+        reader.message("a job", |it| it.sid == "1").await;
+
+        cluster.broker(old).signal(Signal::STOP);
+        pull("lost", "5").await;
+        if is_killed {
+            cluster.kill(old).await;
+        }
+        let status = reader.message("a status", |it| it.sid == "2").await;
+        assert!(status.headers.starts_with(b"NATS/1.0 408"), "{status:?}");
+        assert_eq!(status.header("Nats-Pending-Messages"), ["5"]);
+
+        pull("lost", "5").await;
+        reader.request("jobs", "", "second").await;
+        let job = reader.message("the next job", |it| it.payload == "second");
+        assert_eq!(job.await.sid, "2");
+        let served = reader.messages().into_iter().filter(|it| it.sid == "1");
+        assert_eq!(served.count(), 1);
     }
 }

@@ -6,7 +6,7 @@ use routing::{
     batch,
     connection::{Connection, signal, traits},
     link::{
-        Dialect, Link, filter::Filter, inbound::InboundByAccount,
+        Dialect, Link, filter::Filter, inbound::InboundByAccount, pulls::ForwardedPulls,
         subscriptions::RemoteSubscriptions,
     },
     policy::LinkKind,
@@ -21,6 +21,7 @@ use wire::{
 use super::{
     ClusterChange, Routes,
     info::{PeerInfo, info_line},
+    lost_pulls,
     pool::Assignment,
     table::{Peer, Registration, Route},
 };
@@ -139,8 +140,11 @@ impl Protocol for RouteSession {
 
     fn end(&mut self) {
         self.connection.close(CloseReason::ClientClosed);
-        if let Some((_, mut interest)) = self.link.take() {
+        if let Some((link, mut interest)) = self.link.take() {
             interest.clear();
+            if self.routes.shared.phase() != Phase::Stopped {
+                lost_pulls::report(link);
+            }
         }
         let Some((info, assignment)) = self.peer.take() else {
             return;
@@ -309,6 +313,7 @@ impl RouteSession {
             dialect: Dialect::Route {
                 carries: Box::new(move |account, hash| carried.carries(account, hash)),
                 knows_sites: info.knows_sites,
+                pulls: ForwardedPulls::default(),
             },
             filter: Filter::default(),
             has_headers: true,

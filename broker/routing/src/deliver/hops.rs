@@ -156,7 +156,8 @@ fn send_on<F: MaybeTrace>(message: &Message<'_>, link: &Link, queues: &[&[u8]], 
     if let (Some(reply), true) = (message.reply, connection.has_trait(traits::REPLIES)) {
         connection.grant_reply(&reply);
     }
-    // Before the connection is locked: it may read the account's interest, under whose lock interest is announced.
+    // Before the connection is locked: these may read the account's interest, under whose lock interest is announced.
+    link.note_pull(message, queues);
     let prefix = crate::link::message::reply_prefix(link, message);
     let size = line_size(message, message.account.name().len() + LINE_OVERHEAD_BYTES)
         + queues.iter().map(|queue| queue.len() + 1).sum::<usize>()

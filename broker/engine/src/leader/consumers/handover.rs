@@ -15,7 +15,7 @@ use crate::level::Level;
 use crate::peer::{PullReport, Reader, WaitingPulls};
 use crate::replica::Replica;
 
-/// Pulls of one consumer that are reported in case of a crash. The clients of the others miss their heartbeats.
+/// Pulls of one consumer that are reported in case of a crash. The servers that forwarded the others report them as lost.
 const REPORTED_PULLS_MAX: usize = 1000;
 /// Pulls of one consumer that a transfer carries over. A longer queue is ended with a status.
 const TRANSFERRED_PULLS_MAX: usize = 10_000;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use jetstream::consumer::ack::AckSubject;
 use jetstream::consumer::{AckPolicy, status};
 use wire::headers::Builder;
+use wire::lost_pull::LostPull;
 
 use super::Consumers;
 use crate::bus::Outgoing;
@@ -47,9 +48,14 @@ impl Consumers {
             return out.push(nobody_listens(&request.subject, reply));
         };
         let (now_ns, mut actions) = (replica.now_ns(), Vec::new());
-        self.with_source(replica, id, |delivery, source| {
-            delivery.pull(now_ns, &request.payload, reply, source, &mut actions)
-        });
+        self.with_source(
+            replica,
+            id,
+            |delivery, source| match LostPull::from_headers(&request.headers) {
+                None => delivery.pull(now_ns, &request.payload, reply, source, &mut actions),
+                Some(lost) => delivery.end_lost_pull(lost, &request.payload, reply, &mut actions),
+            },
+        );
         self.perform(replica, id, actions, out);
     }
 

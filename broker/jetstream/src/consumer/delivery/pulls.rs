@@ -1,5 +1,6 @@
 //! Pull requests that wait for messages.
 
+mod lost;
 mod snapshot;
 
 use std::collections::VecDeque;
