@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use engine::bus::Outgoing;
+use jetstream::lineage::{LINEAGE_HEADER, Lineage, POSITION_HEADER};
 use serde_json::{Value, json};
+use sim::broker::ACCOUNT;
 use sim::client::Client;
 use sim::cluster::Cluster;
 
@@ -397,4 +399,45 @@ fn copies_take_no_leader_change_for_a_rewind() {
             .await;
         });
     }
+}
+
+#[test]
+fn a_leader_that_is_cut_off_reports_no_rewind() {
+    play(async |cluster| {
+        let mut client = client(cluster, "one");
+        let origin = json!({ "name": "O", "subjects": ["o"], "num_replicas": 3 });
+        perform(&mut client, "STREAM.CREATE.O", &origin).await;
+        publish(&mut client, 1).await;
+        let leader = cluster.leader_of("O").expect("it has stored a message");
+        let engine = cluster.brokers[&leader].engine().unwrap();
+        let replica = &engine.replica(ACCOUNT, "O").unwrap().replica;
+        // What a copy knows that has a message of this leader's successor.
+        let mut copied = replica.read(|machine| machine.lineage()).unwrap();
+        copied.begin_epoch(7, 1);
+        let headers = wire::headers::Builder::new()
+            .add("Nats-Stream-Identity", &copied.identity)
+            .add(LINEAGE_HEADER, copied.to_string())
+            .add_number(POSITION_HEADER, 2)
+            .build();
+        let config = json!({ "name": "C", "deliver_subject": "copy", "direct": true, "sourcing": true, "ack_policy": "none" });
+        let mut is_told_of_a_rewind = async || {
+            let mut inbox = client.inbox(leader);
+            let body = json!({ "stream_name": "O", "config": config });
+            let request = Outgoing {
+                reply: Some(inbox.subject.clone().into()),
+                headers: headers.clone().into(),
+                ..Outgoing::new("$JS.API.CONSUMER.CREATE.O.C", body.to_string())
+            };
+            client.publish(leader, &request);
+            let answer = inbox.next(tokio::time::Instant::now() + PATIENCE).await;
+            answer.is_some_and(|it| Lineage::from_headers(&it.headers).is_some())
+        };
+        assert!(
+            is_told_of_a_rewind().await,
+            "it is one if no successor exists"
+        );
+        cluster.world.network.silence(leader, &cluster.nodes());
+        assert!(replica.is_leader());
+        assert!(!is_told_of_a_rewind().await);
+    });
 }
