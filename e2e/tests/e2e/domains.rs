@@ -391,6 +391,32 @@ async fn leadership_moves_to_the_server_whose_remote_is_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_oversized_message_stalls_a_mirror_whose_consumer_has_no_acks() {
+    let mut pair = Pair::start("domain: hub").await;
+    let original = pair.brokers[0].setup.extra.clone();
+    pair.brokers[0].reconfigure(&format!("{original}max_payload: 4096"));
+    pair.brokers[0].logs("Reloaded server configuration").await;
+    let (hub, edge) = (&pair.hub, &pair.edge);
+    create_stream(edge, &stream_config("LOG", 1)).await;
+    for size in [1, 100_000, 1] {
+        let ack = edge.publish("log", vec![0; size].into()).await;
+        ack.unwrap().await.unwrap();
+    }
+    let mirror = stream::Config {
+        name: "COPY".into(),
+        mirror: Some(in_edge("LOG")),
+        ..Default::default()
+    };
+    create_stream(hub, &mirror).await;
+    let names_size = says("message 2 of the origin has 100000 bytes");
+    shows(hub, "COPY", "/mirror/error", names_size).await;
+    shows(hub, "COPY", "/state/last_seq", |seq| seq == 1).await;
+
+    pair.brokers[0].reconfigure(&original);
+    shows(hub, "COPY", "/state/messages", |count| count == 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_oversized_message_stalls_its_source_until_the_hub_accepts_it() {
     let mut pair = Pair::start("domain: hub").await;
     let original = pair.brokers[0].setup.extra.clone();
