@@ -9,8 +9,6 @@ use wire::mqtt::CAPTURED;
 
 use crate::session::Message;
 
-/// How the header block of every message from a device begins.
-const DEVICE_BLOCK: &[u8] = b"NATS/1.0\r\nNmqtt-";
 /// What [`Stream::mark`] adds to a header block, at most.
 const MARK_BYTES: usize = 40;
 /// Memory of a [`Write`] besides its text.
@@ -18,12 +16,16 @@ const WRITE_BYTES: usize = 256;
 
 /// The streams of this broker's cluster.
 pub trait Streams: Send + Sync {
-    /// Resolves once [`Streams::capturing`] knows the streams that were created before this broker started.
+    /// Resolves once [`Streams::capturing`] knows the streams that were created before JetStream started here.
     fn ready(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
-    fn capturing(&self, account: &str, subject: &[u8]) -> Option<Stream>;
+    fn capturing(&self, account: &str, subject: &[u8]) -> Result<Option<Stream>, Unavailable>;
     /// Each stream gets its messages in order, at least once.
     fn write(&self, account: &str, writes: Vec<Write>);
 }
+
+/// JetStream is off or not [ready](Streams::ready), so any stream may capture a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unavailable;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stream {
@@ -49,7 +51,8 @@ impl Stream {
                 .parse::<u64>()
                 .ok()
         };
-        block.starts_with(DEVICE_BLOCK) && mark().is_some_and(|mark| mark == self.mark_of(subject))
+        wire::mqtt::is_from_device(block)
+            && mark().is_some_and(|mark| mark == self.mark_of(subject))
     }
 
     fn mark_of(&self, subject: &[u8]) -> u64 {

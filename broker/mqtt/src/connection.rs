@@ -27,7 +27,7 @@ use wire::mqtt::StoreQueue;
 
 pub use outgoing::{Feed, Routed};
 
-use crate::capture::Stream;
+use crate::capture::{Stream, Unavailable};
 use crate::packet::{self, Ack, AckKind, Decoded, Error, Packet, Reason, Version, encode};
 use crate::session::{Closure, Event, Filter, Message, Request};
 use captured::Captures;
@@ -80,8 +80,8 @@ pub trait Host {
     }
 
     /// The stream that has to commit a QoS 1 or 2 publish before it is acknowledged.
-    fn capturing_stream(&mut self, _subject: &[u8]) -> Option<Stream> {
-        None
+    fn capturing_stream(&mut self, _subject: &[u8]) -> Result<Option<Stream>, Unavailable> {
+        Ok(None)
     }
     /// Answered by [`Event::Written`] with this number.
     fn write_to_stream(&mut self, _stream: Stream, _message: Message<Bytes>, _number: u64) {}

@@ -160,6 +160,12 @@ pub fn is_internal(subject: &[u8]) -> bool {
         || subject == STATE.as_bytes()
 }
 
+/// Whether a header block may have [`CAPTURED`] in effect. That of every message from a device begins like this.
+#[inline]
+pub fn is_from_device(block: &[u8]) -> bool {
+    block.starts_with(b"NATS/1.0\r\nNmqtt-")
+}
+
 /// Ties a mark to the subject of its message.
 pub fn subject_hash(subject: &[u8]) -> u32 {
     crc32fast::hash(subject)

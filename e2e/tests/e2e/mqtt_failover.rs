@@ -238,6 +238,40 @@ async fn a_publish_that_its_stream_refuses_is_not_acknowledged() {
 }
 
 #[tokio::test]
+async fn the_mark_of_a_captured_publish_takes_no_room_and_does_not_outlast_a_republish() {
+    const MAX_PAYLOAD: usize = 1000;
+    let (files, port) = (tempfile::tempdir().unwrap(), free_port());
+    let mut setup = Setup::alone("one", files.path());
+    setup.extra += &format!(
+        "max_payload: {MAX_PAYLOAD}\n\
+         mqtt {{ listen: '127.0.0.1:{port}', wait_for_streams: true, js_api_timeout: 60s }}"
+    );
+    let broker = Broker::start(setup).await;
+    let client = e2e::raw::Client::connect(broker.setup.client_port, "").await;
+    client
+        .create_stream(serde_json::json!({"name": "S", "subjects": ["s"]}))
+        .await;
+    client.send("SUB s copies\r\n").await;
+    let mut device = Client::connect(port, V311, "device").await;
+
+    device
+        .publish(Message::new("s", "small", 1).numbered(1))
+        .await;
+    let copy = client.message("the copy", |it| it.sid == "copies").await;
+    assert_eq!(copy.header("Nmqtt-Captured").len(), 1);
+    let headers = std::str::from_utf8(&copy.headers).unwrap();
+    assert_eq!(client.request("s", headers, "small").await.json()["seq"], 2);
+
+    // The other headers take 57 bytes.
+    let largest = "x".repeat(MAX_PAYLOAD - 57);
+    device
+        .publish(Message::new("s", largest.as_str(), 1).numbered(2))
+        .await;
+    let info = client.api("STREAM.INFO.S", serde_json::Value::Null).await;
+    assert_eq!(info["state"]["messages"], 3);
+}
+
+#[tokio::test]
 async fn sessions_move_between_brokers_and_outlive_them() {
     let (mut cluster, ports, _files) = start().await;
     let (mut first, _) = resume(Connect::new(V5, "device"), &ports[..1], 0).await;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use consensus::NodeId;
 use jetstream::Publish;
 use jetstream::command::{MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
-use mqtt::capture::{Stream, Streams, Verdict, Write};
+use mqtt::capture::{Stream, Streams, Unavailable, Verdict, Write};
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, mpsc};
 use tokio::time::{Instant, sleep, timeout};
@@ -42,25 +42,24 @@ pub(super) struct Writers {
 impl Streams for Running {
     fn ready(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         Box::pin(async move {
-            if let Some(engine) = self.get() {
-                let caught_up = &engine.mqtt_writers.caught_up;
-                caught_up.get_or_init(|| catch_up(&engine.cluster)).await;
-            }
+            let engine = loop {
+                match self.get() {
+                    Some(engine) => break engine,
+                    None => sleep(RETRY).await,
+                }
+            };
+            let caught_up = &engine.mqtt_writers.caught_up;
+            caught_up.get_or_init(|| catch_up(&engine.cluster)).await;
         })
     }
 
-    fn capturing(&self, account: &str, subject: &[u8]) -> Option<Stream> {
-        let subject = std::str::from_utf8(subject).ok()?;
-        self.with(|engine| {
-            if engine.env().level.get() < Level::V3 {
-                return None;
-            }
-            engine.cluster.meta.read(|meta| {
-                let name = meta.streams().overlapping(account, subject).pop()?;
-                let stream = meta.stream(account, name)?;
-                (!stream.is_arriving()).then(|| stream.for_mqtt())
-            })
-        })?
+    fn capturing(&self, account: &str, subject: &[u8]) -> Result<Option<Stream>, Unavailable> {
+        let found = self.with(|engine| {
+            // A connection can be older than the engine.
+            let is_ready = engine.mqtt_writers.caught_up.initialized();
+            is_ready.then(|| find_stream(&engine.cluster, account, subject))
+        });
+        found.flatten().ok_or(Unavailable)
     }
 
     fn write(&self, account: &str, writes: Vec<Write>) {
@@ -86,6 +85,18 @@ impl Streams for Running {
             }
         });
     }
+}
+
+fn find_stream(cluster: &Cluster, account: &str, subject: &[u8]) -> Option<Stream> {
+    let subject = std::str::from_utf8(subject).ok()?;
+    if cluster.env.level.get() < Level::V3 {
+        return None;
+    }
+    cluster.meta.read(|meta| {
+        let name = meta.streams().overlapping(account, subject).pop()?;
+        let stream = meta.stream(account, name)?;
+        (!stream.is_arriving()).then(|| stream.for_mqtt())
+    })
 }
 
 async fn catch_up(cluster: &Cluster) {

@@ -294,6 +294,34 @@ impl Session {
     fn publish(&mut self, publish: &Publish<'_>) -> Result<(), Error> {
         self.in_messages += 1;
         self.in_bytes += publish.message.len() as u64;
+        if publish.header_len > 0 && wire::mqtt::is_from_device(publish.headers()) {
+            self.publish_unmarked(publish);
+        } else {
+            self.route(publish);
+        }
+        Ok(())
+    }
+
+    /// A stream ignores a device's message that is marked for it. When a client publishes that again, it is a new one.
+    #[cold]
+    fn publish_unmarked(&mut self, publish: &Publish<'_>) {
+        if wire::headers::get(publish.headers(), wire::mqtt::CAPTURED).is_none() {
+            return self.route(publish);
+        }
+        let mut message = wire::headers::without(publish.headers(), |name| {
+            name == wire::mqtt::CAPTURED.as_bytes()
+        });
+        let header_len = message.len();
+        message.extend_from_slice(&publish.message[publish.header_len..]);
+        self.route(&Publish {
+            header_len,
+            message: &message,
+            ..*publish
+        });
+    }
+
+    #[inline(always)]
+    fn route(&mut self, publish: &Publish<'_>) {
         if publish.header_len > 0
             && let Some(account) = self.account()
             && trace::request::is_possible(publish.headers(), account)
@@ -302,7 +330,6 @@ impl Session {
         } else {
             self.dispatch(publish, NoTrace);
         }
-        Ok(())
     }
 
     /// Delivers a message to all permitted, matching subscriptions.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ::mqtt::capture::{Report, Stream, Streams, Verdict, Write};
+use ::mqtt::capture::{Report, Stream, Streams, Unavailable, Verdict, Write};
 use ::mqtt::session::Message;
 use bytes::Bytes;
 
@@ -26,10 +26,21 @@ impl StreamWriter {
         }
     }
 
-    pub fn capturing(&mut self, account: &str, subject: &[u8]) -> Option<Stream> {
-        self.lookup.take_if(|(known, _)| **known != *subject);
-        let look_up = || (subject.into(), self.streams.capturing(account, subject));
-        self.lookup.get_or_insert_with(look_up).1.clone()
+    pub fn capturing(
+        &mut self,
+        account: &str,
+        subject: &[u8],
+    ) -> Result<Option<Stream>, Unavailable> {
+        if let Some((_, stream)) = self
+            .lookup
+            .as_ref()
+            .filter(|(known, _)| **known == *subject)
+        {
+            return Ok(stream.clone());
+        }
+        let stream = self.streams.capturing(account, subject)?;
+        self.lookup = Some((subject.into(), stream.clone()));
+        Ok(stream)
     }
 
     pub fn add(

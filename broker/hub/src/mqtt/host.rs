@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use ::mqtt::{
-    capture::Stream,
+    capture::{Stream, Unavailable},
     connection::{Feed, Host, Routed},
     session::{self, Filter, Request},
 };
@@ -129,9 +129,15 @@ impl Host for BrokerHost {
         }
     }
 
-    fn capturing_stream(&mut self, subject: &[u8]) -> Option<Stream> {
-        let Membership { writer, sender, .. } = self.membership.as_mut()?;
-        writer.as_mut()?.capturing(sender.account().name(), subject)
+    fn capturing_stream(&mut self, subject: &[u8]) -> Result<Option<Stream>, Unavailable> {
+        match &mut self.membership {
+            Some(Membership {
+                writer: Some(writer),
+                sender,
+                ..
+            }) => writer.capturing(sender.account().name(), subject),
+            _ => Ok(None),
+        }
     }
 
     fn write_to_stream(&mut self, stream: Stream, message: session::Message<Bytes>, number: u64) {

@@ -17,7 +17,7 @@ use crate::session::{Message, Outcome, Request};
 
 const MESSAGE_ID: &str = "Nats-Msg-Id";
 const REFUSED: Error = Error::new(Reason::QuotaExceeded, "a stream refused a message");
-const UNAVAILABLE: Error = Error::new(
+pub(super) const UNAVAILABLE: Error = Error::new(
     Reason::ServerUnavailable,
     "the stream that captures a message is unavailable",
 );

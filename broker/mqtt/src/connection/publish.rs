@@ -6,7 +6,7 @@ use bytes::Bytes;
 use wire::headers::Builder;
 use wire::mqtt::SOURCE;
 
-use super::captured::Undecided;
+use super::captured::{UNAVAILABLE, Undecided};
 use super::replies::Pending;
 use super::{Host, Machine, RECEIVE_MAXIMUM, Routed, TOPIC_ALIAS_MAXIMUM};
 use crate::packet::{AckKind, Error, MessageProperties, Publish, Reason, Version};
@@ -227,9 +227,15 @@ impl Machine {
             retain: publish.retain,
             expiry_seconds: publish.properties.expiry_seconds,
         };
+        // Before it is marked, so that `wait_for_streams` refuses nothing more.
+        if !self.fits_stamped(&message) {
+            return Err(TOO_LARGE);
+        }
         let stream = match publish.qos {
             QoS::AtMostOnce => None,
-            _ => host.capturing_stream(message.subject),
+            _ => host
+                .capturing_stream(message.subject)
+                .map_err(|_| UNAVAILABLE)?,
         };
         let marked = stream
             .as_ref()
@@ -239,9 +245,6 @@ impl Machine {
             headers: marked.as_deref().unwrap_or(message.headers),
             ..message
         };
-        if !self.fits_stamped(&message) {
-            return Err(TOO_LARGE);
-        }
         let packet_id = publish.packet_id;
         let pending = match publish.qos {
             QoS::AtMostOnce => {

@@ -36,12 +36,15 @@ impl Host for Recorder {
         encode(&mut self.written);
     }
 
-    fn capturing_stream(&mut self, subject: &[u8]) -> Option<Stream> {
-        (subject == b"kept").then(|| Stream {
+    fn capturing_stream(&mut self, subject: &[u8]) -> Result<Option<Stream>, Unavailable> {
+        if subject == b"unknown" {
+            return Err(Unavailable);
+        }
+        Ok((subject == b"kept").then(|| Stream {
             name: "S".into(),
             group: 1,
             created_ns: 1,
-        })
+        }))
     }
 
     fn write_to_stream(&mut self, _: Stream, message: Message<Bytes>, _: u64) {

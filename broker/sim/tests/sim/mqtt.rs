@@ -1,20 +1,27 @@
 //! QoS 2 from one device to another, as packets through the codec, the connection machine and the link, while the brokers with
-//! their session store suffer every fault.
+//! their session store suffer every fault. On odd seeds, the acknowledgements also wait for a stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use consensus::NodeId;
+use engine::Running;
 use engine::bus::Outgoing;
+use mqtt::capture::{Stream, Streams, Unavailable, Verdict, Write};
 use mqtt::connection::{Feed, Host, Limits, Machine, Routed, Settings, Step};
 use mqtt::frame::{account_subject, edge_subject};
 use mqtt::link::{Link, RETRY_MS};
-use mqtt::session::{Filter, NEVER, Request};
+use mqtt::session::{Event, Filter, Message, NEVER, Request};
+use parking_lot::Mutex;
 use serde_json::json;
+use sim::broker::ACCOUNT;
 use sim::client::Client;
+use sim::cluster::Engines;
 use sim::nemesis;
 use sim::run::Plan;
-use sim::scenario::{client, perform, play_plan, until_ready};
+use sim::scenario::{client, perform, play_plan, until_ready, until_serving};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -23,6 +30,9 @@ const PACE: Duration = Duration::from_millis(100);
 const RAGING: Duration = Duration::from_secs(15);
 /// A device moves to another broker after waiting this long for a packet.
 const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Longer than any jump of a clock.
+const DUPLICATE_WINDOW_NS: u64 = 10 * 365 * 86_400 * 1_000_000_000;
 
 /// The first bytes of packets.
 const CONNACK: u8 = 0x20;
@@ -47,6 +57,17 @@ struct Edge {
     link: Link,
     connection: u64,
     written: Vec<u8>,
+    engines: Engines,
+    broker: NodeId,
+    verdicts: Arc<Mutex<Vec<Event>>>,
+}
+
+impl Edge {
+    fn streams(&self) -> Running {
+        let running = Running::default();
+        running.set(self.engines.lock().get(&self.broker).cloned());
+        running
+    }
 }
 
 impl Host for Edge {
@@ -67,6 +88,22 @@ impl Host for Edge {
     }
     fn request(&mut self, request: &Request<'_>) {
         assert_eq!(self.link.send(self.connection, request), None);
+    }
+    fn capturing_stream(&mut self, subject: &[u8]) -> Result<Option<Stream>, Unavailable> {
+        self.streams().capturing(ACCOUNT, subject)
+    }
+    fn write_to_stream(&mut self, stream: Stream, message: Message<Bytes>, number: u64) {
+        let verdicts = self.verdicts.clone();
+        let write = Write {
+            stream,
+            message,
+            number,
+            verdict: Verdict::Unknown,
+            report: Arc::new(move |number, _, verdict| {
+                verdicts.lock().push(Event::Written(number, verdict))
+            }),
+        };
+        self.streams().write(ACCOUNT, vec![write]);
     }
     fn is_congested(&self) -> bool {
         false
@@ -100,16 +137,16 @@ trait Device {
 }
 
 /// Connects the device again and again, until it has finished.
-async fn run<D: Device>(device: &mut D, client: &mut Client) {
+async fn run<D: Device>(device: &mut D, client: &mut Client, engines: &Engines) {
     let mut edge = u64::from(D::ID[0]) << 32;
     while !device.is_finished() {
         edge += 1;
         client.turn_away();
-        connect(device, client, edge).await;
+        connect(device, client, engines, edge).await;
     }
 }
 
-async fn connect<D: Device>(device: &mut D, client: &mut Client, id: u64) {
+async fn connect<D: Device>(device: &mut D, client: &mut Client, engines: &Engines, id: u64) {
     let Some(broker) = client.broker() else {
         return tokio::time::sleep(PACE).await;
     };
@@ -119,7 +156,16 @@ async fn connect<D: Device>(device: &mut D, client: &mut Client, id: u64) {
         connection: link.new_connection(),
         link,
         written: Vec::new(),
+        engines: engines.clone(),
+        broker,
+        verdicts: Arc::default(),
     };
+    if tokio::time::timeout(PATIENCE, edge.streams().ready())
+        .await
+        .is_err()
+    {
+        return;
+    }
     let mut machine = Machine::new(Settings {
         window: 8,
         resend_ms: 1000,
@@ -142,6 +188,7 @@ async fn connect<D: Device>(device: &mut D, client: &mut Client, id: u64) {
             input.drain(..done);
             match step {
                 Step::Login(_) => {}
+                Step::Failed(_) if edge.streams().capturing(ACCOUNT, b"t").is_err() => return,
                 Step::Failed(error) => panic!("{error:?}"),
                 _ => break,
             }
@@ -160,7 +207,7 @@ async fn connect<D: Device>(device: &mut D, client: &mut Client, id: u64) {
             // The broker has crashed.
             return;
         }
-        let mut events = Vec::new();
+        let mut events = std::mem::take(&mut *edge.verdicts.lock());
         if let Some(frame) = frame {
             (edge.link).receive(&frame.payload, now_ms(), &mut |_, it| {
                 it.decode(&mut events)
@@ -270,6 +317,36 @@ impl Device for Reader {
     }
 }
 
+/// The payloads in the capturing stream.
+async fn stored(admin: &mut Client) -> Vec<u16> {
+    let info = perform(admin, "STREAM.INFO.T", &json!({})).await;
+    let mut numbers = Vec::new();
+    for seq in 1..=info["state"]["last_seq"].as_u64().unwrap() {
+        let found = perform(admin, "STREAM.MSG.GET.T", &json!({"seq": seq})).await;
+        let text = found["message"]["data"].as_str().unwrap();
+        let payload = data_encoding::BASE64.decode(text.as_bytes()).unwrap();
+        numbers.push(u16::from_be_bytes([payload[0], payload[1]]));
+    }
+    numbers
+}
+
+#[test]
+fn no_publish_counts_as_uncaptured_while_jetstream_is_off_or_starting() {
+    sim::scenario::play(async |cluster| {
+        let running = Running::default();
+        assert_eq!(running.capturing(ACCOUNT, b"t"), Err(Unavailable));
+        assert!(
+            tokio::time::timeout(PATIENCE, running.ready())
+                .await
+                .is_err()
+        );
+        running.set(cluster.engines_at(0).next().cloned());
+        assert_eq!(running.capturing(ACCOUNT, b"t"), Err(Unavailable));
+        running.ready().await;
+        assert_eq!(running.capturing(ACCOUNT, b"t"), Ok(None));
+    });
+}
+
 /// A store without disk space refuses connections and publishes, and these devices do not expect that.
 fn faults() -> Vec<(nemesis::Fault, u64)> {
     let all = nemesis::ALL.iter().copied();
@@ -291,6 +368,12 @@ fn qos_2_is_delivered_exactly_once_whatever_fails() {
             let mut admin = client(cluster, "admin");
             until_ready(cluster).await;
             perform(&mut admin, "STREAM.CREATE.$MQTT_state", &config).await;
+            let is_captured = seed % 2 == 1;
+            if is_captured {
+                let config = json!({"name": "T", "subjects": ["t"], "num_replicas": 3, "duplicate_window": DUPLICATE_WINDOW_NS});
+                perform(&mut admin, "STREAM.CREATE.T", &config).await;
+            }
+            let engines = cluster.engines();
             let mut reader = Reader {
                 is_subscribed: watch::Sender::new(false),
                 unreleased: BTreeSet::new(),
@@ -305,7 +388,7 @@ fn qos_2_is_delivered_exactly_once_whatever_fails() {
             let (mut reading, mut writing) = (client(cluster, "r"), client(cluster, "w"));
             let write = async {
                 is_subscribed.wait_for(|it| *it).await.unwrap();
-                run(&mut writer, &mut writing).await;
+                run(&mut writer, &mut writing, &engines).await;
             };
             let rage = async {
                 nemesis::rage(cluster, &faults(), seed, RAGING).await;
@@ -315,7 +398,8 @@ fn qos_2_is_delivered_exactly_once_whatever_fails() {
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
             };
-            let exchange = async { tokio::join!(biased; run(&mut reader, &mut reading), write) };
+            let exchange =
+                async { tokio::join!(biased; run(&mut reader, &mut reading, &engines), write) };
             let is_finished = tokio::select! {
                 biased;
                 _ = exchange => true,
@@ -323,6 +407,12 @@ fn qos_2_is_delivered_exactly_once_whatever_fails() {
             };
             assert_eq!(reader.received, Vec::from_iter(1..=MESSAGES));
             assert!(is_finished, "an exchange was left unfinished");
+            if is_captured {
+                cluster.heal().await;
+                until_ready(cluster).await;
+                until_serving(cluster, "T").await;
+                assert_eq!(stored(&mut admin).await, Vec::from_iter(1..=MESSAGES));
+            }
         });
     }
 }
