@@ -243,8 +243,9 @@ impl Leaves {
         );
         info.tls_required = listener.tls.is_some();
         info.tls_verify = listener.tls.as_ref().is_some_and(|tls| tls.verify);
+        info.leafnode_urls = Some(Vec::new());
         if !listener.no_advertise {
-            info.leafnode_urls = self.urls();
+            info.leafnode_urls = Some(self.urls());
             info.ws_connect_urls = self.routes.connect_urls(ListenerKind::WebSockets);
         }
         info

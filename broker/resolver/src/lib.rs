@@ -312,6 +312,12 @@ impl Resolver {
         if !self.rules.load().is_trusted(&request.issuer) {
             bail!("not trusted");
         }
+        if request.not_before_s.is_some_and(|start| now_s() < start) {
+            bail!("delete claim is not yet valid");
+        }
+        if request.expires_at_s.is_some_and(|end| end <= now_s()) {
+            bail!("delete claim is expired");
+        }
         let accounts = request.body.strings("accounts");
         let accounts = accounts
             .filter(|names| names.iter().all(|name| is_account(name)))

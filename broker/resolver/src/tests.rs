@@ -126,6 +126,13 @@ async fn operators_delete_accounts() {
         delete(&request(&untrusted, &[account(2)])),
         refused("not trusted")
     );
+    let (mut early, mut late) = (
+        request(&operator(), &[account(2)]),
+        request(&operator(), &[account(2)]),
+    );
+    (early.not_before_s, late.expires_at_s) = (Some(now_s() + 3600), Some(now_s()));
+    assert_eq!(delete(&early), refused("delete claim is not yet valid"));
+    assert_eq!(delete(&late), refused("delete claim is expired"));
     let malformed = ["A".to_owned()];
     assert_eq!(
         delete(&request(&operator(), &malformed)),

@@ -98,7 +98,11 @@ fn claimed_export(claims: &AccountClaims, export: &jwt::Export) -> Export {
     let access = match u32::try_from(export.account_token_position) {
         Ok(position @ 1..) => Access::TokenPosition(position),
         _ if export.token_req => Access::Activation {
-            signers: claims.signers().map(str::to_owned).collect(),
+            signers: claims
+                .signers()
+                .filter(|key| claims.signer(key).is_some())
+                .map(str::to_owned)
+                .collect(),
             revocations: export.revocations.clone(),
         },
         _ => Access::Public,

@@ -104,8 +104,9 @@ pub struct ServerInfo {
     pub gateway_nrp: bool,
     #[serde(skip_serializing_if = "is_false")]
     pub gateway_iom: bool,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub leafnode_urls: Vec<String>,
+    /// Present on a leafnode port, even if empty: nats-server before 2.15 recognises the port by it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leafnode_urls: Option<Vec<String>>,
     /// The version of Weir's additions to the leafnode and gateway protocols; 0 for nats-server.
     #[serde(skip_serializing_if = "is_zero")]
     pub weir_link: u64,

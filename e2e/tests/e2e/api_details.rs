@@ -88,3 +88,44 @@ async fn a_malformed_request_is_reported_before_a_missing_stream() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_work_queue_consumer_beside_another_cannot_drop_its_filter() {
+    let files = tempfile::tempdir().unwrap();
+    let broker = Broker::start(Setup::alone("one", files.path())).await;
+    let client = Client::connect(broker.setup.client_port, "").await;
+    client
+        .create_stream(json!({"name": "W", "subjects": ["a", "b"], "retention": "workqueue"}))
+        .await;
+    let error_of = async |name: &str, filter: &str| {
+        let config =
+            json!({"durable_name": name, "ack_policy": "explicit", "filter_subject": filter});
+        let body = json!({"stream_name": "W", "config": config});
+        let response = client
+            .try_api(&format!("CONSUMER.CREATE.W.{name}"), body)
+            .await;
+        response["error"]["err_code"].as_u64()
+    };
+    for (name, filter) in [("A", "a"), ("A", ""), ("A", "a"), ("B", "b")] {
+        assert_eq!(error_of(name, filter).await, None, "{name} {filter}");
+    }
+    assert_eq!(error_of("A", "").await, Some(10099));
+}
+
+/// Its publishers wait for the reply of a service.
+#[tokio::test]
+async fn a_stream_without_acks_does_not_report_a_full_queue() {
+    let files = tempfile::tempdir().unwrap();
+    let mut setup = Setup::alone("one", files.path());
+    setup.set_jetstream_options("max_buffered_msgs: 1");
+    let broker = Broker::start(setup).await;
+    let client = Client::connect(broker.setup.client_port, "").await;
+    client
+        .create_stream(json!({"name": "S", "subjects": ["s"], "no_ack": true}))
+        .await;
+    let burst = "PUB s replies 0\r\n\r\n".repeat(1000);
+    client.send(format!("SUB replies 1\r\n{burst}")).await;
+    let info = client.api("STREAM.INFO.S", json!(null)).await;
+    assert!(info["state"]["messages"].as_u64() < Some(1000), "{info}");
+    assert!(client.messages().iter().all(|it| it.sid != "1"));
+}

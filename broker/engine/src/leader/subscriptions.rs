@@ -1,6 +1,7 @@
 //! The subjects a stream's leader listens on.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use jetstream::api::publish::PubAckWriter;
 use jetstream::config::source::short_hash;
@@ -22,6 +23,7 @@ pub struct Subscriptions {
     direct: Vec<(String, SubscriptionId)>,
     gets: Arc<GetHandler>,
     rate_limit: Arc<RateLimit>,
+    no_ack: Arc<AtomicBool>,
 }
 
 /// The group of all who answer direct gets of one stream.
@@ -85,6 +87,7 @@ impl Subscriptions {
             direct: Vec::new(),
             gets: GetHandler::new(local),
             rate_limit: Arc::new(RateLimit::new()),
+            no_ack: Arc::default(),
         };
         subscriptions.follow_config(replica, leadership);
         subscriptions
@@ -114,6 +117,7 @@ impl Subscriptions {
     pub fn follow_config(&mut self, replica: &Replica, leadership: &Arc<Leadership>) {
         let config = replica.config();
         self.rate_limit.follow(&config);
+        self.no_ack.store(config.no_ack, Ordering::Relaxed);
         self.subjects.retain(|(subject, id)| {
             let wanted = config.subjects.contains(subject);
             if !wanted {
@@ -129,6 +133,7 @@ impl Subscriptions {
             stream: config.name,
             captured,
             rate_limit: self.rate_limit.clone(),
+            no_ack: self.no_ack.clone(),
         });
         // The MQTT session store proposes its records itself.
         for subject in config
@@ -153,6 +158,7 @@ struct Publishes {
     stream: String,
     captured: mqtt::capture::Stream,
     rate_limit: Arc<RateLimit>,
+    no_ack: Arc<AtomicBool>,
 }
 
 impl Handler for Publishes {
@@ -178,7 +184,9 @@ impl Handler for Publishes {
             None => self.leadership.inbox.publish(message),
             Some(trace) => self.publish_followed(message, trace),
         };
-        if let (Err(Overflow), Some(reply)) = (outcome, message.reply) {
+        if let (Err(Overflow), Some(reply)) = (outcome, message.reply)
+            && !self.no_ack.load(Ordering::Relaxed)
+        {
             let mut refusal = Vec::new();
             let error = jetstream::ApiError::STREAM_TOO_MANY_REQUESTS;
             self.acks.write(&Err(error), &mut refusal);

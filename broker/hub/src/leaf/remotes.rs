@@ -75,8 +75,8 @@ impl Remote {
             return;
         };
         let addresses = match first.websocket_path {
-            Some(_) => &info.ws_connect_urls,
-            None => &info.leafnode_urls,
+            Some(_) => &info.ws_connect_urls[..],
+            None => info.leafnode_urls.as_deref().unwrap_or_default(),
         };
         if config.settings.ignore_discovered_servers || addresses.is_empty() {
             return;

@@ -70,7 +70,7 @@ pub(super) async fn solicit(
         handshake = handshake.connect_tls(tls()?, tls_name).await?;
     }
     let mut info = handshake.read_info(settings.first_info_timeout).await?;
-    if info.client_id == 0 || info.leafnode_urls.is_empty() && !info.info_on_connect {
+    if info.client_id == 0 || info.leafnode_urls.is_none() && !info.info_on_connect {
         return Err(refused("attempted to connect to wrong port"));
     }
     if (info.tls_required || settings.requires_tls)

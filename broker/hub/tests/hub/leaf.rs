@@ -103,6 +103,17 @@ async fn interest_is_announced_without_the_leafnodes_own() {
 }
 
 #[tokio::test]
+async fn a_hub_that_advertises_nothing_sends_an_empty_list() {
+    let hub = Server::named("HUB").await;
+    let settings = hub
+        .accept_leaves(|options| options.listener.as_mut().unwrap().no_advertise = true)
+        .await;
+    let stream = TcpStream::connect(("127.0.0.1", settings.urls[0].port)).await;
+    let info = Client::new(stream.unwrap()).info().await;
+    assert_eq!(info["leafnode_urls"], serde_json::json!([]));
+}
+
+#[tokio::test]
 async fn isolation_holds_across_routes() {
     let first = Server::in_cluster("H1", "hub", &[]).await;
     let second = Server::in_cluster("H2", "hub", &[&first]).await;

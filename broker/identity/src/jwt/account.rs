@@ -20,6 +20,9 @@ pub struct Account {
     /// Further keys that sign users for this account.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub signing_keys: Vec<SigningKey>,
+    /// The account's own key signs nothing for it.
+    #[serde(skip_serializing_if = "is_false")]
+    pub strict_signing_key_usage: bool,
     #[serde(skip_serializing_if = "Revocations::is_empty")]
     pub revocations: Revocations,
     /// For users whose claims say nothing about permissions.
@@ -238,6 +241,9 @@ impl AccountClaims {
     /// The scope of a key that signs users for this account: `None` when the key may not sign,
     /// `Some(None)` when it may sign anything. The last entry for a key counts.
     pub fn signer(&self, key: &str) -> Option<Option<&UserScope>> {
+        if self.body.strict_signing_key_usage && self.subject == key {
+            return None;
+        }
         let listed = self
             .body
             .signing_keys
@@ -250,7 +256,7 @@ impl AccountClaims {
         listed.or_else(|| (self.subject == key).then_some(None))
     }
 
-    /// Every key that signs for this account, its own first.
+    /// The account's own key, and then its signing keys.
     pub fn signers(&self) -> impl Iterator<Item = &str> {
         let listed = self.body.signing_keys.iter().map(|signer| match signer {
             SigningKey::Plain(key) => key.as_str(),

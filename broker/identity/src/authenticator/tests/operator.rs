@@ -145,6 +145,12 @@ fn the_chain_of_signatures() {
     assert_eq!(error, Some(AuthError::UnknownSigner(name.clone())));
     world.rules.operators[0].body.strict_signing_key_usage = false;
 
+    world.account.body.strict_signing_key_usage = true;
+    assert!(world.login_as(&posing, &stranger).is_ok());
+    let error = world.login(&user).err();
+    assert_eq!(error, Some(AuthError::UnknownSigner(name.clone())));
+    world.account.body.strict_signing_key_usage = false;
+
     world.account.issuer = key(Kind::Operator, 8).public_key();
     assert_eq!(
         world.login(&user).err(),

@@ -82,6 +82,10 @@ pub fn validate_update(
 ) -> Result<ConsumerConfig, ApiError> {
     let mut new = checked(new, stream, limits)?;
     if stream.config.retention == Retention::WorkQueue && !new.is_copying() {
+        let loses_filters = old.filters().next().is_some() && new.filters().next().is_none();
+        if loses_filters && stream.others.iter().any(|other| !other.is_copying()) {
+            return Err(ApiError::CONSUMER_WQ_MULTIPLE_UNFILTERED);
+        }
         check_filters_unique(&new, stream)?;
     }
     check_immutable(old, &new)?;
