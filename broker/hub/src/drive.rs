@@ -447,9 +447,13 @@ impl<P: Protocol> Driver<P> {
         self.waiting = Some(Box::pin(tokio::time::sleep(pause.min(WAIT_MAX))));
     }
 
-    /// Reads the rest of one long operation, and nothing after it, into its own buffer.
+    /// Reads the rest of one long operation into its own buffer, and nothing after it if its length is known.
     fn read_long(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Step>> {
-        let missing = self.needed - self.leftover.len();
+        let missing = match self.needed - self.leftover.len() {
+            // A parser cannot tell how long an unfinished line is, and asks for one more byte each time.
+            1 => SMALL_READ_BYTES,
+            missing => missing,
+        };
         self.leftover.reserve_exact(missing);
         let mut buf = (&mut self.leftover).limit(missing);
         ready!(read_some(
