@@ -23,6 +23,7 @@ pub mod raw;
 mod reading;
 mod streams;
 mod system;
+pub mod token;
 pub mod upgrade;
 mod wait;
 

@@ -74,6 +74,7 @@ pub use routing::traffic::Traffic;
 pub use routing::{
     Router,
     connection::PeerTls,
+    rate::Rate,
     snapshot::{ClosedRecord, ConnectionSnapshot, SubscriptionSnapshot},
 };
 pub use shared::{ByKind, ClientEvent, ClientWatcher, Phase, Shared};

@@ -5,7 +5,7 @@
 //! reach over accounts down to the token that a user presents. Either may delegate the decision
 //! to a [`callout`] service.
 //!
-//! [`Authenticator::decide`] is the entry point. `configured` and `claims` find out which user a
+//! [`Authenticator::decide`] is the entry point. `configured`, `claims` and `tokens` find out which user a
 //! client claims to be, and `admission` applies the same checks to all of them.
 
 mod admission;
@@ -17,6 +17,7 @@ mod leafnodes;
 mod passwords;
 mod scope;
 mod time_and_place;
+mod tokens;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
@@ -30,8 +31,9 @@ pub use self::aliases::{Alias, Presented};
 use self::callout::{Callout, Verdict};
 pub use self::configured::{is_bcrypt, same_password};
 pub use self::leafnodes::LeafRules;
+use self::tokens::Offered;
 use crate::jwt::{self, AccountClaims, OperatorClaims};
-use crate::{DistinguishedName, Login, MalformedDeny, Permissions, nkey};
+use crate::{DistinguishedName, Login, MalformedDeny, Permissions, TokenGrant, nkey, token};
 
 /// The account of clients that no rule puts elsewhere.
 pub const GLOBAL_ACCOUNT: &str = "$G";
@@ -114,6 +116,9 @@ pub trait AccountLookup {
     /// them.
     fn account(&self, public_key: &str) -> Option<Arc<AccountClaims>>;
 
+    /// The claims of all accounts that are known now, among which a token selects its user.
+    fn accounts(&self) -> Vec<Arc<AccountClaims>>;
+
     /// Seconds by which a time zone such as `Europe/Berlin` is ahead of UTC at a Unix time. Users
     /// limited to times of day in a zone that is not known are refused.
     fn utc_offset_s(&self, zone: &str, at_s: i64) -> Option<i64> {
@@ -181,9 +186,27 @@ pub enum AuthError {
     AccountChosen,
     #[error("auth callout: {0}")]
     Service(String),
+    #[error(transparent)]
+    Token(token::Error),
 }
 
 impl AuthError {
+    /// Whether it says no more than that the credentials are nobody's.
+    fn is_mismatch(&self) -> bool {
+        matches!(
+            self,
+            AuthError::Refused | AuthError::UnknownUser | AuthError::NoToken
+        )
+    }
+
+    /// The token issuer whose present keys may lead to another answer.
+    pub fn outdated_issuer(&self) -> Option<&str> {
+        match self {
+            AuthError::Token(token::Error::UnknownKey { issuer, .. }) => Some(issuer),
+            _ => None,
+        }
+    }
+
     /// The account whose present claims may lead to another answer.
     pub fn missing_account(&self) -> Option<&str> {
         match self {
@@ -217,6 +240,8 @@ pub struct Rules {
     pub default_sentinel: Option<String>,
     /// Logins for clients without a JWT. Operator mode.
     pub aliases: Vec<Alias>,
+    /// Issuers whose tokens select users.
+    pub token_issuers: Vec<token::Issuer>,
     /// Public keys of proxies.
     pub trusted_proxies: Vec<String>,
     /// Clients with the shared secret must come through a proxy.
@@ -238,7 +263,7 @@ impl Rules {
         let users = self.users.iter().chain(&self.leafnodes.users);
         let passwords = users.filter_map(|user| match &user.secret {
             Secret::Password(password) => Some(password),
-            Secret::Nkey => None,
+            Secret::Nkey | Secret::Token(_) => None,
         });
         let listeners = self.websocket.iter().chain(&self.mqtt);
         let of_aliases = self
@@ -289,6 +314,8 @@ pub enum Secret {
     Password(String),
     /// By signing the nonce; the user's name is the public key.
     Nkey,
+    /// By the token of a trusted issuer.
+    Token(token::Selector),
 }
 
 /// One secret for everybody.
@@ -306,6 +333,7 @@ impl std::fmt::Debug for Secret {
         f.write_str(match self {
             Secret::Password(_) => "Password",
             Secret::Nkey => "Nkey",
+            Secret::Token(_) => "Token",
         })
     }
 }
@@ -401,6 +429,7 @@ impl Authenticator {
             || !self.rules.users.is_empty()
             || self.rules.shared.is_some()
             || self.rules.callout.is_some()
+            || !self.rules.token_issuers.is_empty()
     }
 
     /// Whether clients of this kind must authenticate.
@@ -516,7 +545,18 @@ impl Authenticator {
     /// Checks the credentials. Passwords hashed by bcrypt take tens of milliseconds on purpose, so
     /// this does not belong on a thread that serves other connections.
     pub fn decide(&self, attempt: &Attempt<'_>, accounts: &dyn AccountLookup) -> Verdict {
-        self.try_decide(attempt, accounts)
+        self.try_decide(attempt, None, accounts)
+            .unwrap_or_else(|error| Verdict::Decided(Err(error)))
+    }
+
+    /// [`Authenticator::decide`] for a connected client that logged in with an issuer's token.
+    pub fn decide_again(
+        &self,
+        grant: &TokenGrant,
+        attempt: &Attempt<'_>,
+        accounts: &dyn AccountLookup,
+    ) -> Verdict {
+        self.try_decide(attempt, Some(grant), accounts)
             .unwrap_or_else(|error| Verdict::Decided(Err(error)))
     }
 
@@ -536,6 +576,7 @@ impl Authenticator {
     fn try_decide(
         &self,
         attempt: &Attempt<'_>,
+        grant: Option<&TokenGrant>,
         accounts: &dyn AccountLookup,
     ) -> Result<Verdict, AuthError> {
         let context = self.context(attempt, accounts)?;
@@ -548,13 +589,35 @@ impl Authenticator {
             let login = Login::unrestricted(account.unwrap_or(GLOBAL_ACCOUNT), "");
             return Ok(Verdict::Decided(Ok(login)));
         }
+        if let Some(grant) = grant {
+            return self.readmit_token(grant, context);
+        }
+        match self.offered_token(context) {
+            Offered::Nothing => self.decide_by_credentials(context),
+            Offered::Trusted(token, issuers) => self.admit_token(&token, &issuers, context),
+            Offered::Foreign(reason) => match self.decide_by_credentials(context) {
+                Ok(Verdict::Decided(Err(error))) | Err(error) if error.is_mismatch() => {
+                    Err(AuthError::Token(reason))
+                }
+                verdict => verdict,
+            },
+        }
+    }
+
+    fn decide_by_credentials(&self, context: Context<'_>) -> Result<Verdict, AuthError> {
+        let attempt = context.attempt;
         if !self.is_operator_mode() {
             let candidate = self.configured_candidate(attempt);
             let decided = candidate.and_then(|candidate| candidate.admit(context));
-            return Ok(self.delegate_configured(attempt, decided));
+            let named = self
+                .rules
+                .callout
+                .as_ref()
+                .and_then(|_| self.named_user(attempt));
+            return Ok(self.delegate_configured(attempt, named, decided));
         }
         let (user, origin) = match self.password_user(context)? {
-            Some(user) => (user, claims::Origin::Password),
+            Some(user) => (user, claims::Origin::Listed),
             None => self.presented_user(&attempt.options.jwt)?,
         };
         let (login, account) = self.verify_user(&user, origin, context)?;

@@ -4,6 +4,7 @@
 //! - [`Login`]: the outcome of authentication, everything a connection needs to know about itself.
 //! - [`Authenticator`]: turns credentials into a login, by configured users or by signed tokens.
 //! - [`jwt`]: claims of operators, accounts and users; decoding, verifying and signing them.
+//! - [`token`]: tokens of Kubernetes and OpenID Connect providers.
 //! - [`nkey`] and [`creds`]: keys, and the file format that hands them to clients; [`xkey`]: keys that
 //!   seal messages; [`DistinguishedName`]: names in certificates.
 //!
@@ -18,11 +19,12 @@ mod login;
 mod network;
 pub mod nkey;
 mod permissions;
+pub mod token;
 pub mod xkey;
 
 pub use authenticator::{AccountLookup, Attempt, AuthError, Authenticator, ConnectionKind};
 pub use budget::Rates;
 pub use creds::Creds;
 pub use distinguished::DistinguishedName;
-pub use login::{CalloutGrant, Limits, Login};
+pub use login::{CalloutGrant, Limits, Login, TokenGrant};
 pub use permissions::{MalformedDeny, PermissionRules, Permissions, ResponseRules, SubjectRules};

@@ -6,6 +6,7 @@ use budget::Rates;
 
 use crate::Permissions;
 use crate::jwt::UserClaims;
+use crate::token::Verified;
 
 /// Everything a connection knows about itself once it is authenticated.
 #[derive(Clone, Debug)]
@@ -36,6 +37,8 @@ pub struct Login {
     pub public_jwt: Option<Arc<str>>,
     /// Set if a callout service admitted the client.
     pub callout: Option<Arc<CalloutGrant>>,
+    /// Set if the token of a trusted issuer selected the user.
+    pub token: Option<Arc<TokenGrant>>,
     /// The key of the proxy that vouches for it.
     pub proxy: Option<String>,
     /// The client proved that it has the key of the account's management user. It has reserved capacity, so that the
@@ -52,6 +55,21 @@ pub struct CalloutGrant {
     pub(crate) service_account: String,
     /// Identifies the configuration under which it was issued.
     pub(crate) inputs_hash: Option<u64>,
+}
+
+/// A verified token and the user that it selected, kept to verify the login again without the token.
+#[derive(Clone, Debug)]
+pub struct TokenGrant {
+    pub(crate) token: Verified,
+    /// Identifies the issuer and audience that were trusted.
+    pub(crate) issuer_hash: u64,
+    pub(crate) account: String,
+    pub(crate) user: String,
+    pub(crate) logged_in_at_s: i64,
+    /// Spreads the ends of sessions.
+    pub(crate) jitter: u64,
+    /// When the connection is closed without an error, so that the client presents a new token.
+    pub(crate) ends_at_s: Option<i64>,
 }
 
 /// Limits of one connection; `None` is unlimited. The server's own limits apply besides.
@@ -81,10 +99,23 @@ impl Limits {
 
 impl Login {
     /// When the connection must end, Unix time in seconds: the user's token or the account's
-    /// expires.
+    /// expires, or the session reaches its maximum age.
     pub fn ends_at_s(&self) -> Option<i64> {
-        let both = [self.expires_at_s, self.account_expires_at_s];
-        both.into_iter().flatten().min()
+        let ends = [
+            self.expires_at_s,
+            self.account_expires_at_s,
+            self.session_ends_at_s(),
+        ];
+        ends.into_iter().flatten().min()
+    }
+
+    /// Whether the session reaches its maximum age before a JWT expires.
+    pub fn ends_with_session(&self) -> bool {
+        self.session_ends_at_s().is_some() && self.session_ends_at_s() == self.ends_at_s()
+    }
+
+    fn session_ends_at_s(&self) -> Option<i64> {
+        self.token.as_ref()?.ends_at_s
     }
 
     /// Whether it is the account's token that expires first.
@@ -108,6 +139,7 @@ impl Login {
             tags: Vec::new(),
             public_jwt: None,
             callout: None,
+            token: None,
             proxy: None,
             is_management: false,
             has_direct_api: false,

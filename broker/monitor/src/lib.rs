@@ -59,4 +59,4 @@ pub use query::BadRequest;
 pub use servers::KnownServers;
 pub use sources::{AccountToken, CertificateEnds, JetStreamFacts, ServerFacts, Sources, Unready};
 pub use text::now;
-pub use varz::{OcspCacheStats, TrustStats};
+pub use varz::{OcspCacheStats, TokenIssuerStats, TrustStats};

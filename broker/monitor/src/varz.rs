@@ -125,6 +125,18 @@ pub struct TrustStats {
     pub pinned_account_fails: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ocsp_peer_cache: Option<OcspCacheStats>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub token_issuers: Vec<TokenIssuerStats>,
+}
+
+/// The keys of a trusted token issuer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct TokenIssuerStats {
+    pub name: String,
+    pub keys: usize,
+    /// Why the last refresh failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 /// What is known of certificates that clients show.

@@ -1,4 +1,4 @@
-//! HTTP client for fetching account JWTs and OCSP responses.
+//! HTTP client for fetching account JWTs, OCSP responses and the keys of token issuers.
 
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ const MAX_IDLE: usize = 4;
 pub struct HttpClient {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     timeout: Duration,
+    follows_redirects: bool,
 }
 
 /// The URI and credentials of a request.
@@ -53,7 +54,19 @@ impl HttpClient {
         let client = Client::builder(TokioExecutor::new())
             .pool_max_idle_per_host(MAX_IDLE)
             .build(connector);
-        HttpClient { client, timeout }
+        HttpClient {
+            client,
+            timeout,
+            follows_redirects: true,
+        }
+    }
+
+    /// Treats a redirect as a failure.
+    pub fn without_redirects(self) -> HttpClient {
+        HttpClient {
+            follows_redirects: false,
+            ..self
+        }
     }
 
     /// Sends a GET request and returns the response body.
@@ -77,7 +90,7 @@ impl HttpClient {
         for _ in 0..=MAX_REDIRECTS {
             let response = self.client.request(target.request(body)?).await?;
             let redirect = location(&response, &target.uri);
-            if let Some(redirect) = redirect.filter(|_| body.is_none()) {
+            if let Some(redirect) = redirect.filter(|_| self.follows_redirects && body.is_none()) {
                 target = Target::parse(&redirect)?;
                 continue;
             }

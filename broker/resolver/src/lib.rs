@@ -502,6 +502,11 @@ impl Resolver {
 }
 
 impl AccountLookup for Resolver {
+    fn accounts(&self) -> Vec<Arc<AccountClaims>> {
+        let jwts = self.jwts.read();
+        jwts.values().map(|jwt| jwt.claims.clone()).collect()
+    }
+
     fn account(&self, public_key: &str) -> Option<Arc<AccountClaims>> {
         let backend = self.backend();
         let Some(jwt) = self.jwts.read().get(public_key).cloned() else {

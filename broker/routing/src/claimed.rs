@@ -3,6 +3,7 @@
 use std::fmt;
 
 use identity::Login;
+use identity::token::is_jwt;
 use wire::ConnectOptions;
 
 /// Replaces an auth token, which is secret.
@@ -23,6 +24,9 @@ impl Claimed {
     pub fn new(options: &ConnectOptions) -> Claimed {
         if !options.nkey.is_empty() {
             Claimed::Nkey(options.nkey.as_str().into())
+        } else if is_jwt(&options.user) {
+            // Leafnodes send the token of a URL as the user name too, and people mix the fields up.
+            Claimed::Token
         } else if !options.user.is_empty() {
             Claimed::User(options.user.as_str().into())
         } else if !options.jwt.is_empty() || options.auth_token.is_empty() {
@@ -114,6 +118,11 @@ mod tests {
             (options("", "ann", "", "t"), r#"User "ann""#, "user:ann"),
             (options("", "", "j", "t"), "", "user:ann"),
             (options("", "", "", "t"), r#"Token "[REDACTED]""#, "token"),
+            (
+                options("", "eyJa.b.c", "", ""),
+                r#"Token "[REDACTED]""#,
+                "token",
+            ),
         ] {
             let claimed = Claimed::new(&options);
             assert_eq!(

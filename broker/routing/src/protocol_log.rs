@@ -8,6 +8,7 @@ use std::{
 };
 
 use identity::authenticator::callout::{self, REDACTED};
+use identity::token::is_jwt;
 
 use crate::{connection::Connection, connection::traits, delivery::OriginKind};
 
@@ -200,7 +201,7 @@ fn without_secrets(line: &str) -> Cow<'_, str> {
     while let Some((between, after)) = rest.split_once('"') {
         let (text, after) = after.split_at(text_len(after));
         let (quote, after) = after.split_at(after.len().min(1));
-        let is_hidden = between.trim() == ":" && is_secret(previous);
+        let is_hidden = between.trim() == ":" && (is_secret(previous) || is_jwt(text));
         shown.extend([
             between,
             "\"",

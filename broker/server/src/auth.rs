@@ -5,9 +5,10 @@ mod hashing;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use arc_swap::ArcSwap;
 use engine::Running;
 use futures::future::BoxFuture;
-use hub::{AuthFailure, ConnectRequest};
+use hub::{AuthFailure, ConnectRequest, Rate};
 use identity::authenticator::callout::{Delegation, Verdict};
 use identity::authenticator::{AccountLookup, Attempt, AuthError, Authenticator, ConnectionKind};
 use identity::jwt::UserClaims;
@@ -20,13 +21,19 @@ use wire::ConnectOptions;
 
 use self::hashing::HashQueue;
 use crate::callout::Callouts;
+use crate::token_issuers::TokenIssuers;
 
-/// Authenticates by the configured rules, account JWTs and auth callout services.
+/// Refused tokens that are logged per second.
+const TOKEN_WARNINGS_MAX: u64 = 100;
+
+/// Authenticates by the configured rules, account JWTs, issuers' tokens and auth callout services.
 pub struct Gate {
     hashing: HashQueue,
     rules: CurrentRules,
     accounts: Arc<Resolver>,
     callouts: Arc<Callouts>,
+    token_issuers: Arc<ArcSwap<TokenIssuers>>,
+    token_warnings: Rate,
     jetstream: Running,
 }
 
@@ -35,6 +42,7 @@ impl Gate {
         rules: CurrentRules,
         accounts: Arc<Resolver>,
         callouts: Arc<Callouts>,
+        token_issuers: Arc<ArcSwap<TokenIssuers>>,
         jetstream: Running,
     ) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -43,6 +51,8 @@ impl Gate {
             rules,
             accounts,
             callouts,
+            token_issuers,
+            token_warnings: Rate::new(),
             jetstream,
         }
     }
@@ -67,7 +77,7 @@ impl Gate {
         let request = Arc::new(request);
         let mut verdict = self.decide(&authenticator, &request).await;
         if let Verdict::Decided(Err(error)) = &verdict
-            && self.fetch_missing_account(error).await
+            && (self.fetch_missing_account(error).await || self.refresh_token_keys(error).await)
         {
             verdict = self.decide(&authenticator, &request).await;
         }
@@ -87,8 +97,7 @@ impl Gate {
         // Without hashes and account lookups this is quick, and a burst of logins must not start a thread for each.
         let may_hash = authenticator.may_hash(&request.options, request.kind);
         if !may_hash && !authenticator.is_operator_mode() {
-            let certificate = CertificateIdentity::new(authenticator, request);
-            return authenticator.decide(&attempt(request, &certificate), &*self.accounts);
+            return verdict(authenticator, request, &self.accounts);
         }
         let (authenticator, request) = (authenticator.clone(), request.clone());
         let accounts = self.accounts.clone();
@@ -105,8 +114,7 @@ impl Gate {
         let decided = tokio::task::spawn_blocking(move || {
             // The hash is computed even if the connection ends meanwhile.
             let _permit = permit;
-            let certificate = CertificateIdentity::new(&authenticator, &request);
-            authenticator.decide(&attempt(&request, &certificate), &*accounts)
+            verdict(&authenticator, &request, &accounts)
         });
         let refused = |_| Verdict::Decided(Err(AuthError::Refused));
         decided.await.unwrap_or_else(refused)
@@ -126,6 +134,15 @@ impl Gate {
             Some(account) => self.accounts.fetch(account).await,
             None => false,
         }
+    }
+
+    /// Asks for the keys of the issuer whose token failed a login. Returns whether the keys may have changed.
+    async fn refresh_token_keys(&self, error: &AuthError) -> bool {
+        let Some(issuer) = error.outdated_issuer() else {
+            return false;
+        };
+        self.token_issuers.load_full().request_refresh(issuer).await;
+        true
     }
 
     async fn delegate(
@@ -241,6 +258,10 @@ impl hub::Authenticator for Gate {
                 match &error {
                     // A warning, so that the operators of a callout service see its faults.
                     AuthError::Service(_) => tracing::warn!(%peer, %error, "authentication failed"),
+                    // The client is told nothing, so only this line says what to correct.
+                    AuthError::Token(_) if self.token_warnings.allows(TOKEN_WARNINGS_MAX) => {
+                        tracing::warn!(%peer, "token refused: {error}");
+                    }
                     AuthError::AccountNotPinned(_) => {
                         self.accounts
                             .pinned_account_fails
@@ -262,6 +283,23 @@ fn complete_from_password(options: &mut ConnectOptions) {
     }
     if options.jwt.is_empty() && UserClaims::decode(&options.pass).is_ok() {
         options.jwt.clone_from(&options.pass);
+    }
+}
+
+fn verdict(
+    authenticator: &Authenticator,
+    request: &ConnectRequest,
+    accounts: &Resolver,
+) -> Verdict {
+    let certificate = CertificateIdentity::new(authenticator, request);
+    let attempt = attempt(request, &certificate);
+    match request
+        .login
+        .as_ref()
+        .and_then(|login| login.token.as_ref())
+    {
+        Some(grant) => authenticator.decide_again(grant, &attempt, accounts),
+        None => authenticator.decide(&attempt, accounts),
     }
 }
 
@@ -311,7 +349,11 @@ mod tests {
     async fn gate(token: &str) -> Gate {
         let mut options = Options::default();
         options.authorization.token = Some(token.to_owned());
-        let rules = Authenticator::new(auth_rules::rules(&options, Vec::new()));
+        let rules = Authenticator::new(auth_rules::rules(
+            &options,
+            Vec::new(),
+            &TokenIssuers::default(),
+        ));
         let rules: CurrentRules = Arc::new(arc_swap::ArcSwap::from_pointee(rules));
         let accounts = Resolver::open(&options, rules.clone()).await.unwrap();
         let key = KeyPair::from_entropy(Kind::Server, [0; 32]);
@@ -319,6 +361,7 @@ mod tests {
             rules,
             accounts,
             Arc::new(Callouts::new(key)),
+            Arc::default(),
             Running::default(),
         )
     }

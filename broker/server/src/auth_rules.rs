@@ -6,14 +6,16 @@ use identity::authenticator::{
     Secret, SharedSecret, User, is_bcrypt,
 };
 use identity::jwt::OperatorClaims;
+use identity::token::Selector;
 use identity::{PermissionRules, Permissions, ResponseRules, SubjectRules};
 use settings::Options;
 use settings::options::{self, Credentials, LoginProof};
 
+use crate::token_issuers::TokenIssuers;
 use crate::{mqtt, system_account};
 
 /// The authentication rules of the configuration.
-pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
+pub fn rules(options: &Options, operators: Vec<OperatorClaims>, issuers: &TokenIssuers) -> Rules {
     let authorization = &options.authorization;
     let of_server = authorization.default_permissions.as_ref();
     let mut users: Vec<User> = authorization
@@ -68,6 +70,7 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>) -> Rules {
         pinned_accounts,
         default_sentinel: options.default_sentinel.clone(),
         aliases: options.logins.iter().map(alias).collect(),
+        token_issuers: issuers.rules(),
         trusted_proxies: options.trusted_proxies.clone(),
         proxy_required: authorization.proxy_required,
         callout: authorization
@@ -197,7 +200,7 @@ pub fn has_plain_passwords(options: &Options) -> bool {
     let users = authorization.users.iter().chain(of_accounts);
     let passwords = users.filter_map(|user| match &user.credentials {
         Credentials::Password { password, .. } => Some(password),
-        Credentials::Nkey(_) => None,
+        Credentials::Nkey(_) | Credentials::Token { .. } => None,
     });
     let mut all = passwords.chain(shared.into_iter().flatten());
     // Users that are mapped from a certificate have no password.
@@ -212,6 +215,7 @@ fn only_system_account(options: &Options) -> bool {
     without_operator
         && !authorization.has_block
         && !has_flags
+        && options.token_issuers.is_empty()
         && matches!(options.accounts.as_slice(), [only] if only.name == system_account::name(options))
 }
 
@@ -225,6 +229,10 @@ fn user(
             (user.clone(), Secret::Password(password.clone()))
         }
         Credentials::Nkey(key) => (key.clone(), Secret::Nkey),
+        Credentials::Token { user, selector } => {
+            let selector = Selector::new(selector.issuer.clone(), &selector.claims);
+            (user.clone(), Secret::Token(selector))
+        }
     };
     let allowed = configured.permissions.as_ref().or(defaults);
     User {
@@ -288,7 +296,7 @@ mod tests {
         let mut options = Options::default();
         options.authorization.user = Some("ann".to_owned());
         options.websocket.authorization.user = Some("web".to_owned());
-        let rules = rules(&options, Vec::new());
+        let rules = rules(&options, Vec::new(), &TokenIssuers::default());
         let without_password = |name: &str| SharedSecret::User {
             name: name.to_owned(),
             password: String::new(),
@@ -316,7 +324,9 @@ mod tests {
                 proxy_required: false,
                 rate_limits: identity::Rates::default(),
             });
-            rules(&options, Vec::new()).no_auth_user.is_some()
+            rules(&options, Vec::new(), &TokenIssuers::default())
+                .no_auth_user
+                .is_some()
         };
         assert!(is_open(&["$SYS"], false));
         assert!(!is_open(&["$SYS"], true));

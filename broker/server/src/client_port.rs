@@ -60,6 +60,7 @@ fn max_connect_line(options: &Options) -> Option<usize> {
     }
     let uses_jwts = !options.operators.is_empty()
         || !options.trusted_keys.is_empty()
+        || !options.token_issuers.is_empty()
         || options.authorization.auth_callout.is_some();
     let control_line = options.limits.max_control_line_bytes as usize;
     (uses_jwts && control_line >= wire::client::MAX_CONTROL_LINE_DEFAULT)

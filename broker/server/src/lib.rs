@@ -40,6 +40,7 @@ mod sizing;
 mod start;
 mod switch;
 mod system_account;
+mod token_issuers;
 mod transport;
 mod trust;
 mod uplinks;

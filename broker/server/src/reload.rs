@@ -15,7 +15,6 @@ use identity::authenticator::{Authenticator, ConnectionKind};
 use monitor::Sources;
 use parking_lot::Mutex;
 use pki::ocsp::Staples;
-use pki::ocsp::clients::Registry;
 use pki::tls;
 use resolver::Backend;
 use resolver::service::ClaimsService;
@@ -32,6 +31,7 @@ use crate::files::Files;
 use crate::https::{self, Certificates};
 use crate::logging::Log;
 use crate::switch::Switch;
+use crate::token_issuers::TokenIssuers;
 use crate::trust::Trust;
 use crate::{
     accounts, archive, auth_rules, client_port, gateways, jetstream, leafnodes, monitoring, mqtt,
@@ -102,6 +102,7 @@ impl Bound {
 /// The results of all fallible steps of a reload.
 struct Prepared {
     rules: Option<Authenticator>,
+    token_issuers: TokenIssuers,
     tls: Option<TlsOptions>,
     monitoring: Option<Arc<ServerConfig>>,
     websocket: Option<WebSocketOptions>,
@@ -155,7 +156,7 @@ impl Reloader {
         let mut after = self.bound.apply(new.clone());
         operators::complete(&mut after, &operators::read(&new)?)?;
         let trust = &self.parts.trust;
-        let mut prepared = prepare(&after, &plan, &trust.ocsp_registry)?;
+        let mut prepared = prepare(&after, &plan, trust)?;
         if self.parts.monitoring.is_some() {
             prepared.monitoring = Some(https::config(after.tls.as_ref())?);
         }
@@ -264,6 +265,11 @@ impl Reloader {
         }
         parts.hub.set_advertised(client_port::advertised(after));
         parts.trust.callouts.set_tags(&after.server_tags);
+        prepared.token_issuers.start();
+        parts
+            .trust
+            .token_issuers
+            .store(Arc::new(prepared.token_issuers));
         self.apply_to_accounts(before, after, prepared.rules, prepared.place);
         // After the accounts, which new remotes may be bound to.
         parts.hub.leaves.set_options(prepared.leafnodes);
@@ -338,14 +344,12 @@ fn wait_for<T>(work: impl Future<Output = T>) -> T {
     tokio::task::block_in_place(|| Handle::current().block_on(work))
 }
 
-fn prepare(
-    options: &Options,
-    plan: &Plan,
-    ocsp_registry: &Arc<Registry>,
-) -> anyhow::Result<Prepared> {
+fn prepare(options: &Options, plan: &Plan, trust: &Trust) -> anyhow::Result<Prepared> {
     if let Some(reason) = unserved::find(options) {
         bail!(reason);
     }
+    let ocsp_registry = &trust.ocsp_registry;
+    let token_issuers = TokenIssuers::new(&options.token_issuers, &trust.token_issuers.load())?;
     let changed = plan.parts();
     // The server's tags are an input of callouts.
     let affects_callout =
@@ -353,12 +357,17 @@ fn prepare(
     let rules = match changed.contains(&Part::Accounts) || affects_callout {
         true => {
             let operators = operators::read(options)?;
-            Some(Authenticator::new(auth_rules::rules(options, operators)))
+            Some(Authenticator::new(auth_rules::rules(
+                options,
+                operators,
+                &token_issuers,
+            )))
         }
         false => None,
     };
     Ok(Prepared {
         rules,
+        token_issuers,
         tls: client_port::tls_options(options, ocsp_registry)?,
         monitoring: None,
         websocket: websocket::hub_options(options, ocsp_registry)?,

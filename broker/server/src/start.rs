@@ -79,6 +79,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
         monitoring::serve(endpoint, sources, &options, &hub)?;
     }
     reloader.parts().files.write(&options)?;
+    reloader.parts().trust.token_issuers.load().start();
     listeners.serve(&options, &hub)?;
     hub.leaves.set_options(leafnodes::hub_options(
         &options,

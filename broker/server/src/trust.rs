@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 
 use crate::auth::Gate;
 use crate::callout::{Authorities, Callouts};
+use crate::token_issuers::TokenIssuers;
 use crate::{auth_rules, client_port, operators};
 
 /// The parts of a server that authenticate connections. A reload updates them.
@@ -25,6 +26,7 @@ pub struct Trust {
     pub rules: CurrentRules,
     pub resolver: Arc<Resolver>,
     pub callouts: Arc<Callouts>,
+    pub token_issuers: Arc<ArcSwap<TokenIssuers>>,
     /// The OCSP status of peers' certificates.
     pub ocsp_registry: Arc<Registry>,
     pub stapling: Mutex<Stapling>,
@@ -40,7 +42,8 @@ impl Trust {
     pub async fn open(options: &mut Options, server_key: KeyPair) -> anyhow::Result<Trust> {
         let operators = operators::read(options)?;
         operators::complete(options, &operators)?;
-        let rules = Authenticator::new(auth_rules::rules(options, operators));
+        let issuers = TokenIssuers::new(&options.token_issuers, &TokenIssuers::default())?;
+        let rules = Authenticator::new(auth_rules::rules(options, operators, &issuers));
         let rules: CurrentRules = Arc::new(ArcSwap::from_pointee(rules));
         let resolver = Resolver::open(options, rules.clone()).await?;
         let revoked = Arc::new(Notify::new());
@@ -54,6 +57,7 @@ impl Trust {
             rules,
             resolver,
             callouts: Arc::new(callouts),
+            token_issuers: Arc::new(ArcSwap::from_pointee(issuers)),
             ocsp_registry,
             jetstream: Running::default(),
             stapling: Mutex::new(stapling),
@@ -68,6 +72,7 @@ impl Trust {
             rules,
             resolver,
             self.callouts.clone(),
+            self.token_issuers.clone(),
             self.jetstream.clone(),
         );
         let mut hub_options = client_port::hub_options(options, server_id, &self.ocsp_registry)?;
@@ -84,9 +89,11 @@ impl Trust {
         let resolver = self.resolver.clone();
         sources.show_tokens(move |account| resolver.jwt(account));
         let (ocsp_registry, resolver) = (self.ocsp_registry.clone(), self.resolver.clone());
+        let issuers = self.token_issuers.clone();
         sources.show_trust(move || TrustStats {
             pinned_account_fails: resolver.pinned_account_fails.load(Ordering::Relaxed),
             ocsp_peer_cache: ocsp_registry.stats(),
+            token_issuers: issuers.load().stats(),
         });
     }
 }

@@ -12,6 +12,7 @@ mod mqtt;
 mod ocsp;
 mod resolver;
 mod tls;
+mod token_issuers;
 mod validate;
 mod validate_links;
 mod websocket;
@@ -44,6 +45,7 @@ pub use mqtt::{Mqtt, MqttLimits};
 pub use ocsp::{Ocsp, OcspCache, OcspMode};
 pub use resolver::{DirectoryKind, OperatorSource, Resolver};
 pub use tls::{CertificatePair, HandshakeFirst, OcspPeer, Tls, TlsVersion};
+pub use token_issuers::{KeySource, TokenIssuer, TokenKeys, TokenSelector, is_key_url};
 pub use websocket::WebSocket;
 
 /// The port clients expect.
@@ -98,6 +100,7 @@ pub struct Options {
     pub no_auth_user: Option<String>,
     pub default_sentinel: Option<String>,
     pub logins: Vec<Login>,
+    pub token_issuers: Vec<TokenIssuer>,
     pub system_account: Option<String>,
     pub no_system_account: bool,
     pub operators: Vec<OperatorSource>,
@@ -163,6 +166,7 @@ impl Default for Options {
             no_auth_user: None,
             default_sentinel: None,
             logins: Vec::new(),
+            token_issuers: Vec::new(),
             system_account: None,
             no_system_account: false,
             operators: Vec::new(),

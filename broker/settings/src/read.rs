@@ -25,6 +25,7 @@ mod scalars;
 mod sharing;
 mod subject;
 mod tls;
+mod token_issuers;
 mod top;
 mod unserved;
 mod url;

@@ -123,6 +123,7 @@ impl Options {
             no_auth_user: _,
             default_sentinel: _,
             logins: _,
+            token_issuers: _,
             system_account: _,
             no_system_account,
             operators,

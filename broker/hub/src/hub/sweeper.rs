@@ -264,17 +264,20 @@ fn check(connection: &Arc<Connection>, policy: &Policy) {
         }
     }
     if age >= Duration::from_millis(connection.deadline_ms()) {
-        let expires_with_account = {
-            let facts = connection.facts.lock();
-            facts.login.as_ref().map(|login| login.ends_with_account())
+        let error = match connection.facts.lock().login.as_deref() {
+            None => Some(Error::AuthenticationTimeout),
+            // Some clients never reconnect after an authentication error.
+            Some(login) if login.ends_with_session() => None,
+            Some(login) if login.ends_with_account() => Some(Error::AccountExpired),
+            Some(_) => Some(Error::UserExpired),
         };
-        let reason = match expires_with_account {
-            None => Error::AuthenticationTimeout,
-            Some(true) => Error::AccountExpired,
-            Some(false) => Error::UserExpired,
+        return match error {
+            Some(error) => close::fail(connection, error),
+            None => {
+                connection.flush();
+                connection.close(CloseReason::AuthenticationExpired);
+            }
         };
-        close::fail(connection, reason);
-        return;
     }
     match (&connection.liveness, policy.probing()) {
         (Some(liveness), Some(timeouts)) if connection.has_trait(traits::INTRODUCED) => {

@@ -86,10 +86,11 @@ pub struct Answer<'a> {
 }
 
 impl Authenticator {
-    /// Whether the configured service overrides what the configured users `decided`.
+    /// Whether the configured service overrides what the configured users `decided` about the user that the client `named`.
     pub(super) fn delegate_configured(
         &self,
         attempt: &Attempt<'_>,
+        named: Option<&str>,
         decided: Result<Login, AuthError>,
     ) -> Verdict {
         let Some(callout) = &self.rules.callout else {
@@ -98,9 +99,8 @@ impl Authenticator {
         let is_account_exempt = decided.as_ref().is_ok_and(|login| {
             login.account != GLOBAL_ACCOUNT && !callout.decides_for(&login.account)
         });
-        let is_user_exempt = self
-            .named_user(attempt)
-            .is_some_and(|user| callout.auth_users.iter().any(|name| name == user));
+        let is_user_exempt =
+            named.is_some_and(|user| callout.auth_users.iter().any(|name| name == user));
         // As in nats-server, `allowed_accounts` exempts no leafnode.
         if is_account_exempt && !attempt.kind.is_leafnode() {
             return Verdict::Decided(decided);

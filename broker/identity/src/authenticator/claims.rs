@@ -24,8 +24,8 @@ pub(super) enum Origin {
     Sentinel,
     /// A callout service, which has authenticated the client itself.
     Callout,
-    /// The account's `password_users`, where the client's password led.
-    Password,
+    /// The account's `password_users`, where the client's password or token led.
+    Listed,
 }
 
 impl Authenticator {
@@ -47,7 +47,7 @@ impl Authenticator {
             let account = self.trusted_account(account_of(user), origin, context)?;
             let limits = match origin {
                 // The operator signed them along with the account.
-                Origin::Password => user.body.limits.clone(),
+                Origin::Listed => user.body.limits.clone(),
                 _ => self.effective_limits(user, &account)?,
             };
             (Some(account), limits)
@@ -166,7 +166,7 @@ fn candidate<'a>(
     let granted = account.map(|account| &account.body.limits);
     let of_account = granted.map_or_else(Limits::default, |it| limits_of(it.payload, it.subs));
     let proof = match (origin, limits.bearer_token) {
-        (Origin::Callout | Origin::Password, _) => Proof::Waived,
+        (Origin::Callout | Origin::Listed, _) => Proof::Waived,
         (_, false) => Proof::Signature(&user.subject),
         (_, true) if granted.is_some_and(|granted| granted.disallow_bearer) => {
             Proof::Failed(AuthError::BearerToken)

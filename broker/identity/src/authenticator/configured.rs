@@ -148,6 +148,7 @@ impl Authenticator {
         let user = self.user(self.no_auth_user(attempt.kind)?)?;
         let may_be = match user.secret {
             Secret::Nkey => options.nkey.is_empty(),
+            Secret::Token(_) => false,
             // A key is of interest only where some users have one.
             Secret::Password(_) => {
                 !self.maps_certificates(attempt.kind)
@@ -190,7 +191,7 @@ impl User {
                 configured,
                 presented,
             },
-            Secret::Nkey => Proof::Failed(AuthError::Refused),
+            Secret::Nkey | Secret::Token(_) => Proof::Failed(AuthError::Refused),
         }
     }
 

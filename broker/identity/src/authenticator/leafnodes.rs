@@ -33,11 +33,12 @@ impl Authenticator {
             false => rules.users.iter().find(|user| match user.secret {
                 Secret::Password(_) => user.name == options.user,
                 Secret::Nkey => user.name == options.nkey,
+                Secret::Token(_) => false,
             }),
         };
         let user = user.ok_or(AuthError::UnknownUser)?;
         let proof = match user.secret {
-            Secret::Password(_) => user.password_proof(&options.pass),
+            Secret::Password(_) | Secret::Token(_) => user.password_proof(&options.pass),
             Secret::Nkey => Proof::Signature(&user.name),
         };
         let mut login = user.candidate(proof).admit(context)?;

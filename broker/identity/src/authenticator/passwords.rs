@@ -8,7 +8,7 @@ use wire::ConnectOptions;
 use super::admission::Context;
 use super::claims::Origin;
 use super::{AuthError, Authenticator, aliases};
-use crate::jwt::UserClaims;
+use crate::jwt::{AccountClaims, PasswordUser, UserClaims};
 use crate::nkey::{KeyPair, Kind};
 
 impl Authenticator {
@@ -31,17 +31,27 @@ impl Authenticator {
                 None => return Ok(None),
             },
         };
-        let account = self.trusted_account(account, Origin::Password, context)?;
+        let account = self.trusted_account(account, Origin::Listed, context)?;
         let listed = account.body.password_users.get(&key);
+        let listed = listed.filter(|listed| listed.token.is_none());
         let listed = listed.ok_or(AuthError::UnknownUser)?;
-        let mut user = UserClaims::new(&key);
-        user.issuer.clone_from(&account.subject);
-        user.name.clone_from(&listed.name);
-        user.issued_at_s = listed.issued_at_s;
-        user.expires_at_s = listed.expires_at_s;
-        user.body.limits.clone_from(&listed.limits);
-        Ok(Some(user))
+        Ok(Some(listed_claims(&account, &key, listed)))
     }
+}
+
+/// The claims that a listed user's JWT would have.
+pub(super) fn listed_claims(
+    account: &AccountClaims,
+    key: &str,
+    listed: &PasswordUser,
+) -> UserClaims {
+    let mut user = UserClaims::new(key);
+    user.issuer.clone_from(&account.subject);
+    user.name.clone_from(&listed.name);
+    user.issued_at_s = listed.issued_at_s;
+    user.expires_at_s = listed.expires_at_s;
+    user.body.limits.clone_from(&listed.limits);
+    user
 }
 
 fn user_key(options: &ConnectOptions) -> Option<String> {

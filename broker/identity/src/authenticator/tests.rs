@@ -1,6 +1,7 @@
 mod callout;
 mod configured;
 mod operator;
+mod tokens;
 
 use super::*;
 use crate::jwt::tests::golden;
@@ -16,6 +17,10 @@ const NONCE: &[u8] = b"WVWzKeYzRDEkSzQ";
 struct Accounts(Vec<Arc<AccountClaims>>);
 
 impl AccountLookup for Accounts {
+    fn accounts(&self) -> Vec<Arc<AccountClaims>> {
+        self.0.clone()
+    }
+
     fn account(&self, public_key: &str) -> Option<Arc<AccountClaims>> {
         self.0
             .iter()

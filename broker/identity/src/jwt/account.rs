@@ -39,7 +39,7 @@ pub struct Account {
     pub description: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub info_url: String,
-    /// Users that log in with their seed as a password, by public key. nats-server ignores them.
+    /// Users that log in with their seed as a password, or with an issuer's token, by public key. nats-server ignores them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub password_users: BTreeMap<String, PasswordUser>,
 }
@@ -54,6 +54,9 @@ pub struct PasswordUser {
     pub issued_at_s: i64,
     #[serde(rename = "exp", skip_serializing_if = "Option::is_none")]
     pub expires_at_s: Option<i64>,
+    /// If set, the user logs in with these tokens and has no password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token: Option<crate::token::Selector>,
     #[serde(flatten)]
     pub limits: UserLimits,
 }

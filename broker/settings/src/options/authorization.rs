@@ -38,6 +38,11 @@ pub enum Credentials {
     Password { user: String, password: String },
     /// A public user key.
     Nkey(String),
+    /// The user logs in with an issuer's token, never by its name.
+    Token {
+        user: String,
+        selector: super::TokenSelector,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,6 +12,7 @@ impl Options {
             self.account_names_are_words(),
             self.addresses_are_reachable(),
             self.no_auth_user_exists(),
+            self.token_issuers_exist(),
             self.operators_rule_alone(),
             self.callout_accounts_exist(),
             self.clustered(),
@@ -113,12 +114,31 @@ impl Options {
         let exists = users.any(|user| match &user.credentials {
             Credentials::Password { user, .. } => user == name,
             Credentials::Nkey(key) => key == name,
+            Credentials::Token { .. } => false,
         });
         if !exists {
             return Err(format!(
                 "no_auth_user: \"{name}\" not present as user or nkey in authorization block or \
                  account configuration"
             ));
+        }
+        Ok(())
+    }
+
+    fn token_issuers_exist(&self) -> Result<(), String> {
+        let of_accounts = self.accounts.iter().flat_map(|account| &account.users);
+        for user in self.authorization.users.iter().chain(of_accounts) {
+            if let Credentials::Token { user, selector } = &user.credentials
+                && !self
+                    .token_issuers
+                    .iter()
+                    .any(|it| it.name == selector.issuer)
+            {
+                return Err(format!(
+                    "user {user:?} names the issuer {:?}, which is not in token_issuers",
+                    selector.issuer
+                ));
+            }
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ use super::{duration, scalars, subject, url};
 mod links;
 mod mqtt;
 mod security;
+mod token_issuers;
 mod websocket;
 
 /// Reads a configuration; all files with `.pem` in their names exist besides.

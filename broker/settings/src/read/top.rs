@@ -247,6 +247,7 @@ impl Reader<'_> {
             "no_auth_user" => set(&mut options.no_auth_user, self.text(entry)),
             "default_sentinel" => set(&mut options.default_sentinel, self.text(entry)),
             "logins" => set(&mut options.logins, self.logins(entry)),
+            "token_issuers" => set(&mut options.token_issuers, self.token_issuers(entry)),
             "system_account" | "system" => set(&mut options.system_account, self.text(entry)),
             "no_system_account" | "no_system" | "no_sys_acc" => {
                 set(&mut options.no_system_account, self.boolean(entry));

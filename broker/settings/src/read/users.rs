@@ -2,7 +2,7 @@
 
 use super::{Reader, nkey, set};
 use crate::options::{ConnectionType, Credentials, Options, User};
-use crate::value::{Entry, Map, Node};
+use crate::value::{Entry, Map, Node, Value};
 
 pub fn read(reader: &mut Reader<'_>, entry: &Entry) -> Option<Vec<User>> {
     let nodes = reader.array(entry)?;
@@ -23,7 +23,7 @@ pub fn check(reader: &mut Reader<'_>, map: &Map, options: &Options) {
         reader.problem(&entry.position, "Cannot have a user/pass and token");
     }
     let lists_users = match &entry.value.value {
-        crate::Value::Map(map) => map
+        Value::Map(map) => map
             .entries
             .iter()
             .any(|entry| entry.key.eq_ignore_ascii_case("users")),
@@ -59,6 +59,7 @@ impl Reader<'_> {
         let mut name: Option<String> = None;
         let mut password: Option<String> = None;
         let mut key: Option<String> = None;
+        let mut selector = None;
         let mut user = User {
             credentials: Credentials::Nkey(String::new()),
             permissions: None,
@@ -71,6 +72,7 @@ impl Reader<'_> {
                 "nkey" => set(&mut key, self.text(entry)),
                 "user" | "username" => set(&mut name, self.text(entry)),
                 "pass" | "password" => set(&mut password, self.text(entry)),
+                "token" if !is_plain_variable(entry) => selector = self.token_selector(entry),
                 "permission" | "permissions" | "authorization" => {
                     set(&mut user.permissions, self.permissions(entry).map(Some));
                 }
@@ -83,6 +85,10 @@ impl Reader<'_> {
             }
         }
         let position = &node.position;
+        if selector.is_some() && (key.is_some() || password.is_some()) {
+            self.problem(position, "a user with a token takes no password or nkey");
+            return None;
+        }
         user.credentials = match (key, name) {
             (Some(key), None) if password.is_none() => {
                 if !nkey::is_public(&key, nkey::Kind::User) {
@@ -97,9 +103,12 @@ impl Reader<'_> {
                 self.problem(position, "Nkey users do not take usernames or passwords");
                 return None;
             }
-            (None, Some(user)) => Credentials::Password {
-                user,
-                password: password.unwrap_or_default(),
+            (None, Some(user)) => match selector {
+                Some(selector) => Credentials::Token { user, selector },
+                None => Credentials::Password {
+                    user,
+                    password: password.unwrap_or_default(),
+                },
             },
             (None, None) => {
                 // An error in the name itself has been reported already.
@@ -109,8 +118,9 @@ impl Reader<'_> {
                 return None;
             }
         };
-        let (Credentials::Nkey(name) | Credentials::Password { user: name, .. }) =
-            &user.credentials;
+        let (Credentials::Nkey(name)
+        | Credentials::Password { user: name, .. }
+        | Credentials::Token { user: name, .. }) = &user.credentials;
         if !self.users_seen.insert(name.clone()) {
             self.problem(position, format!("Duplicate user {name:?} detected"));
         }
@@ -131,6 +141,11 @@ impl Reader<'_> {
         }
         Some(types)
     }
+}
+
+/// Before `token` was an option of users, it could name a variable there.
+fn is_plain_variable(entry: &Entry) -> bool {
+    entry.used_as_variable && !matches!(entry.value.value, Value::Map(_))
 }
 
 fn connection_type(name: &str) -> Option<ConnectionType> {

@@ -271,6 +271,8 @@ impl Changes {
         let sentinels = (&old.default_sentinel, &new.default_sentinel);
         self.note(part, sentinels, |_| "default_sentinel".to_owned());
         self.note(part, (&old.logins, &new.logins), |_| "logins".to_owned());
+        let issuers = (&old.token_issuers, &new.token_issuers);
+        self.note(part, issuers, |_| "token_issuers".to_owned());
         let proxies = (&old.trusted_proxies, &new.trusted_proxies);
         self.note(part, proxies, |_| "proxies trusted keys".to_owned());
         self.note(part, (&old.resolver, &new.resolver), |_| {

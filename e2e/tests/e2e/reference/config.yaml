@@ -86,6 +86,7 @@
     resolver_tls: ["{TLS}", "", TLS for requests to a URL resolver.]
     default_sentinel: [string, "", User JWT for clients that present none. Operator mode only.]
     logins: ["list of {Login}", "", "Logins without a JWT that stand for users in account JWTs. Operator mode only."]
+    token_issuers: ["list of {Token issuer}", "", "Issuers whose tokens log clients in, such as OpenID Connect providers. Weir only."]
     tls: ["{TLS}", "", TLS for client connections.]
     allow_non_tls: [boolean, "`false`", "Accept plaintext clients although `tls` is set."]
     ocsp: ["boolean or {OCSP stapling}", "`true`", "OCSP stapling. `true` is mode `auto`, `false` is mode `never`."]
@@ -239,6 +240,28 @@
     anonymous: [boolean, "`false`", Accept clients that present nothing.]
     account: [string, "", Public key of the account.]
     as: [string, "", "Public key of a user in the `password_users` of the account's JWT."]
+
+- title: Token issuer
+  block: true
+  options:
+    name: [string, "", Name that users refer to. Required.]
+    issuer: [string, "", "The tokens' exact `iss` claim. Required. Without a `jwks` option, the keys are found by OpenID Connect discovery at this URL."]
+    audience: [string, "", "The tokens' `aud` claim, or one of its values. Required."]
+    jwks: [string, "", The issuer's JSON Web Key Set.]
+    jwks_file: [path, "", File with the key set.]
+    jwks_url: [string, "", "URL of the key set: HTTPS, or HTTP on loopback. Redirects are not followed."]
+    ca: [string, the system's, PEM certificates of the CAs for discovery and `jwks_url`.]
+    ca_file: [path, "", "File with the value of `ca`."]
+    cache_file: [path, "", "File that keeps fetched keys, for a restart while the issuer is down."]
+    refresh_interval: [duration, "`5m`", How often the file or URL is read again.]
+    max_token_lifetime: [duration, "`24h`", Tokens that were issued for longer are refused.]
+    max_session_age: [duration, unlimited, "Connections are closed without an error at 80% to 100% of this age."]
+
+- title: Token
+  block: true
+  options:
+    issuer: [string, "", "`name` of a token issuer. Required."]
+    claims: [map of strings, "", "Claims that a token must have, at least one. A list must contain the value. A name that starts with `/` is a JSON pointer."]
 
 - title: Leafnode user
   block: true
@@ -474,6 +497,7 @@
     user, username: [string, "", "User name, unique across accounts. Required unless `nkey` is set."]
     password, pass: [string, "", "Password, in plaintext or as a bcrypt hash."]
     nkey: [string, "", "Public user key, in place of name and password."]
+    token: ["{Token}", "", "The tokens that log in as this user, in place of a password. Weir only."]
     permissions, permission, authorization: ["{Permissions}", the default permissions, What the user may publish and subscribe to.]
     allowed_connection_types, connection_types, clients: [strings, all, "Allowed connection types, such as `STANDARD` and `WEBSOCKET`."]
     proxy_required: [boolean, "`false`", The user must come through a trusted proxy.]

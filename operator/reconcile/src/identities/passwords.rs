@@ -113,6 +113,7 @@ fn entry(token: &UserClaims) -> PasswordUser {
         name: token.name.clone(),
         issued_at_s: token.issued_at_s,
         expires_at_s: token.expires_at_s,
+        token: None,
         limits: token.body.limits.clone(),
     }
 }

@@ -510,6 +510,7 @@ fn a_password_works_only_in_the_account_that_lists_it() {
         name: "sensor".to_owned(),
         issued_at_s: NOW_S - 5,
         expires_at_s: Some(NOW_S + 5),
+        token: None,
         limits: UserLimits::unlimited(),
     };
     listed.limits.publish.allow = vec!["up.>".to_owned()];

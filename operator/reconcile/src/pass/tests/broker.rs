@@ -88,6 +88,10 @@ impl FakeBroker {
         self.configs.lock().contains_key(name)
     }
 
+    pub(super) fn account_keys(&self) -> Vec<String> {
+        self.claims.lock().keys().cloned().collect()
+    }
+
     pub(super) fn claims(&self, account: &str) -> AccountClaims {
         let token = self.claims.lock().get(account).cloned();
         AccountClaims::decode(&token.expect("it is known")).expect("a valid token")
@@ -120,7 +124,7 @@ impl FakeBroker {
                     .into_bytes()
             }
             ["$SYS", "REQ", "CLAIMS", "LIST"] => {
-                let accounts: Vec<String> = self.claims.lock().keys().cloned().collect();
+                let accounts = self.account_keys();
                 json!({"data": accounts}).to_string().into_bytes()
             }
             ["$SYS", "REQ", "CLAIMS", "DELETE"] => {

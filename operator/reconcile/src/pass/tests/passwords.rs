@@ -25,6 +25,11 @@ fn issued(user: &str) -> (World, Password) {
 }
 
 impl AccountLookup for FakeBroker {
+    fn accounts(&self) -> Vec<Arc<AccountClaims>> {
+        let keys = self.account_keys();
+        keys.iter().map(|key| Arc::new(self.claims(key))).collect()
+    }
+
     fn account(&self, key: &str) -> Option<Arc<AccountClaims>> {
         Some(Arc::new(self.claims(key)))
     }

@@ -1,0 +1,204 @@
+//! Logins with the token of a trusted issuer.
+//!
+//! The token only selects a user: one of the configuration or, in operator mode, one that an account's JWT lists. That user
+//! passes the same checks as with any other credential.
+
+use std::sync::Arc;
+
+use super::admission::{Context, Proof};
+use super::callout::Verdict;
+use super::claims::Origin;
+use super::passwords::listed_claims;
+use super::{AuthError, Authenticator, Secret, User, hash_of};
+use crate::jwt::{AccountClaims, PasswordUser};
+use crate::token::{self, Issuer, Presented, Verified, is_jwt};
+use crate::{Login, TokenGrant};
+
+/// A session ends up to this fraction of its maximum age early, so that clients that started together do not reconnect together.
+const JITTER_DIVISOR: i64 = 5;
+
+/// What a client's token is to this server.
+pub(super) enum Offered<'a> {
+    Nothing,
+    /// It names no trusted issuer and audience, but may be a configured secret or meant for a callout service.
+    Foreign(token::Error),
+    /// It decides the login.
+    Trusted(Presented<'a>, Vec<&'a Issuer>),
+}
+
+/// A user that a token matches.
+enum Selected<'a> {
+    Configured(&'a User),
+    /// An account, and the user's key in its `password_users`.
+    Listed(Arc<AccountClaims>, String),
+}
+
+impl Authenticator {
+    pub(super) fn offered_token<'a>(&'a self, context: Context<'a>) -> Offered<'a> {
+        let (options, trusted) = (context.attempt.options, &self.rules.token_issuers);
+        // Beside a user JWT, a token is for the account's callout service.
+        if trusted.is_empty() || !options.jwt.is_empty() || !is_jwt(&options.auth_token) {
+            return Offered::Nothing;
+        }
+        let decoded = Presented::decode(&options.auth_token)
+            .and_then(|token| Ok((token.issuers(trusted)?, token)));
+        match decoded {
+            Ok((issuers, token)) => Offered::Trusted(token, issuers),
+            Err(error) => Offered::Foreign(error),
+        }
+    }
+
+    /// Admits the one user that the token matches. `issuers` is not empty.
+    pub(super) fn admit_token(
+        &self,
+        token: &Presented<'_>,
+        issuers: &[&Issuer],
+        context: Context<'_>,
+    ) -> Result<Verdict, AuthError> {
+        let attempt = context.attempt;
+        let (mut matches, mut refusal) = (Vec::new(), None);
+        for issuer in issuers {
+            match token.verify(issuer, attempt.now_s) {
+                Ok(verified) => {
+                    refusal = Some(token::Error::NoUser(verified.subject()));
+                    let users = self.matching_users(&verified, context);
+                    let users = users.into_iter().take(2);
+                    matches.extend(users.map(|user| (user, *issuer, verified.clone())));
+                }
+                Err(error) => refusal = refusal.or(Some(error)),
+            }
+        }
+        if let [(first, _, verified), (second, ..), ..] = matches.as_slice() {
+            return Err(AuthError::Token(token::Error::Ambiguous {
+                subject: verified.subject(),
+                users: [first, second].map(Selected::label),
+            }));
+        }
+        let Some((user, issuer, verified)) = matches.pop() else {
+            return Err(refusal.map_or(AuthError::Refused, AuthError::Token));
+        };
+        let (account, name) = user.id();
+        let grant = TokenGrant {
+            token: verified,
+            issuer_hash: issuer_hash(issuer),
+            account: account.to_owned(),
+            user: name.to_owned(),
+            logged_in_at_s: attempt.now_s,
+            jitter: hash_of((&attempt.options.auth_token, attempt.nonce, attempt.now_s)),
+            ends_at_s: None,
+        };
+        self.admit_selected(user, issuer, grant, context)
+    }
+
+    /// Admits a connected client again. The token may have expired and its key may have been rotated out since; the issuer must
+    /// still be trusted, and the same user must still match.
+    pub(super) fn readmit_token(
+        &self,
+        grant: &TokenGrant,
+        context: Context<'_>,
+    ) -> Result<Verdict, AuthError> {
+        let mut issuers = self.rules.token_issuers.iter();
+        let issuer = issuers.find(|issuer| issuer_hash(issuer) == grant.issuer_hash);
+        let user = match self.is_operator_mode() {
+            true => {
+                let account = context.accounts.account(&grant.account);
+                let is_listed = |account: &Arc<AccountClaims>| {
+                    let listed = account.body.password_users.get(&grant.user);
+                    listed.is_some_and(|it| is_listed_for(account, (&grant.user, it), &grant.token))
+                };
+                let account = account.filter(is_listed);
+                account.map(|account| Selected::Listed(account, grant.user.clone()))
+            }
+            false => {
+                let user = self.user(&grant.user);
+                let user = user.filter(|user| is_configured_for(user, &grant.token));
+                user.map(Selected::Configured)
+            }
+        };
+        // This closes the connection without an error, after which some clients would not reconnect.
+        let (issuer, user) = issuer.zip(user).ok_or(AuthError::UnknownUser)?;
+        self.admit_selected(user, issuer, grant.clone(), context)
+    }
+
+    fn matching_users(&self, token: &Verified, context: Context<'_>) -> Vec<Selected<'_>> {
+        if !self.is_operator_mode() {
+            let users = self.rules.users.iter();
+            let users = users.filter(|user| is_configured_for(user, token));
+            return users.map(Selected::Configured).collect();
+        }
+        let mut found = Vec::new();
+        for account in context.accounts.accounts() {
+            for (key, listed) in &account.body.password_users {
+                if is_listed_for(&account, (key, listed), token) {
+                    found.push(Selected::Listed(Arc::clone(&account), key.clone()));
+                }
+            }
+        }
+        found
+    }
+
+    fn admit_selected(
+        &self,
+        user: Selected<'_>,
+        issuer: &Issuer,
+        mut grant: TokenGrant,
+        context: Context<'_>,
+    ) -> Result<Verdict, AuthError> {
+        grant.ends_at_s = issuer.max_session_s.map(|age_s| {
+            let jitter_s = grant.jitter % (age_s / JITTER_DIVISOR + 1).unsigned_abs();
+            (grant.logged_in_at_s.saturating_add(age_s)).saturating_sub_unsigned(jitter_s)
+        });
+        let with_grant = |login: Login| Login {
+            token: Some(Arc::new(grant)),
+            ..login
+        };
+        Ok(match user {
+            Selected::Configured(user) => {
+                let decided = user.candidate(Proof::Waived).admit(context).map(with_grant);
+                self.delegate_configured(context.attempt, Some(&user.name), decided)
+            }
+            Selected::Listed(account, key) => {
+                let user = listed_claims(&account, &key, &account.body.password_users[&key]);
+                let (login, account) = self.verify_user(&user, Origin::Listed, context)?;
+                self.delegate_verified(with_grant(login), Origin::Listed, account)
+            }
+        })
+    }
+}
+
+impl Selected<'_> {
+    /// The account and the user, as a [`Login`] names them.
+    fn id(&self) -> (&str, &str) {
+        match self {
+            Selected::Configured(user) => (&user.account, &user.name),
+            Selected::Listed(account, key) => (&account.subject, key),
+        }
+    }
+
+    fn label(&self) -> String {
+        match self {
+            Selected::Configured(user) => user.name.clone(),
+            Selected::Listed(account, key) => {
+                format!("{}/{}", account.name, account.body.password_users[key].name)
+            }
+        }
+    }
+}
+
+fn is_configured_for(user: &User, token: &Verified) -> bool {
+    matches!(&user.secret, Secret::Token(selector) if selector.matches(token))
+}
+
+/// A revoked entry matches nothing, so that it makes no token ambiguous.
+fn is_listed_for(
+    account: &AccountClaims,
+    (key, listed): (&str, &PasswordUser),
+    token: &Verified,
+) -> bool {
+    let selector = listed.token.as_ref();
+    selector.is_some_and(|it| it.matches(token)) && !account.is_revoked(key, listed.issued_at_s)
+}
+
+fn issuer_hash(issuer: &Issuer) -> u64 {
+    hash_of((&issuer.name, &issuer.issuer, &issuer.audience))
+}

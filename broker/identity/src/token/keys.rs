@@ -1,0 +1,116 @@
+//! The public keys of an issuer, read from a JSON Web Key Set (RFC 7517).
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use jsonwebtoken::Algorithm::{self, *};
+use jsonwebtoken::DecodingKey;
+use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk};
+use serde::Deserialize;
+use serde_json::Value;
+
+/// The most usable keys in one set. A token without a key id is tried against all of them.
+const KEYS_MAX: usize = 128;
+
+/// The keys of a set that can verify signatures.
+#[derive(Debug, Default)]
+pub struct KeySet(Vec<Key>);
+
+#[derive(Debug)]
+pub(super) struct Key {
+    id: Option<String>,
+    /// They follow from the key, so that a token cannot choose a weaker kind.
+    pub algorithms: Vec<Algorithm>,
+    pub key: DecodingKey,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeySetError {
+    #[error("not a JSON Web Key Set: {0}")]
+    Malformed(String),
+    #[error("the key set has {0} keys, the maximum is {KEYS_MAX}")]
+    TooMany(usize),
+    #[error("the key set has no RSA, P-256, P-384 or Ed25519 signing key")]
+    Empty,
+}
+
+/// The current keys of an issuer. Clones see a replacement at once.
+#[derive(Clone, Debug, Default)]
+pub struct SharedKeys(Arc<RwLock<Arc<KeySet>>>);
+
+impl KeySet {
+    /// Skips symmetric keys, encryption keys and unsupported kinds. The result may be empty.
+    pub fn parse(json: &[u8]) -> Result<KeySet, KeySetError> {
+        #[derive(Deserialize)]
+        struct Document {
+            keys: Vec<Value>,
+        }
+        let document: Document = serde_json::from_slice(json)
+            .map_err(|error| KeySetError::Malformed(error.to_string()))?;
+        let keys: Vec<Key> = document.keys.iter().filter_map(Key::parse).collect();
+        match keys.len() {
+            count if count > KEYS_MAX => Err(KeySetError::TooMany(count)),
+            _ => Ok(KeySet(keys)),
+        }
+    }
+
+    /// The number of keys; an error if there are none.
+    pub fn usable(&self) -> Result<usize, KeySetError> {
+        match self.0.len() {
+            0 => Err(KeySetError::Empty),
+            count => Ok(count),
+        }
+    }
+
+    /// The keys that may have signed a token with this key id.
+    pub(super) fn candidates<'a>(&'a self, id: Option<&'a str>) -> impl Iterator<Item = &'a Key> {
+        let fits = move |key: &&Key| id.is_none() || key.id.is_none() || key.id.as_deref() == id;
+        self.0.iter().filter(fits)
+    }
+}
+
+impl Key {
+    fn parse(json: &Value) -> Option<Key> {
+        let is_for_signatures = json.get("use").is_none_or(|usage| usage == "sig")
+            && json["key_ops"]
+                .as_array()
+                .is_none_or(|operations| operations.iter().any(|it| it == "verify"));
+        if !is_for_signatures {
+            return None;
+        }
+        let jwk = Jwk::deserialize(json).ok()?;
+        let mut algorithms = match &jwk.algorithm {
+            AlgorithmParameters::RSA(_) => vec![RS256, RS384, RS512, PS256, PS384, PS512],
+            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
+                vec![ES256]
+            }
+            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => {
+                vec![ES384]
+            }
+            AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => {
+                vec![EdDSA]
+            }
+            _ => return None,
+        };
+        if let Some(only) = json["alg"].as_str() {
+            let only: Algorithm = only.parse().ok()?;
+            algorithms.retain(|algorithm| *algorithm == only);
+        }
+        let key = DecodingKey::from_jwk(&jwk).ok()?;
+        (!algorithms.is_empty()).then_some(Key {
+            id: jwk.common.key_id,
+            algorithms,
+            key,
+        })
+    }
+}
+
+impl SharedKeys {
+    pub fn get(&self) -> Arc<KeySet> {
+        let keys = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(&keys)
+    }
+
+    pub fn set(&self, keys: KeySet) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
+    }
+}
