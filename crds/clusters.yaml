@@ -2405,6 +2405,84 @@ spec:
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     type: string
                 type: object
+              tokenLogin:
+                description: 'The issuers whose tokens log in Users with `authMethod: ServiceAccount` or `OIDC`. Changes need no restart. Default: none.'
+                properties:
+                  oidc:
+                    description: 'OpenID Connect issuers, each for one audience and the Users of one namespace. Default: none.'
+                    items:
+                      description: An OpenID Connect issuer, as one namespace may use it.
+                      properties:
+                        audience:
+                          description: The tokens' `aud` claim, often a client ID. Entries with the same `issuer` need different audiences.
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        caBundle:
+                          description: 'PEM certificates of the CAs that sign the issuer''s TLS certificate. Default: the public CAs in the broker image.'
+                          maxLength: 8192
+                          minLength: 1
+                          type: string
+                        issuer:
+                          description: The tokens' exact `iss` claim, such as `https://id.example.com`.
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        jwksUrl:
+                          description: 'HTTPS URL from which brokers fetch the issuer''s keys. Default: found by discovery at `issuer`.'
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxSessionAge:
+                          description: |-
+                            Connections are closed at 80% to 100% of this age, so that clients reconnect with a current token. Default: a
+                            connection outlives its token.
+                          maxLength: 64
+                          pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                          type: string
+                        maxTokenLifetime:
+                          description: 'Tokens that were issued for longer are refused. Default: `1h` for ServiceAccounts, `24h` for OIDC.'
+                          maxLength: 64
+                          pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                          type: string
+                        name:
+                          description: The name that Users give in `oidc.issuer`. Unique for each `namespace`.
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        namespace:
+                          description: 'The only namespace whose Users these tokens can match. Default: the Cluster''s.'
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - audience
+                      - issuer
+                      - name
+                      type: object
+                    maxItems: 32
+                    type: array
+                  serviceAccounts:
+                    description: |-
+                      Accept the ServiceAccount tokens of this Kubernetes cluster that have the audience `weir.dev/NAMESPACE/NAME`, with the
+                      Cluster's namespace and name. `{}` enables it with the defaults. Default: disabled.
+                    properties:
+                      maxSessionAge:
+                        description: |-
+                          Connections are closed at 80% to 100% of this age, so that clients reconnect with a current token. Default: a
+                          connection outlives its token.
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                      maxTokenLifetime:
+                        description: 'Tokens that were issued for longer are refused. Default: `1h` for ServiceAccounts, `24h` for OIDC.'
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                    type: object
+                type: object
               tolerations:
                 description: Tolerations of the default pool and of pools that set none.
                 items:

@@ -18,6 +18,7 @@ groups:
   - resources: [users]
     exempt:
       secretTemplate: The operator writes this Secret, and only if it owns it.
+      serviceAccountName: It grants the User's rights to that ServiceAccount, and none of the ServiceAccount's to the author.
   - resources: [clusters]
     pod:
       - image
@@ -32,7 +33,7 @@ groups:
       - podTemplate.containerSecurityContext
       - podTemplate.serviceAccountName
       - podTemplate.serviceAccountAnnotations
-    destinations: [gateway.remotes, jetstream.archive, leafnodeRemotes, logins]
+    destinations: [gateway.remotes, jetstream.archive, leafnodeRemotes, logins, tokenLogin]
     secrets:
       - gateway.credentialsSecretName
       - gateway.tls.secretName

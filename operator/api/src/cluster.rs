@@ -10,6 +10,7 @@ mod recovery;
 mod settings;
 mod status;
 mod tls;
+mod token_login;
 
 use kube::{CustomResource, KubeSchema};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -40,6 +41,7 @@ pub use status::{
     SAFE_TO_RESTART, SERVERS_APART, UPGRADING, UpdateStatus,
 };
 pub use tls::{ClientTls, IssuedCertificates, IssuerRef, KeyType, ROTATE_CA_ANNOTATION, RouteTls};
+pub use token_login::{OidcIssuer, TOKEN_LOGIN_READY, TokenLimits, TokenLogin};
 
 /// On a Cluster: the comma-separated UIDs of broker pods that a rolling update is to replace.
 pub const RESTART_ANNOTATION: &str = "weir.dev/restart-pods";
@@ -248,6 +250,9 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 128))]
     pub logins: Vec<Login>,
+    /// The issuers whose tokens log in Users with `authMethod: ServiceAccount` or `OIDC`. Changes need no restart. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_login: Option<TokenLogin>,
     /// Quotas for the Accounts of each namespace. Default: Accounts choose their own limits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"]))]

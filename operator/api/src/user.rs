@@ -2,6 +2,8 @@
 
 mod secret;
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
@@ -57,6 +59,15 @@ const DEFAULT_ROTATION_OVERLAP: Duration = Duration::from_secs(120);
 #[x_kube(validation = Rule::new("has(self.publicKey) == (self.authMethod == 'NKey')").message(
     "publicKey and authMethod: NKey must be set together"
 ))]
+#[x_kube(validation = Rule::new("has(self.serviceAccountName) == (self.authMethod == 'ServiceAccount')").message(
+    "serviceAccountName and authMethod: ServiceAccount must be set together"
+))]
+#[x_kube(validation = Rule::new("has(self.oidc) == (self.authMethod == 'OIDC')").message(
+    "oidc and authMethod: OIDC must be set together"
+))]
+#[x_kube(validation = Rule::new("!has(self.expiresAfter) || !(self.authMethod in ['ServiceAccount', 'OIDC'])").message(
+    "expiresAfter does not apply to authMethod: ServiceAccount or OIDC, whose tokens have their own expiry; remove it"
+))]
 #[x_kube(validation = Rule::new(
     "!has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, extra.from != (self.authMethod in ['JWT', 'Password'] ? 'user.jwt' : 'user.creds'))"
 ).message(
@@ -84,7 +95,8 @@ pub struct UserSpec {
     /// holds only the JWT (`user.jwt`), and the client keeps its own seed. `Bearer`: the JWT alone (`user.jwt`), for
     /// clients that cannot sign, such as browsers; anyone who obtains it can use it. `Password`: a generated
     /// `username` and `password` of under 64 characters each, for MQTT devices, along with `user.creds`. The Cluster's
-    /// `logins` can map an existing password, a token or anonymous clients to such a User.
+    /// `logins` can map an existing password, a token or anonymous clients to such a User. `ServiceAccount` and `OIDC`:
+    /// clients send a token from an issuer in the Cluster's `tokenLogin`, and the Secret holds no credential.
     #[serde(default)]
     pub auth_method: AuthMethod,
     /// Public key (`U…`) of the client's own NKey, for `authMethod: NKey`; generate one with `nk -gen user -pubout`.
@@ -92,8 +104,18 @@ pub struct UserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 56, max = 56), regex(pattern = r"^U[A-Z2-7]{55}$"))]
     pub public_key: Option<String>,
+    /// The ServiceAccount in the User's namespace whose tokens log in as this User, for `authMethod: ServiceAccount`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 253),
+        regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$")
+    )]
+    pub service_account_name: Option<String>,
+    /// The tokens that log in as this User, for `authMethod: OIDC`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oidc: Option<OidcLogin>,
     /// Template of the credentials Secret, which holds `user.creds` or `user.jwt`, `url` and, with TLS, `ca.crt`.
-    /// With `authMethod: Password` it adds `username` and `password`. For `Password` and `Bearer`, an MQTT listener adds
+    /// With `authMethod: Password` it adds `username` and `password`. Except for `JWT` and `NKey`, an MQTT listener adds
     /// `mqtt-url` and, with TLS, `mqtt-ca.crt`. Kubernetes only. Default: a Secret named after the User.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_template: Option<SecretTemplate>,
@@ -117,7 +139,7 @@ pub struct UserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotation_overlap: Option<Duration>,
     /// Whether deleting the User, or changing `publicKey` or `authMethod`, revokes the credentials already issued.
-    /// `Delete` revokes them, `Retain` leaves them valid.
+    /// `Delete` revokes them, `Retain` leaves them valid. A login by ServiceAccount or OIDC always ends.
     #[serde(default = "delete")]
     pub deletion_policy: DeletionPolicy,
 }
@@ -135,6 +157,34 @@ pub enum AuthMethod {
     Bearer,
     /// With a username and a password that are short enough for devices.
     Password,
+    /// With a projected token of a Kubernetes ServiceAccount.
+    ServiceAccount,
+    /// With a token of an OpenID Connect issuer.
+    #[serde(rename = "OIDC")]
+    Oidc,
+}
+
+impl AuthMethod {
+    /// Whether clients present the token of an issuer in the Cluster's `tokenLogin`.
+    pub fn is_token(self) -> bool {
+        matches!(self, AuthMethod::ServiceAccount | AuthMethod::Oidc)
+    }
+}
+
+/// Selects tokens of an OpenID Connect issuer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct OidcLogin {
+    /// The `name` of an entry for this namespace in the Cluster's `tokenLogin.oidc`.
+    #[schemars(
+        length(min = 1, max = 63),
+        regex(pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")
+    )]
+    pub issuer: String,
+    /// Claims that a token must have, with exactly these values; a list must contain the value. A name that starts with `/` is
+    /// a JSON pointer to a nested claim. Names and values have at most 512 bytes.
+    #[schemars(extend("minProperties" = 1, "maxProperties" = 16))]
+    pub claims: BTreeMap<String, String>,
 }
 
 /// Subjects a user may publish and subscribe to.
@@ -289,6 +339,9 @@ pub struct UserStatus {
     /// Public key of the account that the credentials belong to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account_key: Option<String>,
+    /// The audience that tokens need, for `authMethod: ServiceAccount` and `OIDC`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audience: Option<String>,
     /// The Cluster that accepts the credentials, as `namespace/name`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,

@@ -42,6 +42,7 @@ mod scale;
 mod spread;
 mod status;
 mod storage_keys;
+mod token_login;
 mod trouble;
 mod upkeep;
 mod validate;

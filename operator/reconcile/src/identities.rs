@@ -18,6 +18,7 @@ mod retained;
 mod revocations;
 mod rotation;
 mod signing;
+mod tokens;
 pub(crate) mod usage;
 pub(crate) mod users;
 

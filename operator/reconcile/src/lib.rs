@@ -39,6 +39,7 @@ mod report;
 mod set;
 mod status;
 pub mod steps;
+pub mod token_login;
 mod validate;
 
 pub use bootstrap::{Bootstrap, Roots, RootsError, backup_creds, system_creds};

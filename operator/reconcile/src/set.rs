@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use api::cluster::NamespaceQuota;
 use api::{Account, AccountRef, Resource, ResourceId};
 
+use crate::token_login::Issuers;
+
 /// Where the resources are that others point to, and what their cluster allows. The defaults describe a single cluster
 /// that is open to all.
 pub trait Lookup: Send + Sync {
@@ -35,6 +37,11 @@ pub trait Lookup: Send + Sync {
         None
     }
 
+    /// The token issuers that the cluster trusts.
+    fn issuers(&self) -> Issuers {
+        Issuers::default()
+    }
+
     /// Whether the cluster allows Accounts of a namespace.
     fn admits(&self, _namespace: &str) -> bool {
         true
@@ -52,6 +59,8 @@ pub struct ResourceSet {
     resources: BTreeMap<ResourceId, Resource>,
     /// See [`Lookup::mqtt_replicas`].
     pub mqtt_replicas: Option<u16>,
+    /// See [`Lookup::issuers`].
+    pub issuers: Issuers,
 }
 
 impl ResourceSet {
@@ -101,6 +110,10 @@ impl Lookup for ResourceSet {
     fn mqtt_replicas(&self) -> Option<u16> {
         self.mqtt_replicas
     }
+
+    fn issuers(&self) -> Issuers {
+        self.issuers.clone()
+    }
 }
 
 impl FromIterator<Resource> for ResourceSet {
@@ -108,7 +121,7 @@ impl FromIterator<Resource> for ResourceSet {
         let by_id = |resource: Resource| (resource.id(), resource);
         ResourceSet {
             resources: resources.into_iter().map(by_id).collect(),
-            mqtt_replicas: None,
+            ..ResourceSet::default()
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The Cluster's `logins` for `weir up`: a file that all brokers include.
+//! The Cluster's `logins` and `tokenLogin` for `weir up`: a file that all brokers include.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -62,7 +62,11 @@ impl LoginsFile {
         }
         let stored = |points: &SecretKeyRef| secrets[points].clone();
         let creds = |user: &ResourceId| users[user].clone();
-        let logins = Logins::resolve(&wanted.logins, &wanted.namespace, stored, creds);
+        let mut logins = Logins::resolve(&wanted.logins, &wanted.namespace, stored, creds);
+        let issuers = manifests.set.issuers.config(None, None);
+        let of_logins = logins.statement.as_ref().map_or("", |text| text.expose());
+        logins.statement = Some(Secret::new(format!("{of_logins}{}", issuers.statement)));
+        logins.problems.extend(issuers.problems);
         let has_changed = self
             .written
             .as_ref()

@@ -9,6 +9,7 @@ use api::{Bridge, DEFAULT_NAMESPACE, Kind, Located, Manifest, Resource, Resource
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use reconcile::ResourceSet;
+use reconcile::token_login::Issuers;
 
 use crate::cluster::{self, LocalCluster};
 use crate::files::Content;
@@ -135,6 +136,18 @@ impl Loader {
                     .namespace
                     .unwrap_or_else(|| "default".to_owned()),
                 logins: std::mem::take(&mut value.spec.logins),
+            };
+            let token_login = value.spec.token_login.take().unwrap_or_default();
+            if token_login.service_accounts.is_some() {
+                notes.push(format!(
+                    "{place}: ignored outside Kubernetes: tokenLogin.serviceAccounts"
+                ));
+            }
+            self.manifests.set.issuers = Issuers {
+                namespace: self.manifests.logins.namespace.clone(),
+                cluster: name.clone(),
+                spec: token_login,
+                is_on_kubernetes: false,
             };
             let (local, remarks) = cluster::localize(name, value.spec);
             notes.extend(remarks.iter().map(|remark| format!("{place}: {remark}")));

@@ -48,7 +48,10 @@ pub fn welcome(
         text.push_str(&format!("  mqtt         {}\n", mqtt.join(",")));
     }
     let users = set.iter().filter_map(|resource| match resource {
-        Resource::User(user) if !user.labels().contains_key(api::bridge::LABEL) => {
+        Resource::User(user)
+            if !user.labels().contains_key(api::bridge::LABEL)
+                && !user.spec.auth_method.is_token() =>
+        {
             Some((resource.id(), user.spec.auth_method))
         }
         _ => None,
@@ -213,7 +216,9 @@ fn entry(user: ResourceId, method: AuthMethod) -> Entry {
     } = user;
     match method {
         AuthMethod::Jwt | AuthMethod::Password => Entry::UserCreds { namespace, name },
-        AuthMethod::NKey | AuthMethod::Bearer => Entry::UserToken { namespace, name },
+        AuthMethod::NKey | AuthMethod::Bearer | AuthMethod::ServiceAccount | AuthMethod::Oidc => {
+            Entry::UserToken { namespace, name }
+        }
     }
 }
 

@@ -70,18 +70,21 @@ spec:
                   holds only the JWT (`user.jwt`), and the client keeps its own seed. `Bearer`: the JWT alone (`user.jwt`), for
                   clients that cannot sign, such as browsers; anyone who obtains it can use it. `Password`: a generated
                   `username` and `password` of under 64 characters each, for MQTT devices, along with `user.creds`. The Cluster's
-                  `logins` can map an existing password, a token or anonymous clients to such a User.
+                  `logins` can map an existing password, a token or anonymous clients to such a User. `ServiceAccount` and `OIDC`:
+                  clients send a token from an issuer in the Cluster's `tokenLogin`, and the Secret holds no credential.
                 enum:
                 - JWT
                 - NKey
                 - Bearer
                 - Password
+                - ServiceAccount
+                - OIDC
                 type: string
               deletionPolicy:
                 default: Delete
                 description: |-
                   Whether deleting the User, or changing `publicKey` or `authMethod`, revokes the credentials already issued.
-                  `Delete` revokes them, `Retain` leaves them valid.
+                  `Delete` revokes them, `Retain` leaves them valid. A login by ServiceAccount or OIDC always ends.
                 enum:
                 - Delete
                 - Retain
@@ -172,6 +175,28 @@ spec:
                   rule: '!has(self.timeZone) || has(self.allowedTimes)'
                 - message: subscriptions and maxSubscriptions are the same limit; set only one
                   rule: '!has(self.subscriptions) || !has(self.maxSubscriptions)'
+              oidc:
+                description: 'The tokens that log in as this User, for `authMethod: OIDC`.'
+                properties:
+                  claims:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      Claims that a token must have, with exactly these values; a list must contain the value. A name that starts with `/` is
+                      a JSON pointer to a nested claim. Names and values have at most 512 bytes.
+                    maxProperties: 16
+                    minProperties: 1
+                    type: object
+                  issuer:
+                    description: The `name` of an entry for this namespace in the Cluster's `tokenLogin.oidc`.
+                    maxLength: 63
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - claims
+                - issuer
+                type: object
               permissions:
                 description: 'Publish and subscribe permissions. Default: the account''s `defaultPermissions`, or unrestricted if it has none.'
                 properties:
@@ -288,7 +313,7 @@ spec:
               secretTemplate:
                 description: |-
                   Template of the credentials Secret, which holds `user.creds` or `user.jwt`, `url` and, with TLS, `ca.crt`.
-                  With `authMethod: Password` it adds `username` and `password`. For `Password` and `Bearer`, an MQTT listener adds
+                  With `authMethod: Password` it adds `username` and `password`. Except for `JWT` and `NKey`, an MQTT listener adds
                   `mqtt-url` and, with TLS, `mqtt-ca.crt`. Kubernetes only. Default: a Secret named after the User.
                 properties:
                   annotations:
@@ -361,6 +386,12 @@ spec:
                     minLength: 1
                     type: string
                 type: object
+              serviceAccountName:
+                description: 'The ServiceAccount in the User''s namespace whose tokens log in as this User, for `authMethod: ServiceAccount`.'
+                maxLength: 253
+                minLength: 1
+                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                type: string
             required:
             - accountRef
             type: object
@@ -369,6 +400,12 @@ spec:
               rule: '!has(self.rotateBefore) || has(self.expiresAfter)'
             - message: 'publicKey and authMethod: NKey must be set together'
               rule: has(self.publicKey) == (self.authMethod == 'NKey')
+            - message: 'serviceAccountName and authMethod: ServiceAccount must be set together'
+              rule: has(self.serviceAccountName) == (self.authMethod == 'ServiceAccount')
+            - message: 'oidc and authMethod: OIDC must be set together'
+              rule: has(self.oidc) == (self.authMethod == 'OIDC')
+            - message: 'expiresAfter does not apply to authMethod: ServiceAccount or OIDC, whose tokens have their own expiry; remove it'
+              rule: '!has(self.expiresAfter) || !(self.authMethod in [''ServiceAccount'', ''OIDC''])'
             - message: 'secretTemplate.extraKeys: from must be user.creds with authMethod: JWT or Password, and user.jwt with any other authMethod'
               rule: '!has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, extra.from != (self.authMethod in [''JWT'', ''Password''] ? ''user.jwt'' : ''user.creds''))'
             - message: 'secretTemplate.extraKeys: from: username and from: password require authMethod: Password'
@@ -380,6 +417,9 @@ spec:
             properties:
               accountKey:
                 description: Public key of the account that the credentials belong to.
+                type: string
+              audience:
+                description: 'The audience that tokens need, for `authMethod: ServiceAccount` and `OIDC`.'
                 type: string
               cluster:
                 description: The Cluster that accepts the credentials, as `namespace/name`.

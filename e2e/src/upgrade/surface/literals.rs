@@ -111,7 +111,12 @@ pub fn list(source: &Path) -> Names {
             (is_name && is_first).then(|| format!("weir_bridge_{name}"))
         },
     );
-    let declarations = ["status.rs", "cluster/status.rs", "cluster/logins.rs"];
+    let declarations = [
+        "status.rs",
+        "cluster/status.rs",
+        "cluster/logins.rs",
+        "cluster/token_login.rs",
+    ];
     for file in declarations.map(|file| format!("operator/api/src/{file}")) {
         add("condition", &[&file], &|line, name| {
             only(line.starts_with("pub const") && is_pascal_case(name), name)

@@ -41,6 +41,7 @@ pub struct Found {
     pub links: References,
     pub pod_defaults: PodDefaults,
     pub logins: reconcile::logins::Logins,
+    pub token_login: super::token_login::TokenLogin,
     pub stateful_sets: BTreeMap<String, StatefulSet>,
     /// Servers that there were when the status was written last.
     pub members: Vec<String>,
@@ -107,10 +108,12 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
         outcome => outcome?,
     };
     let (tls, kept_tls) = certificates(cluster, client, &namespace).await?;
+    let config = owned_secret(cluster, client, &names::config_secret(&name)).await?;
     Ok(Found {
         tls,
         kept_tls,
-        config: owned_secret(cluster, client, &names::config_secret(&name)).await?,
+        token_login: super::token_login::read(cluster, client, config.as_ref()).await,
+        config,
         route_ca: owned_secret(cluster, client, &names::route_ca_secret(&name)).await?,
         storage_keys: storage_keys(cluster, client, &namespace).await?,
         archive_keys: archive_keys(cluster, client, &namespace).await?,

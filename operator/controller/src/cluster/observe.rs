@@ -11,6 +11,7 @@ use serde::Deserialize;
 
 use super::certificates::Listener;
 use super::recovery::{LISTED_STREAMS_MAX, Reports};
+use super::token_login::IssuerReport;
 use super::{names, pages};
 
 /// What was heard.
@@ -44,6 +45,7 @@ pub struct Answers {
     pub stored_bytes: Option<u64>,
     pub leafnode_remotes: Vec<RemoteReport>,
     pub gateways: Vec<RemoteReport>,
+    pub token_issuers: Vec<IssuerReport>,
 }
 
 /// An outbound link on the page `leafz` or `gatewayz`.
@@ -108,6 +110,8 @@ struct Varz {
     gateway: Certificate,
     #[serde(default)]
     jetstream: JetStreamVarz,
+    #[serde(default)]
+    token_issuers: Vec<IssuerReport>,
 }
 
 /// What a listener shows, if it encrypts.
@@ -179,6 +183,7 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
                     config: varz.metadata.remove(names::CONFIG_METADATA),
                     route_tls: varz.metadata.remove(names::ROUTE_TLS_METADATA),
                     stored_bytes: varz.jetstream.stats.map(|stats| stats.storage),
+                    token_issuers: varz.token_issuers,
                     leafnode_remotes,
                     gateways,
                 };

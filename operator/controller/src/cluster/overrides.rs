@@ -66,6 +66,9 @@ const DECIDED: &[Decided] = &[
     ("logins", "use spec.logins", |options| {
         format!("{:?}", options.logins)
     }),
+    ("token_issuers", "use spec.tokenLogin", |options| {
+        format!("{:?}", options.token_issuers)
+    }),
     (
         "server_name",
         "brokers are named after their pods; remove it",

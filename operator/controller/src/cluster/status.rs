@@ -108,6 +108,14 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         streams::correct(offer, &mut claims);
     }
     claims.extend(super::logins::condition(valid));
+    let answering = situation.servers.iter().filter_map(|server| {
+        Some(super::token_login::Broker {
+            name: &server.name,
+            is_current: server.config == super::fleet::ConfigState::Current,
+            issuers: &situation.observed.servers.get(&server.name)?.token_issuers,
+        })
+    });
+    claims.extend(valid.token_login.condition(answering));
     ClusterStatus {
         observed_generation: cluster.metadata.generation,
         conditions: conditions::merge(&before.conditions, claims, cluster.metadata.generation, now),
@@ -302,6 +310,9 @@ fn news<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<(EventType, &'a
             }
             api::cluster::UPGRADING | api::cluster::RESIZING if holds => EventType::Normal,
             api::cluster::LOGINS_RESOLVED if !holds => EventType::Warning,
+            api::cluster::TOKEN_LOGIN_READY if !holds && condition.reason != "BrokerNotReady" => {
+                EventType::Warning
+            }
             api::cluster::ROUTES_AUTHENTICATED => EventType::Normal,
             api::cluster::LINKS_CONNECTED if holds => EventType::Normal,
             api::cluster::LINKS_CONNECTED if !state::is_transient_reason(&condition.reason) => {

@@ -42,6 +42,7 @@ pub struct ValidCluster {
     pub remotes: Vec<Remote>,
     pub gateway_login: Option<Login>,
     pub logins: reconcile::logins::Logins,
+    pub token_login: super::token_login::TokenLogin,
     /// When servers may be restarted; always if there are none.
     pub windows: Vec<Window>,
     /// StatefulSets of pools that are gone, without servers.
@@ -210,6 +211,7 @@ pub fn validate(
         remotes: links::remotes(cluster, found),
         gateway_login: links::gateway_login(spec, found)?,
         logins: found.logins.clone(),
+        token_login: found.token_login.clone(),
         windows: windows(spec)?,
         spec: spec.clone(),
         endpoints: status

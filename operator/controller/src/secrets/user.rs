@@ -297,7 +297,7 @@ impl Plan {
             data.insert(PASSWORD_KEY.to_owned(), bytes(password.expose()));
         }
         // MQTT clients cannot sign a nonce, as the other methods require.
-        if matches!(self.method, AuthMethod::Password | AuthMethod::Bearer) {
+        if !matches!(self.method, AuthMethod::Jwt | AuthMethod::NKey) {
             let Surroundings {
                 mqtt_url,
                 mqtt_authorities,

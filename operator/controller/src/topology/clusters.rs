@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::jiff::Timestamp;
 use kube::Resource as _;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
+use reconcile::token_login::Issuers;
 use serde_json::Value;
 
 use crate::cluster::names;
@@ -39,6 +40,7 @@ pub struct ClusterView {
     allowed_namespaces: Vec<String>,
     quotas: Value,
     bridges: Value,
+    token_login: Value,
     /// For Events.
     pub reference: ObjectReference,
 }
@@ -76,6 +78,7 @@ impl ClusterView {
             is_deleted: object.metadata.deletion_timestamp.is_some()
                 && spec["deletionProtection"] != true,
             bridges: spec["bridges"].clone(),
+            token_login: spec["tokenLogin"].clone(),
             quotas: spec["namespaceQuotas"].clone(),
             reference: object.object_ref(&ClusterView::resource()),
             created: created.map(|time| time.0),
@@ -104,6 +107,16 @@ impl ClusterView {
         let default = named("*").filter(|_| namespace != self.namespace);
         // The Cluster itself reports a quota that cannot be read.
         serde_json::from_value(named(namespace).or(default)?.clone()).ok()
+    }
+
+    pub fn issuers(&self) -> Issuers {
+        Issuers {
+            namespace: self.namespace.clone(),
+            cluster: self.name.clone(),
+            // The Cluster itself reports a spec that cannot be read.
+            spec: serde_json::from_value(self.token_login.clone()).unwrap_or_default(),
+            is_on_kubernetes: true,
+        }
     }
 
     /// A policy that cannot be read allows nothing.

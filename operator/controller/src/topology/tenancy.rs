@@ -3,6 +3,7 @@
 use api::cluster::NamespaceQuota;
 use api::{Account, Resource, ResourceId};
 use reconcile::Lookup;
+use reconcile::token_login::Issuers;
 
 use super::clusters::ClusterView;
 use super::kinds::Topological;
@@ -52,6 +53,10 @@ impl Lookup for Tenancy<'_> {
 
     fn mqtt_replicas(&self) -> Option<u16> {
         self.latest().mqtt_replicas
+    }
+
+    fn issuers(&self) -> Issuers {
+        self.latest().issuers()
     }
 
     fn admits(&self, namespace: &str) -> bool {

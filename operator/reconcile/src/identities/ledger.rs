@@ -215,7 +215,9 @@ impl Ledger {
 
     /// Starts the overlap of the current credentials.
     pub(super) fn retire(&mut self, user: &ResourceId, now_s: i64, overlap_s: i64) {
-        let overlaps = if self.is_full() { 0 } else { MAX_OVERLAPS };
+        // Two entries for the same tokens would be ambiguous.
+        let has_none = self.is_full() || self.is_token_user(user);
+        let overlaps = if has_none { 0 } else { MAX_OVERLAPS };
         for (age, grant) in self.holder(user).grants.iter_mut().rev().enumerate() {
             if grant.due_s.is_none() {
                 grant.issued_s = grant.issued_s.max(now_s);
@@ -255,13 +257,21 @@ impl Ledger {
 
     /// Revokes all of a User's credentials, except the latest if its deletion policy retains them.
     pub(super) fn release(&mut self, user: &ResourceId, now_s: i64) {
+        // Nothing was handed out that could be retained.
+        let is_token_user = self.is_token_user(user);
         let holder = self.holder(user);
-        if holder.retain {
+        if holder.retain && !is_token_user {
             holder.grants.pop();
             self.end_overlaps(user, now_s, 0);
         } else {
             self.revoke(user, now_s);
         }
+    }
+
+    /// Whether the User's latest key stands for an issuer's tokens.
+    fn is_token_user(&self, user: &ResourceId) -> bool {
+        let latest = self.grants(user).last();
+        latest.is_some_and(|grant| self.passwords.has_selector(&grant.key))
     }
 
     /// Drops a User that no longer exists, once its revocations are delivered.

@@ -43,6 +43,11 @@ impl Ledgers {
     pub(super) fn cached_keys(&self) -> Vec<String> {
         self.cache.lock().keys().cloned().collect()
     }
+
+    /// Snapshots of the ledgers that have been read. Every sweep reads all of them.
+    pub(super) fn cached(&self) -> Vec<Arc<Ledger>> {
+        self.cache.lock().values().cloned().collect()
+    }
 }
 
 impl Registry<'_> {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use identity::Creds;
 use identity::jwt::{AccountClaims, PasswordUser, UserClaims};
+use identity::token::Selector;
 use serde::{Deserialize, Serialize};
 
 use super::revocations::{CLOCK_SKEW_S, RevocationList};
@@ -46,7 +47,7 @@ pub(super) fn is_password(token: &UserClaims) -> bool {
     token.tags.iter().any(|tag| tag == TAG)
 }
 
-/// An account's password users.
+/// An account's password users, and those that log in with an issuer's token.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct PasswordList {
@@ -67,22 +68,41 @@ impl PasswordList {
     }
 
     /// Whether a token's entry fits. `earlier` are the keys that its User already has.
-    pub(super) fn has_room(&self, token: &UserClaims, earlier: &[&str]) -> bool {
+    pub(super) fn has_room(
+        &self,
+        token: &UserClaims,
+        selector: Option<&Selector>,
+        earlier: &[&str],
+    ) -> bool {
         let limit = match earlier.iter().any(|key| self.users.contains_key(*key)) {
             true => MAX_BYTES_WITH_OVERLAPS,
             false => MAX_BYTES,
         };
         let replaced = self.users.get(&token.subject).map_or(0, bytes);
-        self.bytes() - replaced + bytes(&entry(token)) <= limit
+        self.bytes() - replaced + bytes(&entry(token, selector)) <= limit
     }
 
     /// Lists a token that was signed here and says what its User does.
-    pub(super) fn insert(&mut self, token: &UserClaims) {
-        let entry = entry(token);
+    pub(super) fn insert(&mut self, token: &UserClaims, selector: Option<&Selector>) {
+        let entry = entry(token, selector);
         if self.users.get(&token.subject) != Some(&entry) {
             self.users.insert(token.subject.clone(), entry);
             self.pending = true;
         }
+    }
+
+    pub(super) fn has_selector(&self, key: &str) -> bool {
+        self.users.get(key).is_some_and(|user| user.token.is_some())
+    }
+
+    /// The keys and names of the users with exactly this selector.
+    pub(super) fn with_selector<'a>(
+        &'a self,
+        selector: &'a Selector,
+    ) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let users = self.users.iter();
+        let users = users.filter(move |(_, user)| user.token.as_ref() == Some(selector));
+        users.map(|(key, user)| (key.as_str(), user.name.as_str()))
     }
 
     /// Takes over what only the brokers have, as after the loss of a ledger. Never pass claims that a tenant could have written.
@@ -108,12 +128,12 @@ impl PasswordList {
     }
 }
 
-fn entry(token: &UserClaims) -> PasswordUser {
+fn entry(token: &UserClaims, selector: Option<&Selector>) -> PasswordUser {
     PasswordUser {
         name: token.name.clone(),
         issued_at_s: token.issued_at_s,
         expires_at_s: token.expires_at_s,
-        token: None,
+        token: selector.cloned(),
         limits: token.body.limits.clone(),
     }
 }
@@ -131,16 +151,16 @@ mod tests {
     fn a_full_list_takes_rotations_but_no_new_user() {
         let token = |number: usize| UserClaims::new(&format!("U{number:055}"));
         let mut list = PasswordList::default();
-        let each = bytes(&entry(&token(0)));
+        let each = bytes(&entry(&token(0), None));
         let count = MAX_BYTES / each;
         for number in 0..count {
-            list.insert(&token(number));
+            list.insert(&token(number), None);
         }
-        assert!(!list.has_room(&token(count), &[]));
-        assert!(list.has_room(&token(count), &[&token(0).subject]));
+        assert!(!list.has_room(&token(count), None, &[]));
+        assert!(list.has_room(&token(count), None, &[&token(0).subject]));
         let mut revocations = RevocationList::default();
         revocations.revoke(&token(0).subject, 0, None);
         list.prune(&revocations, 0);
-        assert!(list.has_room(&token(count), &[]));
+        assert!(list.has_room(&token(count), None, &[]));
     }
 }

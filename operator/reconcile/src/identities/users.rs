@@ -8,6 +8,7 @@ use api::{DeletionPolicy, Resource, ResourceId, User, UserStatus};
 use identity::Creds;
 use identity::jwt::{UserClaims, UserLimits};
 use identity::nkey::{KeyPair, Kind};
+use identity::token::Selector;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
@@ -16,13 +17,14 @@ use super::ledger::Grant;
 use super::ledgers::OpenLedger;
 use super::passwords::{self, is_password};
 use super::rotation::{self, Stored};
-use super::{Error, Registry, access, accounts, enforce, revocations};
+use super::{Error, Registry, access, accounts, enforce, revocations, tokens};
 use crate::bootstrap::RootsError;
 use crate::dereference::AccountPlace;
 use crate::keys::{Entry, KeyStoreError, Secret};
 use crate::report::Action;
 use crate::set::account_id;
 use crate::status::Verdict;
+use crate::token_login::UserTokens;
 use crate::validate::{Life, Proof, ValidatedUser};
 
 /// What clients hold.
@@ -71,13 +73,22 @@ async fn try_reconcile(
         return Ok(plain(Verdict::stalled("TooManyUsers", &message)));
     }
     let kept = kept(registry, id, user).await;
-    let (is_admitted, is_current) = review(registry, &mut open, (id, user), &kept);
+    let issuers = registry.resources.issuers();
+    let tokens = issuers.tokens_of(&id.namespace, &user.spec);
+    let selector = tokens.as_ref().map(|tokens| &tokens.selector);
+    let (is_admitted, is_current) = review(registry, &mut open, (id, user), selector, &kept);
     registry.commit(&mut open).await?;
     let (verdict, status) = match (wanted, kept) {
         (Err(verdict), _) => plain(verdict),
         (_, Err(error)) => plain(Verdict::of_keys(&error)),
         (Ok(wanted), Ok(kept)) if is_admitted => {
-            let provided = provide(registry, &mut open, &wanted, kept, is_current).await;
+            let provided = match &tokens {
+                None => provide(registry, &mut open, (&wanted, None), kept, is_current).await,
+                Some(tokens) => {
+                    provide_for_tokens(registry, &mut open, (&wanted, tokens), kept, is_current)
+                        .await
+                }
+            };
             provided.unwrap_or_else(|error| plain(error.verdict()))
         }
         _ => {
@@ -95,12 +106,16 @@ async fn try_reconcile(
         return Ok((Verdict::retrying("RevocationPending", &message), status));
     }
     if can_issue
-        && user.spec.auth_method == AuthMethod::Password
+        && (user.spec.auth_method == AuthMethod::Password || tokens.is_some())
         && open.ledger.passwords.pending
         && let Err(error) = enforce::deliver(registry, &mut open).await
     {
-        let message = format!("the brokers have not confirmed the password: {error}");
-        return Ok((Verdict::retrying("PasswordPending", &message), status));
+        let (reason, what) = match tokens {
+            Some(_) => ("BrokerNotReady", "login"),
+            None => ("PasswordPending", "password"),
+        };
+        let message = format!("the brokers have not confirmed the {what}: {error}");
+        return Ok((Verdict::retrying(reason, &message), status));
     }
     Ok(match is_deleted {
         true => plain(remove(registry, id).await),
@@ -138,6 +153,7 @@ fn review(
     registry: Registry<'_>,
     open: &mut OpenLedger,
     user: (&ResourceId, &User),
+    selector: Option<&Selector>,
     kept: &Result<Option<Credentials>, RootsError>,
 ) -> (bool, bool) {
     let (key, ledger, now_s) = (&open.key, &mut open.ledger, registry.now_s());
@@ -154,6 +170,7 @@ fn review(
     };
     access::review_account(registry.resources, key, ledger, now_s);
     rotation::track(ledger, user, stored, now_s);
+    tokens::replace(ledger, user.0, selector, stored, now_s);
     rotation::replace_password(ledger, user, stored, now_s);
     let is_current = ledger.current(user.0).is_some();
     rotation::restrict(ledger, user, stored, now_s);
@@ -161,11 +178,30 @@ fn review(
     (is_admitted, is_current)
 }
 
+/// [`provide`] for a User that logs in with an issuer's tokens.
+async fn provide_for_tokens(
+    registry: Registry<'_>,
+    open: &mut OpenLedger,
+    (wanted, tokens): (&ValidatedUser, &UserTokens),
+    kept: Option<Credentials>,
+    is_current: bool,
+) -> Result<(Verdict, UserStatus), Error> {
+    if let Some(verdict) = tokens::obstacle(registry, &open.ledger, &wanted.id, tokens) {
+        return Ok(plain(verdict));
+    }
+    // A narrowed User gets a new key, so that its clients are disconnected.
+    let is_current = is_current && open.ledger.current(&wanted.id).is_some();
+    let wanted = (wanted, Some(&tokens.selector));
+    let (verdict, mut status) = provide(registry, open, wanted, kept, is_current).await?;
+    status.audience = tokens.audience.clone().ok();
+    Ok((verdict, status))
+}
+
 /// Makes the key store hold valid credentials.
 async fn provide(
     registry: Registry<'_>,
     open: &mut OpenLedger,
-    wanted: &ValidatedUser,
+    (wanted, selector): (&ValidatedUser, Option<&Selector>),
     kept: Option<Credentials>,
     is_current: bool,
 ) -> Result<(Verdict, UserStatus), Error> {
@@ -185,11 +221,14 @@ async fn provide(
             Judgement::Issue(action) => action,
             Judgement::Valid if !is_current || kept.claims().is_some_and(is_due) => Action::Renewed,
             Judgement::Valid => {
-                if let Some(token) = kept.claims().filter(is_password) {
-                    if !has_room(open, &wanted.id, &token) {
+                if let Some(token) = kept
+                    .claims()
+                    .filter(|it| is_password(it) || selector.is_some())
+                {
+                    if !has_room(open, &wanted.id, &token, selector) {
                         return Ok(too_many_passwords(wanted));
                     }
-                    open.ledger.passwords.insert(&token);
+                    open.ledger.passwords.insert(&token, selector);
                     registry.commit(open).await?;
                 }
                 return Ok((Verdict::Synced, status(registry, open, &wanted.id, kept)));
@@ -197,19 +236,24 @@ async fn provide(
         },
     };
     let mut kept = kept.filter(|_| is_current);
-    if wanted.proof == Proof::Password {
+    if matches!(wanted.proof, Proof::Password | Proof::Token) {
         let token = kept.as_ref().and_then(Credentials::claims);
         // A password that is issued again would outlive its expiry, so it is replaced.
         let keeps = token.filter(|token| wanted.life.is_none_or(|life| lasts(token, life, now_s)));
         let key = keeps.as_ref().map_or("", |token| &token.subject);
-        if !has_room(open, &wanted.id, &claims_of(wanted, &signer, key, now_s)) {
+        if !has_room(
+            open,
+            &wanted.id,
+            &claims_of(wanted, &signer, key, now_s),
+            selector,
+        ) {
             return Ok(too_many_passwords(wanted));
         }
         if keeps.is_none() && kept.take().is_some() {
             open.ledger.retire(&wanted.id, now_s, wanted.overlap_s);
         }
     }
-    let issued = issue(registry, open, wanted, &signer, kept.as_ref()).await?;
+    let issued = issue(registry, open, (wanted, selector), &signer, kept.as_ref()).await?;
     Ok((
         Verdict::Changed(action),
         status(registry, open, &wanted.id, &issued),
@@ -222,15 +266,20 @@ fn lasts(token: &UserClaims, life: Life, now_s: i64) -> bool {
     left_s.is_some_and(|left_s| left_s > life.renew_before_s && left_s <= life.expires_after_s)
 }
 
-fn has_room(open: &OpenLedger, id: &ResourceId, token: &UserClaims) -> bool {
+fn has_room(
+    open: &OpenLedger,
+    id: &ResourceId,
+    token: &UserClaims,
+    selector: Option<&Selector>,
+) -> bool {
     let grants = open.ledger.grants(id).iter();
     let keys: Vec<&str> = grants.map(|grant| grant.key.as_str()).collect();
-    open.ledger.passwords.has_room(token, &keys)
+    open.ledger.passwords.has_room(token, selector, &keys)
 }
 
 fn too_many_passwords(wanted: &ValidatedUser) -> (Verdict, UserStatus) {
     let message = format!(
-        "the password list of {} is full; delete Users, or use authMethod: Bearer or another Account",
+        "the list of password and token users of {} is full; delete Users, or use authMethod: Bearer or another Account",
         wanted.account.id
     );
     plain(Verdict::stalled("TooManyUsers", &message))
@@ -344,21 +393,21 @@ fn judge(wanted: &ValidatedUser, signer: &UserSigner, kept: &Credentials, now_s:
 async fn issue(
     registry: Registry<'_>,
     open: &mut OpenLedger,
-    wanted: &ValidatedUser,
+    (wanted, selector): (&ValidatedUser, Option<&Selector>),
     signer: &UserSigner,
     kept: Option<&Credentials>,
 ) -> Result<Credentials, Error> {
     let make = || KeyPair::from_entropy(Kind::User, registry.environment.entropy());
     let former = kept.and_then(Credentials::user);
-    let is_bearer = kept.is_some_and(|kept| kept.proves(&Proof::Bearer));
     let (user, key) = match &wanted.proof {
         Proof::Key | Proof::Password => {
             let key = kept.and_then(|kept| kept.key.clone()).unwrap_or_else(make);
             (key.public_key(), Some(key))
         }
         Proof::OwnKey(user) => (user.clone(), None),
-        Proof::Bearer => {
-            let same = former.clone().filter(|_| is_bearer);
+        Proof::Bearer | Proof::Token => {
+            let is_same = kept.is_some_and(|kept| kept.proves(&wanted.proof));
+            let same = former.clone().filter(|_| is_same);
             // Nobody needs the seed.
             (same.unwrap_or_else(|| make().public_key()), None)
         }
@@ -373,6 +422,7 @@ async fn issue(
     // A key that comes back at once is not taken for the one that was revoked.
     let issued_s = revoked_s.map_or(now_s, |until_s| now_s.max(until_s.saturating_add(1)));
     let mut claims = claims_of(wanted, signer, &user, now_s);
+    claims.tags.extend(selector.map(tokens::tag));
     if wanted.proof == Proof::Password {
         claims.tags.push(passwords::TAG.to_owned());
         // A change of permissions or of the signing key does not prolong a password.
@@ -395,8 +445,8 @@ async fn issue(
     // After a crash here, the next reconciliation records what it finds stored.
     claims.issued_at_s = issued_s;
     open.ledger.record(&wanted.id, Grant::of(&claims));
-    if is_password(&claims) {
-        open.ledger.passwords.insert(&claims);
+    if is_password(&claims) || selector.is_some() {
+        open.ledger.passwords.insert(&claims, selector);
     }
     registry.commit(open).await?;
     Ok(issued)
@@ -453,6 +503,7 @@ impl Credentials {
             Proof::Key | Proof::Password => false,
             Proof::OwnKey(user) => claims.subject == *user,
             Proof::Bearer => claims.body.limits.bearer_token,
+            Proof::Token => tokens::tag_of(&claims).is_some(),
         })
     }
 }
@@ -466,7 +517,9 @@ async fn kept(
     let [creds, token] = stored(registry, id).await?;
     Ok(match user.spec.auth_method {
         AuthMethod::Jwt | AuthMethod::Password => creds.or(token),
-        AuthMethod::NKey | AuthMethod::Bearer => token.or(creds),
+        AuthMethod::NKey | AuthMethod::Bearer | AuthMethod::ServiceAccount | AuthMethod::Oidc => {
+            token.or(creds)
+        }
     })
 }
 

@@ -7,6 +7,7 @@ mod passwords;
 mod revocation;
 mod scheduling;
 mod tenancy;
+mod tokens;
 mod vanished;
 
 use std::sync::atomic::{AtomicI64, AtomicU8, Ordering};

@@ -13,6 +13,8 @@ use crate::dereference::{AccountPlace, Place, References};
 const RENEW_AT_A: u64 = 3;
 /// Shorter lives would be over before clients have read the new credentials.
 const SHORTEST_LIFE: Duration = Duration::from_secs(60);
+/// The longest name or value of a claim. They go into the account's JWT.
+const CLAIM_BYTES_MAX: usize = 512;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ValidatedUser {
@@ -35,6 +37,8 @@ pub(crate) enum Proof {
     Bearer,
     /// The seed of a key that is made here, as a password.
     Password,
+    /// The token of a trusted issuer.
+    Token,
 }
 
 /// How long credentials are valid and when they are renewed.
@@ -89,6 +93,18 @@ fn proof(spec: &UserSpec) -> Result<Proof, Invalid> {
         (AuthMethod::Jwt, _) => Ok(Proof::Key),
         (AuthMethod::Password, _) => Ok(Proof::Password),
         (AuthMethod::Bearer, _) => Ok(Proof::Bearer),
+        (AuthMethod::ServiceAccount | AuthMethod::Oidc, _) => {
+            let claims = spec.oidc.iter().flat_map(|oidc| &oidc.claims);
+            let mut texts = claims.flat_map(|(name, value)| [name, value]);
+            match texts.all(|text| (1..=CLAIM_BYTES_MAX).contains(&text.len())) {
+                true => Ok(Proof::Token),
+                false => {
+                    let message =
+                        format!("names and values must have 1 to {CLAIM_BYTES_MAX} bytes");
+                    Err(invalid("oidc.claims", message))
+                }
+            }
+        }
         (AuthMethod::NKey, Some(key)) if Kind::User.is_public_key(key) => {
             Ok(Proof::OwnKey(key.clone()))
         }

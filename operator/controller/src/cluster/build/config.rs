@@ -104,6 +104,7 @@ pub fn secret(
     let mut files = rollout.map(Rollout::data).unwrap_or_default();
     let remotes = cluster.remotes.iter().flat_map(|remote| &remote.resolved);
     files.extend(remotes.flat_map(|remote| remote.files()));
+    files.extend(cluster.token_login.file());
     files.extend(configs.iter().map(|(server, config)| {
         let text = config.text.clone().into_bytes();
         (names::config_file(server), ByteString(text))
@@ -174,6 +175,7 @@ fn write(
     if let Some(logins) = &cluster.logins.statement {
         out.push_str(logins.expose());
     }
+    out.push_str(&cluster.token_login.config.statement);
     write_limits(out, cluster)?;
     if let Some(tls) = &spec.listeners.client.tls {
         let certificates = client_certificates(tls, names::CLIENT_TLS_PATH);

@@ -75,6 +75,7 @@ pub fn found() -> Found {
         links: Default::default(),
         pod_defaults: Default::default(),
         logins: Default::default(),
+        token_login: Default::default(),
         stateful_sets: BTreeMap::new(),
         members: Vec::new(),
         pods: BTreeMap::new(),

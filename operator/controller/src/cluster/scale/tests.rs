@@ -46,6 +46,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         remotes: Vec::new(),
         gateway_login: None,
         logins: Default::default(),
+        token_login: Default::default(),
         leftover: Vec::new(),
         spec: Default::default(),
         endpoints: Default::default(),
