@@ -65,17 +65,22 @@ start_part() {
   echo $! >"$RUN/$name.pid"
 }
 
-start_control_plane() {
-  make_cpu_group "$CONTROL_NETNS"
-  start_part etcd etcd --data-dir "$RUN/etcd" --unsafe-no-fsync --log-level warn
+# start_api_server [FLAG...]
+start_api_server() {
   start_part kube-apiserver kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address "$CONTROL_IP" \
     --advertise-address "$CONTROL_IP" --service-cluster-ip-range "$SERVICES" --authorization-mode Node,RBAC \
     --enable-admission-plugins NodeRestriction --allow-privileged --kubelet-preferred-address-types InternalIP \
     --client-ca-file pki/ca.crt --tls-cert-file pki/apiserver.crt --tls-private-key-file pki/apiserver.key \
     --kubelet-client-certificate pki/admin.crt --kubelet-client-key pki/admin.key --kubelet-certificate-authority pki/ca.crt \
     --service-account-key-file pki/sa.key --service-account-signing-key-file pki/sa.key \
-    --service-account-issuer https://kubernetes.default.svc
+    --service-account-issuer https://kubernetes.default.svc "$@"
   wait_for 120 "the API server" kubectl get --raw /readyz
+}
+
+start_control_plane() {
+  make_cpu_group "$CONTROL_NETNS"
+  start_part etcd etcd --data-dir "$RUN/etcd" --unsafe-no-fsync --log-level warn
+  start_api_server
   # A lost node is noticed within 20 s instead of Kubernetes' 50.
   start_part kube-controller-manager kube-controller-manager --kubeconfig kube-controller-manager.conf \
     --use-service-account-credentials --service-account-private-key-file pki/sa.key --root-ca-file pki/ca.crt \

@@ -34,6 +34,7 @@ mod site;
 mod switches;
 mod tenants;
 mod tls;
+mod token_login;
 mod topology;
 mod uninstall;
 
@@ -149,6 +150,10 @@ const RECOVERY: &[Scenario] = &[
     }),
     shown("backups of a shared Cluster", |world| {
         Box::pin(shared_backups::with_tenant(world))
+    }),
+    // Last, because it retires the key that signed the API tokens of all earlier pods.
+    shown("ServiceAccount login", |world| {
+        Box::pin(token_login::rotated(world))
     }),
 ];
 

@@ -47,5 +47,6 @@ mod rolling;
 mod stream_recovery;
 mod super_cluster;
 mod switching;
+mod token_login;
 mod topologies;
 mod up;
