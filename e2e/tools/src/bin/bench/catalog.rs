@@ -12,7 +12,7 @@ use crate::workloads::flow::{self, Flow, LinkKind};
 use crate::workloads::lifecycle::{self, CREATE, FAILOVER, RESTART, STOP};
 use crate::workloads::reads::{self, Encoding, Reader};
 use crate::workloads::{
-    accounts, connections, disk, interest, leaves, mqtt, relay, streams, tasks,
+    accounts, connections, disk, interest, leaves, mqtt, ordering, relay, streams, tasks,
 };
 
 /// One table.
@@ -83,6 +83,12 @@ pub fn sections() -> Vec<Section> {
             "Many streams and consumers",
             &[CREATE, IDLE, MEMORY, STOP, RESTART, FAILOVER],
             many(),
+        ),
+        section(
+            "ordering",
+            "Per-key order and fairness",
+            &[CPU, RATE],
+            ordering(),
         ),
         section(
             "flood",
@@ -346,6 +352,51 @@ fn many() -> Vec<Row> {
         row("10,000 consumers of one stream", 1, 10_000).without_reference(),
         row("10,000 consumers of 1,000 streams", 1000, 10_000).without_reference(),
         row("100,000 consumers of one stream, huge", 1, 100_000).without_reference(),
+    ]
+}
+
+fn ordering() -> Vec<Row> {
+    use ordering::{BY_SUBJECT, BY_SUBJECT_AND_FAIR, BY_TOKEN};
+    const KEYS: usize = 100_000;
+    let row = |name, keys, scheduling, compares| {
+        shared(name, move |t| ordering::keys(t, keys, scheduling, compares))
+    };
+    vec![
+        row(
+            "100,000 keys, against serial partitions",
+            KEYS,
+            BY_SUBJECT,
+            true,
+        )
+        .against(|t| ordering::partitions(t, KEYS, true)),
+        row(
+            "100,000 keys, against batching partitions",
+            KEYS,
+            BY_SUBJECT,
+            false,
+        )
+        .against(|t| ordering::partitions(t, KEYS, false)),
+        row("1,000,000 keys", 10 * KEYS, BY_SUBJECT, false).without_reference(),
+        row("100,000 keys in a token", KEYS, BY_TOKEN, true).without_reference(),
+        row(
+            "100,000 keys of 64 tenants",
+            KEYS,
+            BY_SUBJECT_AND_FAIR,
+            true,
+        )
+        .without_reference(),
+        row(
+            "1,000,000 keys of 64 tenants, huge",
+            10 * KEYS,
+            BY_SUBJECT_AND_FAIR,
+            false,
+        )
+        .without_reference(),
+        shared("1,000,000 messages behind a blocked key", |t| {
+            ordering::blocked(t, KEYS)
+        })
+        .without_reference(),
+        shared("new tenant behind 1,000,000 messages", ordering::new_tenant).without_reference(),
     ]
 }
 

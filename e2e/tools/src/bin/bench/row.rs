@@ -13,6 +13,8 @@ pub struct Row {
     pub name: String,
     prepare: Box<Prepare>,
     has_reference: bool,
+    /// What the reference runs instead, if it lacks the feature.
+    substitute: Option<Box<Prepare>>,
 }
 
 /// The rounds on one server, up to its first failure.
@@ -38,6 +40,7 @@ pub fn shared(
         name: name.into(),
         prepare: Box::new(prepare),
         has_reference: true,
+        substitute: None,
     }
 }
 
@@ -55,6 +58,12 @@ impl Row {
         self
     }
 
+    /// Gives the reference a workload of its own.
+    pub fn against(mut self, prepare: impl Fn(&Target) -> Outcome<Round> + 'static) -> Row {
+        self.substitute = Some(Box::new(prepare));
+        self
+    }
+
     /// Returns the results of the reference and of Weir.
     pub fn run(&self, options: &Options) -> [Results; 2] {
         let mut sides = options.programs.each_ref().map(|program| {
@@ -64,13 +73,20 @@ impl Row {
                 Results::default(),
             )
         });
+        let prepares = [
+            self.substitute.as_ref().unwrap_or(&self.prepare),
+            &self.prepare,
+        ];
         for _ in 0..options.rounds {
-            for (target, prepared, results) in &mut sides[usize::from(!self.has_reference)..] {
+            let turns = sides.iter_mut().zip(prepares);
+            for ((target, prepared, results), prepare) in
+                turns.skip(usize::from(!self.has_reference))
+            {
                 if results.error.is_some() {
                     continue;
                 }
                 let outcome = target.with_timeout(|| {
-                    let mut round = prepared.take().map_or_else(|| (self.prepare)(target), Ok)?;
+                    let mut round = prepared.take().map_or_else(|| prepare(target), Ok)?;
                     let figures = round(target)?;
                     *prepared = Some(round);
                     Ok(figures)
