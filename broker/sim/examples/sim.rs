@@ -31,6 +31,14 @@ fn main() -> ExitCode {
             is_copying: true,
             ..Plan::new(seed)
         },
+        Ok("ordering") => |seed| Plan {
+            is_ordering: true,
+            ..match seed % 7 {
+                0 | 1 => Plan::new(seed),
+                2 => Plan::super_cluster(seed),
+                _ => Plan::administration(seed),
+            }
+        },
         Ok("founding") => Plan::founding,
         Ok("votes") => Plan::forgetting_votes,
         Ok("sync") => Plan::syncing_late,

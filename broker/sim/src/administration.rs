@@ -8,6 +8,7 @@ mod health;
 mod ledger;
 mod monitor;
 mod operations;
+mod ordering;
 mod recovery;
 mod schedule;
 pub mod steps;
@@ -24,6 +25,7 @@ use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::run::{Plan, Report};
 use crate::scenario;
+use crate::workload::ordering::Ordering;
 
 pub struct Administrator {
     world: World,
@@ -32,6 +34,7 @@ pub struct Administrator {
     is_super_cluster: bool,
     ledger: Ledger,
     backup: Option<Backup>,
+    orderings: Vec<Ordering>,
     /// Clients created so far; each request has its own.
     clients: u64,
     monitor: JoinSet<()>,
@@ -51,6 +54,7 @@ impl Administrator {
             is_super_cluster: plan.clusters > 1,
             ledger: Ledger::default(),
             backup: None,
+            orderings: Vec::new(),
             clients: 0,
             monitor: JoinSet::new(),
         };
@@ -70,7 +74,13 @@ pub(crate) async fn play(plan: &Plan) -> Report {
     let mut cluster = Cluster::new(plan);
     let mut administrator = Administrator::start(&mut cluster, plan).await;
     schedule::run(&mut administrator, &mut cluster, plan).await;
-    let violations = administrator.heal_and_check(&mut cluster).await;
+    let mut violations = administrator.heal_and_check(&mut cluster).await;
+    let has_converged = violations.is_empty();
+    violations.extend(
+        administrator
+            .check_orderings(&mut cluster, has_converged)
+            .await,
+    );
     let trace = &cluster.world.trace;
     Report {
         seed: plan.seed,

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 pub use self::socket::Socket;
 use self::subscriptions::{Subscription, Subscriptions};
+use crate::key_order::KeyOrder;
 use crate::network::{Kind, Network, Way, digest_of};
 use crate::topology;
 use crate::trace::Trace;
@@ -49,6 +50,7 @@ struct Shared {
     state: Mutex<State>,
     network: Network,
     trace: Trace,
+    key_order: KeyOrder,
 }
 
 #[derive(Default)]
@@ -90,6 +92,7 @@ impl Switch {
             state: Mutex::default(),
             network,
             trace,
+            key_order: KeyOrder::default(),
         }))
     }
 
@@ -125,12 +128,31 @@ impl Switch {
         self.0.state.lock().deliveries.clone()
     }
 
+    /// The model that is told of deliveries and acknowledgements.
+    pub fn key_order(&self) -> &KeyOrder {
+        &self.0.key_order
+    }
+
+    fn note_settlement(&self, message: &Outgoing) {
+        if let Some(ack) = AckSubject::parse(&message.subject)
+            && ack.consumer == CONSUMER.as_bytes()
+            && matches!(&message.payload[..], b"+ACK" | b"+TERM")
+        {
+            let stream = String::from_utf8_lossy(ack.stream);
+            self.key_order().settled(&stream, ack.token.stream_seq);
+        }
+    }
+
     fn note_delivery(&self, message: &Outgoing) {
         let reply = message.reply.as_deref().unwrap_or_default();
         if let Some(ack) = AckSubject::parse(reply)
             && ack.consumer == CONSUMER.as_bytes()
         {
             let stream = String::from_utf8_lossy(ack.stream).into_owned();
+            let subject = message.shown.as_ref().unwrap_or(&message.subject);
+            let (subject, token) = (String::from_utf8_lossy(subject), ack.token);
+            let key_order = self.key_order();
+            key_order.delivered(&stream, token.stream_seq, &subject, token.deliveries);
             let mut state = self.0.state.lock();
             let delivery = (stream, ack.token.stream_seq);
             state.deliveries.insert(delivery, Instant::now());
@@ -204,6 +226,7 @@ impl Switch {
     /// Publishes at `node`, for a client that is connected there or for the broker itself. False if nobody is
     /// known to want it.
     pub fn publish(&self, node: NodeId, account: &str, message: &Outgoing) -> bool {
+        self.note_settlement(message);
         let state = &mut *self.0.state.lock();
         let digest = match message.subject.starts_with(EVENTS) {
             true => digest_of(&message.subject),

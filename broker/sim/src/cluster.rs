@@ -177,6 +177,16 @@ impl Cluster {
         }
     }
 
+    /// Restarts brokers whose disk had been told to fail before it was healed.
+    pub async fn restart_broken(&mut self) {
+        self.bury_broken().await;
+        for node in self.nodes() {
+            if !self.brokers[&node].is_up() {
+                self.start(node);
+            }
+        }
+    }
+
     /// Makes everything work again.
     pub async fn heal(&mut self) {
         self.world.trace.say("healed".to_owned());

@@ -31,6 +31,8 @@ pub struct Evidence {
     pub keys: BTreeMap<NodeId, StreamView>,
     /// The streams whose messages go once they are acknowledged, on each broker.
     pub work: BTreeMap<&'static str, BTreeMap<NodeId, StreamView>>,
+    /// The stream with the ordered consumer on each broker, if the run has it.
+    pub orders: Option<BTreeMap<NodeId, StreamView>>,
     /// The streams that copy others, and the one that keeps messages for them alone, on each broker; none if
     /// the run has no such streams.
     pub copying: BTreeMap<&'static str, BTreeMap<NodeId, StreamView>>,

@@ -11,6 +11,7 @@
 //! clients were promised ([`invariants`]).
 //!
 //! [`administration`] is the other workload: it changes streams and brokers under faults, and checks that all converge.
+//! In some runs of either, [`key_order`] checks a consumer with per-key order.
 //! [`mix`] plays ranges of seeds with all plans; `docs/internals/testing.md` has the commands.
 //!
 //! The crate uses no sockets and no wall clock, and a run has one thread. All randomness is drawn from the seed
@@ -28,6 +29,7 @@ pub mod dice;
 pub mod disk;
 pub mod history;
 pub mod invariants;
+pub mod key_order;
 pub mod mix;
 pub mod nemesis;
 pub mod network;

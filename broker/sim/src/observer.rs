@@ -15,6 +15,7 @@ use storage::fs::read_either_copy;
 
 use crate::broker::ACCOUNT;
 use crate::trace::Trace;
+use crate::workload::ordering::ORDERS;
 use crate::workload::{CONSUMER, EVENTS, STREAMS, copying};
 
 const IDENTITY_BYTES_MAX: u64 = 1 << 20;
@@ -41,6 +42,8 @@ pub struct ConsumerView {
     pub delivered: u64,
     /// Stream sequences delivered and not acknowledged.
     pub pending: Vec<u64>,
+    /// The messages that it is not done with. With per-key order, undelivered ones may be below `delivered`.
+    pub unfinished: BTreeSet<u64>,
 }
 
 /// What was seen of all replicas over time.
@@ -48,8 +51,8 @@ pub struct ConsumerView {
 pub struct Sightings {
     /// The first digest seen of each message, by stream and sequence.
     digests: BTreeMap<(&'static str, u64), u64>,
-    /// The first ack floor seen at each applied index.
-    pub floors: BTreeMap<u64, u64>,
+    /// The first ack floor seen, by stream and applied index.
+    pub floors: BTreeMap<(&'static str, u64), u64>,
     /// The clusters that brokers were of, as their disks say.
     pub clusters: BTreeSet<(NodeId, u64)>,
     /// Differences, in a person's words.
@@ -72,7 +75,7 @@ impl Observer {
     pub fn look(&self, engine: &Engine, trace: &Trace) {
         let seen = &mut *self.0.lock();
         let (node, life) = (engine.env().node(), engine.env().options.start_id);
-        for stream in STREAMS.into_iter().chain(copying::STREAMS) {
+        for stream in STREAMS.into_iter().chain(copying::STREAMS).chain([ORDERS]) {
             let Some(asset) = engine.replica(ACCOUNT, stream) else {
                 continue;
             };
@@ -95,8 +98,8 @@ impl Observer {
                     seen.sightings.conflicts.push(conflict);
                 }
             }
-            if stream == EVENTS {
-                note_floor(&mut seen.sightings, node, &asset.replica);
+            if [EVENTS, ORDERS].contains(&stream) {
+                note_floor(&mut seen.sightings, node, stream, &asset.replica);
             }
         }
     }
@@ -118,17 +121,17 @@ impl Observer {
     }
 }
 
-fn note_floor(sightings: &mut Sightings, node: NodeId, replica: &Replica) {
+fn note_floor(sightings: &mut Sightings, node: NodeId, stream: &'static str, replica: &Replica) {
     let view = replica.read(|machine| {
         let consumer = machine.consumers().get(CONSUMER)?;
         let floor = consumer.state.ack_floor().stream_seq;
         Some((machine.applied_index(), floor))
     });
     let Some((index, floor)) = view else { return };
-    let first = *sightings.floors.entry(index).or_insert(floor);
+    let first = *sightings.floors.entry((stream, index)).or_insert(floor);
     if first != floor {
         sightings.conflicts.push(format!(
-            "broker {} has ack floor {floor} at index {index}, where {first} was seen before",
+            "broker {} has ack floor {floor} at index {index} of {stream}, where {first} was seen before",
             node.0
         ));
     }
@@ -136,6 +139,7 @@ fn note_floor(sightings: &mut Sightings, node: NodeId, replica: &Replica) {
 
 /// All that one replica has of a stream.
 pub fn view(replica: &Replica) -> StreamView {
+    let messages = read(replica, 0);
     let mut view = replica.read(|machine| {
         let state = machine.store().state();
         let consumer = machine
@@ -145,6 +149,10 @@ pub fn view(replica: &Replica) -> StreamView {
                 ack_floor: consumer.state.ack_floor().stream_seq,
                 delivered: consumer.state.delivered().stream_seq,
                 pending: consumer.state.pending().keys().copied().collect(),
+                unfinished: (messages.iter())
+                    .filter(|it| consumer.needs(it.seq, Some(&it.subject)))
+                    .map(|it| it.seq)
+                    .collect(),
             });
         StreamView {
             first_seq: state.first_seq,
@@ -155,7 +163,7 @@ pub fn view(replica: &Replica) -> StreamView {
         }
     });
     view.failure = replica.failure();
-    let messages = read(replica, 0).into_iter();
+    let messages = messages.into_iter();
     view.messages = messages.map(|message| (message.seq, message)).collect();
     view
 }

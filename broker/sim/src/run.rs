@@ -17,6 +17,7 @@ use crate::nemesis::{self, Fault};
 use crate::observer::{self, StreamView};
 use crate::panics;
 use crate::trace::Counts;
+use crate::workload::ordering::{ORDERS, Ordering};
 use crate::workload::{self, EVENTS, JOBS, KEYS, NEWS, copying};
 
 /// How long a healed cluster may take to work as if nothing had been.
@@ -26,6 +27,8 @@ const SETTLING_MAX: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
 /// One of so many runs has streams that copy others: it takes longer.
 const COPYING_SHARE: u64 = 5;
+/// The remainders of the seeds, by the same number, whose runs have ordered consumers.
+const ORDERING_REMAINDERS: [u64; 2] = [2, 4];
 
 /// What the clients of a run do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +63,8 @@ pub struct Plan {
     pub is_archiving: bool,
     /// Whether there are streams that copy others.
     pub is_copying: bool,
+    /// Whether there are consumers with per-key order, fairness or priorities.
+    pub is_ordering: bool,
     /// A bug on purpose: what was voted is forgotten in a crash.
     pub forgets_votes: bool,
 }
@@ -81,6 +86,7 @@ impl Plan {
             is_encrypted: seed.is_multiple_of(3),
             is_archiving: seed.is_multiple_of(2),
             is_copying: seed % COPYING_SHARE == 1,
+            is_ordering: ORDERING_REMAINDERS.contains(&(seed % COPYING_SHARE)),
             forgets_votes: false,
         }
     }
@@ -122,6 +128,7 @@ impl Plan {
         Plan {
             faults: nemesis::POWER,
             sync: SyncPolicy::Interval(Duration::from_secs(1)),
+            is_ordering: false,
             ..Plan::new(seed)
         }
     }
@@ -140,6 +147,7 @@ impl Plan {
                 ..Timing::default()
             },
             forgets_votes: true,
+            is_ordering: false,
             ..Plan::new(seed)
         }
     }
@@ -225,19 +233,35 @@ async fn play(plan: &Plan) -> Report {
         nemesis::rage(&mut cluster, plan.faults, plan.seed ^ 1, plan.raging).await;
         cluster.heal().await;
     }
-    let preparing = workload::prepare(&world, plan.seed, plan.is_copying);
+    let mut ordering =
+        (plan.is_ordering).then(|| Ordering::new(&world, &history, plan.seed, ORDERS));
+    cluster
+        .streams
+        .extend(ordering.as_ref().map(|it| it.stream));
+    let preparing = async {
+        workload::prepare(&world, plan.seed, plan.is_copying).await;
+        if let Some(ordering) = &mut ordering {
+            ordering.create_stream().await;
+            ordering.create_consumer().await;
+        }
+    };
     if tokio::time::timeout(HEALING_MAX, preparing).await.is_err() {
         violations.push("the streams could not be created".to_owned());
     } else {
         world.trace.say("streams created".to_owned());
         let mut clients = workload::start(&world, &history, plan.seed, plan.is_copying);
+        ordering.iter_mut().for_each(Ordering::start);
         nemesis::rage(&mut cluster, plan.faults, plan.seed, plan.raging).await;
         cluster.heal().await;
         violations.extend(progress(&mut cluster, &history).await);
         world.trace.say("clients leave".to_owned());
         clients.shutdown().await;
+        if let Some(ordering) = &mut ordering {
+            violations.extend(ordering.complete(&mut cluster).await);
+            violations.extend(ordering.violations());
+        }
         violations.extend(settle(&mut cluster).await);
-        let evidence = evidence(&cluster, &history);
+        let evidence = evidence(&cluster, &history, ordering.as_ref());
         violations.extend(invariants::check(&evidence));
     }
     let known = history.copy();
@@ -288,7 +312,7 @@ async fn progress(cluster: &mut Cluster, history: &Recorder) -> Option<String> {
     let before = history.write(|history| done(history));
     for _ in 0..HEALING_MAX.as_millis() / POLL.as_millis() {
         tokio::time::sleep(POLL).await;
-        start_broken(cluster).await;
+        cluster.restart_broken().await;
         let is_whole = cluster.is_whole();
         history.write(|history| history.is_calm |= is_whole);
         let now = history.write(|history| done(history));
@@ -304,16 +328,6 @@ async fn progress(cluster: &mut Cluster, history: &Recorder) -> Option<String> {
     ))
 }
 
-/// Starts brokers again whose disk had been told to fail before it was healed.
-async fn start_broken(cluster: &mut Cluster) {
-    cluster.bury_broken().await;
-    for node in cluster.nodes() {
-        if !cluster.brokers[&node].is_up() {
-            cluster.start(node);
-        }
-    }
-}
-
 /// Up to which sequence the messages of each replica were there when they were last looked at.
 type Here = BTreeMap<(NodeId, (String, String)), u64>;
 
@@ -323,7 +337,7 @@ async fn settle(cluster: &mut Cluster) -> Option<String> {
     let mut here = Here::default();
     for _ in 0..SETTLING_MAX.as_millis() / POLL.as_millis() {
         tokio::time::sleep(POLL).await;
-        start_broken(cluster).await;
+        cluster.restart_broken().await;
         views = cluster
             .streams
             .iter()
@@ -380,7 +394,7 @@ fn applied(cluster: &Cluster, stream: &'static str) -> Vec<(&'static str, NodeId
     of.collect()
 }
 
-fn evidence(cluster: &Cluster, history: &Recorder) -> Evidence {
+fn evidence(cluster: &Cluster, history: &Recorder, ordering: Option<&Ordering>) -> Evidence {
     let views = |stream: &str| -> BTreeMap<NodeId, StreamView> {
         let of = cluster.brokers.iter().filter_map(|(node, broker)| {
             let asset = broker.engine()?.replica(ACCOUNT, stream)?;
@@ -388,11 +402,16 @@ fn evidence(cluster: &Cluster, history: &Recorder) -> Evidence {
         });
         of.collect()
     };
+    let ordered_work = ordering.filter(|it| it.retention != "limits");
+    let work = [JOBS, NEWS]
+        .into_iter()
+        .chain(ordered_work.map(|it| it.stream));
     Evidence {
         history: history.copy(),
         events: views(EVENTS),
         keys: views(KEYS),
-        work: [JOBS, NEWS].map(|stream| (stream, views(stream))).into(),
+        work: work.map(|stream| (stream, views(stream))).collect(),
+        orders: ordering.map(|it| views(it.stream)),
         copying: cluster
             .streams
             .iter()

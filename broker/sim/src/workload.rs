@@ -1,11 +1,13 @@
 //! The clients: publishers with several publishes in flight, one of fast batches, compare-and-set writers, a keeper of
 //! keys and who visits them, and consumers that have each acknowledgement confirmed: of a stream that keeps everything, of a
-//! work queue, and one that is pushed what it is interested in. In some runs streams copy others (see [`copying`]).
+//! work queue, and one that is pushed what it is interested in. In some runs streams copy others (see [`copying`]), and in
+//! some a consumer orders by key (see [`ordering`]).
 
 mod batcher;
 mod consumer;
 pub mod copying;
 mod keys;
+pub mod ordering;
 mod publisher;
 mod visitor;
 

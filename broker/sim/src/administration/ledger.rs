@@ -43,6 +43,8 @@ pub struct Stream {
     pub lost_quorum: bool,
     /// A move may have been cancelled, which takes back the placement and the number of replicas.
     pub may_be_cancelled: bool,
+    /// Its retention, if it is created for an ordered consumer.
+    pub ordered_retention: Option<&'static str>,
 }
 
 struct Revision {

@@ -10,6 +10,7 @@ use super::ledger::{Existence, Stream};
 use super::{Administrator, traffic};
 use crate::backup::Backup;
 use crate::broker::{ACCOUNT, SYSTEM_ACCOUNT};
+use crate::workload::ordering;
 use crate::{network, topology};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -245,8 +246,13 @@ impl Operation {
                 shared,
                 ..
             } => {
-                let subjects = [name].into_iter().chain(shared.as_deref()).collect();
-                let config = first_config(name, *replicas, subjects);
+                let ordered = record.ordered_retention.map(|_| ordering::subjects(name));
+                let others = shared.iter().chain(&ordered).map(String::as_str);
+                let subjects = [name].into_iter().chain(others).collect();
+                let mut config = first_config(name, *replicas, subjects);
+                if let Some(retention) = record.ordered_retention {
+                    config["retention"] = json!(retention);
+                }
                 Request {
                     site: Some(*site),
                     ..configure(record, "creations", "CREATE", config)

@@ -110,17 +110,21 @@ pub async fn run(administrator: &mut Administrator, cluster: &mut Cluster, plan:
             schedule.act(action).await;
         }
     }
+    for ordering in &mut schedule.administrator.orderings {
+        ordering.stop_publishing().await;
+    }
 }
 
 impl Schedule<'_> {
     async fn prepare(&mut self) {
         if self.dice.percent(25) {
-            self.administrator.create(RESTORED, 3, 0).await;
+            self.create_first(RESTORED, 3, 0).await;
+            self.administrator.work_before_backup().await;
             self.administrator.back_up_and_delete(RESTORED).await;
         }
-        self.administrator.create(ORIGIN, 3, 0).await;
+        self.create_first(ORIGIN, 3, 0).await;
         let (replicas, site) = (self.replicas(), self.site());
-        self.administrator.create("B", replicas, site).await;
+        self.create_first("B", replicas, site).await;
         if self.dice.percent(40) {
             let (stream, origin) = (MIRROR.to_owned(), ORIGIN.to_owned());
             self.administrator
@@ -129,8 +133,21 @@ impl Schedule<'_> {
         }
     }
 
+    async fn create_first(&mut self, stream: &'static str, replicas: u64, site: u64) {
+        let administrator = &mut *self.administrator;
+        match self.plan.is_ordering {
+            true => {
+                administrator
+                    .create_ordered(stream, replicas, site, stream == ORIGIN)
+                    .await
+            }
+            false => administrator.create(stream, replicas, site).await,
+        }
+    }
+
     /// Restarts brokers, truncates the meta logs so that those that are away need a snapshot, and approves fences.
     fn between_actions(&mut self) {
+        self.administrator.start_orderings();
         if self.dice.percent(50) {
             nemesis::restart_some(self.cluster, &mut self.dice);
         }

@@ -1,36 +1,40 @@
 //! What a consumer acknowledged stays acknowledged.
 
+use std::collections::BTreeMap;
+
 use super::Evidence;
 use crate::workload::EVENTS;
+use crate::workload::ordering::ORDERS;
 
 pub fn check(evidence: &Evidence) -> Vec<String> {
     let mut violations = Vec::new();
-    let confirmed = evidence.history.confirmed(EVENTS);
-    for (node, view) in &evidence.events {
-        let Some(consumer) = &view.consumer else {
-            if evidence.history.readings.contains_key(EVENTS) {
-                violations.push(format!("broker {} has no consumer", node.0));
-            }
-            continue;
-        };
-        for seq in &confirmed {
-            let is_open = *seq > consumer.delivered || consumer.pending.contains(seq);
-            if *seq > consumer.ack_floor && is_open {
+    let orders = evidence.orders.iter().map(|views| (ORDERS, views));
+    for (stream, views) in [(EVENTS, &evidence.events)].into_iter().chain(orders) {
+        let confirmed = evidence.history.confirmed(stream);
+        for (node, view) in views {
+            let Some(consumer) = &view.consumer else {
+                if evidence.history.readings.contains_key(stream) {
+                    violations.push(format!("broker {} has no consumer of {stream}", node.0));
+                }
+                continue;
+            };
+            for seq in confirmed.intersection(&consumer.unfinished) {
                 violations.push(format!(
-                    "{seq} was confirmed; broker {} would deliver it again",
+                    "{seq} of {stream} was confirmed; broker {} would deliver it again",
                     node.0
                 ));
             }
         }
     }
-    let mut highest = 0;
-    for (index, floor) in &evidence.sightings.floors {
-        if *floor < highest {
+    let mut highest_floors = BTreeMap::new();
+    for ((stream, index), floor) in &evidence.sightings.floors {
+        let highest = highest_floors.entry(stream).or_insert(0);
+        if *floor < *highest {
             violations.push(format!(
-                "ack floor {floor} at index {index}, after it was {highest}"
+                "{stream} has ack floor {floor} at index {index}, after it was {highest}"
             ));
         }
-        highest = highest.max(*floor);
+        *highest = u64::max(*highest, *floor);
     }
     violations
 }

@@ -8,7 +8,8 @@ pub fn check(evidence: &Evidence) -> Vec<String> {
     let others = evidence.work.iter().chain(&evidence.copying);
     let others = others.map(|(name, views)| (*name, views));
     let all = [("events", &evidence.events), ("keys", &evidence.keys)];
-    for (name, views) in all.into_iter().chain(others) {
+    let orders = evidence.orders.iter().map(|views| ("orders", views));
+    for (name, views) in all.into_iter().chain(orders).chain(others) {
         let mut views = views.iter();
         let Some((first_node, first)) = views.next() else {
             violations.push(format!("no broker has the stream of {name}"));

@@ -81,7 +81,7 @@ async fn pull(client: &mut Client, stream: &str) -> Vec<Received> {
     messages
 }
 
-async fn acknowledge(
+pub(super) async fn acknowledge(
     client: &mut Client,
     history: &Recorder,
     stream: &'static str,

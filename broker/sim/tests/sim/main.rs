@@ -17,6 +17,7 @@ mod late_copies;
 mod late_ttls;
 mod many_streams;
 mod mqtt;
+mod ordering;
 mod pull_handover;
 mod readers;
 mod requests;

@@ -74,6 +74,7 @@ fn promises_are_kept_whatever_breaks() {
     assert!(summary.count("messages acknowledged") > 50 * seeds());
     assert!(summary.count("segments archived") > seeds());
     assert!(summary.count("holes punched") > seeds());
+    assert!(summary.count("ordered messages") > 5 * seeds());
 }
 
 #[test]
@@ -87,6 +88,7 @@ fn strangers_become_one_cluster_whatever_breaks() {
 fn brokers_converge_on_what_was_acknowledged() {
     let summary = play_all(number("SIM_MIX_SEEDS").unwrap_or(MIX_SEEDS), mix::plan);
     let exercised = [
+        "blocked keys released",
         "concurrent creations",
         "connections dropped",
         "evacuations",
@@ -98,6 +100,7 @@ fn brokers_converge_on_what_was_acknowledged() {
         "moves by request",
         "moves by tag",
         "moves cancelled",
+        "ordered messages",
         "peers removed",
         "promotions",
         "restores",
