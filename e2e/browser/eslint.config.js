@@ -9,5 +9,5 @@ export default [
     languageOptions: { globals: globals.browser },
     rules: { eqeqeq: "error", "no-eval": "error", "no-var": "error", "prefer-const": "error" },
   },
-  { files: ["e2e/browser/**", "e2e/oidc/**", "examples/clients/**"], languageOptions: { globals: globals.node } },
+  { files: ["e2e/browser/**", "e2e/oidc/**", "e2e/ordering/**", "examples/clients/**"], languageOptions: { globals: globals.node } },
 ];
