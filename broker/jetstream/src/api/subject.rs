@@ -308,6 +308,6 @@ mod tests {
             });
             assert!(reached, "{}", verb.name());
         }
-        assert_eq!(Verb::ALL.len(), 40);
+        assert_eq!(Verb::ALL.len(), 41);
     }
 }
