@@ -30,7 +30,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Logs in with the password `p`.
+    /// Logs in with the password `p`, or anonymously if `user` is empty.
     pub async fn connect(port: u16, user: &str) -> Client {
         Client::connect_with(port, user, json!({})).await
     }
@@ -88,7 +88,9 @@ impl Client {
             out,
             received,
         };
-        (options["user"], options["pass"]) = (json!(user), json!("p"));
+        if !user.is_empty() {
+            (options["user"], options["pass"]) = (json!(user), json!("p"));
+        }
         (options["verbose"], options["headers"]) = (json!(false), json!(true));
         client.send(format!("CONNECT {options}\r\n")).await;
         client
