@@ -140,7 +140,8 @@ trait Device {
 async fn run<D: Device>(device: &mut D, client: &mut Client, engines: &Engines) {
     let mut edge = u64::from(D::ID[0]) << 32;
     while !device.is_finished() {
-        edge += 1;
+        // Far apart, as random ids are: a ticket is this id plus the number of a request.
+        edge += 1 << 20;
         client.turn_away();
         connect(device, client, engines, edge).await;
     }
@@ -408,7 +409,10 @@ fn qos_2_is_delivered_exactly_once_whatever_fails() {
             assert_eq!(reader.received, Vec::from_iter(1..=MESSAGES));
             assert!(is_finished, "an exchange was left unfinished");
             if is_captured {
-                cluster.heal().await;
+                for _ in 0..5 {
+                    cluster.heal().await;
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
                 until_ready(cluster).await;
                 until_serving(cluster, "T").await;
                 assert_eq!(stored(&mut admin).await, Vec::from_iter(1..=MESSAGES));
