@@ -5,6 +5,7 @@
 
 pub(crate) mod quorum;
 pub(crate) mod stop_safety;
+pub(crate) mod zones;
 
 use std::fmt;
 use std::time::Duration;

@@ -54,6 +54,7 @@ pub use engine::{
 pub use federation::Membership;
 pub use health::quorum::QuorumReport;
 pub use health::stop_safety::{Blocker, StopSafety};
+pub use health::zones::{ZoneDependency, ZoneReport};
 pub use health::{APPLY_LAG_MAX, ReplicaProblem};
 pub use identity::load_identity;
 pub use leader::LocalStream;

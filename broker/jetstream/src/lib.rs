@@ -26,6 +26,7 @@ pub mod read;
 pub mod registry;
 pub mod schedule;
 pub mod snapshot;
+pub mod spread;
 pub mod staging;
 pub mod stream;
 pub mod timestamp;

@@ -38,6 +38,14 @@ groups:
           summary: Cluster {{ $labels.cluster }} has {{ $value }} streams with fewer replicas than configured
           description: They tolerate fewer failures. Each stream's info says what it is waiting for.
           runbook_url: docs/troubleshooting.md#weirstreamsunderreplicated
+      - alert: WeirStreamDependsOnZone
+        expr: max by (namespace, cluster, account, stream, zone) (weir_stream_depends_on_zone) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Stream {{ $labels.stream }} of account {{ $labels.account }} would stop without zone {{ $labels.zone }}
+          description: Half or more of its replicas are in that zone (_meta_ is the meta group). It needs brokers with room in three zones.
+          runbook_url: docs/troubleshooting.md#weirstreamdependsonzone
       - alert: WeirStoreNearlyFull
         expr: weir_jetstream_stored_bytes / (weir_jetstream_limit_bytes > 0) > 0.85
         for: 5m

@@ -62,6 +62,16 @@ tests:
       - expr: 'count by (cluster) (ALERTS{alertname="WeirStreamsUnderReplicated", alertstate="firing"})'
         eval_time: 35m
         exp_samples: [{labels: '{cluster="a"}', value: 1}]
+  - name: a stream that depends on a zone for half an hour, and one that has spread
+    interval: 1m
+    input_series:
+      - {series: 'weir_stream_depends_on_zone{pod="a-0", stream="STAYS", zone="z1"}', values: "1x40"}
+      - {series: 'weir_stream_depends_on_zone{pod="a-1", stream="STAYS", zone="z1"}', values: "1x40"}
+      - {series: 'weir_stream_depends_on_zone{pod="a-0", stream="MOVES", zone="z1"}', values: "1x10 stale"}
+    promql_expr_test:
+      - expr: 'count by (stream, zone) (ALERTS{alertname="WeirStreamDependsOnZone", alertstate="firing"})'
+        eval_time: 35m
+        exp_samples: [{labels: '{stream="STAYS", zone="z1"}', value: 1}]
   - name: a store nearly full, and one without a limit
     interval: 15s
     input_series:

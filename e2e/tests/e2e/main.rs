@@ -50,3 +50,4 @@ mod switching;
 mod token_login;
 mod topologies;
 mod up;
+mod zones;

@@ -26,7 +26,7 @@ async fn holders(cluster: &Cluster, name: &str) -> Result<(Vec<String>, bool), S
 }
 
 /// Waits until a stream is at rest on `count` brokers; returns their names.
-async fn at_rest(cluster: &Cluster, name: &str, count: usize) -> Vec<String> {
+pub async fn at_rest(cluster: &Cluster, name: &str, count: usize) -> Vec<String> {
     until("the stream is where it belongs", async || {
         match holders(cluster, name).await? {
             (names, false) if names.len() == count => Ok(names),
@@ -199,7 +199,7 @@ async fn a_removed_broker_without_a_replacement_is_not_listed() {
 }
 
 /// Has a running broker carry other tags.
-fn retag(cluster: &mut Cluster, number: usize, tags: &str) {
+pub fn retag(cluster: &mut Cluster, number: usize, tags: &str) {
     let broker = cluster.brokers[number].as_mut().expect("the broker runs");
     broker.reconfigure(&format!("server_tags: [{tags}]\n"));
 }

@@ -195,7 +195,22 @@ pub fn check_growth(
     }
 }
 
-/// As [`place`], on other servers than `leaving`, all of which are there. Added servers must also match `tags`.
+/// The servers for a stream that keeps only the replicas in `keep`. Refused if that would reduce its spread.
+pub fn relocate(
+    cluster: &Cluster,
+    plan: &Plan<'_>,
+    stream: &Assignment,
+    keep: &[NodeId],
+) -> Result<Vec<NodeId>, ApiError> {
+    if !cluster.env.is_clustered() {
+        return Ok(vec![cluster.env.node()]);
+    }
+    let placed = Candidates::new(cluster, plan).relocate(stream, keep);
+    placed.map_err(ApiError::cluster_no_peers)
+}
+
+/// As [`place`], for a move with tags: on other servers than `leaving`, all of which are there. Added servers must also
+/// match `tags`.
 pub fn place_without(
     cluster: &Arc<Cluster>,
     plan: &Plan<'_>,

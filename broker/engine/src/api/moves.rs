@@ -29,14 +29,7 @@ pub async fn remove_peer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest
             let leaving =
                 holder(cluster, &stream, &peer).ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
             let staying = others(&stream, Some(leaving));
-            let replicas = assignment::place_without(
-                cluster,
-                &plan,
-                &stream.config,
-                &staying,
-                Some(leaving),
-                &[],
-            );
+            let replicas = assignment::relocate(cluster, &plan, &stream, &staying);
             let replicas = replicas.map_err(|_| ApiError::PEER_REMAP)?;
             plan.commit(&MetaCommand::UpdateStream {
                 stream: Box::new(stream.moved_to(replicas, cluster.env.now_ns(), None)),
@@ -145,16 +138,15 @@ fn moved(
             Some(node)
         }
     };
-    let replace_one = || {
-        // Without a name, the last replica leaves, which is rarely the leader.
-        let leaving = leaving.or(stream.replicas.last().copied());
-        let staying = others(stream, leaving);
-        assignment::place_without(cluster, plan, &stream.config, &staying, leaving, &body.tags)
-    };
+    // Without a name, the last replica leaves, which is rarely the leader.
+    let one = leaving.or(stream.replicas.last().copied());
+    let rest = others(stream, one);
     let replicas = if body.tags.is_empty() {
-        replace_one()?
+        assignment::relocate(cluster, plan, stream, &rest)?
     } else {
         // Tags that too few servers have, such as one server's own, select the target of a single replica.
+        let replace_one =
+            || assignment::place_without(cluster, plan, &stream.config, &rest, one, &body.tags);
         let (wanted, staying) = (with_tags(stream, &body.tags), others(stream, leaving));
         assignment::place_without(cluster, plan, &wanted, &staying, leaving, &[])
             .or_else(|error| replace_one().map_err(|_| error))?

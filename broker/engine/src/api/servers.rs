@@ -205,14 +205,12 @@ fn check_movable(
             .copied()
             .filter(|replica| *replica != node)
             .collect();
-        candidates
-            .place(&stream.config, &staying)
-            .map_err(|refusal| {
-                let (account, stream) = (&stream.account, &stream.config.name);
-                ApiError::cluster_no_peers(format!(
-                    "cannot move stream '{account} > {stream}' off server {name:?}: {refusal}"
-                ))
-            })?;
+        candidates.relocate(&stream, &staying).map_err(|refusal| {
+            let (account, stream) = (&stream.account, &stream.config.name);
+            ApiError::cluster_no_peers(format!(
+                "cannot move stream '{account} > {stream}' off server {name:?}: {refusal}"
+            ))
+        })?;
     }
     Ok(())
 }

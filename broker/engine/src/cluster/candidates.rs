@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use consensus::NodeId;
 use jetstream::StreamConfig;
 use jetstream::config::Storage;
+use jetstream::spread::{Location, Overlap, critical_zone};
 
 use crate::cluster::Cluster;
 use crate::cluster::membership::Standing;
 use crate::cluster::meta_plan::Plan;
 use crate::cluster::placement::{Candidate, Refusal, Spread, Wanted, place, tag_mismatch};
+use crate::meta::allowance::max_bytes;
 use crate::meta::{Assignment, Load, MetaState};
 
 /// The servers' state after all placements so far.
@@ -65,9 +67,11 @@ impl Candidates {
         }
     }
 
-    /// Leaves a server out.
+    /// Treats a server as one that is being emptied.
     pub fn exclude(&mut self, node: NodeId) {
-        self.by_node.remove(&node);
+        if let Some(candidate) = self.by_node.get_mut(&node) {
+            candidate.evacuating = true;
+        }
     }
 
     /// Leaves out the servers that do not match the tags, except those in `keep`.
@@ -88,36 +92,74 @@ impl Candidates {
         config: &StreamConfig,
         keep: &[NodeId],
     ) -> Result<Vec<NodeId>, Refusal> {
-        self.choose(config, keep, true)
+        let chosen = self.choose(config, keep, &[], true)?;
+        Ok(self.reserve(config, keep, chosen))
     }
 
-    /// The same, on online servers only.
+    /// The same, on online servers only, for a move whose request names its targets.
     pub fn place(
         &mut self,
         config: &StreamConfig,
         keep: &[NodeId],
     ) -> Result<Vec<NodeId>, Refusal> {
-        self.choose(config, keep, false)
+        let chosen = self.choose(config, keep, &[], false)?;
+        Ok(self.reserve(config, keep, chosen))
+    }
+
+    /// Replaces the replicas that are not in `keep`, on online servers and without reducing the spread.
+    pub fn relocate(
+        &mut self,
+        stream: &Assignment,
+        keep: &[NodeId],
+    ) -> Result<Vec<NodeId>, Refusal> {
+        let mut leaving = stream.replicas.clone();
+        leaving.retain(|node| !keep.contains(node));
+        let chosen = self.choose(&stream.config, keep, &leaving, false)?;
+        Ok(self.reserve(&stream.config, keep, chosen))
+    }
+
+    /// Moves one replica out of a zone that the stream's quorum depends on, if that spreads it better.
+    pub fn spread_out(&mut self, stream: &Assignment) -> Option<Vec<NodeId>> {
+        let before = self.locations(&stream.replicas);
+        let zone = critical_zone(&before)?;
+        let mut keep = stream.replicas.clone();
+        let leaving = keep.remove(before.iter().rposition(|one| one.zone == Some(zone))?);
+        let chosen = self.choose(&stream.config, &keep, &[leaving], false).ok()?;
+        let is_better = Overlap::of(self.locations(&chosen)).zones < Overlap::of(before).zones;
+        is_better.then(|| self.reserve(&stream.config, &keep, chosen))
+    }
+
+    /// Whether every server is online and has a zone.
+    pub fn are_all_located(&self) -> bool {
+        let mut servers = self.by_node.values();
+        servers.all(|it| it.online && Location::of(&it.tags).zone.is_some())
+    }
+
+    fn locations(&self, nodes: &[NodeId]) -> Vec<Location<'_>> {
+        let location = |node| self.by_node.get(node).map(|it| Location::of(&it.tags));
+        let locations = nodes.iter().map(location);
+        locations.map(Option::unwrap_or_default).collect()
     }
 
     fn choose(
-        &mut self,
+        &self,
         config: &StreamConfig,
         keep: &[NodeId],
+        leaving: &[NodeId],
         can_wait: bool,
     ) -> Result<Vec<NodeId>, Refusal> {
         let placement = config.placement.clone().unwrap_or_default();
         if !placement.cluster.is_empty() && placement.cluster != self.cluster {
             return Err(Refusal::default());
         }
-        let bytes = u64::try_from(config.max_bytes).unwrap_or(0);
         let wanted = Wanted {
             replicas: wanted_replicas(config),
             tags: &placement.tags,
-            bytes,
+            bytes: max_bytes(config),
             unique_tag: self.unique_tag.as_deref(),
             max_replicated: self.max_replicated,
             keep,
+            leaving,
             can_wait,
         };
         let candidates: Vec<Candidate> = self
@@ -128,7 +170,17 @@ impl Candidates {
                 ..candidate.clone()
             })
             .collect();
-        let chosen = place(&candidates, &wanted)?;
+        place(&candidates, &wanted)
+    }
+
+    /// Counts the new replicas among `chosen` towards the next placement.
+    fn reserve(
+        &mut self,
+        config: &StreamConfig,
+        keep: &[NodeId],
+        chosen: Vec<NodeId>,
+    ) -> Vec<NodeId> {
+        let bytes = max_bytes(config);
         for node in chosen.iter().filter(|node| !keep.contains(node)) {
             let Some(candidate) = self.by_node.get_mut(node) else {
                 continue;
@@ -145,7 +197,7 @@ impl Candidates {
                 }
             }
         }
-        Ok(chosen)
+        chosen
     }
 
     /// Whether a server can reserve this much more. One that is being removed or replaced is not asked to.
@@ -332,5 +384,17 @@ mod tests {
             ..StreamConfig::default()
         };
         assert_eq!(candidates.place(&elsewhere, &[]), Err(Refusal::default()));
+    }
+
+    #[test]
+    fn a_replica_leaves_a_critical_zone_only_for_a_better_spread() {
+        let zones = [(1, "zone:a"), (2, "zone:a"), (3, "zone:b"), (4, "zone:b")];
+        let crowded = stream(&[1, 2, 3], &[]);
+        assert_eq!(all_online(&cluster(&zones)).spread_out(&crowded), None);
+        let mut three = all_online(&cluster(&[&zones[..], &[(5, "zone:c")]].concat()));
+        let spread = three.spread_out(&crowded);
+        assert_eq!(spread, Some([1, 3, 5].map(NodeId).into()));
+        assert_eq!(three.spread_out(&stream(&[1, 3, 5], &[])), None);
+        assert_eq!(three.spread_out(&stream(&[1, 2, 3], &["!zone:c"])), None);
     }
 }

@@ -50,7 +50,7 @@ fn waiting(cluster: &Arc<Cluster>, stream: &Assignment) -> Option<DesiredStatus>
         return None;
     }
     let refusal = Candidates::new(cluster, &cluster.meta.plan())
-        .place(&stream.config, &keep)
+        .relocate(stream, &keep)
         .err();
     Some(DesiredStatus {
         description: "waiting for servers eligible for placement".to_owned(),

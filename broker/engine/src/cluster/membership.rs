@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::candidates::Candidates;
 use super::meta_group::MetaGroup;
 use super::meta_plan::{Commit, Plan};
+use super::placement::Reason;
 use super::{Cluster, advisory, drift, succession};
 use crate::level::Level;
 use crate::meta::{MetaCommand, MetaState};
@@ -371,8 +372,10 @@ fn reassign_streams(
                 tracing::error!(stream = name, "the only replica of the stream is lost");
                 continue;
             }
-            None => match candidates.place(&stream.config, &staying) {
+            None => match candidates.relocate(&stream, &staying) {
                 Ok(replicas) => replicas,
+                // Relocation moves it once that keeps the spread.
+                Err(refusal) if refusal.0.contains(&Reason::LessSpread) => continue,
                 // Relocation adds a replica once a server is eligible.
                 Err(_) if cluster.is_online(old) && !staying.is_empty() => staying,
                 Err(_) if cluster.is_online(old) => continue,

@@ -1,14 +1,18 @@
 //! Chooses the servers that hold a stream's replicas: pure, so that a choice can be explained.
 //!
 //! A server qualifies when it is online and not evacuated, carries every wanted tag and none of the unwanted ones
-//! (`!tag`), and has room for the stream's `max_bytes`. Among those, the servers with the fewest
-//! replicas win, then those with more free storage, then the name decides. When clients say where a stream is to be, a
-//! majority of its replicas is enough for now: the others may be on servers that are away, if there are no better ones.
+//! (`!tag`), and has room for the stream's `max_bytes`. Among those, the server that shares a zone, and then a node,
+//! with the fewest replicas of the stream wins. Then the fewest replicas, the most free storage and the name decide.
+//! When clients say where a stream is to be, a majority of its replicas is enough for now: the others may be on servers
+//! that are away, if there are no better ones.
+//!
+//! A running replica is not given up for a worse spread as long as the cluster has a server that would keep it.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use consensus::NodeId;
+use jetstream::spread::{Location, Overlap};
 use serde::{Deserialize, Serialize};
 
 /// A server with this tag gets no streams.
@@ -44,6 +48,8 @@ pub struct Wanted<'a> {
     pub max_replicated: usize,
     /// Servers that already hold a replica and are kept when they still qualify, the most preferred first.
     pub keep: &'a [NodeId],
+    /// Servers that hold a replica and are to give it up.
+    pub leaving: &'a [NodeId],
     /// Less than half of the servers may be away, and get their replicas when they are back.
     pub can_wait: bool,
 }
@@ -59,6 +65,8 @@ pub enum Reason {
     MaxHaAssets,
     MissingTag(String),
     UnwantedTag(String),
+    /// Only for a move, so it is never sent to another cluster.
+    LessSpread,
 }
 
 /// Why no placement was found; the text is nats-server's for error 10005. Empty if there are just too few servers.
@@ -82,6 +90,7 @@ impl fmt::Display for Refusal {
                 Reason::Storage => f.write_str(", insufficient storage")?,
                 Reason::NotUnique => f.write_str(", server tag not unique")?,
                 Reason::MaxHaAssets => f.write_str(", miscellaneous issue")?,
+                Reason::LessSpread => f.write_str(", more replicas would share a zone or node")?,
                 Reason::MissingTag(tag) => missing.push(tag.as_str()),
                 Reason::UnwantedTag(tag) => unwanted.push(tag.as_str()),
             }
@@ -97,17 +106,40 @@ impl fmt::Display for Refusal {
 
 /// Picks `wanted.replicas` servers, best first.
 pub fn place(candidates: &[Candidate], wanted: &Wanted<'_>) -> Result<Vec<NodeId>, Refusal> {
-    let mut ranked: Vec<&Candidate> = candidates.iter().filter(|c| !c.evacuating).collect();
-    if ranked.len() < wanted.replicas {
+    let is_open = |c: &&Candidate| !c.evacuating && !wanted.leaving.contains(&c.node);
+    let open: Vec<&Candidate> = candidates.iter().filter(is_open).collect();
+    if open.len() < wanted.replicas {
         return Err(Refusal::default());
     }
-    ranked.sort_by(|a, b| rank(a, wanted.keep).cmp(&rank(b, wanted.keep)));
+    let (chosen, mut reasons) = select(open, wanted);
+    if chosen.len() < wanted.replicas {
+        return Err(Refusal(reasons));
+    }
+    let present = chosen
+        .iter()
+        .filter(|c| c.online || wanted.keep.contains(&c.node));
+    if present.count() <= wanted.replicas / 2 {
+        reasons.insert(Reason::Offline);
+    } else if reduces_spread(candidates, wanted, overlap(chosen.iter().copied())) {
+        reasons.insert(Reason::LessSpread);
+    } else {
+        return Ok(chosen.iter().map(|c| c.node).collect());
+    }
+    Err(Refusal(reasons))
+}
+
+/// Takes the best remaining server until there are enough. Also returns why servers were passed over.
+fn select<'a>(
+    mut open: Vec<&'a Candidate>,
+    wanted: &Wanted<'_>,
+) -> (Vec<&'a Candidate>, BTreeSet<Reason>) {
     let mut spread = Spread::new(wanted.unique_tag, wanted.tags);
     let (mut chosen, mut reasons) = (Vec::<&Candidate>::new(), BTreeSet::new());
-    for candidate in ranked {
-        if chosen.len() == wanted.replicas {
+    while chosen.len() < wanted.replicas {
+        let best = (0..open.len()).min_by_key(|at| rank(open[*at], wanted.keep, &chosen));
+        let Some(candidate) = best.map(|at| open.remove(at)) else {
             break;
-        }
+        };
         if let Some(reason) = objection(candidate, wanted) {
             reasons.insert(reason);
         } else if chosen.iter().any(|other| other.name == candidate.name) {
@@ -119,16 +151,35 @@ pub fn place(candidates: &[Candidate], wanted: &Wanted<'_>) -> Result<Vec<NodeId
             reasons.insert(Reason::NotUnique);
         }
     }
-    if chosen.len() == wanted.replicas {
-        let present = chosen
-            .iter()
-            .filter(|c| c.online || wanted.keep.contains(&c.node));
-        if present.count() > wanted.replicas / 2 {
-            return Ok(chosen.iter().map(|c| c.node).collect());
-        }
-        reasons.insert(Reason::Offline);
+    (chosen, reasons)
+}
+
+/// Whether a move would end with more overlap than the stream has now, although the cluster could do better: with a
+/// server that is offline or full, or by not moving. Replacing a replica that is down comes before the spread.
+fn reduces_spread(candidates: &[Candidate], wanted: &Wanted<'_>, after: Overlap) -> bool {
+    let holds = |c: &&Candidate| wanted.keep.contains(&c.node) || wanted.leaving.contains(&c.node);
+    let holders: Vec<&Candidate> = candidates.iter().filter(holds).collect();
+    let is_lost = |c: &&Candidate| wanted.leaving.contains(&c.node) && !c.online;
+    if wanted.leaving.is_empty()
+        || holders.len() != wanted.replicas
+        || holders.iter().any(is_lost)
+        || after <= overlap(holders)
+    {
+        return false;
     }
-    Err(Refusal(reasons))
+    let staying = candidates.iter().filter(|c| !c.evacuating);
+    let unhindered = staying.map(|c| Candidate {
+        online: true,
+        replicated: 0,
+        free_bytes: u64::MAX,
+        ..c.clone()
+    });
+    let unhindered: Vec<Candidate> = unhindered.collect();
+    after > overlap(select(unhindered.iter().collect(), wanted).0)
+}
+
+fn overlap<'a>(servers: impl IntoIterator<Item = &'a Candidate>) -> Overlap {
+    Overlap::of(servers.into_iter().map(|c| Location::of(&c.tags)))
 }
 
 /// Why a server cannot hold a replica, whichever others do.
@@ -152,17 +203,19 @@ fn objection(candidate: &Candidate, wanted: &Wanted<'_>) -> Option<Reason> {
 type Rank<'a> = (
     bool,
     bool,
+    Overlap,
     Option<usize>,
     usize,
     std::cmp::Reverse<u64>,
     &'a str,
 );
 
-fn rank<'a>(candidate: &'a Candidate, keep: &[NodeId]) -> Rank<'a> {
+fn rank<'a>(candidate: &'a Candidate, keep: &[NodeId], chosen: &[&'a Candidate]) -> Rank<'a> {
     let preference = keep.iter().position(|node| *node == candidate.node);
     (
         preference.is_none(),
         !candidate.online,
+        overlap(chosen.iter().copied().chain([candidate])),
         preference,
         candidate.replicas,
         std::cmp::Reverse(candidate.free_bytes),
@@ -210,6 +263,9 @@ fn unique_value(tags: &[String], prefix: &str) -> Option<String> {
     let mut tags = tags.iter().map(|tag| tag.to_ascii_lowercase());
     tags.find(|tag| tag.starts_with(prefix))
 }
+
+#[cfg(test)]
+mod spread_tests;
 
 #[cfg(test)]
 mod tests {

@@ -12,6 +12,7 @@ use crate::env::Env;
 use crate::foreign::StoreState;
 use crate::health::quorum::{self, QuorumReport};
 use crate::health::stop_safety::{self, StopSafety};
+use crate::health::zones::{self, ZoneReport};
 use crate::health::{self, ReplicaProblem};
 use crate::leader::LocalStream;
 use crate::meta::StreamKey;
@@ -116,6 +117,11 @@ impl Engine {
     /// How many of the cluster's streams have fewer replicas than they ask for.
     pub fn under_replicated(&self) -> usize {
         health::under_replicated(&self.cluster)
+    }
+
+    /// The groups that the loss of one zone would stop. Lists up to `listed` of them.
+    pub fn zones(&self, listed: usize) -> ZoneReport {
+        zones::report(&self.cluster, listed)
     }
 
     /// Whether the server of this name, or this one, can be stopped; `None` if there is no such server.

@@ -8,6 +8,7 @@ use consensus::formation::ClusterId;
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 
+use super::zones::{self, ZoneReport};
 use crate::cluster::Cluster;
 use crate::recovery::streams::Losses;
 
@@ -40,6 +41,7 @@ pub struct QuorumReport {
     pub unreachable_clusters: Vec<String>,
     /// Streams that have fewer replicas than they ask for, or are still adding some.
     pub under_replicated: usize,
+    pub zones: ZoneReport,
     /// Streams of which this server has a replica, and streams of which it has none.
     pub held_count: usize,
     pub missing_count: usize,
@@ -115,6 +117,7 @@ pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport
         }),
         members: members.collect(),
         under_replicated: super::under_replicated(cluster),
+        zones: zones::report(cluster, listed.min(LISTED_MAX)),
         lost_quorum: lost_quorum(cluster, losses, listed.min(LISTED_MAX)),
         ..QuorumReport::default()
     };

@@ -52,6 +52,7 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
         sheet.count(&ARCHIVE_DOWNLOADS, &[], numbers.downloads);
         sheet.count(&ARCHIVE_FAILURES, &[], numbers.failures);
     }
+    fill_zones(engine, sheet);
     fill_streams(&assets, sheet);
     fill_origins(engine, &assets, sheet);
     fill_consumers(engine, &assets, sheet);
@@ -74,6 +75,18 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
                 sheet,
             );
         }
+    }
+}
+
+fn fill_zones(engine: &Engine, sheet: &mut Sheet) {
+    let zones = engine.zones(MAX_STREAMS);
+    for one in &zones.dependent {
+        let names = [&one.account, &one.name, &one.zone].map(String::as_str);
+        sheet.count(&STREAM_DEPENDS_ON_ZONE, &names, 1);
+    }
+    let unlisted = zones.dependent_count - zones.dependent.len();
+    if unlisted > 0 {
+        sheet.count(&STREAM_DEPENDS_ON_ZONE, &[OTHER; 3], unlisted as u64);
     }
 }
 

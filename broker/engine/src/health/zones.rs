@@ -1,0 +1,103 @@
+//! The Raft groups that the loss of one zone would stop.
+
+use std::collections::BTreeSet;
+
+use consensus::NodeId;
+use jetstream::spread::{Location, critical_zone};
+use serde::Serialize;
+
+use crate::cluster::Cluster;
+use crate::meta::{Assignment, MetaState, StreamKey};
+
+/// The meta group's name among the streams.
+const META: &str = "_meta_";
+/// With fewer replicas, a stream stops with any one server, wherever that is.
+const REPLICAS_MIN: usize = 3;
+
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct ZoneReport {
+    /// The zones of the cluster's servers.
+    pub names: BTreeSet<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub servers_without_zone: BTreeSet<String>,
+    /// Groups that one zone can stop: the meta group, and streams of three or more replicas. Always 0 in a cluster with
+    /// fewer than two zones.
+    pub dependent_count: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dependent: Vec<ZoneDependency>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct ZoneDependency {
+    pub account: String,
+    pub name: String,
+    pub zone: String,
+}
+
+/// Lists up to `listed` groups.
+pub(crate) fn report(cluster: &Cluster, listed: usize) -> ZoneReport {
+    let group = cluster.meta.group();
+    let voters: Vec<NodeId> = group.iter().flat_map(|it| it.members().voters).collect();
+    cluster.meta.read(|meta| {
+        let names: BTreeSet<String> = zones(meta).into_iter().map(str::to_owned).collect();
+        let servers = meta.servers().values();
+        let without_zone = servers.filter(|server| Location::of(&server.tags).zone.is_none());
+        let of_meta = critical(meta, &voters).filter(|_| names.len() > 1);
+        let streams = dependent_streams(meta)
+            .map(|(stream, zone)| (stream.account.as_str(), stream.config.name.as_str(), zone));
+        let of_meta = of_meta.map(|zone| ("", META, zone));
+        let all: Vec<_> = of_meta.into_iter().chain(streams).collect();
+        let dependency = |&(account, name, zone): &(&str, &str, &str)| ZoneDependency {
+            account: account.to_owned(),
+            name: name.to_owned(),
+            zone: zone.to_owned(),
+        };
+        ZoneReport {
+            names,
+            servers_without_zone: without_zone.map(|server| server.name.clone()).collect(),
+            dependent_count: all.len(),
+            dependent: all.iter().take(listed).map(dependency).collect(),
+        }
+    })
+}
+
+/// The streams that one of several zones can stop, each with that zone. A stream that is moving also depends on where it
+/// comes from.
+fn dependent_streams(meta: &MetaState) -> impl Iterator<Item = (&Assignment, &str)> {
+    let streams = (zones(meta).len() > 1).then(|| meta.streams().iter());
+    streams.into_iter().flatten().filter_map(move |stream| {
+        let origin = stream.moving.iter().flat_map(|moving| &moving.origin);
+        let placements = origin.map(|it| &it.replicas).chain([&stream.replicas]);
+        let zone = placements
+            .filter(|replicas| replicas.len() >= REPLICAS_MIN)
+            .find_map(|replicas| critical(meta, replicas))?;
+        Some((stream, zone))
+    })
+}
+
+/// Those of the dependent streams that have more replicas in their zone than an even spread would put there.
+pub(crate) fn crowded_streams(meta: &MetaState) -> Vec<StreamKey> {
+    let zone_count = zones(meta).len();
+    let crowded = dependent_streams(meta).filter(|(stream, zone)| {
+        let locations = locations(meta, &stream.replicas);
+        let there = locations.iter().filter(|one| one.zone == Some(*zone));
+        there.count() > locations.len().div_ceil(zone_count)
+    });
+    crowded.map(|(stream, _)| stream.key()).collect()
+}
+
+fn zones(meta: &MetaState) -> BTreeSet<&str> {
+    let servers = meta.servers().values();
+    let zones = servers.filter_map(|server| Location::of(&server.tags).zone);
+    zones.collect()
+}
+
+fn critical<'a>(meta: &'a MetaState, nodes: &[NodeId]) -> Option<&'a str> {
+    critical_zone(&locations(meta, nodes))
+}
+
+fn locations<'a>(meta: &'a MetaState, nodes: &[NodeId]) -> Vec<Location<'a>> {
+    let location = |node| meta.servers().get(node).map(|it| Location::of(&it.tags));
+    let locations = nodes.iter().map(location);
+    locations.map(Option::unwrap_or_default).collect()
+}
