@@ -15,6 +15,7 @@
 mod act;
 pub(crate) mod apply;
 mod archive_keys;
+mod authority;
 mod bootstrap;
 mod build;
 mod catching_up;
@@ -47,6 +48,7 @@ mod trouble;
 mod upkeep;
 mod validate;
 mod volumes;
+mod x509;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

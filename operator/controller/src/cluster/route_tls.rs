@@ -5,9 +5,7 @@
 //! and certificates atomically and without a restart, and the operator keeps nothing in memory. Only options that
 //! every released broker understands are used.
 
-mod authority;
 mod rollout;
-mod x509;
 
 #[cfg(test)]
 mod tests;
@@ -19,14 +17,15 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
+use super::authority::Authority;
 use super::certificates::{Listener, TlsSecret};
 use super::conditions::Claim;
 use super::dereference::Found;
 use super::names;
 use super::observe::Observed;
 use super::validate::ValidCluster;
+use super::x509;
 
-pub use authority::Authority;
 pub use rollout::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, Rollout};
 
 /// The decision of one reconciliation.

@@ -14,10 +14,11 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use sha2::{Digest, Sha256};
 
+use super::super::authority::Authority;
 use super::super::certificates::Listener;
 use super::super::names;
 use super::super::overrides::Overrides;
-use super::super::route_tls::{Authority, CA_FILE, CERTIFICATE_FILE, KEY_FILE, Rollout};
+use super::super::route_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, Rollout};
 use super::super::validate::{ValidCluster, ValidPool};
 use super::{Sizes, metadata, servers};
 

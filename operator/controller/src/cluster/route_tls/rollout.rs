@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Secret;
 use serde::{Deserialize, Serialize};
 
 use super::super::certificates::{TlsSecret, text};
-use super::x509;
+use super::super::x509;
 
 /// Entries of the configuration Secret, and so files beside the configuration.
 pub const CERTIFICATE_FILE: &str = "route.crt";

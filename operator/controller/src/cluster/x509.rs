@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
-use super::super::certificates::TlsSecret;
+use super::certificates::TlsSecret;
 
 /// In lower case hex.
 pub fn sha256(bytes: &[u8]) -> String {

@@ -12,9 +12,9 @@ use rcgen::{
     KeyUsagePurpose,
 };
 
-use super::super::certificates::{TlsSecret, text};
-use super::super::names;
-use super::super::validate::ValidCluster;
+use super::certificates::{TlsSecret, text};
+use super::names;
+use super::validate::ValidCluster;
 use super::x509;
 
 const LEAF_LIFETIME: Duration = Duration::from_hours(365 * 24);
