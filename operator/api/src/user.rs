@@ -40,7 +40,7 @@ const DEFAULT_ROTATION_OVERLAP: Duration = Duration::from_secs(120);
         json_path = ".status.conditions[?(@.type==\"Ready\")].status"
     ),
     printcolumn(name = "Secret", type_ = "string", json_path = ".status.credentials"),
-    printcolumn(name = "Expires", type_ = "date", json_path = ".status.expiresAt"),
+    printcolumn(name = "Expires", type_ = "string", json_path = ".status.expiresAt"),
     printcolumn(
         name = "Reason",
         type_ = "string",

@@ -27,7 +27,7 @@ use std::time::Instant;
 
 use api::{Account, Consumer, KVBucket, ObjectStore, ResourceId, Stream, User};
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::DynamicObject;
@@ -178,10 +178,16 @@ fn watch_clusters(
         let writer = reflector::store::Writer::new(resource.clone());
         let store = writer.as_reader();
         let (changes, stop) = (changes.clone(), stop.clone());
-        let interest = Interest::default();
+        let (interest, deletions) = (Interest::default(), changes.clone());
         let watching = watcher(api, watcher::Config::default())
             .default_backoff()
             .reflect(writer)
+            .inspect_ok(move |event| {
+                // A Cluster without a finalizer goes without any change to its last state.
+                if matches!(event, watcher::Event::Delete(_)) {
+                    deletions.send(()).ok();
+                }
+            })
             .touched_objects()
             .take_until(stop.wait())
             .for_each(move |found| {

@@ -178,6 +178,12 @@ impl Judge<'_> {
             Err(error @ DereferenceError::NotFound(_)) => {
                 Err(Verdict::waiting("ReferenceNotUsable", &error))
             }
+            Err(error) if resource.is_deleted() => {
+                let message = format!(
+                    "{error}; or, to delete only this resource, set deletionPolicy: Retain"
+                );
+                Err(Verdict::stalled("ReferenceNotUsable", &message))
+            }
             Err(error) => Err(Verdict::stalled("ReferenceNotUsable", &error)),
         };
         match (validated, self.site, resource) {

@@ -36,6 +36,7 @@ mod tests {
             namespace: "shop".to_owned(),
             name: "orders".to_owned(),
             spec: json!({}),
+            outdated: None,
             status: json!({
                 "conditions": [{"type": "Ready", "reason": "ApprovalNeeded", "message": "m"}],
                 "diff": diff,

@@ -2,6 +2,7 @@
 
 use anyhow::Context;
 use clap::Args;
+use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;
@@ -19,6 +20,7 @@ pub const KINDS: [&str; 8] = [
 ];
 /// How many objects are asked for at once.
 const PAGE: u32 = 500;
+const OPERATOR_PODS: &str = "app.kubernetes.io/name=weir,app.kubernetes.io/component=operator";
 
 /// Which namespaces are looked at.
 #[derive(Args, Clone, Debug)]
@@ -39,6 +41,8 @@ pub struct Found {
     pub name: String,
     pub spec: Value,
     pub status: Value,
+    /// Why the status does not describe the object as it is now, if it does not.
+    pub outdated: Option<&'static str>,
 }
 
 impl Found {
@@ -55,15 +59,16 @@ impl Found {
     }
 
     pub fn is_ready(&self) -> bool {
-        self.condition("Ready")
-            .is_some_and(|(status, ..)| status == "True")
+        let ready = self.condition("Ready");
+        self.outdated.is_none() && ready.is_some_and(|(status, ..)| status == "True")
     }
 
     /// Why it is not ready, in one line.
     pub fn why(&self) -> String {
-        match self.condition("Ready") {
-            Some((_, reason, message)) => format!("{}: {reason}: {message}", self.id()),
-            None => format!(
+        match (self.condition("Ready"), self.outdated) {
+            (Some(("True", ..)), Some(why)) => format!("{}: {why}", self.id()),
+            (Some((_, reason, message)), _) => format!("{}: {reason}: {message}", self.id()),
+            (None, _) => format!(
                 "{}: not reconciled yet; is the operator running?",
                 self.id()
             ),
@@ -111,8 +116,31 @@ pub async fn read(place: &Where) -> anyhow::Result<Vec<Found>> {
     Ok(all)
 }
 
+/// Whether no pod of the operator is ready. False if the caller may not list pods.
+pub async fn lacks_operator() -> bool {
+    let Ok(client) = Client::try_default().await else {
+        return false;
+    };
+    let labelled = ListParams::default().labels(OPERATOR_PODS);
+    let pods = Api::<Pod>::all(client).list(&labelled).await;
+    pods.is_ok_and(|pods| {
+        let statuses = pods.iter().flat_map(|pod| &pod.status);
+        let mut conditions = statuses.flat_map(|status| &status.conditions).flatten();
+        !conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+    })
+}
+
 pub fn found(kind: &'static str, mut object: DynamicObject) -> Found {
+    let observed = object.data["status"]["observedGeneration"].as_i64();
+    let outdated = if object.metadata.deletion_timestamp.is_some() {
+        Some("it is being deleted")
+    } else if observed.is_some() && observed < object.metadata.generation {
+        Some("its latest change is not reconciled yet")
+    } else {
+        None
+    };
     Found {
+        outdated,
         kind,
         namespace: object.metadata.namespace.unwrap_or_default(),
         name: object.metadata.name.unwrap_or_default(),

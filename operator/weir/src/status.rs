@@ -6,7 +6,11 @@ use crate::kubernetes::{self, Found, KINDS, Where};
 use crate::table::table;
 
 pub async fn run(place: &Where) -> anyhow::Result<()> {
-    crate::output::print(status(&kubernetes::read(place).await?))
+    let mut text = status(&kubernetes::read(place).await?);
+    if kubernetes::lacks_operator().await {
+        text += "warning: no pod of the operator is ready, so these statuses may be out of date\n";
+    }
+    crate::output::print(text)
 }
 
 fn status(all: &[Found]) -> String {
@@ -47,6 +51,7 @@ fn of_cluster(cluster: &Found) -> String {
         "Resizing",
         "ConfigApplied",
         "ServersApart",
+        "ZoneTolerant",
         "Stalled",
     ] {
         let expected = if matches!(type_, "Upgrading" | "Resizing" | "Stalled") {
@@ -198,6 +203,7 @@ mod tests {
             name: "a".to_owned(),
             spec,
             status,
+            outdated: None,
         }
     }
 
@@ -247,5 +253,19 @@ mod tests {
             );
         }
         assert!(status(&[]).contains("-A"));
+    }
+
+    #[test]
+    fn a_status_that_the_operator_has_not_updated_is_not_ready() {
+        let shown = |metadata: Value| {
+            let conditions = json!([{"type": "Ready", "status": "True"}]);
+            let state = json!({"observedGeneration": 1, "conditions": conditions});
+            let object = serde_json::from_value(json!({"metadata": metadata, "status": state}));
+            status(&[kubernetes::found("User", object.expect("an object"))])
+        };
+        assert_eq!(shown(json!({"generation": 1})), "ready: User 1/1\n");
+        assert!(shown(json!({"generation": 2})).contains("not reconciled yet"));
+        let deleted = shown(json!({"deletionTimestamp": "2030-01-01T00:00:00Z"}));
+        assert!(deleted.contains("User 0/1") && deleted.contains("being deleted"));
     }
 }

@@ -260,7 +260,7 @@ async fn publish(
     keep_token(registry, &wanted.place.id, token).await?;
     let is_same_wish = kept.is_some_and(|kept| hash(kept) == hash(claims));
     Ok(match served {
-        _ if is_same_wish => (Verdict::Changed(Action::Corrected), diff),
+        Some(_) if is_same_wish => (Verdict::Changed(Action::Corrected), diff),
         Some(_) => (Verdict::Changed(Action::Updated), diff),
         None => (Verdict::Changed(Action::Created), Vec::new()),
     })

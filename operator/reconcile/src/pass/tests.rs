@@ -301,6 +301,22 @@ fn other_namespaces_need_permission() {
 }
 
 #[test]
+fn a_refused_stream_that_is_being_deleted_names_the_way_out() {
+    let stream = serde_json::json!({
+        "apiVersion": "weir.dev/v1alpha1", "kind": "Stream",
+        "metadata": {"name": "guest", "namespace": "other", "deletionTimestamp": "2030-01-01T00:00:00Z"},
+        "spec": {"accountRef": {"name": "shop", "namespace": "default"}, "deletionPolicy": "Delete"},
+    });
+    let stream = Resource::Stream(serde_json::from_value(stream).expect("a Stream"));
+    let report = World::new().pass(&ResourceSet::from_iter([shop(), stream]));
+    let error = only(&report, Kind::Stream)
+        .error
+        .clone()
+        .unwrap_or_default();
+    assert!(error.contains("set deletionPolicy: Retain"), "{error}");
+}
+
+#[test]
 fn accounts_say_about_how_much_they_use() {
     let world = World::new();
     let set = read(ORDERS);

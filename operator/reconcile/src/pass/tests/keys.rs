@@ -21,7 +21,7 @@ fn claims_are_pushed_only_when_their_content_changes() {
     world.broker.lose_claims();
     assert_eq!(
         actions(&world.pass(&set)),
-        [(Kind::Account, Action::Corrected)]
+        [(Kind::Account, Action::Created)]
     );
 }
 
