@@ -86,6 +86,18 @@ spec:
                     maxItems: 256
                     type: array
                 type: object
+              clientCa:
+                description: Settings of the CA that the operator runs for listeners with `tls.managed`.
+                properties:
+                  rotationOverlap:
+                    default: 30d
+                    description: |-
+                      How long Users' Secrets carry a new CA beside the old one before brokers switch to it. Clients must read `ca.crt`
+                      again within this time.
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                type: object
               configOverrides:
                 description: |-
                   Broker options that have no field in this spec, named and nested as in a nats-server configuration file, such as
@@ -697,8 +709,8 @@ spec:
                         properties:
                           dnsNames:
                             description: |-
-                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef`. `expose.advertise` and
-                              the load balancer addresses are always included.
+                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef` or `managed`.
+                              `expose.advertise` and the load balancer addresses are always included.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -736,6 +748,11 @@ spec:
                             x-kubernetes-validations:
                             - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
                               rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                          managed:
+                            description: |-
+                              Have the operator issue and renew the certificate from the Cluster's own CA, instead of `secretName` or
+                              `issuerRef`. Users' Secrets carry the CA.
+                            type: boolean
                           secretName:
                             description: |-
                               Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, for client certificate verification,
@@ -752,10 +769,12 @@ spec:
                             type: boolean
                         type: object
                         x-kubernetes-validations:
-                        - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
-                          rule: has(self.secretName) != has(self.issuerRef)
-                        - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
-                          rule: '!has(self.dnsNames) || has(self.issuerRef)'
+                        - message: 'set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true (the Cluster''s own CA)'
+                          rule: 'has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)'
+                        - message: dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's certificate
+                          rule: '!has(self.dnsNames) || !has(self.secretName)'
+                        - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
+                          rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
                     type: object
                     x-kubernetes-validations:
                     - message: expose.advertise and noAdvertise are mutually exclusive; remove one of them
@@ -882,8 +901,8 @@ spec:
                         properties:
                           dnsNames:
                             description: |-
-                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef`. `expose.advertise` and
-                              the load balancer addresses are always included.
+                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef` or `managed`.
+                              `expose.advertise` and the load balancer addresses are always included.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -921,6 +940,11 @@ spec:
                             x-kubernetes-validations:
                             - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
                               rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                          managed:
+                            description: |-
+                              Have the operator issue and renew the certificate from the Cluster's own CA, instead of `secretName` or
+                              `issuerRef`. Users' Secrets carry the CA.
+                            type: boolean
                           secretName:
                             description: |-
                               Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, for client certificate verification,
@@ -937,10 +961,12 @@ spec:
                             type: boolean
                         type: object
                         x-kubernetes-validations:
-                        - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
-                          rule: has(self.secretName) != has(self.issuerRef)
-                        - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
-                          rule: '!has(self.dnsNames) || has(self.issuerRef)'
+                        - message: 'set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true (the Cluster''s own CA)'
+                          rule: 'has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)'
+                        - message: dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's certificate
+                          rule: '!has(self.dnsNames) || !has(self.secretName)'
+                        - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
+                          rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
                     type: object
                   mqtt:
                     description: |-
@@ -1086,8 +1112,8 @@ spec:
                         properties:
                           dnsNames:
                             description: |-
-                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef`. `expose.advertise` and
-                              the load balancer addresses are always included.
+                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef` or `managed`.
+                              `expose.advertise` and the load balancer addresses are always included.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -1125,6 +1151,11 @@ spec:
                             x-kubernetes-validations:
                             - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
                               rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                          managed:
+                            description: |-
+                              Have the operator issue and renew the certificate from the Cluster's own CA, instead of `secretName` or
+                              `issuerRef`. Users' Secrets carry the CA.
+                            type: boolean
                           secretName:
                             description: |-
                               Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, for client certificate verification,
@@ -1141,10 +1172,12 @@ spec:
                             type: boolean
                         type: object
                         x-kubernetes-validations:
-                        - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
-                          rule: has(self.secretName) != has(self.issuerRef)
-                        - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
-                          rule: '!has(self.dnsNames) || has(self.issuerRef)'
+                        - message: 'set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true (the Cluster''s own CA)'
+                          rule: 'has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)'
+                        - message: dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's certificate
+                          rule: '!has(self.dnsNames) || !has(self.secretName)'
+                        - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
+                          rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
                       waitForStreams:
                         description: |-
                           Send PUBACK and PUBREC only when the stream that captures the message has committed it. Needs brokers of 0.2.0 or
@@ -1233,8 +1266,8 @@ spec:
                         properties:
                           dnsNames:
                             description: |-
-                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef`. `expose.advertise` and
-                              the load balancer addresses are always included.
+                              Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef` or `managed`.
+                              `expose.advertise` and the load balancer addresses are always included.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -1272,6 +1305,11 @@ spec:
                             x-kubernetes-validations:
                             - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
                               rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                          managed:
+                            description: |-
+                              Have the operator issue and renew the certificate from the Cluster's own CA, instead of `secretName` or
+                              `issuerRef`. Users' Secrets carry the CA.
+                            type: boolean
                           secretName:
                             description: |-
                               Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, for client certificate verification,
@@ -1288,10 +1326,12 @@ spec:
                             type: boolean
                         type: object
                         x-kubernetes-validations:
-                        - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
-                          rule: has(self.secretName) != has(self.issuerRef)
-                        - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
-                          rule: '!has(self.dnsNames) || has(self.issuerRef)'
+                        - message: 'set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true (the Cluster''s own CA)'
+                          rule: 'has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)'
+                        - message: dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's certificate
+                          rule: '!has(self.dnsNames) || !has(self.secretName)'
+                        - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
+                          rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
                     type: object
                 type: object
               logLevel:
@@ -2317,6 +2357,9 @@ spec:
                   timeout: 30m
                 description: How stream replicas are handled when brokers are removed.
                 properties:
+                  allowFewerZones:
+                    description: Allow a scale-down after which three or more brokers remain, but in fewer zones than before and fewer than three.
+                    type: boolean
                   policy:
                     default: Evacuate
                     description: |-
@@ -2334,7 +2377,9 @@ spec:
                     type: string
                 type: object
               serverTags:
-                description: Server tags, used for stream placement.
+                description: |-
+                  Server tags, used for stream placement. Brokers also get `zone:ZONE` and `node:NODE`, over which replicas are
+                  spread, unless a tag with that prefix is set here or in their pool.
                 properties:
                   fromNodeLabels:
                     additionalProperties:
@@ -2607,6 +2652,12 @@ spec:
                 items:
                   description: A TLS certificate in use.
                   properties:
+                    caSwitchTime:
+                      description: |-
+                        While the managed CA rotates: when brokers switch to a certificate of the new CA. Clients must have read the new
+                        `ca.crt` by then.
+                      format: date-time
+                      type: string
                     listener:
                       default: ''
                       description: 'Listener that presents the certificate: `client`, `cluster`, `websocket`, `mqtt`, `leafnode` or `gateway`.'
@@ -2614,6 +2665,9 @@ spec:
                     notAfter:
                       description: Expiry time of the certificate.
                       format: date-time
+                      type: string
+                    revision:
+                      description: Changes with the certificate and with its `ca.crt`.
                       type: string
                     secretName:
                       default: ''
@@ -2627,8 +2681,8 @@ spec:
               conditions:
                 description: |-
                   Conditions: `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`,
-                  `Resizing`, `ConfigApplied`, `ServersApart`, `CertificateExpiring`, `RoutesAuthenticated` and, with leafnode
-                  remotes or gateways, `LinksConnected`.
+                  `Resizing`, `ConfigApplied`, `ServersApart`, `ZoneTolerant`, `CertificateExpiring`, `RoutesAuthenticated` and,
+                  with leafnode remotes or gateways, `LinksConnected`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2904,6 +2958,9 @@ spec:
                           default: ''
                           description: Public key of its account.
                           type: string
+                        accountName:
+                          description: The Account with that key, as `NAMESPACE/NAME`, if there is one.
+                          type: string
                         lastSequence:
                           description: Sequence of the last message that the survivor has applied.
                           minimum: 0.0
@@ -2938,6 +2995,9 @@ spec:
                         account:
                           default: ''
                           description: Public key of its account.
+                          type: string
+                        accountName:
+                          description: The Account with that key, as `NAMESPACE/NAME`, if there is one.
                           type: string
                         lastSequence:
                           description: Sequence of the last message that the survivor has applied.
@@ -3003,6 +3063,9 @@ spec:
                           default: ''
                           description: Public key of its account.
                           type: string
+                        accountName:
+                          description: The Account with that key, as `NAMESPACE/NAME`, if there is one.
+                          type: string
                         lastSequence:
                           description: Sequence of the last message that the survivor has applied.
                           minimum: 0.0
@@ -3037,6 +3100,9 @@ spec:
                         account:
                           default: ''
                           description: Public key of its account.
+                          type: string
+                        accountName:
+                          description: The Account with that key, as `NAMESPACE/NAME`, if there is one.
                           type: string
                         lastSequence:
                           description: Sequence of the last message that the survivor has applied.
@@ -3081,6 +3147,30 @@ spec:
                 maxLength: 32
                 pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                 type: string
+              zoneDependentStreams:
+                description: |-
+                  The first 100 streams with three or more replicas that the loss of one zone would stop. Empty if the brokers are
+                  in fewer than two zones.
+                items:
+                  description: A stream that has no quorum without one zone.
+                  properties:
+                    account:
+                      default: ''
+                      description: Public key of its account. Empty for the meta group.
+                      type: string
+                    accountName:
+                      description: The Account with that key, as `NAMESPACE/NAME`, if there is one.
+                      type: string
+                    name:
+                      default: ''
+                      description: Name of the stream on the brokers, or `_meta_` for the meta group.
+                      type: string
+                    zone:
+                      default: ''
+                      description: The zone whose loss stops it.
+                      type: string
+                  type: object
+                type: array
             type: object
         required:
         - spec

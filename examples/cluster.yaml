@@ -8,10 +8,9 @@ spec:
   replicas: 3
   storage:
     size: 2Gi
-  # A broker in zone eu-1 gets the server tag zone:eu-1, which streams can use for placement.
-  serverTags:
-    fromNodeLabels:
-      zone: topology.kubernetes.io/zone
+  # Replicas spread over zones by themselves. A broker in zone eu-1 has the tag zone:eu-1, for a stream's placement.
+  # For TLS with the Cluster's own CA:
+  # listeners: {client: {tls: {managed: true}}}
   # In production, with at least three nodes:
   # podTemplate: {onePerNode: true}
   resources:

@@ -11,6 +11,7 @@ mod settings;
 mod status;
 mod tls;
 mod token_login;
+mod zones;
 
 use kube::{CustomResource, KubeSchema};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -40,7 +41,11 @@ pub use status::{
     LINKS_CONNECTED, Member, QUORUM_HEALTHY, RESIZING, ROUTES_AUTHENTICATED, RebalanceStatus,
     SAFE_TO_RESTART, SERVERS_APART, UPGRADING, UpdateStatus,
 };
-pub use tls::{ClientTls, IssuedCertificates, IssuerRef, KeyType, ROTATE_CA_ANNOTATION, RouteTls};
+pub use tls::{
+    ClientCa, ClientTls, IssuedCertificates, IssuerRef, KeyType, ROTATE_CA_ANNOTATION,
+    ROTATE_CLIENT_CA_ANNOTATION, RouteTls,
+};
+pub use zones::{ZONE_TOLERANT, ZoneDependentStream};
 pub use token_login::{OidcIssuer, TOKEN_LOGIN_READY, TokenLimits, TokenLogin};
 
 /// On a Cluster: the comma-separated UIDs of broker pods that a rolling update is to replace.
@@ -160,7 +165,8 @@ pub struct ClusterSpec {
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub pools: Vec<Pool>,
-    /// Server tags, used for stream placement.
+    /// Server tags, used for stream placement. Brokers also get `zone:ZONE` and `node:NODE`, over which replicas are
+    /// spread, unless a tag with that prefix is set here or in their pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_tags: Option<ServerTags>,
     /// JetStream settings and storage limits of each broker.
@@ -176,6 +182,9 @@ pub struct ClusterSpec {
     /// Settings of the Certificates that the operator requests for listeners with an `issuerRef`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issued_certificates: Option<IssuedCertificates>,
+    /// Settings of the CA that the operator runs for listeners with `tls.managed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_ca: Option<ClientCa>,
     /// IP family policy of the Services that clients and other clusters connect to. Default: `SingleStack`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ip_family_policy: Option<IpFamilyPolicy>,
@@ -353,6 +362,9 @@ pub struct ScaleDown {
     pub policy: ScaleDownPolicy,
     /// An evacuation that takes longer than this is reported as `Stalled`, but continues.
     pub timeout: Duration,
+    /// Allow a scale-down after which three or more brokers remain, but in fewer zones than before and fewer than three.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allow_fewer_zones: bool,
 }
 
 /// What is done with replicas of streams on a server that is to leave.
@@ -382,6 +394,7 @@ impl Default for ScaleDown {
         ScaleDown {
             policy: ScaleDownPolicy::default(),
             timeout: Duration::from_secs(1800),
+            allow_fewer_zones: false,
         }
     }
 }

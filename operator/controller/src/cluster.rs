@@ -4,7 +4,7 @@
 //!
 //! 1. `dereference`: what the Cluster points to, and what there is of it;
 //! 2. `validate`: what it wants, completely decided; pure. Certificates that cert-manager is to make (`issue`) are
-//!    asked for here, and waited for;
+//!    asked for here, and waited for; `client_ca` issues the managed ones;
 //! 3. `observe`: what the brokers say;
 //! 4. `scale`, `route_tls`, `build`: how many servers there are now, how they authenticate each other, and all objects; no I/O;
 //! 5. `apply`: makes the Kubernetes API hold them;
@@ -12,6 +12,7 @@
 //!    restarts on request, spreading over nodes and rebalancing;
 //! 7. `status`, `recovery`: conditions out of all that, and the next step of a forced recovery.
 
+mod account_names;
 mod act;
 pub(crate) mod apply;
 mod archive_keys;
@@ -21,6 +22,7 @@ mod build;
 mod catching_up;
 pub(crate) mod certificates;
 mod claim_settings;
+mod client_ca;
 pub(crate) mod conditions;
 mod config_sync;
 mod dereference;
@@ -32,6 +34,7 @@ mod links;
 mod logins;
 mod maintenance;
 pub(crate) mod names;
+mod nodes;
 mod observe;
 mod overrides;
 mod quantity;
@@ -49,6 +52,7 @@ mod upkeep;
 mod validate;
 mod volumes;
 mod x509;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -98,6 +102,8 @@ pub enum Error {
     Dereference(#[from] dereference::Error),
     #[error("issuing the route certificate")]
     RouteCertificate(#[from] rcgen::Error),
+    #[error("issuing the certificate of the client listeners")]
+    ClientCertificate(#[source] rcgen::Error),
     #[error("applying owned objects")]
     Apply(#[from] apply::Error),
     #[error(transparent)]
@@ -226,13 +232,14 @@ async fn look_after(cluster: &Cluster, context: &Context, now: Timestamp) -> Res
     };
     let valid = validate::validate(cluster, &found, &context.broker_image);
     let valid = valid.map(|it| it.with_initial_defaults(cluster, &context.job_image));
-    let valid = match valid.and_then(overrides::checked) {
+    let mut valid = match valid.and_then(overrides::checked) {
         Ok(valid) => valid,
         Err(invalid) => {
             report(cluster, context, status::invalid(cluster, &invalid, now)).await?;
             return Ok(Action::requeue(SETTLED));
         }
     };
+    client_ca::issue(cluster, &found, &mut valid, now).map_err(Error::ClientCertificate)?;
     if let Some(action) = await_certificates(cluster, context, &found, &valid, now).await? {
         return Ok(action);
     }
@@ -391,6 +398,7 @@ impl Pass<'_> {
         };
         let mut status = status::compute(self.cluster, &situation, self.now);
         status.unbound_pools = claim_settings::unbound_pools(&valid.pools, &self.found);
+        account_names::fill(self.context, self.cluster, &mut status).await;
         let is_rebalancing = rebalance.as_ref().is_some_and(|progress| !progress.done);
         status.rebalance = rebalance.or(status.rebalance);
         let is_idle = valid.spec.hibernated || matches!(roll, Decision::Later { .. });

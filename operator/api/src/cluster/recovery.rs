@@ -73,6 +73,9 @@ pub enum RecoveryPhase {
 pub struct RecoveryStream {
     /// Public key of its account.
     pub account: String,
+    /// The Account with that key, as `NAMESPACE/NAME`, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub account_name: Option<String>,
     /// Name of the stream on the brokers.
     pub name: String,
     /// Sequence of the last message that the survivor has applied.

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{LinkStatus, RecoveryStatus, StreamRecoveryStatus};
+use super::{LinkStatus, RecoveryStatus, StreamRecoveryStatus, ZoneDependentStream};
 use crate::{Quantity, quantity};
 
 /// Clients can use it: most servers are ready, and the cluster has a leader.
@@ -36,8 +36,8 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Conditions: `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`,
-    /// `Resizing`, `ConfigApplied`, `ServersApart`, `CertificateExpiring`, `RoutesAuthenticated` and, with leafnode
-    /// remotes or gateways, `LinksConnected`.
+    /// `Resizing`, `ConfigApplied`, `ServersApart`, `ZoneTolerant`, `CertificateExpiring`, `RoutesAuthenticated` and,
+    /// with leafnode remotes or gateways, `LinksConnected`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -66,6 +66,10 @@ pub struct ClusterStatus {
     /// Offered while streams have permanently lost their quorum, but the cluster has not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stream_recovery: Option<StreamRecoveryStatus>,
+    /// The first 100 streams with three or more replicas that the loss of one zone would stop. Empty if the brokers are
+    /// in fewer than two zones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub zone_dependent_streams: Vec<ZoneDependentStream>,
     /// Status of each broker.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
@@ -219,6 +223,13 @@ pub struct CertificateStatus {
     /// Expiry time of the certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_after: Option<Time>,
+    /// Changes with the certificate and with its `ca.crt`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<String>,
+    /// While the managed CA rotates: when brokers switch to a certificate of the new CA. Clients must have read the new
+    /// `ca.crt` by then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_switch_time: Option<Time>,
 }
 
 /// A roll or evacuation that goes on.

@@ -7,20 +7,31 @@ use serde::{Deserialize, Serialize};
 /// On a Cluster: each new value rotates the managed route CA and retires all previous route certificates.
 pub const ROTATE_CA_ANNOTATION: &str = "weir.dev/rotate-route-ca";
 
+/// On a Cluster: each new value rotates the managed CA of the client listeners.
+pub const ROTATE_CLIENT_CA_ANNOTATION: &str = "weir.dev/rotate-client-ca";
+
 /// The group of cert-manager's own issuers.
 const CERT_MANAGER: &str = "cert-manager.io";
 
 /// Certificates for clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[x_kube(validation = Rule::new("has(self.secretName) != has(self.issuerRef)").message(
-    "set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)"
+#[x_kube(validation = Rule::new("has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)").message(
+    "set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true \
+     (the Cluster's own CA)"
 ))]
-#[x_kube(validation = Rule::new("!has(self.dnsNames) || has(self.issuerRef)").message(
-    "dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's \
+#[x_kube(validation = Rule::new("!has(self.dnsNames) || !has(self.secretName)").message(
+    "dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's \
      certificate"
+))]
+#[x_kube(validation = Rule::new("!has(self.managed) || !self.managed || !has(self.verify) || !self.verify").message(
+    "verify requires secretName or issuerRef: the managed CA issues no client certificates"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct ClientTls {
+    /// Have the operator issue and renew the certificate from the Cluster's own CA, instead of `secretName` or
+    /// `issuerRef`. Users' Secrets carry the CA.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub managed: bool,
     /// Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, for client certificate verification,
     /// `ca.crt`. Brokers reload it without a restart. An invalid certificate is reported, and brokers keep their
     /// current one.
@@ -32,8 +43,8 @@ pub struct ClientTls {
     /// certificate yourself and set `secretName`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
-    /// Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef`. `expose.advertise` and
-    /// the load balancer addresses are always included.
+    /// Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef` or `managed`.
+    /// `expose.advertise` and the load balancer addresses are always included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 32),
@@ -47,6 +58,23 @@ pub struct ClientTls {
     /// certificate must also be valid for client authentication.
     #[serde(default)]
     pub verify: bool,
+}
+
+/// The CA that the operator runs for client listeners.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClientCa {
+    /// How long Users' Secrets carry a new CA beside the old one before brokers switch to it. Clients must read `ca.crt`
+    /// again within this time.
+    pub rotation_overlap: crate::Duration,
+}
+
+impl Default for ClientCa {
+    fn default() -> Self {
+        ClientCa {
+            rotation_overlap: crate::Duration::from_secs(30 * 86_400),
+        }
+    }
 }
 
 /// Certificates between servers.
@@ -140,6 +168,15 @@ mod tests {
     fn a_certificate_comes_from_one_place() {
         for (listeners, why) in [
             ("{client: {tls: {}}}", "exactly one of secretName"),
+            ("{client: {tls: {managed: false}}}", "exactly one of"),
+            (
+                "{client: {tls: {managed: true, secretName: a}}}",
+                "exactly one of",
+            ),
+            (
+                "{client: {tls: {managed: true, verify: true}}}",
+                "no client certificates",
+            ),
             ("{cluster: {tls: {}}}", "exactly one of secretName"),
             (
                 "{websocket: {tls: {secretName: a, issuerRef: {name: b}}}}",
@@ -158,6 +195,7 @@ mod tests {
             assert!(refused.contains(why), "{refused}");
         }
         for listeners in [
+            "{client: {tls: {managed: true, dnsNames: [nats.example]}}}",
             "{client: {tls: {secretName: a}}, cluster: {tls: {issuerRef: {name: b}}}}",
             "{client: {tls: {issuerRef: {name: a, kind: ClusterIssuer}, dnsNames: [nats.example]}}}",
             "{client: {tls: {issuerRef: {name: a, kind: AWSPCAIssuer, group: awspca.cert-manager.io}}}}",

@@ -86,6 +86,7 @@ pub async fn apply(
         config,
         certificates,
         route_ca,
+        client_ca,
         client_service,
         websocket_service,
         mqtt_service,
@@ -100,12 +101,14 @@ pub async fn apply(
     if let Some(account) = service_account {
         to.hold::<ServiceAccount>(account).await?;
     }
-    // The CA is stored before any broker trusts it. Creating it is no repair: an upgraded Cluster has none yet.
-    match route_ca {
-        Some(ca) => drop(Target::new(client, cluster, false).hold(ca).await?),
-        None => {
-            to.remove::<Secret>(&names::route_ca_secret(&cluster.name))
-                .await?
+    // A CA is stored before anybody trusts it. Creating it is no repair: an upgraded Cluster has none yet.
+    for (ca, name) in [
+        (route_ca, names::route_ca_secret(&cluster.name)),
+        (client_ca, names::client_ca_secret(&cluster.name)),
+    ] {
+        match ca {
+            Some(ca) => drop(Target::new(client, cluster, false).hold(ca).await?),
+            None => to.remove::<Secret>(&name).await?,
         }
     }
     // Before the configuration, whose hash tells servers that there are new ones.

@@ -1,7 +1,8 @@
-//! The operator-managed CA of one Cluster, and the certificate that it issues for the brokers. Its Secret is not
+//! An operator-managed CA of one Cluster, and the certificate that it issues for the brokers. Its Secret is not
 //! mounted in any pod.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use k8s_openapi::ByteString;
@@ -13,8 +14,6 @@ use rcgen::{
 };
 
 use super::certificates::{TlsSecret, text};
-use super::names;
-use super::validate::ValidCluster;
 use super::x509;
 
 const LEAF_LIFETIME: Duration = Duration::from_hours(365 * 24);
@@ -26,7 +25,18 @@ const CLOCK_SKEW: Duration = Duration::from_hours(24);
 const KEY_ENTRY: &str = "ca.key";
 const REQUEST_ENTRY: &str = "rotation-request";
 
-#[derive(Clone, Debug)]
+/// What a CA is for.
+pub struct Purpose<'a> {
+    /// Part of the CA's subject, so it must not change.
+    pub role: &'static str,
+    pub cluster: &'a str,
+    /// The Secret that holds the CA.
+    pub secret: String,
+    /// The DNS names and IP addresses of the brokers' certificate.
+    pub hosts: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authority {
     key: reconcile::Secret,
     /// The rotation request that it was created for; empty if none.
@@ -36,10 +46,11 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// The stored CA and leaf. Each is replaced if it is missing, corrupt or due; the CA also on a new `request`.
+    /// The stored CA and leaf. Each is replaced if it is missing, corrupt or due; the CA also on a new `request`, and the
+    /// leaf if its hosts have changed.
     pub fn renew(
         stored: Option<&Secret>,
-        cluster: &ValidCluster,
+        purpose: &Purpose<'_>,
         request: Option<&str>,
         now: Timestamp,
     ) -> Result<Authority, rcgen::Error> {
@@ -48,37 +59,48 @@ impl Authority {
         let mut ca = Authority {
             key: reconcile::Secret::new(text(stored, KEY_ENTRY)),
             request: text(stored, REQUEST_ENTRY),
-            leaf: TlsSecret::of(&names::route_ca_secret(&cluster.name), stored),
+            leaf: TlsSecret::of(&purpose.secret, stored),
         };
         let is_requested = request.is_some_and(|request| request != ca.request);
         if !is_requested && !x509::is_due(&ca.leaf.authority, now) {
             let is_renewed =
-                |ca: &mut Authority| ca.issue(cluster, now).is_ok() && ca.is_current(cluster, now);
-            if ca.is_current(cluster, now) || is_renewed(&mut ca) {
+                |ca: &mut Authority| ca.issue(purpose, now).is_ok() && ca.is_current(purpose, now);
+            if ca.is_current(purpose, now) || is_renewed(&mut ca) {
                 return Ok(ca);
             }
         }
         let key = KeyPair::generate()?;
-        ca.leaf.authority = ca_params(&key, now).self_signed(&key)?.pem();
+        ca.leaf.authority = ca_params(purpose, &key, now).self_signed(&key)?.pem();
         ca.key = reconcile::Secret::new(key.serialize_pem());
         ca.request = request.unwrap_or_default().to_owned();
-        ca.issue(cluster, now)?;
+        ca.issue(purpose, now)?;
         Ok(ca)
     }
 
-    fn is_current(&self, cluster: &ValidCluster, now: Timestamp) -> bool {
-        let host = names::server_host(&cluster.name, &cluster.namespace, "any");
-        !x509::is_due(&self.leaf.certificate, now)
-            && self.leaf.check(true).is_ok()
-            && x509::verify(&self.leaf, &[host], now).is_ok()
+    /// When the leaf was issued, in Unix seconds.
+    pub fn issued_s(&self) -> Option<i64> {
+        let (start, _) = x509::validity(&self.leaf.certificate)?;
+        start.checked_add_unsigned(CLOCK_SKEW.as_secs())
     }
 
-    fn issue(&mut self, cluster: &ValidCluster, now: Timestamp) -> Result<(), rcgen::Error> {
+    fn is_current(&self, purpose: &Purpose<'_>, now: Timestamp) -> bool {
+        // As they are read back: an IPv6 address has several spellings.
+        let hosts = purpose.hosts.iter().map(|host| {
+            let address = host.parse::<IpAddr>();
+            address.map_or_else(|_| host.clone(), |address| address.to_string())
+        });
+        !x509::is_due(&self.leaf.certificate, now)
+            && self.leaf.check(true).is_ok()
+            && x509::verify(&self.leaf, &[], now).is_ok()
+            && x509::hosts(&self.leaf.certificate) == Some(hosts.collect())
+    }
+
+    fn issue(&mut self, purpose: &Purpose<'_>, now: Timestamp) -> Result<(), rcgen::Error> {
         let ca_key = KeyPair::from_pem(self.key.expose())?;
-        let issuer = Issuer::new(ca_params(&ca_key, now), ca_key);
-        let hosts = names::server_host(&cluster.name, &cluster.namespace, "*");
-        let mut params = params(&cluster.name, LEAF_LIFETIME, now);
-        params.subject_alt_names = vec![rcgen::SanType::DnsName(hosts.try_into()?)];
+        let issuer = Issuer::new(ca_params(purpose, &ca_key, now), ca_key);
+        let hosts = Vec::from_iter(purpose.hosts.iter().cloned());
+        let mut params = params(purpose.cluster, LEAF_LIFETIME, now);
+        params.subject_alt_names = CertificateParams::new(hosts)?.subject_alt_names;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
@@ -108,8 +130,9 @@ impl Authority {
 }
 
 /// The subject is derived from the key, so a stored key is enough to issue with.
-fn ca_params(key: &KeyPair, now: Timestamp) -> CertificateParams {
-    let name = format!("Weir route CA {:.16}", x509::sha256(key.public_key_raw()));
+fn ca_params(purpose: &Purpose<'_>, key: &KeyPair, now: Timestamp) -> CertificateParams {
+    let hash = x509::sha256(key.public_key_raw());
+    let name = format!("Weir {} CA {hash:.16}", purpose.role);
     let mut params = params(&name, CA_LIFETIME, now);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];

@@ -24,7 +24,7 @@ use super::route_tls::RouteTls;
 use super::validate::{ValidCluster, ValidPool};
 
 pub use config::sample as sample_config;
-pub use issued::certificates as issued;
+pub use issued::{certificates as issued, hosts};
 pub use stateful_set::check_extensions;
 
 /// Everything that a cluster consists of. What is `None` must not exist.
@@ -35,6 +35,7 @@ pub struct Objects {
     pub config: Secret,
     pub certificates: Option<Secret>,
     pub route_ca: Option<Secret>,
+    pub client_ca: Option<Secret>,
     pub client_service: Service,
     pub websocket_service: Option<Service>,
     pub mqtt_service: Option<Service>,
@@ -67,6 +68,7 @@ pub fn build(cluster: &ValidCluster, sizes: &Sizes, route_tls: &RouteTls) -> Bui
         .map(|pool| stateful_set::stateful_set(cluster, pool, size(sizes, pool)));
     let budget = &cluster.spec.pod_disruption_budget;
     let policy = &cluster.spec.network_policy;
+    let client_ca = cluster.certificates.client_ca.as_ref();
     Built {
         objects: Objects {
             service_account: service_account::service_account(cluster),
@@ -74,7 +76,8 @@ pub fn build(cluster: &ValidCluster, sizes: &Sizes, route_tls: &RouteTls) -> Bui
             route_ca: route_tls
                 .authority
                 .as_ref()
-                .map(|ca| config::route_ca(cluster, ca)),
+                .map(|ca| config::managed_ca(cluster, ca)),
+            client_ca: client_ca.map(|ca| config::managed_ca(cluster, ca)),
             certificates: config::certificates(cluster),
             client_service: services::client(cluster),
             websocket_service: services::websocket(cluster),

@@ -1,15 +1,15 @@
 //! Certificates that servers show.
 //!
-//! People keep them in Secrets of their own, or have cert-manager make them. Servers mount copies, in one Secret of the operator's: what
-//! servers could not use is never copied, so they keep the last certificates that were in order, also
-//! when they are restarted. The route certificate reaches them through `route_tls` instead.
+//! People keep them in Secrets of their own, or have cert-manager or `client_ca` make them. Servers mount copies, in one
+//! Secret of the operator's: what servers could not use is never copied, so they keep the last certificates that were
+//! in order, also when they are restarted. The route certificate reaches them through `route_tls` instead.
 
 use std::collections::BTreeMap;
 
 use api::cluster::{ClientTls, ClusterSpec, IssuerRef};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::jiff::SignedDuration;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use reconcile::Tls;
 use rustls::RootCertStore;
 use rustls::crypto::aws_lc_rs;
@@ -20,9 +20,11 @@ use sha2::{Digest, Sha256};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
+use super::authority::Authority;
 use super::issue::Issuance;
 use super::names;
 use super::validate::Invalid;
+use super::x509;
 
 /// As the chart's alert has it.
 const NOTICE_MAX: SignedDuration = SignedDuration::from_hours(14 * 24);
@@ -63,6 +65,10 @@ pub struct Certificates {
     pub problem: Option<Invalid>,
     /// Why cert-manager has none for a listener that has none yet. Until then there can be no servers.
     pub awaited: Option<Invalid>,
+    /// The managed CA, if a listener uses it.
+    pub client_ca: Option<Authority>,
+    /// When listeners that still show a certificate of an earlier CA switch to that one.
+    pub ca_switch_times: BTreeMap<Listener, Timestamp>,
 }
 
 /// What a listener asks for.
@@ -121,10 +127,9 @@ pub fn choose(
         };
         let secret = TlsSecret {
             name: wanted.secret,
-            former: former(sources.kept.get(&listener), secret),
             ..secret.clone()
         };
-        chosen.used.insert(listener, secret);
+        chosen.set(listener, secret, sources.kept.get(&listener));
         chosen.problem = chosen.problem.take().or(problem);
     }
     Ok(chosen)
@@ -234,8 +239,20 @@ impl Listener {
         }
     }
 
+    /// Whether the spec has a `tls` block for it.
+    pub fn has_tls(self, spec: &ClusterSpec) -> bool {
+        self.is_managed(spec) || self.wanted("", spec).is_some()
+    }
+
+    /// Whether its certificate comes from the managed client CA.
+    pub fn is_managed(self, spec: &ClusterSpec) -> bool {
+        self.of_clients(spec).is_some_and(|tls| tls.managed)
+    }
+
+    /// `None` unless its certificate comes from a Secret or an issuer.
     fn wanted(self, cluster: &str, spec: &ClusterSpec) -> Option<Wanted> {
         let verifies = match self.of_clients(spec) {
+            Some(tls) if tls.managed => return None,
             Some(tls) => tls.verify,
             None => true,
         };
@@ -294,6 +311,12 @@ impl Listener {
 impl Certificates {
     pub fn of(&self, listener: Listener) -> Option<&TlsSecret> {
         self.used.get(&listener)
+    }
+
+    /// Has a listener use a certificate in place of the one that servers have.
+    pub fn set(&mut self, listener: Listener, secret: TlsSecret, kept: Option<&TlsSecret>) {
+        let former = former(kept, &secret);
+        self.used.insert(listener, TlsSecret { former, ..secret });
     }
 
     /// The entries of the Secret that servers mount; none if nothing is encrypted.
@@ -366,6 +389,12 @@ impl TlsSecret {
         });
         let part = life.map(|life_s| SignedDuration::from_secs(life_s / NOTICE_PART));
         part.map_or(NOTICE_MAX, |part| part.min(NOTICE_MAX))
+    }
+
+    /// Tells versions apart by their public parts.
+    pub fn revision(&self) -> String {
+        let public = format!("{}{}", self.certificate, self.authority);
+        format!("{:.16}", x509::sha256(public.as_bytes()))
     }
 
     /// Tells versions apart.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::Account;
 use api::cluster::Cluster;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod, Secret};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
@@ -31,9 +31,10 @@ pub struct Found {
     pub issuance: Issuance,
     /// The certificates that servers have.
     pub kept_tls: BTreeMap<Listener, TlsSecret>,
-    /// The Secrets with the configuration and the managed route CA, if the Cluster owns them.
+    /// The Secrets with the configuration and the managed CAs, if the Cluster owns them.
     pub config: Option<Secret>,
     pub route_ca: Option<Secret>,
+    pub client_ca: Option<Secret>,
     /// What the Secret for encrypted storage holds, if one is named and there.
     pub storage_keys: Option<StorageKeys>,
     /// The same for the archive.
@@ -52,6 +53,8 @@ pub struct Found {
     pub nodes: BTreeMap<String, String>,
     /// Labels of these nodes. Never missing if any tag comes from them.
     pub node_labels: BTreeMap<String, BTreeMap<String, String>>,
+    /// Those of these nodes that are not ready, or deleted.
+    pub down_nodes: BTreeSet<String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -97,16 +100,7 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
     let bootstrap = roots.bootstrap(issued_s)?;
     let pods: Vec<Pod> = list(client, &namespace, &labelled, "Pods").await?;
     let nodes = nodes(cluster, &pods);
-    let tags = cluster.spec.server_tags.as_ref();
-    let has_tags_of_nodes = tags.is_some_and(|tags| !tags.from_node_labels.is_empty());
-    let node_labels = match labels(client, &nodes).await {
-        // Without such tags they only tell people the zone, which nothing else should wait for.
-        Err(error) if !has_tags_of_nodes => {
-            tracing::debug!(%error, "cannot read node labels");
-            BTreeMap::new()
-        }
-        outcome => outcome?,
-    };
+    let used = super::nodes::read(cluster, client, nodes.values().collect()).await?;
     let (tls, kept_tls) = certificates(cluster, client, &namespace).await?;
     let config = owned_secret(cluster, client, &names::config_secret(&name)).await?;
     Ok(Found {
@@ -115,6 +109,7 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
         token_login: super::token_login::read(cluster, client, config.as_ref()).await,
         config,
         route_ca: owned_secret(cluster, client, &names::route_ca_secret(&name)).await?,
+        client_ca: owned_secret(cluster, client, &names::client_ca_secret(&name)).await?,
         storage_keys: storage_keys(cluster, client, &namespace).await?,
         archive_keys: archive_keys(cluster, client, &namespace).await?,
         links: link_references(cluster, client, &namespace).await?,
@@ -131,7 +126,8 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
         claims,
         pods: by_name(pods),
         nodes,
-        node_labels,
+        node_labels: used.labels,
+        down_nodes: used.down,
         roots,
         bootstrap,
     })
@@ -148,6 +144,7 @@ pub fn secrets(cluster: &Cluster) -> Vec<String> {
         names::config_secret(&name),
         names::certificates_secret(&name),
         names::route_ca_secret(&name),
+        names::client_ca_secret(&name),
     ];
     certificates::named(&name, &cluster.spec)
         .into_iter()
@@ -281,26 +278,6 @@ fn nodes(cluster: &Cluster, pods: &[Pod]) -> BTreeMap<String, String> {
     before.chain(now).collect()
 }
 
-async fn labels(
-    client: &Client,
-    nodes: &BTreeMap<String, String>,
-) -> Result<BTreeMap<String, BTreeMap<String, String>>, Error> {
-    let api: Api<Node> = Api::all(client.clone());
-    let used: BTreeSet<&String> = nodes.values().collect();
-    let mut labels = BTreeMap::new();
-    for name in used {
-        let node = api.get_opt(name).await.map_err(|source| Error::Read {
-            what: format!("Node {name}"),
-            source,
-        })?;
-        // A node that is gone has no labels, until its pod is gone too.
-        if let Some(node) = node {
-            labels.insert(name.clone(), node.metadata.labels.unwrap_or_default());
-        }
-    }
-    Ok(labels)
-}
-
 /// What was asked of cert-manager, if it is there.
 async fn issuance(
     client: &Client,
@@ -380,7 +357,7 @@ async fn certificates(
     let get = async |name: &str| secret(client, namespace, name).await;
     let named = certificates::named(&cluster.name_any(), &cluster.spec);
     let named: BTreeSet<String> = named.into_iter().collect();
-    if named.is_empty() {
+    if !Listener::ALL.iter().any(|it| it.has_tls(&cluster.spec)) {
         return Ok(Default::default());
     }
     let mut tls = BTreeMap::new();

@@ -105,7 +105,7 @@ pub fn assess(
                 pool: pool.name.clone(),
                 node: found.nodes.get(&name).cloned(),
                 pod: pod.map_or(PodState::Missing, state),
-                trouble: pod.map_or(Some(Trouble::NoPod), Trouble::of),
+                trouble: trouble(found, &name),
                 uid: pod.and_then(|pod| pod.metadata.uid.clone()),
                 outdated: pod.zip(set).is_some_and(|(pod, set)| is_outdated(pod, set)),
                 config,
@@ -119,6 +119,17 @@ pub fn assess(
             }
         })
         .collect()
+}
+
+fn trouble(found: &Found, server: &str) -> Option<Trouble> {
+    let Some(pod) = found.pods.get(server) else {
+        return Some(Trouble::NoPod);
+    };
+    let node = found.nodes.get(server);
+    match node.filter(|node| found.down_nodes.contains(*node)) {
+        Some(node) if state(pod) != PodState::Ready => Trouble::with_node_down(pod, node),
+        _ => Trouble::of(pod),
+    }
 }
 
 pub fn state(pod: &Pod) -> PodState {
@@ -183,4 +194,40 @@ fn asked(pod: &Pod, hash: &str) -> Option<Timestamp> {
     }
     let since = annotations.get(names::CONFIG_SINCE_ANNOTATION)?;
     since.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// What is said of a broker with this pod, whose last node is `n1`.
+    fn said(pod: &Value, is_node_down: bool) -> String {
+        let mut found = build::tests::found();
+        let pod = serde_json::from_value(pod.clone()).unwrap();
+        found.pods.insert("shop-0".to_owned(), pod);
+        found.nodes.insert("shop-0".to_owned(), "n1".to_owned());
+        found
+            .down_nodes
+            .extend(is_node_down.then(|| "n1".to_owned()));
+        trouble(&found, "shop-0").map_or_else(String::new, |it| it.to_string())
+    }
+
+    #[test]
+    fn a_dead_node_is_named_with_its_remedy() {
+        let mut pod = json!({"spec": {"nodeName": "n1", "containers": []}, "status": {}});
+        assert_eq!(said(&pod, false), "");
+        let taint = "kubectl taint node n1 node.kubernetes.io/out-of-service";
+        assert!(said(&pod, true).contains(taint));
+        pod["metadata"] = json!({"deletionTimestamp": "2030-01-01T00:00:00Z"});
+        assert!(said(&pod, true).contains(taint));
+
+        let refusal = json!({"type": "PodScheduled", "status": "False", "message": "affinity"});
+        let pending = json!({"status": {"conditions": [refusal]}});
+        assert_eq!(said(&pending, false), "pod is unschedulable: affinity");
+        let stranded = "its node n1 is down and its pod fits no other (affinity)";
+        assert!(said(&pending, true).starts_with(stranded));
+        assert_eq!(said(&json!({}), true), "");
+    }
 }

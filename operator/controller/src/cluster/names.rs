@@ -19,6 +19,8 @@ pub const CLUSTER_LABEL: &str = "weir.dev/cluster";
 pub const PROTECTED_LABEL: &str = "weir.dev/protected";
 /// Beside it: the Cluster that will take both back, when the Accounts may be gone.
 pub const PROTECTED_BY_LABEL: &str = "weir.dev/protected-by";
+/// On nodes.
+pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 pub const POOL_LABEL: &str = "weir.dev/pool";
 pub const DEFAULT_POOL: &str = "default";
 /// On pods: the configuration that is to be read, and since when. Changing an annotation makes the
@@ -175,6 +177,11 @@ pub fn certificates_secret(cluster: &str) -> String {
 /// Of the Secret with the operator-managed CA for routes.
 pub fn route_ca_secret(cluster: &str) -> String {
     format!("{cluster}-managed-route-ca")
+}
+
+/// Of the Secret with the operator-managed CA for client listeners.
+pub fn client_ca_secret(cluster: &str) -> String {
+    format!("{cluster}-managed-client-ca")
 }
 
 /// Of the certificate that cert-manager makes for a listener, and of its Secret.

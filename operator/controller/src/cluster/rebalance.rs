@@ -1,11 +1,13 @@
 //! Evens out the number of stream replicas per broker, on request. Brokers balance leadership by themselves.
 //!
-//! A move names only the broker to leave; the meta leader picks the eligible one with the fewest replicas. So a replica
-//! is moved only if such a broker has at least two fewer, which makes every move an improvement.
+//! A move names only the broker to leave; the meta leader picks the eligible one that spreads the stream best, and of
+//! these the one with the fewest replicas. So a replica is moved only if that spreads it better, or as well onto a broker
+//! with at least two fewer, which makes every move an improvement.
 
 use std::collections::BTreeMap;
 
 use api::cluster::{Cluster, REBALANCE_ANNOTATION, RebalanceStatus};
+use jetstream::spread::{Location, Overlap};
 use kube::ResourceExt;
 use reconcile::RequestError;
 use serde::Deserialize;
@@ -221,8 +223,11 @@ impl Layout {
         for ((account, name), stream) in &self.streams {
             for from in &stream.holders {
                 let load = loads.get(from.as_str()).copied().unwrap_or_default();
-                let helps =
-                    |(to, its): (&&str, &usize)| its + 2 <= load && self.may_take(to, stream, from);
+                let helps = |(to, its): (&&str, &usize)| {
+                    let now = (self.overlap(stream, from, from), load);
+                    (self.overlap(stream, from, to), its + 1) < now
+                        && self.may_take(to, stream, from)
+                };
                 if loads.iter().any(helps) {
                     let one = Move {
                         account,
@@ -237,7 +242,15 @@ impl Layout {
         moves.into_iter().map(|(_, one)| one).collect()
     }
 
-    /// The brokers' placement rules, except free space.
+    /// The overlap of a stream once its replica on `from` is on `to`.
+    fn overlap(&self, stream: &Stream, from: &str, to: &str) -> Overlap {
+        let holders = stream.holders.iter().map(String::as_str);
+        let after = holders.filter(|holder| *holder != from).chain([to]);
+        let tags = after.filter_map(|broker| self.brokers.get(broker));
+        Overlap::of(tags.map(|tags| Location::of(tags)))
+    }
+
+    /// The brokers' requirements, except free space.
     fn may_take(&self, to: &str, stream: &Stream, from: &str) -> bool {
         let tags = |broker: &str| self.brokers.get(broker).into_iter().flatten();
         let has = |tag: &str| tags(to).any(|own| own.eq_ignore_ascii_case(tag));
@@ -325,5 +338,24 @@ mod tests {
         zones.unique_tag = Some("zone:".to_owned());
         assert!(zones.moves().iter().all(|one| one.from == "b"));
         assert_eq!(zones.moves().len(), 2);
+    }
+
+    #[test]
+    fn the_spread_comes_before_the_load() {
+        let both: &[&str] = &["X", "Y"];
+        let spread = layout(&[
+            ("a", "zone:1", both),
+            ("b", "zone:2", both),
+            ("c", "zone:3", both),
+            ("d", "zone:3", &[]),
+        ]);
+        let from: Vec<&str> = spread.moves().iter().map(|one| one.from).collect();
+        assert_eq!(from, ["c", "c"]);
+        let crowded = layout(&[
+            ("a", "node:1", &["X"]),
+            ("b", "node:1", &["X"]),
+            ("c", "node:2", &["Y"]),
+        ]);
+        assert_eq!(first(&crowded), Some(("X", "a")));
     }
 }

@@ -39,6 +39,8 @@ pub struct Report {
     pub meta_index: u64,
     pub members: Vec<Member>,
     pub under_replicated: u32,
+    /// Absent before 0.2.0.
+    pub zones: Option<super::zones::ZoneReport>,
     pub held_count: u32,
     pub missing_count: u32,
     pub held: Vec<Stream>,
@@ -335,6 +337,7 @@ fn listed(stream: &Stream) -> RecoveryStream {
     let time = time.and_then(|time| time.parse().ok());
     RecoveryStream {
         account: stream.account.clone(),
+        account_name: None,
         name: stream.name.clone(),
         last_sequence: stream.last_seq,
         last_time: time.map(|time| Time(whole_seconds(time))),

@@ -17,7 +17,7 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::authority::Authority;
+use super::authority::{Authority, Purpose};
 use super::certificates::{Listener, TlsSecret};
 use super::conditions::Claim;
 use super::dereference::Found;
@@ -63,7 +63,8 @@ pub fn plan(inputs: &Inputs<'_>) -> Result<RouteTls, rcgen::Error> {
         Some(supplied) => (supplied.clone(), None),
         None => {
             let stored = inputs.found.route_ca.as_ref();
-            let authority = Authority::renew(stored, inputs.valid, inputs.request(), inputs.now)?;
+            let authority =
+                Authority::renew(stored, &purpose(inputs.valid), inputs.request(), inputs.now)?;
             (authority.leaf.clone(), Some(authority))
         }
     };
@@ -80,6 +81,15 @@ pub fn plan(inputs: &Inputs<'_>) -> Result<RouteTls, rcgen::Error> {
         authority,
         rollout,
     })
+}
+
+fn purpose(cluster: &ValidCluster) -> Purpose<'_> {
+    Purpose {
+        role: "route",
+        cluster: &cluster.name,
+        secret: names::route_ca_secret(&cluster.name),
+        hosts: [names::server_host(&cluster.name, &cluster.namespace, "*")].into(),
+    }
 }
 
 impl Inputs<'_> {

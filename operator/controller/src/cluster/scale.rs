@@ -5,10 +5,13 @@
 //! from the first step on it gets no streams, also if it has none, then the brokers count on it no longer,
 //! then it stops, and only when its pod is gone the next one leaves.
 
+use std::collections::BTreeSet;
+
 use api::cluster::ScaleDownPolicy;
+use jetstream::spread::Location;
 use kube::ResourceExt;
 
-use super::build::Sizes;
+use super::build::{self, Sizes};
 use super::dereference::Found;
 use super::names;
 use super::observe::Observed;
@@ -19,6 +22,8 @@ mod tests;
 
 /// On StatefulSets: how many servers there are, also while none of them runs.
 pub const SERVERS_ANNOTATION: &str = "weir.dev/servers";
+/// The zones, and so the brokers, that a quorum needs to survive the loss of one.
+const ZONES_NEEDED: usize = 3;
 
 /// What there is, and what comes next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +85,6 @@ pub fn plan(cluster: &ValidCluster, found: &Found, observed: &Observed) -> Plan 
         }
         sizes.insert(pool.name.clone(), size);
     }
-    let total: u16 = sizes.values().sum();
     let next = match leaving {
         // Their data stay on their volumes, and nobody could take them over.
         _ if cluster.spec.hibernated => Next::Nothing,
@@ -93,7 +97,7 @@ pub fn plan(cluster: &ValidCluster, found: &Found, observed: &Observed) -> Plan 
         Some((pool, size)) => {
             let last = size.saturating_sub(1);
             let server = names::server(&pool.stateful_set, last);
-            let step = leave(cluster, &server, total, observed);
+            let step = leave(cluster, &server, &sizes, observed);
             if step.is_none() {
                 sizes.insert(pool.name.clone(), last);
             }
@@ -119,7 +123,8 @@ pub fn plan(cluster: &ValidCluster, found: &Found, observed: &Observed) -> Plan 
 }
 
 /// What keeps a server from leaving; `None` if nothing does.
-fn leave(cluster: &ValidCluster, server: &str, total: u16, observed: &Observed) -> Option<Next> {
+fn leave(cluster: &ValidCluster, server: &str, sizes: &Sizes, observed: &Observed) -> Option<Next> {
+    let total: u16 = sizes.values().sum();
     let server = server.to_owned();
     if total < 2 {
         let why =
@@ -131,6 +136,13 @@ fn leave(cluster: &ValidCluster, server: &str, total: u16, observed: &Observed) 
     let can_tell = observed.meta_leader.is_some() && !observed.stop_safety.is_empty();
     if can_tell && observed.strangers.contains(&server) {
         return None;
+    }
+    if let Some(zone) = lost_zone(cluster, sizes) {
+        let why = format!(
+            "no broker would remain in zone {zone}, and one zone could then stop replicated streams; keep more \
+             brokers, add a pool in that zone, or set scaleDown.allowFewerZones: true"
+        );
+        return Some(Next::Refused { server, why });
     }
     let Some(stop_safety) = observed.stop_safety.get(&server) else {
         let why = "no broker reports which replicas it holds".to_owned();
@@ -154,6 +166,24 @@ fn leave(cluster: &ValidCluster, server: &str, total: u16, observed: &Observed) 
     }
     let why = "the remaining brokers would lose quorum without it".to_owned();
     Some(Next::Wait { server, why })
+}
+
+/// A zone that the brokers in the spec no longer cover, although replicated streams need it. A broker without a known
+/// zone might be in it.
+fn lost_zone(cluster: &ValidCluster, sizes: &Sizes) -> Option<String> {
+    let zones = |sizes: &Sizes| -> Vec<Option<String>> {
+        let servers = build::servers(cluster, sizes).into_iter();
+        let tags = servers.map(|(pool, server)| cluster.tags(pool, &server));
+        tags.map(|tags| Location::of(&tags).zone.map(str::to_owned))
+            .collect()
+    };
+    let remaining = zones(&Sizes::new());
+    if cluster.spec.scale_down.allow_fewer_zones || remaining.len() < ZONES_NEEDED {
+        return None;
+    }
+    let covered: BTreeSet<String> = remaining.into_iter().collect::<Option<_>>()?;
+    let mut present = zones(sizes).into_iter().flatten();
+    present.find(|zone| covered.len() < ZONES_NEEDED && !covered.contains(zone))
 }
 
 /// A server that left and is not gone yet.

@@ -24,6 +24,7 @@ use super::roll::Decision;
 use super::route_tls::RouteTls;
 use super::scale::{Next, Plan};
 use super::validate::{Invalid, ValidCluster};
+use super::zones;
 use crate::context::{Context, MANAGER};
 
 /// The reason while something goes wrong that may heal.
@@ -107,6 +108,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
     if let Some(offer) = &stream_recovery {
         streams::correct(offer, &mut claims);
     }
+    claims.push(zones::condition(reports));
     claims.extend(super::logins::condition(valid));
     let answering = situation.servers.iter().filter_map(|server| {
         Some(super::token_login::Broker {
@@ -129,6 +131,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         fenced_cluster_ids: recovery.fenced,
         recovery: recovery.recovery,
         stream_recovery,
+        zone_dependent_streams: zones::dependent_streams(reports),
         members: members::members(&before.members, situation),
         endpoints: Some(endpoints::endpoints(valid, situation.applied)),
         links: links.iter().map(state::Link::status).collect(),
@@ -308,6 +311,9 @@ fn news<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<(EventType, &'a
             {
                 EventType::Warning
             }
+            api::cluster::ZONE_TOLERANT if condition.reason == zones::STREAMS_DEPEND_ON_ZONE => {
+                EventType::Warning
+            }
             api::cluster::UPGRADING | api::cluster::RESIZING if holds => EventType::Normal,
             api::cluster::LOGINS_RESOLVED if !holds => EventType::Warning,
             api::cluster::TOKEN_LOGIN_READY if !holds && condition.reason != "BrokerNotReady" => {
@@ -359,9 +365,13 @@ fn update(
 
 fn certificates(situation: &Situation<'_>) -> Vec<CertificateStatus> {
     let used = Listener::ALL.into_iter().filter_map(|listener| {
+        let tls = situation.certificate(listener)?;
+        let switch_time = situation.valid.certificates.ca_switch_times.get(&listener);
         Some(CertificateStatus {
             listener: listener.name().to_owned(),
-            secret_name: situation.certificate(listener)?.name.clone(),
+            secret_name: tls.name.clone(),
+            revision: Some(tls.revision()),
+            ca_switch_time: switch_time.copied().map(Time),
             not_after: certificate_end(situation, listener).map(Time),
         })
     });

@@ -1,7 +1,7 @@
 //! What keeps a server's pod from running, as Kubernetes says. Pure.
 
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::names;
 
@@ -10,6 +10,8 @@ const MAX_REASON_CHARACTERS: usize = 512;
 /// What a kubelet that waits before it tries again puts before the reason.
 const LAST_ATTEMPT: &str = "ErrImagePull: ";
 const CRASH_LOOP: &str = "CrashLoopBackOff";
+/// How long an autoscaler may take to replace a node.
+const NEW_NODE_GRACE: SignedDuration = SignedDuration::from_mins(5);
 
 /// What keeps a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,6 +45,21 @@ pub enum Trouble {
     /// A sidecar or init container.
     #[error("container {name} is failing: {why}")]
     Container { name: String, why: String },
+    /// Kubernetes replaces no pod of a StatefulSet while it might still be running.
+    #[error(
+        "its node {0} is not ready; bring the node back or, once you are sure that it is powered off, release its pods \
+         with `kubectl taint node {0} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`"
+    )]
+    NodeDown(String),
+    #[error(
+        "its node {node} is down and its pod fits no other ({why}); bring the node back, add one that its volume can \
+         reach, or, if the volume is lost with the node, delete its PVC and pod"
+    )]
+    Stranded {
+        node: String,
+        why: String,
+        since: Option<Timestamp>,
+    },
 }
 
 impl Trouble {
@@ -59,6 +76,32 @@ impl Trouble {
         let mut others = containers.into_iter().flatten().flatten();
         let own = broker(pod).and_then(|broker| Trouble::of_broker(pod, broker));
         own.or_else(|| others.find_map(Trouble::of_other))
+    }
+
+    /// The trouble of a pod that is not ready, and whose present or last node is down. What a dead node last reported of
+    /// its containers is out of date.
+    pub fn with_node_down(pod: &Pod, node: &str) -> Option<Trouble> {
+        let node = node.to_owned();
+        let is_scheduled = pod.spec.as_ref().is_some_and(|it| it.node_name.is_some());
+        match Trouble::of(pod) {
+            _ if is_scheduled => Some(Trouble::NodeDown(node)),
+            Some(Trouble::NotPlaced(why)) => {
+                let since = pod.metadata.creation_timestamp.as_ref().map(|time| time.0);
+                Some(Trouble::Stranded { node, why, since })
+            }
+            other => other,
+        }
+    }
+
+    /// Whether a node is down, and a person has to decide what becomes of it.
+    pub fn awaits_node(&self, now: Timestamp) -> bool {
+        match self {
+            Trouble::NodeDown(_) => true,
+            Trouble::Stranded { since, .. } => {
+                since.is_some_and(|since| now.duration_since(since) >= NEW_NODE_GRACE)
+            }
+            _ => false,
+        }
     }
 
     fn of_broker(pod: &Pod, broker: &ContainerStatus) -> Option<Trouble> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::cluster::{Amount, Cluster, ClusterSpec, Endpoints, Resources, Storage};
+use jetstream::spread::{Location, NODE_TAG, ZONE_TAG};
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -55,6 +56,8 @@ pub struct ValidCluster {
     pub recovery: super::recovery::State,
     /// The default of `listeners.mqtt.waitForStreams`.
     pub mqtt_waits_by_default: bool,
+    /// The node of each server.
+    pub nodes: BTreeMap<String, String>,
     /// Labels of each server's node.
     pub node_labels: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -219,6 +222,7 @@ pub fn validate(
             .unwrap_or_default(),
         recovery: super::recovery::State::of(status),
         mqtt_waits_by_default: status.is_some_and(|it| it.mqtt_waits_by_default),
+        nodes: found.nodes.clone(),
         node_labels: found.labels_by_server(),
         name,
     };
@@ -423,7 +427,14 @@ impl ValidCluster {
         self
     }
 
-    /// A server's tags: those of all servers, of its pool, and from its node's labels.
+    /// The zone of a server's node.
+    pub fn zone(&self, server: &str) -> Option<&String> {
+        let zone = self.node_labels.get(server)?.get(names::ZONE_LABEL);
+        zone.filter(|zone| !zone.is_empty())
+    }
+
+    /// A server's tags: those of all servers, of its pool, and from its node's labels. Then its zone and node, unless these
+    /// name one. They are plain tags, so that brokers of every release accept them.
     pub fn tags(&self, pool: &ValidPool, server: &str) -> Vec<String> {
         let said = self.spec.server_tags.clone().unwrap_or_default();
         let labels = self.node_labels.get(server);
@@ -438,6 +449,11 @@ impl ValidCluster {
                 tags.push(tag);
             }
         }
+        let named = Location::of(&tags);
+        let zone = self.zone(server).filter(|_| named.zone.is_none());
+        let node = self.nodes.get(server).filter(|_| named.node.is_none());
+        tags.extend(zone.map(|zone| format!("{ZONE_TAG}{zone}")));
+        tags.extend(node.map(|node| format!("{NODE_TAG}{node}")));
         tags
     }
 

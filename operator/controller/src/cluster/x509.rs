@@ -1,5 +1,7 @@
-//! Inspects route certificates. Pure.
+//! Inspects certificates. Pure.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
@@ -11,6 +13,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use sha2::{Digest, Sha256};
 use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
 
 use super::certificates::TlsSecret;
@@ -61,8 +64,25 @@ pub fn verify(tls: &TlsSecret, hosts: &[String], now: Timestamp) -> Result<(), S
         .map_err(|_| "no valid chain to ca.crt for server authentication".to_owned())
 }
 
+/// The DNS names and IP addresses of the first certificate.
+pub fn hosts(pem: &str) -> Option<BTreeSet<String>> {
+    let host = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            let address = v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+            address.ok().map(|address| address.to_string())
+        }
+        _ => None,
+    };
+    inspect(pem, |certificate| {
+        let names = certificate.subject_alternative_name().ok()??;
+        Some(names.value.general_names.iter().filter_map(host).collect())
+    })?
+}
+
 /// Start and end, in Unix seconds.
-fn validity(pem: &str) -> Option<(i64, i64)> {
+pub fn validity(pem: &str) -> Option<(i64, i64)> {
     inspect(pem, |certificate| {
         let validity = certificate.validity();
         (

@@ -25,6 +25,8 @@ pub struct ClusterView {
     pub encrypts: bool,
     /// Whether clients must show certificates.
     pub verifies: bool,
+    /// Changes with the certificates whose CAs Users' Secrets carry.
+    pub certificate_revisions: Vec<String>,
     mqtt: Option<MqttListener>,
     /// Replicas of the accounts' MQTT streams, if it stores such streams.
     pub mqtt_replicas: Option<u16>,
@@ -68,6 +70,7 @@ impl ClusterView {
             name: object.metadata.name.clone().unwrap_or_default(),
             encrypts: tls.is_object(),
             verifies: tls["verify"] == true,
+            certificate_revisions: certificate_revisions(object),
             mqtt_replicas: mqtt
                 .as_ref()
                 .and_then(|mqtt| mqtt.local_replicas(brokers, domain)),
@@ -154,6 +157,14 @@ fn awaited_restore(object: &ClusterObject) -> Option<String> {
     (!annotations.contains_key(api::backup::RESTORED_ANNOTATION)).then(|| name.to_owned())
 }
 
+fn certificate_revisions(object: &ClusterObject) -> Vec<String> {
+    let used = object.data["status"]["certificates"].as_array();
+    let used = used.into_iter().flatten();
+    let of_users = used.filter(|one| one["listener"] == "client" || one["listener"] == "mqtt");
+    let revisions = of_users.filter_map(|one| one["revision"].as_str());
+    revisions.map(str::to_owned).collect()
+}
+
 /// What of a Cluster is of interest to those who wait for it.
 pub fn interest(object: &ClusterObject) -> Value {
     let conditions = object.data["status"]["conditions"].as_array();
@@ -165,5 +176,6 @@ pub fn interest(object: &ClusterObject) -> Value {
         "deleted": object.metadata.deletion_timestamp.is_some(),
         "ready": status,
         "restore": awaited_restore(object),
+        "certificates": certificate_revisions(object),
     })
 }

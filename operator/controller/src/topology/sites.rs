@@ -61,6 +61,7 @@ struct Materials {
     /// How the operator's connections are encrypted.
     tls: Option<Tls>,
     has_mqtt_certificate: bool,
+    certificate_revisions: Vec<String>,
     seeds: [reconcile::Secret; 2],
 }
 
@@ -87,6 +88,7 @@ impl Sites {
             && known.looked.lock().elapsed() < LOOK_AGAIN
             && known.surroundings.url == cluster.url()
             && known.surroundings.mqtt_url == cluster.mqtt_url()
+            && known.made_of.certificate_revisions == cluster.certificate_revisions
             && (known.made_of.has_mqtt_certificate || !cluster.encrypts_mqtt())
         {
             return Ok(Arc::clone(known));
@@ -181,6 +183,7 @@ impl Sites {
         let [operator, system] = <[_; 2]>::try_from(seeds).map_err(|_| no_keys(cluster))?;
         Ok(Materials {
             has_mqtt_certificate: mqtt.is_some(),
+            certificate_revisions: cluster.certificate_revisions.clone(),
             surroundings: Surroundings {
                 url: cluster.url(),
                 authorities: tls.as_ref().map(|tls| tls.authorities.clone()),

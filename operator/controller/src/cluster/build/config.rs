@@ -89,12 +89,8 @@ pub fn certificates(cluster: &ValidCluster) -> Option<Secret> {
     (!data.is_empty()).then(|| opaque(cluster, &names::certificates_secret(&cluster.name), data))
 }
 
-pub fn route_ca(cluster: &ValidCluster, authority: &Authority) -> Secret {
-    opaque(
-        cluster,
-        &names::route_ca_secret(&cluster.name),
-        authority.data(),
-    )
+pub fn managed_ca(cluster: &ValidCluster, authority: &Authority) -> Secret {
+    opaque(cluster, &authority.leaf.name, authority.data())
 }
 
 pub fn secret(

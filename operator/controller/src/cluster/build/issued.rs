@@ -63,7 +63,7 @@ fn certificate(cluster: &ValidCluster, listener: Listener) -> Option<Certificate
 }
 
 /// Where a listener is found: names and addresses, in a fixed order.
-fn hosts(cluster: &ValidCluster, listener: Listener) -> BTreeSet<String> {
+pub fn hosts(cluster: &ValidCluster, listener: Listener) -> BTreeSet<String> {
     let namespace = &cluster.namespace;
     let servers = format!(
         "*.{}.{namespace}.svc",

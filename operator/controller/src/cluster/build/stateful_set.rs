@@ -31,7 +31,6 @@ const GRACE_PERIOD_S: u16 = 60;
 /// New connections stop coming before the server is told to stop.
 const PRE_STOP_S: i64 = 2;
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
-const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 pub fn stateful_set(cluster: &ValidCluster, pool: &ValidPool, servers: u16) -> StatefulSet {
     let labels = names::pool_selector(&cluster.name, &pool.name);
@@ -249,10 +248,10 @@ fn secrets(cluster: &ValidCluster) -> Vec<Mounted> {
         items: None,
         path: names::CONFIG_PATH,
     }];
-    let encrypted = Listener::ALL.into_iter().filter_map(|listener| {
-        cluster.certificates.of(listener)?;
-        Some((listener, listener.directory()?))
-    });
+    let encrypted = Listener::ALL
+        .into_iter()
+        .filter(|listener| listener.has_tls(&cluster.spec))
+        .filter_map(|listener| Some((listener, listener.directory()?)));
     all.extend(encrypted.map(|(listener, path)| {
         let items = listener.entries().map(|(key, file)| KeyToPath {
             key,
@@ -332,7 +331,7 @@ fn apart(cluster: &ValidCluster, more: &PodTemplate) -> Affinity {
 
 /// Spreads servers of the whole cluster over zones.
 fn spread(cluster: &ValidCluster, more: &PodTemplate) -> Vec<TopologySpreadConstraint> {
-    let default = vec![ZONE_LABEL.to_owned()];
+    let default = vec![names::ZONE_LABEL.to_owned()];
     let labels = more.spread_over.clone().unwrap_or(default);
     labels
         .into_iter()

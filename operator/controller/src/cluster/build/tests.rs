@@ -63,6 +63,7 @@ pub fn found() -> Found {
         kept_tls: BTreeMap::new(),
         config: None,
         route_ca: None,
+        client_ca: None,
         storage_keys: Some(StorageKeys {
             key: reconcile::Secret::new("new \"key\"".to_owned()),
             previous: Some(reconcile::Secret::new("$OLD".to_owned())),
@@ -82,6 +83,7 @@ pub fn found() -> Found {
         claims: BTreeMap::new(),
         nodes: BTreeMap::new(),
         node_labels: BTreeMap::new(),
+        down_nodes: Default::default(),
     }
 }
 

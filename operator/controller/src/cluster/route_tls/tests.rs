@@ -167,7 +167,7 @@ impl Model {
                 ..Secret::default()
             }
         });
-        Authority::renew(stored.as_ref(), &self.valid(), None, self.now).unwrap()
+        Authority::renew(stored.as_ref(), &purpose(&self.valid()), None, self.now).unwrap()
     }
 
     fn supply(&mut self, tls: &TlsSecret) {
@@ -302,7 +302,7 @@ fn a_certificate_that_would_split_the_cluster_is_not_rolled_out() {
     let mut model = Model::new();
     let before = model.stored();
     let long_ago = model.now - SignedDuration::from_hours(400 * 24);
-    let expired = Authority::renew(None, &model.valid(), None, long_ago).unwrap();
+    let expired = Authority::renew(None, &purpose(&model.valid()), None, long_ago).unwrap();
     let unchained = TlsSecret {
         authority: model.issue(None).leaf.authority,
         ..model.issue(None).leaf

@@ -50,6 +50,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         leftover: Vec::new(),
         spec: Default::default(),
         endpoints: Default::default(),
+        nodes: BTreeMap::new(),
         node_labels: BTreeMap::new(),
     }
 }
@@ -141,6 +142,33 @@ fn a_server_that_left_comes_back_with_an_empty_volume() {
         .insert("data-shop-4".to_owned(), Default::default());
     found.stateful_sets.clear();
     assert_eq!(size(&plan(&cluster(5), &found, &observed)), 5);
+}
+
+#[test]
+fn a_scale_down_does_not_give_up_a_zone_that_streams_need() {
+    let next = |zones: &str, replicas, is_allowed| {
+        let mut cluster = cluster(replicas);
+        cluster.spec.scale_down.allow_fewer_zones = is_allowed;
+        for (ordinal, zone) in zones.chars().enumerate() {
+            let labels = [("topology.kubernetes.io/zone".to_owned(), zone.to_string())];
+            let server = format!("shop-{ordinal}");
+            cluster.node_labels.insert(server, labels.into());
+        }
+        plan(&cluster, &has(5, 5), &holding(7, false)).next
+    };
+    let refused = next("aabcb", 3, false);
+    let names_it = matches!(&refused, Next::Refused { why, .. } if why.contains("in zone c"));
+    assert!(names_it, "{refused:?}");
+    for (zones, replicas, is_allowed) in [
+        ("aabcb", 3, true),
+        ("aabcb", 4, false),
+        ("abcde", 3, false),
+        ("aabab", 3, false),
+        ("abcab", 1, false),
+    ] {
+        let next = next(zones, replicas, is_allowed);
+        assert!(matches!(next, Next::Evacuate { .. }), "{zones} {replicas}");
+    }
 }
 
 #[test]

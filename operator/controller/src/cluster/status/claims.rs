@@ -316,6 +316,20 @@ fn no_image(situation: &Situation<'_>) -> Option<Claim> {
     is_seen(situation).then(|| Claim::new(STALLED, true, "ImageNotFetched", message))
 }
 
+/// Brokers whose nodes are down. Only a person can tell whether a node will return.
+fn node_down(servers: &[Server], now: Timestamp) -> Option<Claim> {
+    let is_affected = |server: &&Server| server.trouble.iter().any(|it| it.awaits_node(now));
+    let mut affected = servers.iter().filter(is_affected);
+    let first = affected.next()?;
+    let mut message = format!("broker {} is not ready{}", first.name, first.because());
+    let others = affected.filter_map(|it| Some(format!("{} on {}", it.name, it.node.as_ref()?)));
+    let others: Vec<String> = others.collect();
+    if !others.is_empty() {
+        message += &format!("; also affected: {}", others.join(", "));
+    }
+    Some(Claim::new(STALLED, true, "NodeNotReady", message))
+}
+
 /// A pod that is rejected, or a broker that keeps running out of memory.
 fn cannot_run(situation: &Situation<'_>) -> Option<Claim> {
     let mut current = situation.servers.iter().filter(|server| !server.outdated);
@@ -417,6 +431,9 @@ fn stalled(
     certificate: Option<&Claim>,
     now: Timestamp,
 ) -> Claim {
+    if let Some(down) = node_down(situation.servers, now) {
+        return down;
+    }
     if let Next::Refused { .. } = situation.plan.next {
         return Claim::new(STALLED, true, resizing.reason, resizing.message.clone());
     }

@@ -7,8 +7,6 @@ use reconcile::steps::BYTES;
 use super::Situation;
 use crate::cluster::fleet::{ConfigState, PodState, Server};
 
-const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
-
 /// All servers, as they should be reported after what was reported before.
 pub fn members(before: &[Member], situation: &Situation<'_>) -> Vec<Member> {
     let servers = situation.servers.iter();
@@ -29,7 +27,7 @@ fn member(former: Option<&Member>, situation: &Situation<'_>, server: &Server) -
         name: server.name.clone(),
         pool: server.pool.clone(),
         node: server.node.clone(),
-        zone: zone(former, situation, server),
+        zone: valid.zone(&server.name).cloned(),
         tags: pool
             .map(|pool| valid.tags(pool, &server.name))
             .unwrap_or_default(),
@@ -47,17 +45,5 @@ fn member(former: Option<&Member>, situation: &Situation<'_>, server: &Server) -
             .stop_safety
             .as_ref()
             .is_some_and(|stop_safety| stop_safety.evacuating),
-    }
-}
-
-/// The zone of a server's node. A node does not move, so that what was known of it stays true while it
-/// can not be read.
-fn zone(former: Option<&Member>, situation: &Situation<'_>, server: &Server) -> Option<String> {
-    match situation.valid.node_labels.get(&server.name) {
-        Some(labels) => labels.get(ZONE_LABEL).cloned(),
-        None => {
-            let same_node = former.filter(|former| former.node == server.node);
-            same_node.and_then(|former| former.zone.clone())
-        }
     }
 }

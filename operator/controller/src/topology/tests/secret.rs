@@ -218,3 +218,30 @@ async fn credentials_stay_where_they_are_while_their_new_place_is_taken() {
     assert!(kubernetes.get(WEB).is_some());
     assert_eq!(kubernetes.get(OTHER), Some(foreign));
 }
+
+#[tokio::test]
+async fn a_new_ca_reaches_users_as_soon_as_the_cluster_reports_it() {
+    let kubernetes = Kubernetes::default();
+    let context = kubernetes.context();
+    let roots = reconcile::Roots::load(&secrets(&kubernetes), &context.environment).await;
+    roots.expect("keys are made");
+    let sites = Sites::new(kubernetes.client(), context.environment.clone());
+    let mut interests = Vec::new();
+    for revision in ["1", "2"] {
+        let made = rcgen::generate_simple_self_signed(["weir".to_owned()]).expect("a certificate");
+        let pem = k8s_openapi::ByteString(made.cert.pem().into_bytes());
+        let mounted = json!({"metadata": {}, "data": {"client.crt": pem, "client-ca.crt": pem}});
+        kubernetes.put("/api/v1/namespaces/shop/secrets/weir-certificates", mounted);
+        let cluster = json!({
+            "metadata": {"name": "weir", "namespace": "shop"},
+            "spec": {"listeners": {"client": {"tls": {"managed": true}}}},
+            "status": {"certificates": [{"listener": "client", "revision": revision}]},
+        });
+        let cluster = serde_json::from_value(cluster).expect("a Cluster");
+        interests.push(crate::topology::clusters::interest(&cluster));
+        let (view, owner) = (ClusterView::of(&cluster), OwnerId::new("here"));
+        let site = sites.cluster(&view, &owner).await.expect("a site");
+        assert_eq!(site.surroundings.authorities, Some(made.cert.pem()));
+    }
+    assert_ne!(interests[0], interests[1]);
+}

@@ -195,8 +195,21 @@ fn a_server_that_is_being_replaced_keeps_the_tags_of_its_node() {
     found.nodes.insert("shop-1".to_owned(), "n2".to_owned());
     let cluster = validate(&fixture("everything"), &found, IMAGE).expect("it is valid");
     let pool = &cluster.pools[0];
-    assert_eq!(cluster.tags(pool, "shop-1"), ["env:prod", "zone:z2"]);
+    assert_eq!(
+        cluster.tags(pool, "shop-1"),
+        ["env:prod", "zone:z2", "node:n2"]
+    );
     assert_eq!(cluster.tags(pool, "shop-0"), ["env:prod"]);
+}
+
+#[test]
+fn a_server_has_its_zone_and_node_unless_the_spec_names_them() {
+    let mut cluster = valid("minimal");
+    cluster.nodes.insert("shop-0".to_owned(), "n1".to_owned());
+    let mut pool = cluster.pools[0].clone();
+    assert_eq!(cluster.tags(&pool, "shop-0"), ["zone:z1", "node:n1"]);
+    pool.tags.push("zone:rack-7".to_owned());
+    assert_eq!(cluster.tags(&pool, "shop-0"), ["zone:rack-7", "node:n1"]);
 }
 
 /// With the Secrets that they name.

@@ -82,6 +82,15 @@ impl World {
         self.catching_up.still = vec![("shop-1".to_owned(), since)];
     }
 
+    fn has_no_node_for(&mut self, seconds: i64) {
+        self.servers[1].pod = PodState::Down;
+        self.servers[1].trouble = Some(Trouble::Stranded {
+            node: "n1".to_owned(),
+            why: String::new(),
+            since: Some(now() - SignedDuration::from_secs(seconds)),
+        });
+    }
+
     /// What waits for a server, for so long.
     fn waits(&mut self, idle_s: i64) -> (String, String) {
         self.idle_s = idle_s;
@@ -198,6 +207,31 @@ const TABLE: &[Row] = &[
         AVAILABLE,
         YES,
         "Serving",
+    ),
+    (
+        "a pod has just lost its node",
+        |world| world.has_no_node_for(299),
+        STALLED,
+        NO,
+        "Working",
+    ),
+    (
+        "a pod gets no other node",
+        |world| world.has_no_node_for(300),
+        STALLED,
+        YES,
+        "NodeNotReady",
+    ),
+    (
+        "a node is down during a rolling update",
+        |world| {
+            world.servers[1].pod = PodState::Stopping;
+            world.servers[1].outdated = true;
+            world.servers[1].trouble = Some(Trouble::NodeDown("n1".to_owned()));
+        },
+        STALLED,
+        YES,
+        "NodeNotReady",
     ),
     (
         "two of three are away",

@@ -1,0 +1,126 @@
+//! Whether the loss of one zone would stop streams, as the meta leader reports it. Pure.
+
+use api::cluster::{ZONE_TOLERANT, ZoneDependentStream};
+use serde::Deserialize;
+
+use super::conditions::Claim;
+use super::recovery::Reports;
+
+pub const STREAMS_DEPEND_ON_ZONE: &str = "StreamsDependOnZone";
+/// Streams that the condition's message names.
+const NAMED_MAX: usize = 5;
+
+/// A part of the page `quorumz`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct ZoneReport {
+    names: Vec<String>,
+    servers_without_zone: Vec<String>,
+    dependent_count: usize,
+    dependent: Vec<ZoneDependentStream>,
+}
+
+fn of_leader(reports: &Reports) -> Option<&ZoneReport> {
+    reports.values().find(|report| report.leads)?.zones.as_ref()
+}
+
+pub fn dependent_streams(reports: &Reports) -> Vec<ZoneDependentStream> {
+    of_leader(reports).map_or_else(Vec::new, |report| report.dependent.clone())
+}
+
+/// The `ZoneTolerant` condition.
+pub fn condition(reports: &Reports) -> Claim {
+    let (holds, reason, message) = match of_leader(reports) {
+        None => (
+            None,
+            "NoAnswer",
+            "no meta leader of 0.2.0 or later reports the zones of streams".to_owned(),
+        ),
+        Some(report) if report.dependent_count > 0 => {
+            (Some(false), STREAMS_DEPEND_ON_ZONE, dependencies(report))
+        }
+        Some(report) if !report.servers_without_zone.is_empty() => (
+            None,
+            "ZoneUnknown",
+            format!(
+                "the zone of {} is unknown; it comes from the node label topology.kubernetes.io/zone",
+                report.servers_without_zone.join(", ")
+            ),
+        ),
+        Some(report) if report.names.len() < 2 => (
+            Some(false),
+            "SingleZone",
+            format!("all brokers are in zone {}", report.names.concat()),
+        ),
+        Some(report) => (
+            Some(true),
+            "Spread",
+            format!(
+                "the meta group and all streams with three or more replicas survive the loss of any one of the zones {}",
+                report.names.join(", ")
+            ),
+        ),
+    };
+    Claim {
+        type_: ZONE_TOLERANT,
+        holds,
+        reason,
+        message,
+    }
+}
+
+fn dependencies(report: &ZoneReport) -> String {
+    let named = report.dependent.iter().take(NAMED_MAX);
+    let mut named: Vec<String> = named
+        .map(|it| format!("{} ({})", it.name, it.zone))
+        .collect();
+    if report.dependent_count > named.len() {
+        named.push("...".to_owned());
+    }
+    format!(
+        "the loss of one zone would stop {} stream(s): {}; see status.zoneDependentStreams. Replicas move by themselves \
+         once a third zone has a broker with their tags and enough space; _meta_ needs fewer than half of the brokers \
+         in each zone",
+        report.dependent_count,
+        named.join(", ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn reports(leads: bool, zones: Value) -> Reports {
+        serde_json::from_value(json!({"main-0": {"leads": leads, "zones": zones}})).unwrap()
+    }
+
+    #[test]
+    fn tolerance_is_claimed_only_if_the_leader_knows_every_zone() {
+        let three = json!({"names": ["a", "b", "c"]});
+        let partly = json!({"names": ["a", "b"], "servers_without_zone": ["main-2"]});
+        for (leads, zones, holds, reason) in [
+            (true, three.clone(), Some(true), "Spread"),
+            (false, three, None, "NoAnswer"),
+            (true, Value::Null, None, "NoAnswer"),
+            (true, partly, None, "ZoneUnknown"),
+            (true, json!({"names": ["a"]}), Some(false), "SingleZone"),
+        ] {
+            let claim = condition(&reports(leads, zones));
+            assert_eq!((claim.holds, claim.reason), (holds, reason));
+        }
+    }
+
+    #[test]
+    fn streams_are_named_with_their_zone() {
+        let dependent = json!([{"account": "A", "name": "ORDERS", "zone": "b"}]);
+        let zones = json!({"names": ["a", "b"], "dependent_count": 2, "dependent": dependent});
+        let reports = reports(true, zones);
+        let claim = condition(&reports);
+        assert_eq!(claim.holds, Some(false));
+        let named = "2 stream(s): ORDERS (b), ...;";
+        assert!(claim.message.contains(named), "{claim:?}");
+        assert_eq!(json!(dependent_streams(&reports)), dependent);
+    }
+}
