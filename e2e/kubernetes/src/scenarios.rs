@@ -3,6 +3,7 @@
 mod backups;
 mod bridges;
 mod chart;
+mod client_ca;
 mod converted;
 mod copied_volumes;
 mod credentials;
@@ -37,6 +38,7 @@ mod tls;
 mod token_login;
 mod topology;
 mod uninstall;
+mod zones;
 
 pub use credentials::Issued;
 use futures::future::LocalBoxFuture;
@@ -127,6 +129,13 @@ const RECOVERY: &[Scenario] = &[
     shown("restart and rebalance", |world| {
         Box::pin(platform::restart_and_rebalance(world))
     }),
+    shown("client CA rotation", |world| {
+        Box::pin(client_ca::rotated(world))
+    }),
+    shown("each zone powered off", |world| {
+        Box::pin(zones::each_powered_off(world))
+    }),
+    shown("dead node", |world| Box::pin(zones::dead_node(world))),
     shown("quorum lost", |world| {
         Box::pin(quorum_loss::recovered(world))
     }),

@@ -91,7 +91,7 @@ pub async fn node_lost(world: &mut World) -> anyhow::Result<Outcome> {
 }
 
 /// Waits until Kubernetes knows that a node is there, or that it is not.
-async fn node_is(world: &World, name: &str, ready: bool) {
+pub async fn node_is(world: &World, name: &str, ready: bool) {
     let nodes: Api<Node> = Api::all(world.client.clone());
     wait(
         LATER,

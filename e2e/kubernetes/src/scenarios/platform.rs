@@ -19,14 +19,14 @@ const ASSIGNED_ID: i64 = 1_000_650_000;
 const STREAMS: usize = 6;
 
 /// A namespace for one Cluster.
-struct Space<'a> {
-    world: &'a World,
-    name: &'static str,
-    clusters: Objects,
+pub struct Space<'a> {
+    pub world: &'a World,
+    pub name: &'static str,
+    pub clusters: Objects,
 }
 
 impl<'a> Space<'a> {
-    async fn new(world: &'a World, name: &'static str) -> anyhow::Result<Space<'a>> {
+    pub async fn new(world: &'a World, name: &'static str) -> anyhow::Result<Space<'a>> {
         kubectl(&["create", "namespace", name]).await?;
         let clusters = Objects::new(&world.client, CLUSTER, name);
         Ok(Space {
@@ -36,7 +36,7 @@ impl<'a> Space<'a> {
         })
     }
 
-    fn objects(&self, kind: Kind) -> Objects {
+    pub fn objects(&self, kind: Kind) -> Objects {
         Objects::new(&self.world.client, kind, self.name)
     }
 
@@ -44,11 +44,11 @@ impl<'a> Space<'a> {
         kubectl(&[arguments, &["-n", self.name]].concat()).await
     }
 
-    async fn change(&self, spec: Value) -> anyhow::Result<()> {
+    pub async fn change(&self, spec: Value) -> anyhow::Result<()> {
         self.clusters.patch(BROKERS, json!({ "spec": spec })).await
     }
 
-    async fn brokers(&self) -> anyhow::Result<BTreeMap<String, String>> {
+    pub async fn brokers(&self) -> anyhow::Result<BTreeMap<String, String>> {
         Ok(identities(
             &self.world.brokers_of(self.name, BROKERS).await?,
         ))
@@ -76,7 +76,11 @@ impl<'a> Space<'a> {
     }
 
     /// Creates streams `s0`, `s1`, … with one message each.
-    async fn fill(&self, streams: usize, replicas: usize) -> anyhow::Result<jetstream::Context> {
+    pub async fn fill(
+        &self,
+        streams: usize,
+        replicas: usize,
+    ) -> anyhow::Result<jetstream::Context> {
         let account =
             json!({"jetstreamLimits": {"fileStore": "256Mi"}, "limits": {"maxConnections": 9}});
         self.objects(ACCOUNT).create("shop", account).await?;
@@ -97,7 +101,7 @@ impl<'a> Space<'a> {
     }
 
     /// Users go first: their finalizers need the brokers.
-    async fn delete(self) -> anyhow::Result<()> {
+    pub async fn delete(self) -> anyhow::Result<()> {
         self.kubectl(&["delete", "users.weir.dev", "--all"]).await?;
         self.kubectl(&["delete", "clusters.weir.dev", "--all"])
             .await?;
@@ -451,8 +455,11 @@ pub async fn restart_and_rebalance(world: &mut World) -> anyhow::Result<Outcome>
             *loads.entry(holder).or_default() += 1;
         }
     }
+    // Every stream stays in all three zones, so only the two brokers of one zone share their replicas.
+    let mut counts: Vec<usize> = loads.values().copied().collect();
+    counts.sort_unstable();
     ensure!(
-        loads.len() == 4 && loads.values().all(|load| (4..=5).contains(load)),
+        counts == [STREAMS / 2, STREAMS / 2, STREAMS, STREAMS],
         "{loads:?} after: {output}"
     );
     drop(context);
