@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::jwt::Key;
+use crate::jwt::{Key, merged};
 
 /// A server configuration and the clients that try it.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Mode {
     pub name: String,
     pub config: Value,
+    /// Options that only Weir gets, over those of `config`.
+    pub weir_config: Value,
     pub flags: Vec<&'static str>,
     pub cases: Vec<Case>,
     /// How the callout service logs in, if there is one.
@@ -21,6 +23,8 @@ pub struct Mode {
 pub struct Case {
     pub name: String,
     pub credentials: Credentials,
+    /// What the client presents to Weir instead, if nats-server has no such credentials.
+    pub weir_credentials: Option<Credentials>,
     /// An unrestricted user of the account that the client should end up in.
     pub peer: Credentials,
     pub response: Option<Response>,
@@ -53,6 +57,18 @@ impl Mode {
             ..Mode::default()
         }
     }
+
+    /// The mode as Weir runs it.
+    pub fn for_weir(&self) -> Mode {
+        let mut mode = self.clone();
+        mode.config = merged(mode.config, &self.weir_config);
+        for case in &mut mode.cases {
+            if let Some(credentials) = case.weir_credentials.take() {
+                case.credentials = credentials;
+            }
+        }
+        mode
+    }
 }
 
 impl Case {
@@ -60,6 +76,7 @@ impl Case {
         Case {
             name: name.to_owned(),
             credentials,
+            weir_credentials: None,
             peer: peer.clone(),
             response: None,
         }

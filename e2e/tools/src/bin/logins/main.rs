@@ -13,6 +13,7 @@ mod operations;
 mod operator;
 mod server;
 mod states;
+mod tokens;
 mod verdict;
 
 use std::path::Path;
@@ -39,18 +40,23 @@ async fn main() -> Outcome<ExitCode> {
     modes.push(certificates::mode(&dir)?);
     modes.extend(operator::modes());
     modes.extend(callout::modes());
+    modes.extend(tokens::modes());
     modes.retain(|mode| only.is_empty() || only.contains(&mode.name));
     if modes.is_empty() {
         return Err(format!("no mode is named {only:?}").into());
     }
     let mut report = verdict::Report::default();
     for mode in &modes {
-        let run = async |program: &str, name: &str| {
+        let run = async |program: &str, name: &str, mode: &Mode| {
             observe(program, mode, &dir.join(&mode.name).join(name))
                 .await
                 .map_err(|error| format!("{name}, {}: {error}", mode.name))
         };
-        let (of_nats, of_weir) = tokio::join!(run(nats, "nats-server"), run(weir, "weir-server"));
+        let for_weir = mode.for_weir();
+        let (of_nats, of_weir) = tokio::join!(
+            run(nats, "nats-server", mode),
+            run(weir, "weir-server", &for_weir)
+        );
         report.compare(mode, &of_nats?, &of_weir?);
     }
     Ok(report.finish(only.is_empty()))

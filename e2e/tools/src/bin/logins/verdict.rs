@@ -72,6 +72,10 @@ impl Report {
                 self.fail(&name, &format!("ONLY WEIR ALLOWS {}", admitted.join(", ")));
             }
             let mut refused = only_in(nats, weir);
+            if case.weir_credentials.is_some() {
+                // Weir was not given the credentials that nats-server shows.
+                refused.retain(|operation| !operation.ends_with(" in connz"));
+            }
             refused.retain(|operation| !self.justify(&format!("{name} / {operation}")));
             if !refused.is_empty() {
                 self.fail(
