@@ -45,8 +45,8 @@ pub use tls::{
     ClientCa, ClientTls, IssuedCertificates, IssuerRef, KeyType, ROTATE_CA_ANNOTATION,
     ROTATE_CLIENT_CA_ANNOTATION, RouteTls,
 };
-pub use zones::{ZONE_TOLERANT, ZoneDependentStream};
 pub use token_login::{OidcIssuer, TOKEN_LOGIN_READY, TokenLimits, TokenLogin};
+pub use zones::{ZONE_TOLERANT, ZoneDependentStream};
 
 /// On a Cluster: the comma-separated UIDs of broker pods that a rolling update is to replace.
 pub const RESTART_ANNOTATION: &str = "weir.dev/restart-pods";
