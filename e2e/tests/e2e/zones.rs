@@ -78,7 +78,9 @@ async fn a_stream_that_depends_on_a_zone_is_reported_until_it_can_spread() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let mut cluster = start(r#""zone:a", "!jetstream""#, files.path()).await;
     let context = cluster.jetstream().await;
-    create_stream(&context, &stream_config("S", 3)).await;
+    let mut bounded = stream_config("S", 3);
+    bounded.max_bytes = 1 << 20;
+    create_stream(&context, &bounded).await;
     create_stream(&context, &stream_config("SINGLE", 1)).await;
     let ledger = Ledger::default();
     ledger.publish_all(&context, "s", 100).await;

@@ -128,6 +128,10 @@ fn keep_spread(cluster: &Cluster) -> bool {
             is_done = false;
             continue;
         };
+        // Placement knows only reservations. A stream without one could fill its new server's disk.
+        if stream.config.max_bytes <= 0 {
+            continue;
+        }
         let Some(replicas) = candidates.spread_out(&stream) else {
             continue;
         };
