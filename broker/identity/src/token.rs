@@ -86,6 +86,8 @@ pub enum Error {
     Lifetime { lifetime_s: i64, max_s: i64 },
     #[error("no user matches the token of subject {0:?}")]
     NoUser(String),
+    #[error("audience {0} is ambiguous: it names several trusted audiences")]
+    SeveralAudiences(String),
     #[error("token of subject {subject:?} is ambiguous: it matches the users {users:?}")]
     Ambiguous { subject: String, users: [String; 2] },
 }
@@ -129,7 +131,8 @@ impl<'a> Presented<'a> {
         })
     }
 
-    /// The trusted issuers that the token claims to be from; several if it has several of their audiences.
+    /// The trusted issuers that the token claims to be from. A token with the audiences of several is refused:
+    /// those may belong to different tenants, and one could then claim or block the other's logins.
     pub(crate) fn issuers<'i>(&self, trusted: &'i [Issuer]) -> Result<Vec<&'i Issuer>, Error> {
         let claimed = self.claims["iss"].as_str().unwrap_or_default();
         let mut found: Vec<&Issuer> = trusted.iter().filter(|it| it.issuer == claimed).collect();
@@ -137,9 +140,13 @@ impl<'a> Presented<'a> {
             return Err(Error::UnknownIssuer(shown(claimed)));
         }
         found.retain(|issuer| has_value(&self.claims["aud"], &issuer.audience));
-        match found.is_empty() {
-            true => Err(Error::WrongAudience(shown(&self.claims["aud"].to_string()))),
-            false => Ok(found),
+        let audience = || shown(&self.claims["aud"].to_string());
+        match found.first() {
+            None => Err(Error::WrongAudience(audience())),
+            Some(first) if found.iter().any(|it| it.audience != first.audience) => {
+                Err(Error::SeveralAudiences(audience()))
+            }
+            Some(_) => Ok(found),
         }
     }
 

@@ -207,10 +207,7 @@ fn a_token_must_select_one_user_of_its_own_audience() {
     };
     assert_eq!(name(json!("weir")), Ok("web".to_owned()));
     assert_eq!(name(json!("lab")), Ok("rival".to_owned()));
-    let ambiguous = Error::Ambiguous {
-        subject: "web".into(),
-        users: ["web".into(), "rival".into()],
-    };
+    let ambiguous = Error::SeveralAudiences(r#"["weir","lab"]"#.into());
     assert_eq!(
         name(json!(["weir", "lab"])),
         Err(AuthError::Token(ambiguous))
