@@ -431,9 +431,6 @@ fn stalled(
     certificate: Option<&Claim>,
     now: Timestamp,
 ) -> Claim {
-    if let Some(down) = node_down(situation.servers, now) {
-        return down;
-    }
     if let Next::Refused { .. } = situation.plan.next {
         return Claim::new(STALLED, true, resizing.reason, resizing.message.clone());
     }
@@ -452,6 +449,9 @@ fn stalled(
     }
     if let Some(full) = full_volume(situation.servers, STALLED, true) {
         return full;
+    }
+    if let Some(down) = node_down(situation.servers, now) {
+        return down;
     }
     if let Some(missing) = no_image(situation).or_else(|| cannot_run(situation)) {
         return missing;
