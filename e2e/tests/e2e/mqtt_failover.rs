@@ -238,7 +238,8 @@ async fn a_publish_that_its_stream_refuses_is_not_acknowledged() {
 }
 
 #[tokio::test]
-async fn the_mark_of_a_captured_publish_takes_no_room_and_does_not_outlast_a_republish() {
+async fn the_mark_of_a_captured_publish_counts_towards_max_payload_and_does_not_outlast_a_republish()
+ {
     const MAX_PAYLOAD: usize = 1000;
     let (files, port) = (tempfile::tempdir().unwrap(), free_port());
     let mut setup = Setup::alone("one", files.path());
@@ -262,13 +263,16 @@ async fn the_mark_of_a_captured_publish_takes_no_room_and_does_not_outlast_a_rep
     let headers = std::str::from_utf8(&copy.headers).unwrap();
     assert_eq!(client.request("s", headers, "small").await.json()["seq"], 2);
 
-    // The other headers take 57 bytes.
-    let largest = "x".repeat(MAX_PAYLOAD - 57);
+    let largest = "x".repeat(MAX_PAYLOAD - 128);
     device
         .publish(Message::new("s", largest.as_str(), 1).numbered(2))
         .await;
     let info = client.api("STREAM.INFO.S", serde_json::Value::Null).await;
     assert_eq!(info["state"]["messages"], 3);
+
+    // It would fit with the other headers, which take 57 bytes.
+    let too_large = Message::new("s", "x".repeat(MAX_PAYLOAD - 57), 1).numbered(3);
+    assert_eq!(device.try_publish(too_large).await, None);
 }
 
 #[tokio::test]

@@ -227,10 +227,6 @@ impl Machine {
             retain: publish.retain,
             expiry_seconds: publish.properties.expiry_seconds,
         };
-        // Before it is marked, so that `wait_for_streams` refuses nothing more.
-        if !self.fits_stamped(&message) {
-            return Err(TOO_LARGE);
-        }
         let stream = match publish.qos {
             QoS::AtMostOnce => None,
             _ => host
@@ -245,6 +241,10 @@ impl Machine {
             headers: marked.as_deref().unwrap_or(message.headers),
             ..message
         };
+        // With the mark, because a nats-server closes a link that carries more.
+        if !self.fits_stamped(&message) {
+            return Err(TOO_LARGE);
+        }
         let packet_id = publish.packet_id;
         let pending = match publish.qos {
             QoS::AtMostOnce => {
