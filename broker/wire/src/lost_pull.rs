@@ -6,22 +6,28 @@
 use crate::headers::{self, Builder};
 
 const HEADER: &str = "Weir-Lost-Pull";
+const RECEIVED: &str = "Weir-Lost-Pull-Received";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LostPull {
     /// Earlier pulls may have the same reply subject.
     pub shares_reply: bool,
+    /// Messages that the reader is known to have received since it sent the pull.
+    pub received: u64,
 }
 
 impl LostPull {
     pub fn to_headers(self) -> Vec<u8> {
         let value = if self.shares_reply { "shared" } else { "only" };
-        Builder::new().add(HEADER, value).build()
+        let builder = Builder::new().add(HEADER, value);
+        builder.add_number(RECEIVED, self.received).build()
     }
 
     pub fn from_headers(block: &[u8]) -> Option<LostPull> {
+        let received = || str::from_utf8(headers::get(block, RECEIVED)?).ok()?.parse().ok();
         headers::get(block, HEADER).map(|value| LostPull {
             shares_reply: value != b"only",
+            received: received().unwrap_or(0),
         })
     }
 }

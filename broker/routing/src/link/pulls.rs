@@ -186,6 +186,7 @@ impl Interrupted {
         }
         let notice = LostPull {
             shares_reply: self.pull.received_before != Some(0),
+            received: self.received_since().unwrap_or(0),
         };
         let expired = Request {
             expires: 1,
@@ -203,13 +204,17 @@ impl Interrupted {
         })
     }
 
+    /// How many messages the reader has had since it sent the pull.
+    fn received_since(&self) -> Option<u64> {
+        let now = received(&self.pull.account, self.pull.parts().1)?;
+        Some(now.saturating_sub(self.pull.received_before?))
+    }
+
     /// The count may include messages for an earlier pull. Even then, a reader that has had a whole batch is back where it pulls.
     fn is_finished(&self) -> bool {
-        let now = received(&self.pull.account, self.pull.parts().1);
-        let Some((now, before)) = now.zip(self.pull.received_before) else {
+        let Some(count) = self.received_since() else {
             return self.had_expired;
         };
-        let count = now.saturating_sub(before);
         let ends_at_once = self.request.no_wait && self.request.expires == 0;
         count >= self.request.batch || count > 0 && (self.had_expired || ends_at_once)
     }

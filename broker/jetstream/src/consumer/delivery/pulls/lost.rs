@@ -21,10 +21,12 @@ impl Delivery {
         let (Mode::Pull(pulls), Ok(request)) = (&mut self.mode, PullRequest::parse(payload)) else {
             return;
         };
-        // A pull that is half served may have been followed by the lost one.
+        // A pull that was half served before the lost one was sent is an earlier one.
         let is_last = |waiting: &Waiting| {
             waiting.reply == reply
-                && (!lost.shares_reply || waiting.delivered == 0 || waiting.is_predictable())
+                && (!lost.shares_reply
+                    || waiting.delivered <= lost.received
+                    || waiting.is_predictable())
         };
         if pulls.waiting.iter().any(is_last) {
             return;

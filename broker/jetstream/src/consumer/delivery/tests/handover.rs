@@ -73,17 +73,21 @@ fn a_pull_with_an_unknown_remainder_expires_early() {
 fn a_lost_pull_is_ended_unless_it_waits_here() {
     let ended =
         |count| format!("r: 408 Request Timeout; Pending-Messages: {count}; Pending-Bytes: 0");
-    for (delivered, shares_reply, expected) in [
-        (1, true, vec![]),
-        (3, false, vec![]),
-        (3, true, vec![ended(1), ended(4)]),
-        (4, false, vec![ended(4)]),
+    for (delivered, shares_reply, received, expected) in [
+        (1, true, 0, vec![]),
+        (3, false, 3, vec![]),
+        (3, true, 3, vec![]),
+        (3, true, 1, vec![ended(1), ended(4)]),
+        (4, false, 0, vec![ended(4)]),
     ] {
         let (mut bench, mut out) = (Bench::new(explicit(), 0), Vec::new());
         bench.pull("4", "r");
         (0..delivered).for_each(|_| bench.publish("a"));
         bench.after(MS);
-        let lost = wire::lost_pull::LostPull { shares_reply };
+        let lost = wire::lost_pull::LostPull {
+            shares_reply,
+            received,
+        };
         bench
             .delivery
             .end_lost_pull(lost, b"4", "r".into(), &mut out);
