@@ -145,3 +145,16 @@ pub async fn store(client: &mut Client, message: Outgoing) -> u64 {
 pub async fn publish(client: &mut Client) -> u64 {
     store(client, Outgoing::new("s", "x")).await
 }
+
+/// Waits until every running broker allows the newest feature level.
+pub async fn until_newest_level(cluster: &Cluster) {
+    for engine in cluster.brokers.values().filter_map(|it| it.engine()) {
+        assert!(
+            engine
+                .env()
+                .level
+                .allows(engine::level::Level::NEWEST)
+                .await
+        );
+    }
+}

@@ -9,7 +9,7 @@ use std::sync::Arc;
 const TRANSFERS_AT_ONCE: usize = 64;
 
 /// Transfers every leadership of this server that another replica can take.
-pub async fn hand_over_all(cluster: &Arc<Cluster>) {
+pub async fn hand_over_all(cluster: &Arc<Cluster>, is_stopping: bool) {
     if !cluster.env.is_clustered() {
         return;
     }
@@ -21,10 +21,21 @@ pub async fn hand_over_all(cluster: &Arc<Cluster>) {
             if let Some(group) = local.replica.group()
                 && let Some(target) = successor(cluster, group, |_| true)
             {
-                log_failure(group, local.transfer_leader(target, None).await);
+                // A successor that is left without a quorum could neither serve nor end the waiting pulls.
+                let transfer = match is_stopping && !others_have_quorum(cluster, group) {
+                    true => group.transfer_leader(Some(target)).await,
+                    false => local.transfer_leader(target, None).await,
+                };
+                log_failure(group, transfer);
             }
         })
         .await;
+}
+
+fn others_have_quorum(cluster: &Cluster, group: &Group) -> bool {
+    let voters = group.members().voters;
+    let remains = |node: &&NodeId| **node != cluster.env.node() && cluster.is_online(**node);
+    voters.iter().filter(remains).count() > voters.len() / 2
 }
 
 /// Hands the meta group over, if this server leads it.

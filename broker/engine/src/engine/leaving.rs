@@ -18,15 +18,10 @@ const SETTLE_POLL: Duration = Duration::from_millis(5);
 const LEAVING_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl Engine {
-    /// Transfers all leaderships that another replica can take.
-    pub async fn hand_over(&self) {
-        succession::hand_over_all(&self.cluster).await;
-    }
-
     /// Tells the other servers that this one is about to stop, and hands over all leaderships.
     pub async fn leave(&self) {
         self.say_leaving().await;
-        self.hand_over().await;
+        succession::hand_over_all(&self.cluster, true).await;
     }
 
     /// Hands over all leaderships and stops all groups.

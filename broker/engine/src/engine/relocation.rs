@@ -42,7 +42,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, uplinks: Arc<Uplinks>) {
             }
         }
         if cluster.is_evacuating() {
-            succession::hand_over_all(&cluster).await;
+            succession::hand_over_all(&cluster, false).await;
         }
         uplinks::migrate(&cluster, &uplinks).await;
         rounds = rounds.wrapping_add(1);

@@ -3,7 +3,7 @@
 use engine::bus::Outgoing;
 use serde_json::json;
 use sim::cluster::Cluster;
-use sim::scenario::{client, perform, play, store, until_ready};
+use sim::scenario::{client, perform, play, store, until_newest_level, until_ready};
 use storage::fs::SimCounters;
 
 /// A sum over all brokers.
@@ -13,18 +13,6 @@ fn total(cluster: &Cluster, of: impl Fn(SimCounters) -> u64) -> u64 {
         .values()
         .map(|broker| of(broker.fs.counters()))
         .sum()
-}
-
-async fn until_newest_level(cluster: &Cluster) {
-    for engine in cluster.brokers.values().filter_map(|it| it.engine()) {
-        assert!(
-            engine
-                .env()
-                .level
-                .allows(engine::level::Level::NEWEST)
-                .await
-        );
-    }
 }
 
 #[test]

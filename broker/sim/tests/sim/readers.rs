@@ -8,7 +8,7 @@ use serde_json::json;
 use sim::broker::ACCOUNT;
 use sim::client::{Client, Inbox};
 use sim::cluster::Cluster;
-use sim::scenario::{PATIENCE, ask, client, play, publish, until_serving};
+use sim::scenario::{PATIENCE, ask, client, play, publish, until_newest_level, until_serving};
 use tokio::time::Instant;
 
 /// A pull request that waits for longer than any test.
@@ -20,7 +20,11 @@ const SOON: Duration = Duration::from_secs(3);
 
 /// A stream of three replicas with a consumer. Returns the broker that leads it.
 async fn prepare(cluster: &Cluster, client: &mut Client) -> NodeId {
-    let config = json!({ "name": "S", "subjects": ["s"], "num_replicas": 3 });
+    prepare_with(cluster, client, 3).await
+}
+
+async fn prepare_with(cluster: &Cluster, client: &mut Client, replicas: usize) -> NodeId {
+    let config = json!({ "name": "S", "subjects": ["s"], "num_replicas": replicas });
     ask(client, "STREAM.CREATE.S", &config).await;
     let config = json!({ "durable_name": "C", "ack_policy": "explicit" });
     let create = json!({ "stream_name": "S", "config": config });
@@ -73,6 +77,31 @@ fn a_pull_at_a_killed_leader_is_served_by_the_next_one() {
         publish(&mut client).await;
         assert_eq!(next(&mut inbox, SOON).await.as_deref(), Some("x"));
     });
+}
+
+#[test]
+fn a_pull_ends_if_its_leader_shuts_down_and_leaves_no_quorum() {
+    for replicas in [2, 3] {
+        play(async move |cluster| {
+            let mut client = client(cluster, "one");
+            until_newest_level(cluster).await;
+            let leaving = prepare_with(cluster, &mut client, replicas).await;
+            let mut others = cluster.nodes();
+            others.retain(|node| *node != leaving);
+            let mut inbox = client.inbox(others[0]);
+            pull(&mut client, others[0], &inbox);
+            assert_eq!(next(&mut inbox, PATIENCE).await.as_deref(), Some("x"));
+            pull(&mut client, others[0], &inbox);
+            if replicas == 3 {
+                cluster.crash(others[1]).await;
+            }
+            assert_eq!(next(&mut inbox, SOON).await, None);
+            let engine = cluster.brokers[&leaving].engine().expect("it runs");
+            engine.shutdown().await;
+            let status = next(&mut inbox, A_MOMENT).await.unwrap_or_default();
+            assert!(status.starts_with("NATS/1.0 409"), "{replicas}: {status}");
+        });
+    }
 }
 
 #[test]
