@@ -25,7 +25,9 @@ pub fn line(name: &str, columns: &[Metric], results: &[Results; 2]) -> String {
         .iter()
         .map(|it| format!(" {} |", cell(*it, results)))
         .collect();
-    let round = results.iter().find_map(|it| it.rounds.first());
+    // One server may have figures that the other lacks.
+    let rounds = results.iter().filter_map(|it| it.rounds.first());
+    let round = rounds.max_by_key(|round| round.len());
     let figures = (round.into_iter().flatten())
         .filter(|(metric, _)| !columns.contains(metric))
         .map(|(metric, _)| format!("{}: {}", metric.name(), cell(*metric, results)));
@@ -126,6 +128,13 @@ mod tests {
         assert_eq!(cell(RATE, &both), "2.00 / 4.00 = **0.50** (0.25 to 0.75)");
         let zero = [results(&[0.0], None), results(&[1.0], None)];
         assert_eq!(cell(CPU, &zero), "**1.00 / 0**");
+    }
+
+    #[test]
+    fn a_figure_of_weir_alone_is_shown() {
+        let mut both = [results(&[4.0], None), results(&[2.0], None)];
+        both[0].rounds[0].truncate(1);
+        assert!(line("row", &[CPU], &both).ends_with("| Per second: 2.00 |"));
     }
 
     #[test]
