@@ -3,6 +3,7 @@
 //! The state changes only by committed commands ([`machine`]). While this replica leads, a task
 //! proposes what clients send and delivers to consumers .
 
+pub(crate) mod acks;
 pub(crate) mod advisory;
 pub(crate) mod archive;
 pub(crate) mod batch;

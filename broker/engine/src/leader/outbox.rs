@@ -11,6 +11,7 @@ use jetstream::{ApiError, Publish};
 use super::atomic::{AtomicBatches, Complete};
 use super::consumers::Collected;
 use crate::bus::Outgoing;
+use crate::replica::acks::publish_reply;
 use crate::replica::batch::{PublishBatch, Unanswered, place};
 use crate::replica::proposals::Waiter;
 use crate::replica::traces::Traces;
@@ -387,7 +388,5 @@ fn refuse(replica: &Replica, proposal: &Proposal, error: ApiError) {
 }
 
 pub(super) fn refusal(replica: &Replica, reply: Bytes, error: ApiError) -> Outgoing {
-    let mut text = Vec::new();
-    replica.acks.write(&Err(error), &mut text);
-    Outgoing::new(reply, text)
+    publish_reply(&replica.acks, reply, &Err(error))
 }

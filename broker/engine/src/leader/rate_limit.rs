@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::inbox::Request;
 use crate::bus::{Incoming, Outgoing};
 use crate::replica::Replica;
+use crate::replica::acks::publish_reply;
 
 /// The longest that batches make other publishes wait.
 const DEBT_MAX: Duration = Duration::from_secs(60);
@@ -88,9 +89,10 @@ pub(super) fn answer(replica: &Replica, request: Request, out: &mut Vec<Outgoing
         duplicate: true,
         ..PubAck::default()
     });
-    let mut answer = Vec::new();
-    replica
-        .acks
-        .write(&ack.ok_or(ApiError::STREAM_TOO_MANY_REQUESTS), &mut answer);
-    out.extend(request.reply.map(|reply| Outgoing::new(reply, answer)));
+    let outcome = ack.ok_or(ApiError::STREAM_TOO_MANY_REQUESTS);
+    out.extend(
+        request
+            .reply
+            .map(|reply| publish_reply(&replica.acks, reply, &outcome)),
+    );
 }

@@ -8,9 +8,10 @@ use jetstream::config::source::short_hash;
 
 use super::rate_limit::RateLimit;
 use super::{GetHandler, Leadership, LocalStream};
-use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId, Trace};
+use crate::bus::{Bus, Handler, Incoming, SubscriptionId, Trace};
 use crate::leader::inbox::{Overflow, RequestKind};
 use crate::replica::Replica;
+use crate::replica::acks::publish_reply;
 
 /// Listening ends when this is dropped.
 pub struct Subscriptions {
@@ -187,11 +188,9 @@ impl Handler for Publishes {
         if let (Err(Overflow), Some(reply)) = (outcome, message.reply)
             && !self.no_ack.load(Ordering::Relaxed)
         {
-            let mut refusal = Vec::new();
             let error = jetstream::ApiError::STREAM_TOO_MANY_REQUESTS;
-            self.acks.write(&Err(error), &mut refusal);
-            self.bus
-                .publish(message.account, &[Outgoing::new(reply.to_vec(), refusal)]);
+            let refusal = publish_reply(&self.acks, reply.to_vec(), &Err(error));
+            self.bus.publish(message.account, &[refusal]);
         }
     }
 

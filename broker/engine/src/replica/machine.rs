@@ -17,6 +17,7 @@ use messages::ColdRead;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::acks::{PUBLISH_ACK_BYTES, publish_reply};
 use super::batch::{PublishBatch, Unanswered};
 use super::events::ChangeEvent;
 use super::reads::Preload;
@@ -167,8 +168,6 @@ fn may_visit_many(action: &Action, machine: &StreamMachine) -> bool {
 /// Growth after which a stream reports its memory without waiting to be asked.
 const MEMORY_REPORT_MESSAGES: u64 = 4096;
 const MEMORY_REPORT_BYTES: u64 = 1 << 20;
-/// Room for a usual publish acknowledgement, so that writing one allocates once.
-const PUBLISH_ACK_BYTES: usize = 96;
 
 /// Who waits for the outcome of a request.
 type Requester = oneshot::Sender<Decision>;
@@ -394,9 +393,8 @@ impl Outcome {
                         each => each.get(position),
                     };
                     if let Some(Some(reply)) = reply {
-                        let mut ack = Vec::with_capacity(PUBLISH_ACK_BYTES);
-                        acks.write(&outcome, &mut ack);
-                        self.messages.push(Outgoing::new(reply.clone(), ack));
+                        self.messages
+                            .push(publish_reply(acks, reply.clone(), &outcome));
                     }
                 }
                 Effect::BatchTold { position, reply } => {

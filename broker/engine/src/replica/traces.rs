@@ -8,6 +8,7 @@ use wire::headers;
 
 use crate::bus::{Follower, Kept, Outgoing};
 use crate::replica::Replica;
+use crate::replica::acks::publish_reply;
 use bytes::Bytes;
 
 /// The reason that is given for a message which the stream already has.
@@ -172,9 +173,7 @@ pub fn rehearse(replica: &Replica, rehearsal: Rehearsal, out: &mut Vec<Outgoing>
     });
     let is_taken = outcome.as_ref().is_ok_and(|ack| !ack.duplicate);
     if let Some(reply) = reply.filter(|_| !is_taken && !no_ack) {
-        let mut text = Vec::new();
-        replica.acks.write(&outcome, &mut text);
-        out.push(Outgoing::new(reply, text));
+        out.push(publish_reply(&replica.acks, reply, &outcome));
     }
 }
 

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Replica;
+use super::acks::publish_reply;
 use super::batch::PublishBatch;
 use crate::bus::Outgoing;
 use crate::peer::{BatchId, Forwarded};
@@ -82,11 +83,9 @@ impl Replica {
         if self.assignment.read().config.no_ack {
             return;
         }
-        let mut text = Vec::new();
-        self.acks.write(&Err(error), &mut text);
-        let text = Bytes::from(text);
+        let outcome = Err(error);
         let refusals: Vec<Outgoing> = replies
-            .map(|reply| Outgoing::new(reply, text.clone()))
+            .map(|reply| publish_reply(&self.acks, reply, &outcome))
             .collect();
         self.env.bus.publish(&self.account(), &refusals);
     }
