@@ -94,7 +94,8 @@ impl Contents {
         let consumers = stream.public_consumers().filter(|_| with_consumers);
         let consumers = consumers.map(|(name, consumer)| {
             let state = consumer.state.shifted(stream.timeline().offset_ns());
-            let file = ConsumerFile::of(&consumer.config, &state, last_seq);
+            let config = consumer.config.clone().with_replicas_of(stream.config());
+            let file = ConsumerFile::of(&config, &state, last_seq);
             text_entry(format!("{CONSUMERS}{name}"), now_ns, &file)
         });
         let mut files: VecDeque<Entry> = consumers.collect();

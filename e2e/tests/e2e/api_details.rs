@@ -1,7 +1,7 @@
 //! Details of the JetStream API that follow nats-server.
 
 use e2e::raw::Client;
-use e2e::{Broker, Setup, until};
+use e2e::{Broker, Cluster, Setup, until};
 use serde_json::{Value, json};
 
 /// A broker with the stream `S`.
@@ -146,4 +146,39 @@ async fn a_stream_without_acks_does_not_report_a_full_queue() {
     let info = client.api("STREAM.INFO.S", json!(null)).await;
     assert!(info["state"]["messages"].as_u64() < Some(1000), "{info}");
     assert!(client.messages().iter().all(|it| it.sid != "1"));
+}
+
+#[tokio::test]
+async fn the_replicas_of_a_consumer_follow_an_update_of_its_stream() {
+    let cluster = Cluster::start(3).await;
+    let client = Client::connect(cluster.broker(0).setup.client_port, "").await;
+    let cases = [
+        ("INTEREST", 1, "retention", json!("interest"), 3),
+        ("FEWER", 3, "num_replicas", json!(1), 1),
+        ("SAME", 1, "max_msgs", json!(10), 1),
+    ];
+    for (name, before, field, value, after) in cases {
+        let mut stream = json!({"name": name, "num_replicas": 3});
+        client.create_stream(stream.clone()).await;
+        let create = async |config: &Value, action: &str| {
+            let request = json!({"stream_name": name, "config": config, "action": action});
+            let info = client
+                .api(&format!("CONSUMER.CREATE.{name}.C"), request)
+                .await;
+            info["config"].clone()
+        };
+        let config = json!({"durable_name": "C", "ack_policy": "explicit", "num_replicas": before});
+        create(&config, "create").await;
+        stream[field] = value;
+        client.api(&format!("STREAM.UPDATE.{name}"), stream).await;
+
+        let info = client
+            .api(&format!("CONSUMER.INFO.{name}.C"), json!(null))
+            .await;
+        let mut config = info["config"].clone();
+        assert_eq!(config["num_replicas"], after, "{name}");
+        assert_eq!(create(&config, "create").await, config);
+        config["description"] = "changed".into();
+        assert_eq!(create(&config, "update").await, config);
+    }
 }

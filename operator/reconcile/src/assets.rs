@@ -16,7 +16,7 @@ use crate::plan::{Contents, History, Observed, Plan, Why, plan, plan_deletion};
 use crate::report::{Action, Status};
 use crate::set::Lookup;
 use crate::status::{Verdict, scheduling};
-use crate::validate::{Address, ValidatedAsset, complete_consumer};
+use crate::validate::{Address, ValidatedAsset, complete_consumer, follow_stream_replicas};
 
 /// The field of consumers that has a request of its own.
 const PAUSE_UNTIL: &str = "pauseUntil";
@@ -121,6 +121,7 @@ async fn observe(
     freshness: Freshness,
 ) -> Result<Seen, RequestError> {
     let observer = session.observer;
+    let mut stream_config = None;
     if let Address::Consumer { stream, .. } = &wanted.address {
         let address = Address::Stream(stream.clone());
         let Some(info) = observer.info(&address, freshness).await? else {
@@ -130,10 +131,13 @@ async fn observe(
                 &message,
             )));
         };
-        complete_consumer(wanted, &observed(&info).config);
+        complete_consumer(wanted, stream_config.insert(observed(&info).config));
     }
     let info = observer.info(&wanted.address, freshness).await?;
     let mut found = info.as_ref().map(observed);
+    if let (Some(found), Some(stream)) = (&found, &stream_config) {
+        follow_stream_replicas(&mut wanted.config, &found.config, stream);
+    }
     if let Some(found) = &mut found
         && session.is_abandoned(found)
     {

@@ -15,7 +15,7 @@ use crate::config::{Config, Field};
 use crate::dereference::{AckCeilings, Place, References};
 
 pub(crate) use account::{Exporter, Signing, Turns, ValidatedAccount, export_kind};
-pub(crate) use consumer::complete as complete_consumer;
+pub(crate) use consumer::{complete as complete_consumer, follow_stream_replicas};
 pub(crate) use user::{Life, Proof, ValidatedUser, user_limits};
 
 /// The shortest age and duplicate window that servers accept.

@@ -49,9 +49,10 @@ pub(super) fn describe(replica: &Replica, name: &str, delivery: Option<&Delivery
                 info.ack_floor.stream_seq = info.delivered.stream_seq;
             }
         }
-        if let Some(config) = &mut info.config {
+        info.config = info.config.map(|mut config| {
             level::add_server(&mut config.metadata);
-        }
+            config.with_replicas_of(machine.config())
+        });
         Some(info)
     })
 }

@@ -247,7 +247,8 @@ fn prepare(
             existing.config.is_push() && replica.env.bus.has_interest(&account, deliver_subject);
         let updated =
             rules::validate_update(&existing.config, config.clone(), &facts, &limits, bound);
-        let is_unchanged = updated.as_ref() == Ok(&existing.config);
+        let shown = existing.config.clone().with_replicas_of(machine.config());
+        let is_unchanged = updated.as_ref() == Ok(&shown);
         if is_unchanged && !(body.action == CreateAction::Create && is_taken_for_another) {
             return Ok(Prepared::Unchanged(name));
         }

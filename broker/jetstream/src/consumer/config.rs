@@ -186,6 +186,17 @@ impl ConsumerConfig {
         u64::try_from(replicas).unwrap_or(1)
     }
 
+    /// The configuration as clients and backups see it. A stream's update does not rewrite its consumers, so the stored
+    /// `num_replicas` can be one that the stream no longer admits.
+    pub fn with_replicas_of(mut self, stream: &StreamConfig) -> ConsumerConfig {
+        let of_stream = stream.num_replicas.max(1);
+        let must_match = stream.retention != Retention::Limits;
+        if self.num_replicas > of_stream || self.num_replicas > 0 && must_match {
+            self.num_replicas = of_stream;
+        }
+        self
+    }
+
     /// Whether it may match any number of subjects.
     pub fn has_wildcards(&self) -> bool {
         self.filters().next().is_none()

@@ -189,7 +189,7 @@ impl Restoring {
     }
 
     fn add_consumer(&mut self, name: String, file: ConsumerFile) -> Result<Restore, RestoreError> {
-        let config = self.checked(&name, file.config)?;
+        let config = self.checked(&name, file.config.with_replicas_of(&self.config))?;
         let fits = |state: &State| {
             state.lanes().is_none_or(|it| it.is_empty()) || config.scheduling().is_some()
         };

@@ -52,6 +52,7 @@ fn config() -> StreamConfig {
     StreamConfig {
         name: "S".to_owned(),
         subjects: vec!["s.>".to_owned()],
+        num_replicas: 1,
         ..StreamConfig::default()
     }
 }
@@ -259,4 +260,16 @@ fn the_lineage_of_a_source_is_restored_apart_from_its_position() {
     });
     assert_eq!(restoring.positions(), [position]);
     assert_eq!(restoring.lineage(2), [lineage]);
+}
+
+/// Earlier releases wrote the stored count.
+#[test]
+fn a_consumer_with_more_replicas_than_its_stream_is_restored() {
+    let mut entries = original().backup();
+    let mut file: serde_json::Value = serde_json::from_slice(&entries[1].payload).unwrap();
+    file["config"]["num_replicas"] = 3.into();
+    entries[1].payload = file.to_string().into();
+    let restored = restore(entries).unwrap();
+    let consumer = restored.machine.consumers().get("C").unwrap();
+    assert_eq!(consumer.config.num_replicas, 1);
 }

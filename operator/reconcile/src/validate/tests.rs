@@ -212,3 +212,22 @@ fn consumers_inherit_ceilings() {
     );
     check("ack: {policy: none}", limits, 0, 9);
 }
+
+#[test]
+fn existing_consumers_keep_the_replicas_that_their_stream_gave_them() {
+    let config = |replicas: u64, retention: &str| {
+        let fields = json!({"num_replicas": replicas, "retention": retention});
+        Config::from_map(fields.as_object().expect("an object"))
+    };
+    for (asked, found, of_stream, retention, expected) in [
+        (1, 3, 3, "interest", 3),
+        (3, 1, 1, "limits", 1),
+        (1, 3, 3, "limits", 1),
+        (0, 3, 3, "interest", 0),
+        (1, 0, 3, "interest", 1),
+    ] {
+        let (mut wanted, stream) = (config(asked, ""), config(of_stream, retention));
+        follow_stream_replicas(&mut wanted, &config(found, ""), &stream);
+        assert_eq!(wanted.0["num_replicas"], expected, "{asked} {retention}");
+    }
+}
