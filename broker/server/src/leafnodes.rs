@@ -47,6 +47,7 @@ pub fn hub_options(
         timeouts: transport::link_timeouts(&leafnodes.timeouts),
         open_jetstream_accounts: open.map(|(account, _)| account.clone()).collect(),
         never_extends: options.jetstream.never_extends(),
+        will_extend: options.jetstream.will_extend(),
         connect_error_reports: options.connect_error_reports,
         reconnect_error_reports: options.reconnect_error_reports,
     })

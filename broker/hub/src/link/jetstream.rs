@@ -46,7 +46,9 @@ pub(crate) fn leaf_filter(
 ) -> Filter {
     let own = shared.jetstream();
     let is_system = account == shared.router.system_account();
-    let shares_domain = own.is_on && own.domain == remote.domain;
+    // A server without JetStream may be routed to some that have it. It says so with their domain, or with the hint.
+    let is_in_system = own.is_on || !own.domain.is_empty() || leafnodes.will_extend;
+    let shares_domain = is_in_system && own.domain == remote.domain;
     // Only the side that dials knows whether another of its links carries the system account. If none does, its own
     // filter keeps the two systems apart.
     let mut remotes = leafnodes.remotes.iter();
@@ -58,7 +60,7 @@ pub(crate) fn leaf_filter(
     if shares_domain && may_extend && !is_open && remote.weir_link > 0 {
         return within_one_system(is_system);
     }
-    if shares_domain && is_system && remote.weir_link == 0 {
+    if shares_domain && own.is_on && is_system && remote.weir_link == 0 {
         tracing::warn!(
             "Leafnode {:?} is a nats-server that shares the system account and JetStream domain, but its JetStream cannot form one system with Weir's. Only core NATS crosses this link; give each side its own domain to share streams",
             remote.name

@@ -20,6 +20,8 @@ pub struct LeafOptions {
     pub open_jetstream_accounts: Vec<String>,
     /// JetStream stays separate from a hub's, even with the same system account and domain.
     pub never_extends: bool,
+    /// Links extend JetStream even if this server has neither JetStream nor a domain.
+    pub will_extend: bool,
     /// The first failed attempt is logged, and then every nth: before the first link, and after it.
     pub connect_error_reports: u64,
     pub reconnect_error_reports: u64,
@@ -35,6 +37,7 @@ impl Default for LeafOptions {
             timeouts: LinkTimeouts::default(),
             open_jetstream_accounts: Vec::new(),
             never_extends: false,
+            will_extend: false,
             connect_error_reports: 3600,
             reconnect_error_reports: 1,
         }

@@ -5,7 +5,7 @@ use settings::Options;
 
 use crate::system_account;
 
-/// Does nothing on a server without gateways, a leafnode listener or a remote for the system account.
+/// Does nothing on a server that no other cluster can reach.
 pub fn federate(options: &Options, engine: &Engine) {
     let system = system_account::name(options);
     let has_gateway = options.gateway.port.is_some();
@@ -14,7 +14,9 @@ pub fn federate(options: &Options, engine: &Engine) {
         .filter(|remote| remote.account == system && !options.jetstream.never_extends())
         .collect();
     let (dials_system, extends) = (!shared.is_empty(), shared.iter().any(|it| !it.is_hub));
-    if !has_gateway && !dials_system && options.leafnodes.port.is_none() {
+    // A leafnode may connect to any other server of the cluster.
+    let may_be_extended = options.leafnodes.port.is_some() || options.cluster.port.is_some();
+    if !has_gateway && !dials_system && !may_be_extended {
         return;
     }
     let name = options

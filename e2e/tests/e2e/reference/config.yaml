@@ -117,7 +117,7 @@
     max_buffered_size: [size, "`128MB`", Bytes of publishes that may be queued for a stream.]
     request_queue_limit: [integer, "`10000`", API requests that may be queued for one stream or for the rest of an account.]
     info_queue_limit: [integer, "", "Separate queue limit for info requests. `request_queue_limit` covers all requests.", ignored]
-    extension_hint: [string, "", "For a leafnode that shares its hub's system account and domain. `will_extend`: create no stream before joining the hub. `no_extend`: never join it."]
+    extension_hint: [string, "", "For a leafnode that shares its hub's system account and domain. `will_extend`: create no stream before joining the hub. `no_extend`: never join it. On a hub server without JetStream or a domain, `will_extend` lets leafnodes join through it."]
     max_outstanding_catchup: [size, "", Bytes in flight to replicas that are catching up., ignored]
     max_concurrent_io: [integer, "", "Concurrent disk operations, from 4 to 8192.", ignored]
     meta_compact: [integer, "", Entries after which the meta log is compacted., ignored]

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use e2e::{Broker, Ledger, Setup, free_port, read_stream, until};
+use e2e::{Broker, Cluster, Ledger, Setup, free_port, read_stream, until};
+use futures::future::join_all;
 use serde_json::json;
 
 use super::regions::Client;
@@ -137,4 +138,34 @@ async fn extension_hint_makes_a_leafnode_wait_for_its_hub_or_stay_apart() {
             "known: hub, will_extend",
         )
         .await;
+}
+
+#[tokio::test]
+async fn a_leafnode_joins_through_a_hub_server_without_jetstream() {
+    for (domain, entrance) in [
+        ("domain: d", "domain: d"),
+        ("", "extension_hint: will_extend"),
+    ] {
+        let (files, port) = (tempfile::tempdir().unwrap(), free_port());
+        let mut setups = Cluster::setups(3, files.path());
+        setups[0].set_jetstream_options(domain);
+        setups[1].set_jetstream_options(domain);
+        setups[2].set_jetstream_options(&format!("enabled: false, {entrance}"));
+        setups[2].extra += &listener(port);
+        let hub = join_all(setups.into_iter().map(Broker::start)).await;
+        let mut setup = Setup::alone("edge", files.path());
+        setup.set_jetstream_options(domain);
+        setup.extra += &remotes(&[port]);
+        let edge = [Broker::start(setup).await];
+
+        let (at_hub, at_edge) = (client(&hub[..2]).await, client(&edge).await);
+        at_hub.create(&stream("E", "edge")).await;
+        at_hub.create(&stream("H", "")).await;
+        at_edge.shows("E", "/cluster/name", "edge").await;
+        for (client, name, subject) in [(&at_hub, "E", "e"), (&at_edge, "H", "h")] {
+            Ledger::default().publish_all(&client.js, subject, 1).await;
+            client.create_consumer(name, "C").await;
+            assert_eq!(client.consume(name, "C").await, 1, "{entrance}");
+        }
+    }
 }
