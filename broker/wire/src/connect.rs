@@ -89,6 +89,9 @@ pub struct ConnectOptions {
     /// See [`crate::ServerInfo::weir_link`].
     #[serde(skip_serializing_if = "is_zero")]
     pub weir_link: u64,
+    /// A leafnode sends its account's JetStream requests to the hub without a domain prefix.
+    #[serde(skip_serializing_if = "is_false")]
+    pub weir_sends_api: bool,
 }
 
 /// Subjects that a peer may or may not import or export.
@@ -140,6 +143,7 @@ impl Default for ConnectOptions {
             isolate: false,
             compress_mode: String::new(),
             weir_link: 0,
+            weir_sends_api: false,
         }
     }
 }

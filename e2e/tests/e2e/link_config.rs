@@ -8,7 +8,7 @@ mod proxy;
 
 use std::time::Duration;
 
-use e2e::{Broker, Connection, Setup, free_port, until};
+use e2e::{Broker, Connection, Setup, free_port, mqtt, until};
 use futures::StreamExt as _;
 use nkeys::KeyPair;
 use serde_json::{Value, json};
@@ -247,6 +247,35 @@ async fn default_js_domain_sends_requests_without_a_prefix_to_the_hub() {
     let context = async_nats::jetstream::new(leaf.client().await);
     let account = until("the hub answers", async || context.query_account().await).await;
     assert_eq!(account.domain.as_deref(), Some("hub"));
+}
+
+#[tokio::test]
+async fn an_empty_default_js_domain_on_the_leafnode_alone_reaches_the_hub() {
+    for domain in ["", "domain: hub"] {
+        let (site, port, mqtt_port) = (Site::new(), free_port(), free_port());
+        let store = site.0.path().join("store");
+        let jetstream = format!("jetstream {{ store_dir: {store:?}\n{domain} }}\n");
+        let hub = site.broker("hub", &(jetstream + &listener(port, ""))).await;
+        let config = remote(&format!("nats://127.0.0.1:{port}"), "")
+            + &format!(
+                "default_js_domain {{ '$G': '' }}\nmqtt {{ listen: '127.0.0.1:{mqtt_port}' }}"
+            );
+        let leaf = site.broker("leaf", &config).await;
+        let client = leaf.client().await;
+        crosses(&client, &hub.client().await).await;
+
+        let context = async_nats::jetstream::new(client);
+        let bucket = async_nats::jetstream::kv::Config {
+            bucket: "B".to_owned(),
+            ..Default::default()
+        };
+        let bucket = context.create_key_value(bucket).await.expect(domain);
+        assert_eq!(bucket.put("key", "value".into()).await.expect(domain), 1);
+        assert_eq!(bucket.get("key").await.unwrap().unwrap(), "value");
+        let mut device = mqtt::Client::connect(mqtt_port, mqtt::Version::V5, "device").await;
+        assert_eq!(device.subscribe("a", 1).await, 1);
+        assert_eq!(hub.setup.json("/jsz").await["streams"], 2, "{domain}");
+    }
 }
 
 #[tokio::test]

@@ -41,6 +41,8 @@ struct Peer {
     has_headers: bool,
     max_message: usize,
     is_isolated: bool,
+    /// It may have an empty `default_js_domain` for the account.
+    sends_api: bool,
     /// Its permissions, expressed like a client's.
     rules: PermissionRules,
 }
@@ -117,6 +119,8 @@ impl LeafSession {
             has_headers: options.headers,
             max_message: usize::MAX,
             is_isolated: options.isolate,
+            // A nats-server does not say whether it will. It holds the requests back itself if not.
+            sends_api: options.weir_sends_api || options.weir_link == 0 && !options.is_hub,
             rules,
         };
         grant_responses(&self.connection, &login);
@@ -156,6 +160,7 @@ impl LeafSession {
                 .weir_max_message
                 .unwrap_or_else(|| implied_message_limit(info)),
             is_isolated: settings.isolate,
+            sends_api: false,
             // This side's import permissions are the peer's publish permissions.
             rules: PermissionRules {
                 publish: rules(
@@ -316,6 +321,7 @@ impl LeafSession {
                     account.name(),
                     &peer.server,
                     response.is_none(),
+                    peer.sends_api,
                 )
             },
             has_headers: peer.has_headers && !leaves.shared.limits().no_header_support,

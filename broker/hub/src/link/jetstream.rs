@@ -12,8 +12,8 @@ use crate::{options::LeafOptions, shared::Shared};
 
 /// The API, and nats-server's subjects for its own clustering.
 const API: [&str; 3] = ["$JS.API.>", "$JSC.>", "$NRG.>"];
-/// Buckets of the same name may exist in several domains.
-const BUCKETS: [&str; 2] = ["$KV.>", "$OBJ.>"];
+/// The API and the buckets, since buckets of the same name may exist in several domains.
+const FOR_CLIENTS: [&str; 3] = ["$JS.API.>", "$KV.>", "$OBJ.>"];
 /// Subjects that each cluster of one system handles locally.
 const PER_CLUSTER: [&str; 19] = [
     "$JS.API.INFO",
@@ -43,6 +43,7 @@ pub(crate) fn leaf_filter(
     account: &str,
     remote: &RemoteServer,
     is_solicited: bool,
+    remote_sends_api: bool,
 ) -> Filter {
     let own = shared.jetstream();
     let is_system = account == shared.router.system_account();
@@ -57,7 +58,7 @@ pub(crate) fn leaf_filter(
             && remotes.any(|remote| remote.settings.account == shared.router.system_account());
     let mut open = leafnodes.open_jetstream_accounts.iter();
     let is_open = open.any(|open| open == account);
-    if shares_domain && may_extend && !is_open && remote.weir_link > 0 {
+    if shares_domain && may_extend && !is_open && !remote_sends_api && remote.weir_link > 0 {
         return within_one_system(is_system);
     }
     if shares_domain && own.is_on && is_system && remote.weir_link == 0 {
@@ -73,10 +74,12 @@ pub(crate) fn leaf_filter(
     if is_open {
         return filter;
     }
-    filter.blocked = [&API[..], &BUCKETS].concat();
-    if !is_system {
-        // Mirrors and sources receive responses from their origins on `$JSC.R.`.
-        filter.blocked.retain(|subject| *subject != "$JSC.>");
+    filter.blocked.push("$NRG.>");
+    // In other accounts, mirrors and sources receive responses from their origins on `$JSC.R.`.
+    filter.blocked.extend(is_system.then_some("$JSC.>"));
+    match remote_sends_api && !is_system {
+        true => filter.inbound_only.extend(FOR_CLIENTS.map(str::to_owned)),
+        false => filter.blocked.extend(FOR_CLIENTS),
     }
     if own.is_on && !own.domain.is_empty() && own.domain != remote.domain {
         filter
