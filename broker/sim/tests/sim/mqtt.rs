@@ -409,10 +409,11 @@ fn qos_2_is_delivered_exactly_once_whatever_fails() {
             assert_eq!(reader.received, Vec::from_iter(1..=MESSAGES));
             assert!(is_finished, "an exchange was left unfinished");
             if is_captured {
-                for _ in 0..5 {
-                    cluster.heal().await;
-                    tokio::time::sleep(Duration::from_secs(1)).await;
+                // Losing power also clears a sync failure that has not struck yet.
+                for node in cluster.nodes() {
+                    cluster.crash(node).await;
                 }
+                cluster.heal().await;
                 until_ready(cluster).await;
                 until_serving(cluster, "T").await;
                 assert_eq!(stored(&mut admin).await, Vec::from_iter(1..=MESSAGES));
