@@ -11,7 +11,11 @@ IMAGES=$CACHE/$TOOLS_KEY/images
 # Everything the running cluster writes; `down` removes it.
 RUN=${WEIR_KUBERNETES_RUN:-$CACHE/run}
 
-export PATH=$BIN:/usr/sbin:/sbin:$PATH
+# Kubernetes' own programs: those built here, or conda-forge's of the version in WEIR_KUBERNETES.
+KUBERNETES_BIN=$BIN
+[ -z "${WEIR_KUBERNETES:-}" ] || KUBERNETES_BIN=$CACHE/kubernetes-$WEIR_KUBERNETES/bin
+
+export PATH=$KUBERNETES_BIN:$BIN:/usr/sbin:/sbin:$PATH
 
 # --- network: the control plane sits on a bridge in a network namespace of its own, each node in another one
 
@@ -31,6 +35,12 @@ node_pods() { echo "10.244.$1.0/24"; }
 node_netns() { echo "weir-n$1"; }
 
 in_control() { nsenter --net="/run/netns/$CONTROL_NETNS" "$@"; }
+
+# is_kubernetes_before VERSION
+is_kubernetes_before() { ! printf '%s\n' "$1" "${WEIR_KUBERNETES:-$1}" | sort --version-sort --check=quiet; }
+
+PROXY_FLAGS=(--proxy-mode nftables --cluster-cidr "$PODS" --conntrack-max-per-core 0)
+! is_kubernetes_before 1.31 || PROXY_FLAGS+=(--feature-gates NFTablesProxyMode=true)
 
 # --- control groups, where cgroup v1 is used
 
