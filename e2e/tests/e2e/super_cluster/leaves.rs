@@ -162,6 +162,10 @@ async fn a_leafnode_joins_through_a_hub_server_without_jetstream() {
         at_hub.create(&stream("E", "edge")).await;
         at_hub.create(&stream("H", "")).await;
         at_edge.shows("E", "/cluster/name", "edge").await;
+        client(&hub[2..])
+            .await
+            .shows("E", "/cluster/name", "edge")
+            .await;
         for (client, name, subject) in [(&at_hub, "E", "e"), (&at_edge, "H", "h")] {
             Ledger::default().publish_all(&client.js, subject, 1).await;
             client.create_consumer(name, "C").await;
