@@ -125,7 +125,7 @@ impl WebSockets {
         let (service, upgraded) = match outcome {
             Ok(upgraded) => upgraded,
             Err(error) => {
-                tracing::error!(%peer, %error, "websocket handshake error");
+                tracing::error!("{peer} - websocket handshake error: {error}");
                 return;
             }
         };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use hub::{Hub, host_and_port};
 use settings::Options;
 use settings::options::{HandshakeFirst, Port, Tls};
@@ -23,26 +24,34 @@ pub struct Listeners<Socket> {
 
 impl Listeners<Reserved> {
     /// Binds the configured ports, so that a conflict shows before the store is opened. Ports that the system chose are
-    /// written back to `options`.
+    /// written back to `options`. The errors begin as nats-server's do.
     pub async fn reserve(options: &mut Options) -> anyhow::Result<Self> {
         let clients = listen::reserve(&options.host, options.port, "client connections").await?;
         options.port = Port::Fixed(clients.address.port());
         let host = routes::host(options).to_owned();
-        let routes = reserve_if_set(&host, &mut options.cluster.port, "route connections").await?;
+        let routes = reserve_if_set(&host, &mut options.cluster.port, "route connections")
+            .await
+            .context("Error listening on router port")?;
         let host = leafnodes::host(options).to_owned();
-        let leafnodes =
-            reserve_if_set(&host, &mut options.leafnodes.port, "leafnode connections").await?;
+        let leafnodes = reserve_if_set(&host, &mut options.leafnodes.port, "leafnode connections")
+            .await
+            .context("Error listening on leafnode port")?;
         let host = gateways::host(options).to_owned();
-        let gateways =
-            reserve_if_set(&host, &mut options.gateway.port, "gateway connections").await?;
+        let gateways = reserve_if_set(&host, &mut options.gateway.port, "gateway connections")
+            .await
+            .context("Error listening on gateway port")?;
         let host = mqtt::host(options).to_owned();
-        let mqtt = reserve_if_set(&host, &mut options.mqtt.port, "MQTT connections").await?;
+        let mqtt = reserve_if_set(&host, &mut options.mqtt.port, "MQTT connections")
+            .await
+            .context("Unable to listen for MQTT connections")?;
         Ok(Listeners {
             clients,
             routes,
             leafnodes,
             gateways,
-            websockets: websocket::reserve(options).await?,
+            websockets: websocket::reserve(options)
+                .await
+                .context("Unable to listen for websocket connections")?,
             mqtt,
         })
     }

@@ -408,3 +408,22 @@ async fn a_leafnode_without_jetstream_keeps_sessions_on_its_hub() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_client_of_another_protocol_is_logged_as_nats_server_does() {
+    let site = Site::new();
+    let broker = site.broker("one", &site.block("")).await;
+    for (input, text) in [
+        ("PING\r\n", "the first packet should be a CONNECT"),
+        (
+            "GET /mqtt HTTP/1.1\r\n\r\n",
+            "must connect to the Websocket port",
+        ),
+    ] {
+        let mut client = Client::dial(site.port, Version::V311)
+            .await
+            .expect("it listens");
+        client.send(input).await;
+        broker.logs(text).await;
+    }
+}

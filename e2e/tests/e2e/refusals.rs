@@ -88,6 +88,25 @@ async fn a_port_that_is_taken() {
     let port = setup.client_port.to_string();
     let log = refusal(setup).await;
     assert_says(&log, &["client connections", &port]);
+    for (block, text) in [
+        ("cluster { name: c", "Error listening on router port"),
+        (
+            "leafnodes { no_advertise: true",
+            "Error listening on leafnode port",
+        ),
+        ("gateway { name: c", "Error listening on gateway port"),
+        (
+            "websocket { no_tls: true",
+            "Unable to listen for websocket connections",
+        ),
+        (
+            "mqtt { ack_wait: 1s",
+            "Unable to listen for MQTT connections",
+        ),
+    ] {
+        let extra = format!("{block}, listen: '127.0.0.1:{port}' }}");
+        assert_says(&refusal(with(&extra, files.path())).await, &[text, &port]);
+    }
     first.stop().await;
 }
 

@@ -29,7 +29,7 @@ impl Machine {
             Ok(Decoded::Incomplete(needed)) => return Ok((0, Step::Read(needed))),
             Ok(Decoded::Packet(Packet::Connect(connect), size)) => (connect, size),
             Ok(Decoded::Packet(..)) => {
-                return Err(Error::protocol("the first packet is not CONNECT"));
+                return Err(Error::protocol("the first packet should be a CONNECT"));
             }
             Err(error) => {
                 self.phase = Phase::LoggingIn;

@@ -131,7 +131,11 @@ fn check_type(first: u8, version: Option<Version>) -> Result<u32, Error> {
     use Version::{V5, V311};
     match (first, version) {
         (CONNECT, None) => Ok(field::MAX_VARINT),
-        (_, None) => Err(Error::protocol("the first packet is not CONNECT")),
+        // The `G` of an HTTP request.
+        (b'G', None) => Err(Error::protocol(
+            "MQTT clients over websocket must connect to the Websocket port, not the MQTT port",
+        )),
+        (_, None) => Err(Error::protocol("the first packet should be a CONNECT")),
         (PUBLISH..=PUBLISH_LAST | SUBSCRIBE | UNSUBSCRIBE, _)
         | (PUBACK | PUBREC | PUBREL | PUBCOMP | DISCONNECT | AUTH, Some(V5)) => {
             Ok(field::MAX_VARINT)

@@ -153,7 +153,7 @@ async fn receive(
             })
         }
         Err((reply, failure)) => {
-            tracing::warn!(account, stream, %failure, "stream restore failed");
+            tracing::warn!("Stream restore failed for '{account} > {stream}': {failure}");
             advisory::restore_complete(&local.replica, &transfer);
             if let Some(reply) = reply {
                 answer(reply, api::refuse(create_response, &failure.into()));
@@ -215,7 +215,7 @@ enum Failure {
     Backup(#[from] RestoreError),
     #[error("{0}")]
     Refused(#[from] ApiError),
-    #[error("no data received from the client for {} seconds", SILENCE_MAX.as_secs())]
+    #[error("the restore is stalled: no data received from the client for {} seconds", SILENCE_MAX.as_secs())]
     Silence,
     #[error("restore chunks require a reply subject")]
     NoReply,
