@@ -22,6 +22,7 @@ mod relocation;
 mod repacking;
 mod responses;
 mod running;
+mod spread;
 mod stalls;
 mod supervisor;
 

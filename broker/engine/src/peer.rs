@@ -10,5 +10,7 @@ pub use forwarded::{
     BatchId, Forwarded, ForwardedRequest, PullReport, Reader, RequestKey, WaitingPulls,
 };
 pub use hello::{Hello, Lineage};
-pub use replies::{AccountReport, DeadLetterReceipt, Exclusion, GroupReports, LogEnd, MessageCopy};
+pub use replies::{
+    AccountReport, DeadLetterReceipt, Exclusion, GroupReports, LogEnd, MessageCopy, Space,
+};
 pub use rpc::{Request, Rpc, UnsupportedRpc};

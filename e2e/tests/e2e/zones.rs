@@ -105,6 +105,29 @@ async fn a_stream_that_depends_on_a_zone_is_reported_until_it_can_spread() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn streams_that_were_created_while_a_zone_was_down_spread_if_they_fit() {
+    let files = tempfile::tempdir().expect("temporary directories can be made");
+    let mut cluster = start(IN_ZONE_C, files.path()).await;
+    cluster.stop(4).await;
+    let setup = cluster.setup_mut(4);
+    setup.set_jetstream_options("max_file_store: 1MB");
+    setup.extra += &format!("server_tags: [{IN_ZONE_C}]\n");
+    let context = cluster.jetstream().await;
+    // The larger one is considered first.
+    for (name, subject, bytes) in [("LARGE", "large", 600_000), ("SMALL", "small", 100)] {
+        create_stream(&context, &stream_config(name, 3)).await;
+        let ack = context.publish(subject, vec![0; bytes].into()).await;
+        ack.expect("it is sent").await.expect("it is stored");
+    }
+    cluster.restart(4).await;
+    let names_one = |page: &Value| page["zones"]["dependent_count"] == 1;
+    let page = quorumz(cluster.broker(0), "one stream has moved", names_one).await;
+    assert_eq!(page["zones"]["dependent"][0]["name"], "LARGE");
+    assert_eq!(zones_of(&cluster, "SMALL").await, "abc");
+    assert_eq!(read_stream(&context, "SMALL").await.messages.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/full test-slow"]
 async fn streams_serve_while_each_zone_is_down() {
     let files = tempfile::tempdir().expect("temporary directories can be made");

@@ -30,7 +30,11 @@ pub async fn remove_peer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest
                 holder(cluster, &stream, &peer).ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
             let staying = others(&stream, Some(leaving));
             let replicas = assignment::relocate(cluster, &plan, &stream, &staying);
-            let replicas = replicas.map_err(|_| ApiError::PEER_REMAP)?;
+            let replicas = replicas.map_err(|reason| {
+                // The error has a fixed text.
+                tracing::warn!(account = job.account, stream = request.stream, %reason, "cannot replace a peer");
+                ApiError::PEER_REMAP
+            })?;
             plan.commit(&MetaCommand::UpdateStream {
                 stream: Box::new(stream.moved_to(replicas, cluster.env.now_ns(), None)),
                 reply: None,

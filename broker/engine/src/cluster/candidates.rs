@@ -118,13 +118,20 @@ impl Candidates {
         Ok(self.reserve(&stream.config, keep, chosen))
     }
 
-    /// Moves one replica out of a zone that the stream's quorum depends on, if that spreads it better.
-    pub fn spread_out(&mut self, stream: &Assignment) -> Option<Vec<NodeId>> {
+    /// Moves one replica out of a zone that the stream's quorum depends on, if that spreads it better and its new
+    /// server has room.
+    pub fn spread_out(
+        &mut self,
+        stream: &Assignment,
+        has_room: impl Fn(NodeId) -> bool,
+    ) -> Option<Vec<NodeId>> {
         let before = self.locations(&stream.replicas);
         let zone = critical_zone(&before)?;
         let mut keep = stream.replicas.clone();
         let leaving = keep.remove(before.iter().rposition(|one| one.zone == Some(zone))?);
-        let chosen = self.choose(&stream.config, &keep, &[leaving], false).ok()?;
+        let mut excluded: Vec<NodeId> = self.by_node.keys().copied().collect();
+        excluded.retain(|node| *node == leaving || !keep.contains(node) && !has_room(*node));
+        let chosen = self.choose(&stream.config, &keep, &excluded, false).ok()?;
         let is_better = Overlap::of(self.locations(&chosen)).zones < Overlap::of(before).zones;
         is_better.then(|| self.reserve(&stream.config, &keep, chosen))
     }
@@ -390,11 +397,18 @@ mod tests {
     fn a_replica_leaves_a_critical_zone_only_for_a_better_spread() {
         let zones = [(1, "zone:a"), (2, "zone:a"), (3, "zone:b"), (4, "zone:b")];
         let crowded = stream(&[1, 2, 3], &[]);
-        assert_eq!(all_online(&cluster(&zones)).spread_out(&crowded), None);
+        assert_eq!(
+            all_online(&cluster(&zones)).spread_out(&crowded, |_| true),
+            None
+        );
         let mut three = all_online(&cluster(&[&zones[..], &[(5, "zone:c")]].concat()));
-        let spread = three.spread_out(&crowded);
+        assert_eq!(three.spread_out(&crowded, |node| node != NodeId(5)), None);
+        let spread = three.spread_out(&crowded, |_| true);
         assert_eq!(spread, Some([1, 3, 5].map(NodeId).into()));
-        assert_eq!(three.spread_out(&stream(&[1, 3, 5], &[])), None);
-        assert_eq!(three.spread_out(&stream(&[1, 2, 3], &["!zone:c"])), None);
+        assert_eq!(three.spread_out(&stream(&[1, 3, 5], &[]), |_| true), None);
+        assert_eq!(
+            three.spread_out(&stream(&[1, 2, 3], &["!zone:c"]), |_| true),
+            None
+        );
     }
 }

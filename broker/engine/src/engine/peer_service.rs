@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use consensus::{GroupId, NodeId};
 
-use super::{Engine, dead_letters, formation, mqtt_capture, upgrade};
+use super::{Engine, dead_letters, formation, mqtt_capture, upgrade, usage};
 use crate::api;
 use crate::cluster::{exclusion, read_index};
 use crate::health::stop_safety;
@@ -55,6 +55,7 @@ impl Engine {
             Request::ReportUsageChanges(rpc) => {
                 rpc.reply(self.quotas.amend_report(from, rpc.serial, &rpc.accounts))
             }
+            Request::ReportSpace(rpc) => rpc.reply(usage::space(cluster, &rpc.groups)),
             Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(
                 &cluster.registry,
                 &rpc.account,

@@ -1,5 +1,5 @@
-//! Moves replicas and leaderships off servers that are evacuated, removed or lack a stream's tags, and replicas out
-//! of a zone that their stream's quorum depends on.
+//! Moves replicas and leaderships off servers that are evacuated, removed or lack a stream's tags. Also runs the other
+//! automatic moves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,22 +7,20 @@ use std::time::Duration;
 use consensus::NodeId;
 use tokio::time::MissedTickBehavior;
 
-use super::balance;
 use super::uplinks::{self, Uplinks};
+use super::{balance, spread};
 use crate::cluster::Cluster;
 use crate::cluster::candidates::{Candidates, fitting, wanted_replicas};
 use crate::cluster::succession;
-use crate::health::zones;
-use crate::level::Level;
-use crate::meta::{Assignment, MetaCommand, MetaState, Origin};
+use crate::meta::{Assignment, MetaCommand, MetaState};
 
 /// Automatic moves that may run at the same time.
 const MOVES_AT_ONCE: usize = 32;
-/// A move that only improves the spread starts while fewer than this are running.
-const SPREAD_MOVES_AT_ONCE: usize = 4;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 const ROUNDS_PER_BALANCING: u32 = 5;
+/// Space can be freed without a change of the meta state.
+const ROUNDS_PER_RECHECK: u32 = 30;
 
 pub(super) async fn run(cluster: Arc<Cluster>, uplinks: Arc<Uplinks>) {
     if !cluster.env.is_clustered() {
@@ -35,11 +33,12 @@ pub(super) async fn run(cluster: Arc<Cluster>, uplinks: Arc<Uplinks>) {
     loop {
         ticks.tick().await;
         let applied = Some(cluster.meta.applied_index());
-        if cluster.meta.is_leader() && all_placed_at != applied {
-            let (is_placed, is_spread) = (keep_placed(&cluster), keep_spread(&cluster));
-            if is_placed && is_spread {
-                all_placed_at = applied;
-            }
+        if cluster.meta.is_leader()
+            && (all_placed_at != applied || rounds.is_multiple_of(ROUNDS_PER_RECHECK))
+        {
+            let is_placed = keep_placed(&cluster);
+            let is_spread = spread::improve(&cluster).await;
+            all_placed_at = applied.filter(|_| is_placed && is_spread);
         }
         if cluster.is_evacuating() {
             succession::hand_over_all(&cluster, false).await;
@@ -95,59 +94,6 @@ fn keep_placed(cluster: &Cluster) -> bool {
         }
     }
     false
-}
-
-/// On the meta leader: moves replicas out of zones that can stop their stream. It waits until every server is upgraded,
-/// online and in a known zone, so that no stream moves twice. True if nothing can be improved until the meta state
-/// changes.
-fn keep_spread(cluster: &Cluster) -> bool {
-    let mut plan = cluster.meta.plan();
-    let (moving, exposed) = cluster.meta.read(|meta| {
-        let streams = meta.streams().iter();
-        let moving = streams.filter(|stream| stream.moving.is_some());
-        (moving.count(), zones::crowded_streams(meta))
-    });
-    if exposed.is_empty() {
-        return true;
-    }
-    let mut room = SPREAD_MOVES_AT_ONCE.saturating_sub(moving);
-    let mut candidates = Candidates::new(cluster, &plan);
-    if cluster.env.level.get() < Level::V3 || !candidates.are_all_located() {
-        return false;
-    }
-    let mut is_done = moving == 0;
-    for key in exposed {
-        if room == 0 {
-            break;
-        }
-        let stream = cluster.meta.assignment(&key);
-        let is_idle =
-            |stream: &Assignment| stream.moving.is_none() && !stream.is_changing_cluster();
-        let Some(stream) = stream.filter(|stream| is_idle(stream) && !plan.is_underway(&key))
-        else {
-            is_done = false;
-            continue;
-        };
-        // Placement knows only reservations. A stream without one could fill its new server's disk.
-        if stream.config.max_bytes <= 0 {
-            continue;
-        }
-        let Some(replicas) = candidates.spread_out(&stream) else {
-            continue;
-        };
-        (room, is_done) = (room - 1, false);
-        let (account, name) = key;
-        tracing::info!(account, stream = name, "moving a replica to another zone");
-        let origin = Some(Origin::of(&stream));
-        let command = MetaCommand::UpdateStream {
-            stream: Box::new(stream.moved_to(replicas, cluster.env.now_ns(), origin)),
-            reply: None,
-        };
-        if plan.propose(&command).is_err() {
-            break;
-        }
-    }
-    is_done
 }
 
 /// Whether a stream lacks a replica on an eligible server, and has a copy to move. A move that is under way is

@@ -21,6 +21,7 @@ use crate::cluster::accounts::Accounts;
 use crate::env::{Env, OFFERED_PERCENT};
 use crate::federation::Federation;
 use crate::meta::allowance::{self, TierUsage, UsageByAccount, replicas_of};
+use crate::peer::Space;
 use crate::replica::Replica;
 use crate::replica::quota::{Quota, Share};
 use ledger::{Ledger, StreamUsage};
@@ -299,6 +300,20 @@ pub(super) fn settle_offer(cluster: &Arc<Cluster>) {
         let mut offer = cluster.env.offer.write();
         let own = stored / 100 * OFFERED_PERCENT;
         offer.max_file_bytes = offer.max_file_bytes.saturating_add(own);
+    }
+}
+
+pub(super) fn space(cluster: &Arc<Cluster>, groups: &[u64]) -> Space {
+    let offer = cluster.env.offer();
+    let free = |offered: u64, medium| offered.saturating_sub(bytes_here(cluster, medium));
+    let size = |group: &u64| {
+        let local = cluster.registry.of_group(*group)?;
+        Some((*group, local.replica.read(|it| it.store().bytes())))
+    };
+    Space {
+        free_file_bytes: free(offer.max_file_bytes, Storage::File),
+        free_memory_bytes: free(offer.max_memory_bytes, Storage::Memory),
+        replica_bytes: groups.iter().filter_map(size).collect(),
     }
 }
 

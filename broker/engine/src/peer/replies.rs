@@ -1,6 +1,6 @@
 //! The structured replies of [peer RPCs](super::rpc).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::NodeId;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,15 @@ pub struct MessageCopy {
     pub subject: Vec<u8>,
     pub headers: Vec<u8>,
     pub payload: Vec<u8>,
+}
+
+/// A server's capacity that no messages take, and the size of some of its replicas.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Space {
+    pub free_file_bytes: u64,
+    pub free_memory_bytes: u64,
+    /// By group.
+    pub replica_bytes: BTreeMap<u64, u64>,
 }
 
 /// How far one replica of a stream got.

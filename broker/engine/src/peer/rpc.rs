@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use super::{
     AccountReport, BatchId, DeadLetterReceipt, Exclusion, Forwarded, ForwardedRequest,
-    GroupReports, LogEnd, MessageCopy, RequestKey, WaitingPulls,
+    GroupReports, LogEnd, MessageCopy, RequestKey, Space, WaitingPulls,
 };
 use crate::env::PeerCalls;
 use crate::level::Level;
@@ -150,6 +150,8 @@ rpcs! {
         #[serde(deserialize_with = "usage_by_account")]
         accounts: BTreeMap<String, TierUsage>,
     } -> bool;
+    /// The callee's free space, and the size of its replicas of these groups. Only from feature level 3.
+    "space": ReportSpace { groups: Vec<u64> } -> Space;
     /// Checks a stream's existing consumers against new limits.
     "consumer_limits": CheckConsumerLimits {
         account: String,

@@ -139,9 +139,10 @@ async fn start(space: &Space<'_>, brokers: usize) -> anyhow::Result<Publishing> 
     let clusters = &space.clusters;
     clusters.create(BROKERS, spec).await?;
     clusters.ready(LATER, BROKERS).await;
-    clusters.says(SOON, BROKERS, "ZoneTolerant", "Spread").await;
+    // The brokers may not have their zones yet.
     space.fill(0, 3).await?;
     create_stream(space, LOADED).await?;
+    clusters.says(SOON, BROKERS, "ZoneTolerant", "Spread").await;
     let connect =
         async || publishing::connect(&space.world.client, space.name, BROKERS, "clerk").await;
     Publishing::start(wait(SOON, "clerk connects", connect).await, LOADED, LOADED).await
