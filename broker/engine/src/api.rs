@@ -435,6 +435,13 @@ async fn dispatch_to_stream(
     request: &ApiRequest<'_>,
 ) -> Outcome {
     use Verb::*;
+    // Another leader may have changed the consumers. Stream info still answers, and shows that nobody leads.
+    let is_cut_off = |group: &consensus::Group| !api.cluster.reaches_quorum(group);
+    if matches!(request.verb, ConsumerInfo | ConsumerList | ConsumerNames)
+        && local.replica.group().is_some_and(is_cut_off)
+    {
+        return ApiError::CLUSTER_NOT_AVAIL.into();
+    }
     if let Some(leadership) = local.leadership() {
         match request.verb {
             StreamInfo => leadership.settle(&local.replica).await,

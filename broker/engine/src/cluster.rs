@@ -218,6 +218,16 @@ impl Cluster {
         leads_here.unwrap_or_else(|| group.leader().is_some_and(is_heard))
     }
 
+    /// Whether this server has routes to a majority of a group's voters, itself included. Load does not affect that.
+    pub fn reaches_quorum(&self, group: &Group) -> bool {
+        if group.hears_majority() == Some(true) {
+            return true;
+        }
+        let voters = group.members().voters;
+        let is_reached = |node: &&NodeId| **node == self.env.node() || self.is_online(**node);
+        voters.iter().filter(is_reached).count() > voters.len() / 2
+    }
+
     /// Whether a route to the server is up.
     pub fn is_online(&self, node: NodeId) -> bool {
         self.env.peers.is_online(node)

@@ -182,3 +182,29 @@ async fn the_replicas_of_a_consumer_follow_an_update_of_its_stream() {
         assert_eq!(create(&config, "update").await, config);
     }
 }
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn a_leader_without_a_quorum_reports_that_jetstream_is_unavailable() {
+    let mut cluster = Cluster::start(3).await;
+    let jsz = cluster.broker(0).setup.json("/jsz").await;
+    let leader = cluster.number(jsz["meta_cluster"]["leader"].as_str().unwrap());
+    let client = Client::connect(cluster.broker(leader).setup.client_port, "").await;
+    client
+        .create_stream(json!({"name": "S", "num_replicas": 3}))
+        .await;
+    client.create_consumer("S", "C").await;
+    cluster.lead("S", leader).await;
+    for other in (0..3).filter(|number| *number != leader) {
+        cluster.kill(other).await;
+    }
+    for call in ["CONSUMER.INFO.S.C", "STREAM.NAMES", "STREAM.INFO.UNKNOWN"] {
+        until(call, async || {
+            let response = client.try_api(call, json!(null)).await;
+            (response["error"]["err_code"] == 10008)
+                .then_some(())
+                .ok_or(response)
+        })
+        .await;
+    }
+}

@@ -37,7 +37,14 @@ impl Cluster {
     /// Looks whether there is a leader; to be called again and again in a cluster.
     pub(crate) fn look_for_leader(&self, is_member: bool) {
         let is_led = match self.is_ready() {
-            true => self.meta_leader().is_some(),
+            // A leader stays in its role when it loses its quorum.
+            true => {
+                self.meta_leader().is_some()
+                    && self
+                        .meta
+                        .group()
+                        .is_none_or(|it| it.hears_majority() != Some(false))
+            }
             // Its own replica is not open yet; those it is connected to have theirs.
             false => is_member && !self.peers_up.lock().is_empty(),
         };
