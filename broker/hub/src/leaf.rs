@@ -2,10 +2,12 @@
 //!
 //! - `leaf` (here): the table of links, and the interface of [`Leaves`].
 //! - [`accept`] and [`solicit`]: the two sides of the handshake; [`remotes`]: the dial tasks.
-//! - [`session`]: the protocol of one link; [`establish`]: binding it to an account; [`replace`]: reconnects.
+//! - [`session`]: the protocol of one link; [`establish`]: binding it to an account; [`replace`]: reconnects;
+//!   [`loops`]: cycles.
 
 mod accept;
 mod establish;
+mod loops;
 mod remotes;
 mod replace;
 mod session;

@@ -48,6 +48,20 @@ impl Holder {
         matches!(self, Holder::RoutedSpoke | Holder::Spoke | Holder::Hub)
     }
 
+    /// Whether its interest is announced to the site that it came from. Only loop markers are, if that site is both
+    /// this server's hub and its spoke.
+    fn returns_to_its_site(self, link: &Link, subject: &[u8]) -> bool {
+        self != Holder::Hub
+            && matches!(
+                link.dialect,
+                Dialect::Leaf {
+                    returns_markers: true,
+                    ..
+                }
+            )
+            && subject.starts_with(reserved::LOOP_MARKER)
+    }
+
     /// The label under which its interest in `subject` is announced on a link, if it is.
     pub fn label<'a>(
         self,
@@ -76,9 +90,10 @@ impl Holder {
                 is_isolated,
                 ..
             } => {
-                let is_hidden = site == Some(own) || *is_isolated && self.is_leafnode();
                 // A loop marker goes everywhere, so that it can come back.
                 let is_marker = subject.starts_with(reserved::LOOP_MARKER);
+                let is_echo = site == Some(own) && !self.returns_to_its_site(link, subject);
+                let is_hidden = is_echo || *is_isolated && self.is_leafnode();
                 (!is_hidden && (is_announced || is_marker)).then_some(Label::Plain)
             }
             Dialect::Gateway { .. } => is_announced.then_some(Label::Plain),
@@ -180,14 +195,18 @@ impl Counts {
             Label::Plain => Holder::ALL
                 .into_iter()
                 .filter(|holder| holder.label(None, link, subject) == Some(Label::Plain))
-                .map(|holder| self.total(holder).saturating_sub(self.apart(holder, link)))
+                .map(|holder| {
+                    self.total(holder)
+                        .saturating_sub(self.apart(holder, link, subject))
+                })
                 .sum(),
         }
     }
 
     /// The part of a holder's total that is not announced on a link as [`Label::Plain`] because of its site.
-    fn apart(&self, holder: Holder, link: &Link) -> u64 {
+    fn apart(&self, holder: Holder, link: &Link, subject: &[u8]) -> u64 {
         match &link.dialect {
+            Dialect::Leaf { .. } if holder.returns_to_its_site(link, subject) => 0,
             Dialect::Leaf { site, .. } => self.at(site, holder),
             Dialect::Route { knows_sites, .. } if *knows_sites && holder == Holder::Spoke => {
                 self.total(holder)

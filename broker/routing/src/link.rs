@@ -68,6 +68,8 @@ pub enum Dialect {
         is_trusted: bool,
         /// The interest of other leafnodes is not announced to it.
         is_isolated: bool,
+        /// The peer's loop markers are sent back to it if it is also a spoke of this server or cluster.
+        returns_markers: bool,
         /// Every server of a clustered spoke has the same mappings and imports, and must not each get the message. They
         /// announce those subjects as this queue group.
         ingress_group: Option<Box<[u8]>>,

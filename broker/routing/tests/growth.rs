@@ -68,6 +68,7 @@ fn leafnode(router: &Router) -> Arc<Link> {
             site: Site::new(router.next_id().to_string().as_bytes()),
             is_trusted: false,
             is_isolated: true,
+            returns_markers: false,
             ingress_group: None,
             max_message: usize::MAX.into(),
         },

@@ -18,7 +18,9 @@ use routing::{
 use wire::{CloseReason, ConnectOptions, Error, ServerInfo, SubjectPermission, encode};
 
 use super::{
-    Established, replace,
+    Established,
+    loops::LoopWatch,
+    replace,
     session::{Bound, LeafSession, Role, implied_message_limit, message_limit},
 };
 
@@ -303,6 +305,13 @@ impl LeafSession {
             ]
             .concat()
         });
+        // Of two sites that are each other's hub, only one returns markers, so that always the same link closes.
+        let own_site = (
+            leaves.cluster_name(),
+            &leaves.shared.options().server.server_id,
+        );
+        let returns_markers =
+            peer.kind == LinkKind::Hub && own_site > (peer.server.cluster.clone(), &peer.server.id);
         let link = Arc::new(Link {
             connection: connection.clone(),
             kind: peer.kind,
@@ -310,6 +319,7 @@ impl LeafSession {
                 site: Site::new(site.as_bytes()),
                 is_trusted: response.is_none() && peer.kind == LinkKind::Hub,
                 is_isolated,
+                returns_markers,
                 ingress_group: ingress_group.map(Into::into),
                 max_message: peer.max_message.into(),
             },
@@ -359,6 +369,7 @@ impl LeafSession {
             throttle: login.map(|login| Throttle::new(&account, &login)),
             subscriptions: RemoteSubscriptions::new(link.clone()),
             inbound: Inbound::new(&leaves.router, account.clone()),
+            loops: LoopWatch::new(),
             account,
             link,
             identity,

@@ -18,11 +18,7 @@ use wire::{
     route::{self, CONTROL_LINE_FACTOR, Interest, Op, Parsed},
 };
 
-use super::{
-    Identity, Negotiated,
-    establish::version,
-    remotes::{MISCONFIGURED_DELAY, Remote},
-};
+use super::{Identity, Negotiated, establish::version, loops::LoopWatch, remotes::Remote};
 
 use super::Leaves;
 use crate::{
@@ -91,6 +87,7 @@ pub(super) struct Bound {
     pub announced_limit: Option<usize>,
     pub subscriptions: RemoteSubscriptions,
     pub inbound: Inbound,
+    pub loops: LoopWatch,
     /// Present for a leafnode that dialled this server.
     pub throttle: Option<Throttle>,
 }
@@ -150,14 +147,9 @@ impl LeafSession {
     fn subscribe(&mut self, interest: &Interest<'_>) -> Result<(), Error> {
         let bound = self.bound.as_mut().ok_or(Error::AuthorizationViolation)?;
         if *interest.subject == *bound.account.loop_marker().as_bytes() {
-            let text = format!(
-                "Loop detected for leafnode account={:?} between {:?} and {:?}. Delaying attempt to reconnect for {MISCONFIGURED_DELAY:?}",
-                bound.account.name(),
-                self.leaves.router.server_name(),
-                self.connection.facts.lock().name,
-            );
-            let reason = CloseReason::ProtocolViolation;
-            return Err(Error::LinkRefused { text, reason });
+            let peer = self.connection.facts.lock().name.to_string();
+            let servers = [self.leaves.router.server_name(), &peer];
+            return (bound.loops).marker_returned(&self.connection, bound.account.name(), servers);
         }
         let lacks_memory = bound.throttle.is_some() && !bound.account.has_memory();
         if (bound.subscriptions.len() >= self.max_subscriptions || lacks_memory)
@@ -227,6 +219,9 @@ impl LinkSession for LeafSession {
             Op::Sub(interest) => self.subscribe(&interest)?,
             Op::Unsub(interest) => {
                 let bound = self.bound.as_mut().ok_or(Error::AuthorizationViolation)?;
+                if *interest.subject == *bound.account.loop_marker().as_bytes() {
+                    bound.loops.marker_withdrawn();
+                }
                 bound.subscriptions.remove(&interest);
             }
             Op::Connect(json) if matches!(self.role, Role::Accepted) && self.bound.is_none() => {
@@ -351,6 +346,9 @@ impl Protocol for LeafSession {
         leaves.router.leaf_connections.lock().remove(&connection.id);
         let (label, reason) = (protocol_log::name(connection), connection.close_reason());
         let closed_record = ClosedRecord::of(connection);
+        if self.error.is_none() {
+            self.error = self.bound.as_ref().and_then(|bound| bound.loops.error());
+        }
         if let Some(error) = &self.error {
             leaves
                 .shared

@@ -272,6 +272,42 @@ async fn a_loop_is_named_and_broken() {
 }
 
 #[tokio::test]
+async fn two_servers_that_dial_each_other_are_a_loop() {
+    let (one, two) = (Server::named("ONE").await, Server::named("TWO").await);
+    let settings = (
+        one.accept_leaves(|_| {}).await,
+        two.accept_leaves(|_| {}).await,
+    );
+    one.solicit(&[&settings.1]);
+    two.solicit(&[&settings.0]);
+    eventually("the loop is found", || {
+        two.hub.leaves.remotes()[0]
+            .error
+            .starts_with("Loop detected")
+    })
+    .await;
+    let heard = two.hear("a.*", None);
+    one.learns("a.1").await;
+    one.say("a.1");
+    one.say("a.2");
+    assert_eq!(heard.until("a.2").await.len(), 2);
+    assert!(one.hub.leaves.remotes()[0].is_connected);
+}
+
+#[tokio::test]
+async fn an_older_link_survives_a_loop_that_is_broken_elsewhere() {
+    let hub = Server::named("HUB").await;
+    let mut leaf = bound_leaf(&hub.accept_leaves(|_| {}).await, "{}").await;
+    let marker = hub.hub.router.account("$G").loop_marker().to_owned();
+    // The link's age is the input.
+    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    leaf.send(format!("LS+ {marker}\r\nLS- {marker}\r\n")).await;
+    leaf.sync().await;
+    leaf.send(format!("LS+ {marker}\r\n")).await;
+    assert!(leaf.line().await.starts_with("-ERR 'Loop detected"));
+}
+
+#[tokio::test]
 async fn a_leafnode_reaches_only_what_its_user_may() {
     let only = |subject: &str| SubjectRules {
         allow: Some(vec![subject.to_owned()]),
