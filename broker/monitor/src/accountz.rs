@@ -167,6 +167,11 @@ fn until(at_s: &Value) -> Timestamp {
     Timestamp(at_s.as_i64().unwrap_or(0).saturating_mul(1_000_000_000))
 }
 
+pub(crate) fn has_expired(sources: &Sources, account: &str) -> bool {
+    let claims = sources.token(account).and_then(|token| claims(&token.text));
+    claims.is_some_and(|claims| is_past(&claims["exp"], text::now()))
+}
+
 fn is_past(at_s: &Value, now: Timestamp) -> bool {
     at_s.as_i64().is_some_and(|at_s| at_s > 0) && until(at_s) < now
 }

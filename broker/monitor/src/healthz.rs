@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::options::HealthzOptions;
-use crate::{Sources, Unready, jsz, text};
+use crate::{Sources, Unready, accountz, jsz, text};
 
 /// Problems that are listed at most.
 const MAX_PROBLEMS: usize = 1024;
@@ -72,7 +72,6 @@ pub fn healthz(sources: &Sources, options: &HealthzOptions) -> HealthStatus {
     let status = match (problems.is_empty(), details, code) {
         (true, _, _) => "ok",
         (false, false, UNAVAILABLE | NOT_FOUND) => "unavailable",
-        (false, _, _) if found.is_unavailable => "unavailable",
         (false, _, _) => "error",
     };
     let error = match details {
@@ -97,8 +96,6 @@ pub fn healthz(sources: &Sources, options: &HealthzOptions) -> HealthStatus {
 struct Found {
     problems: Vec<Problem>,
     code: Option<u16>,
-    /// The status is `unavailable` even with details, as nats-server has it for the opt-in checks.
-    is_unavailable: bool,
 }
 
 impl Found {
@@ -143,11 +140,7 @@ fn look(sources: &Sources, options: &HealthzOptions, found: &mut Found) {
             found.add_plain(UNAVAILABLE, ProblemKind::Connection, error);
         }
     }
-    if !found.problems.is_empty() {
-        found.is_unavailable = true;
-        return;
-    }
-    if options.js_server_only {
+    if options.js_server_only || !found.problems.is_empty() {
         return;
     }
     if let Err(Unready::JetStream(error)) = check {
@@ -165,6 +158,19 @@ fn look(sources: &Sources, options: &HealthzOptions, found: &mut Found) {
     }
     match options.account.as_str() {
         "" => look_at_all_streams(&engine, found),
+        account if accountz::has_expired(sources, account) => {
+            let error = match engine.env().is_clustered() {
+                true => format!("JetStream account {account:?} is expired"),
+                false => format!("JetStream account '{account}' is expired"),
+            };
+            let problem = Problem {
+                kind: ProblemKind::Account,
+                account: account.to_owned(),
+                error,
+                ..Problem::default()
+            };
+            found.add(UNAVAILABLE, problem);
+        }
         _ => look_at_one(&engine, options, found),
     }
 }

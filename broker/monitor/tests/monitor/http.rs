@@ -144,6 +144,22 @@ async fn health_is_told_by_the_status() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_expired_account_is_unhealthy_only_if_it_is_asked_for() {
+    let server = Server::start_with_jetstream().await;
+    server.sources.show_tokens(|_| {
+        Some(monitor::AccountToken {
+            // {"exp":1}
+            text: "e30.eyJleHAiOjF9.".to_owned(),
+            since: std::time::SystemTime::now(),
+        })
+    });
+    let (status, _, body) = server.get("/healthz?account=A").await;
+    assert_eq!(status, 503);
+    assert!(body.contains("JetStream account 'A' is expired"), "{body}");
+    assert_eq!(server.get("/healthz").await.0, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn queues_and_threads_are_shown() {
     let server = Server::start_with_jetstream().await;
     let queues = server.page("/ipqueuesz?all=1&queues=API").await;

@@ -188,8 +188,7 @@ async fn a_lost_remote_says_why_and_fails_only_the_opt_in_health_check() {
     assert_eq!(edge.get(CHECK).await.0, 503);
     let error =
         format!("leafnode remote for account \"A\" (urls=[\"{address}\"]) is not connected");
-    let health =
-        json!({"status": "unavailable", "errors": [{"type": "CONNECTION", "error": error}]});
+    let health = json!({"status": "error", "errors": [{"type": "CONNECTION", "error": error}]});
     assert_eq!(edge.page(&format!("{CHECK}&details=1")).await, health);
     let down = format!("weir_leafnode_remote_up{{account=\"A\",remote=\"{address}\"}} 0");
     assert_metrics(&edge, &[&down]).await;

@@ -26,6 +26,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Server {
     pub hub: Arc<Hub>,
+    pub sources: Arc<Sources>,
     pub clients: SocketAddr,
     pub http: SocketAddr,
     wal: Option<Wal>,
@@ -71,6 +72,7 @@ impl Server {
         let http = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = Server {
             hub: hub.clone(),
+            sources: sources.clone(),
             clients: clients.local_addr().unwrap(),
             http: http.local_addr().unwrap(),
             wal: log,
