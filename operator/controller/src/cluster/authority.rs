@@ -95,7 +95,8 @@ impl Authority {
             && x509::hosts(&self.leaf.certificate) == Some(hosts.collect())
     }
 
-    fn issue(&mut self, purpose: &Purpose<'_>, now: Timestamp) -> Result<(), rcgen::Error> {
+    /// Replaces the leaf.
+    pub fn issue(&mut self, purpose: &Purpose<'_>, now: Timestamp) -> Result<(), rcgen::Error> {
         let ca_key = KeyPair::from_pem(self.key.expose())?;
         let issuer = Issuer::new(ca_params(purpose, &ca_key, now), ca_key);
         let hosts = Vec::from_iter(purpose.hosts.iter().cloned());

@@ -43,7 +43,16 @@ pub fn issue(
     };
     let request = cluster.annotations().get(ROTATE_CLIENT_CA_ANNOTATION);
     let request = request.map(String::as_str);
-    let ca = Authority::renew(found.client_ca.as_ref(), &purpose, request, now)?;
+    let mut ca = Authority::renew(found.client_ca.as_ref(), &purpose, request, now)?;
+    // The overlap counts from the leaf's issue, so a listener whose clients first learn of the CA needs a new one.
+    let lacks_ca = |kept: &TlsSecret| !kept.authority.contains(ca.leaf.authority.trim());
+    if managed
+        .iter()
+        .filter_map(|it| found.kept_tls.get(it))
+        .any(lacks_ca)
+    {
+        ca.issue(&purpose, now)?;
+    }
     let settings = valid.spec.client_ca.clone().unwrap_or_default();
     for listener in managed {
         let kept = found.kept_tls.get(&listener);

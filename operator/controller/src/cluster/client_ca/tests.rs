@@ -223,3 +223,19 @@ fn a_supplied_certificate_stays_for_the_overlap_and_can_come_back() {
     assert_eq!(model.pass().revision(), own.revision());
     assert_eq!(model.found.client_ca, None);
 }
+
+#[test]
+fn a_listener_that_joins_an_older_ca_gets_the_whole_overlap() {
+    let mut model = managed();
+    let websocket = json!({"tls": {"managed": true}});
+    model.listen(json!({"client": {"tls": {"secretName": "shop-client"}}, "websocket": websocket}));
+    let own = model.pass();
+    model.wait_days(40);
+    model.listen(json!({"client": {"tls": {"managed": true}}, "websocket": websocket}));
+    let in_a_month = model.now + SignedDuration::from_hours(30 * 24);
+    for _ in 0..2 {
+        assert_eq!(model.pass().certificate, own.certificate);
+        assert_eq!(model.switch_time, Some(in_a_month));
+        model.wait_days(10);
+    }
+}
