@@ -53,6 +53,13 @@ impl TokenIssuers {
                 None => {
                     let source = Source::open(&issuer.keys)
                         .with_context(|| format!("token issuer {:?}", issuer.name))?;
+                    // Its provider may be down, so it starts with the keys that were last fetched from there.
+                    let mut former = previous.0.iter();
+                    if let Some((_, former)) =
+                        former.find(|(it, _)| it.keys.source == issuer.keys.source)
+                    {
+                        source.inherit_keys(&former.state.source);
+                    }
                     Arc::new(Refresher::new(source))
                 }
             };

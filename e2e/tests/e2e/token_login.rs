@@ -262,6 +262,26 @@ async fn keys_are_not_taken_from_a_server_that_is_not_trusted() {
 }
 
 #[tokio::test]
+async fn fetched_keys_outlast_a_change_of_options_during_an_outage() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let key = Key::p256("1");
+    let provider = Provider::start(jwks(&[&key])).await;
+    let token = key.sign(&claims(&provider.url, "web", Value::Null));
+    let extra = |interval: &str| {
+        let options = json!({"ca": provider.ca, "refresh_interval": interval});
+        config(&provider.url, options, &web())
+    };
+    let mut broker = start(dir.path(), extra("5m")).await;
+    let port = broker.setup.client_port;
+    until("a login", async || login(port, &token).await).await;
+    provider.publish(None);
+    broker.reconfigure(&extra("6m"));
+    broker.logs("Reloaded server configuration").await;
+    broker.logs("cannot refresh the keys").await;
+    login(port, &token).await.expect("the key is still known");
+}
+
+#[tokio::test]
 async fn a_reload_reads_the_key_file_and_disconnects_only_removed_users() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let (file, [old, new]) = (dir.path().join("jwks.json"), ["old", "new"].map(Key::p256));

@@ -110,7 +110,7 @@ impl SharedKeys {
         Arc::clone(&keys)
     }
 
-    pub fn set(&self, keys: KeySet) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
+    pub fn set(&self, keys: impl Into<Arc<KeySet>>) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = keys.into();
     }
 }

@@ -62,6 +62,13 @@ impl Source {
         Ok(source)
     }
 
+    /// Does nothing for keys that [`Source::open`] has read itself.
+    pub fn inherit_keys(&self, former: &Source) {
+        if self.client.is_some() && former.keys.get().usable().is_ok() {
+            self.keys.set(former.keys.get());
+        }
+    }
+
     pub fn can_change(&self) -> bool {
         !matches!(self.options.source, KeySource::Inline(_))
     }
