@@ -337,11 +337,25 @@ async fn a_session_ends_at_its_maximum_age_without_an_error() {
     let client = login(broker.setup.client_port, &token)
         .await
         .expect("a login");
-    let connect = Connect::new(Version::V5, "device").login("any", &token);
-    let (mut device, _) = connect.open(mqtt_port).await;
+    let connect = |id| Connect::new(Version::V5, id).login("any", &token);
+    let will = mqtt::Message::new("state", "offline", 1).retained();
+    let (mut device, _) = connect("device").will(will).open(mqtt_port).await;
     broker.reconfigure(&extra("1s"));
     assert_closed_without_error(client).await;
     assert_eq!(device.closed().await, Some(MAXIMUM_CONNECT_TIME));
+
+    broker.reconfigure(&extra("1h"));
+    until("the second reload", async || {
+        let count = broker
+            .log()
+            .matches("Reloaded server configuration")
+            .count();
+        (count == 2).then_some(()).ok_or(count)
+    })
+    .await;
+    let (mut watcher, _) = connect("watcher").open(mqtt_port).await;
+    watcher.subscribe("state", 1).await;
+    assert_eq!(watcher.receive().await.text(), "offline");
 }
 
 /// A Cluster with an issuer for each of two tenants, whose Users all claim the subject `ann`.

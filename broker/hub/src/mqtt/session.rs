@@ -204,10 +204,13 @@ impl Protocol for Session {
     fn write_final_output(&mut self) {
         let reason = self.host.connection.close_reason();
         // No will is published for a user whose login has expired or been revoked.
-        if matches!(
-            reason,
-            CloseReason::AuthenticationExpired | CloseReason::Revocation
-        ) {
+        let has_lost_login = match reason {
+            CloseReason::AuthenticationExpired => {
+                !login::has_reached_session_age(&self.host.connection)
+            }
+            reason => reason == CloseReason::Revocation,
+        };
+        if has_lost_login {
             self.machine.drop_will(&mut self.host);
         }
         // Feeds write nothing from now on.
