@@ -106,9 +106,13 @@ struct Header {
     crit: Option<IgnoredAny>,
 }
 
-/// Whether text looks like a JWT, and so may be a credential.
+/// Whether text looks like a JWT, and so may be a credential. It may be truncated, or copied from an HTTP header.
 pub fn is_jwt(text: &str) -> bool {
-    text.trim_start().starts_with("eyJ") && text.matches('.').count() == 2
+    let text = text.trim_start();
+    text.strip_prefix("Bearer ")
+        .unwrap_or(text)
+        .starts_with("eyJ")
+        && text.contains('.')
 }
 
 impl<'a> Presented<'a> {

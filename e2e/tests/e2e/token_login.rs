@@ -157,18 +157,23 @@ async fn nats_and_mqtt_clients_log_in_and_refusals_are_logged_without_the_token(
             r#"algorithm "none" is not"#,
         ),
         (format!("{valid}*"), "token is malformed"),
+        (format!("Bearer {valid}"), "token is malformed"),
+        (valid[..valid.len() / 2].to_owned(), "token is malformed"),
     ];
     for (token, reason) in &refused {
+        let count = || {
+            broker
+                .log()
+                .matches(&format!("token refused: {reason}"))
+                .count()
+        };
+        let before = count();
         assert_refused(port, token).await;
         let connect = Connect::new(Version::V5, "device").login("web", token);
         let (_, answer) = connect.try_open(mqtt_port).await.expect("a CONNACK");
         assert_eq!(answer.reason, NOT_AUTHORIZED, "{reason}");
         until(reason, async || {
-            let count = broker
-                .log()
-                .matches(&format!("token refused: {reason}"))
-                .count();
-            (count == 2).then_some(()).ok_or(count)
+            (count() == before + 2).then_some(()).ok_or(count())
         })
         .await;
     }
