@@ -22,7 +22,7 @@ pub struct Message(Value);
 impl Message {
     /// `None` if there is no such message.
     pub async fn read(session: &Session, query: Query<'_>) -> Result<Option<Message>, Failure> {
-        match session.ask(query).await {
+        match session.ask_for_message(query).await {
             Ok(mut answer) => Ok(Some(Message(answer["message"].take()))),
             Err(Failure::Refused(error)) if error.code() == Some(NO_MESSAGE_FOUND) => Ok(None),
             Err(failure) => Err(failure),

@@ -26,8 +26,6 @@ const STEP_ROWS_MAX: usize = 100;
 const RANGE_MESSAGES_MAX: usize = 16;
 const FIRST_WIDTH: u64 = 4;
 const WIDTH_FACTOR: u64 = 8;
-/// Large messages are read fewer at a time, or the server would take the console for a slow consumer.
-const BYTES_IN_FLIGHT_MAX: u64 = 8 << 20;
 const ORIGINAL_SUBJECT: &str = "Weir-Dead-Letter-Subject";
 
 pub struct Search {
@@ -78,14 +76,11 @@ impl Search {
         let info = session.ask(Query::Stream(stream)).await?;
         let state = &info["state"];
         let (first, mut last) = self.bounds(session, stream, state).await?.into_inner();
-        let message_bytes = number(&state["bytes"]) / number(&state["messages"]).max(1);
-        let at_once = (BYTES_IN_FLIGHT_MAX / message_bytes.max(1)) as usize;
-        let at_once = at_once.clamp(1, READS_IN_FLIGHT);
         let wanted = self.rows.clamp(1, STEP_ROWS_MAX);
         let deadline = Instant::now() + STEP_TIME_MAX;
         let (mut rows, mut read, mut width) = (Vec::new(), 0, FIRST_WIDTH);
         'step: while first <= last {
-            let ranges: Vec<_> = ranges(first, last, width).take(at_once).collect();
+            let ranges: Vec<_> = ranges(first, last, width).take(READS_IN_FLIGHT).collect();
             let scans = ranges.iter().map(|range| self.scan(session, stream, range));
             let scans = try_join_all(scans).await?;
             width = next_width(width, &scans);

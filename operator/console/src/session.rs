@@ -19,6 +19,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the other servers are waited for after the first has answered.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 const REQUESTS_IN_FLIGHT_MAX: usize = 16;
+/// More would make the server take the console for a slow consumer.
+const MESSAGE_BYTES_IN_FLIGHT_MAX: u32 = 16 << 20;
 const ANSWERS_MAX: usize = 1024;
 /// More than the requests in flight can cause.
 const VIOLATIONS_QUEUED_MAX: usize = 4 * REQUESTS_IN_FLIGHT_MAX;
@@ -40,6 +42,7 @@ pub struct Session {
     /// Servers report a denied request as an error of the connection, not as a reply.
     violations: broadcast::Sender<String>,
     in_flight: Semaphore,
+    message_bytes: Semaphore,
     pub servers: Cache,
     pub streams: Cache,
     pub consumers: Cache,
@@ -63,6 +66,7 @@ impl Session {
             client: OnceCell::new(),
             violations: broadcast::Sender::new(VIOLATIONS_QUEUED_MAX),
             in_flight: Semaphore::new(REQUESTS_IN_FLIGHT_MAX),
+            message_bytes: Semaphore::new(MESSAGE_BYTES_IN_FLIGHT_MAX as usize),
             servers: Cache::default(),
             streams: Cache::default(),
             consumers: Cache::default(),
@@ -80,6 +84,17 @@ impl Session {
         let _permit = self.in_flight.acquire().await;
         let answer = self.send(query).await?.first().await?;
         Ok(client::check(answer.ok_or_else(|| query.unserved())?)?)
+    }
+
+    /// A request for a stored message, which may be as large as the server allows.
+    pub async fn ask_for_message(&self, query: Query<'_>) -> Result<Value, Failure> {
+        let client = self.client.get_or_try_init(|| self.connect()).await?;
+        let bytes = u32::try_from(client.server_info().max_payload).unwrap_or(u32::MAX);
+        let _permits = (self
+            .message_bytes
+            .acquire_many(bytes.min(MESSAGE_BYTES_IN_FLIGHT_MAX)))
+        .await;
+        self.ask(query).await
     }
 
     /// A request that every server answers. `expected` reads from the first answer how many there are.
