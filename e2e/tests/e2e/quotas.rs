@@ -146,3 +146,22 @@ async fn a_quota_beyond_a_standalone_server_holds_at_once_and_is_logged() {
     it.request("S", &message).await.unwrap();
     it.brokers[0].logs("storage is overcommitted").await;
 }
+
+#[tokio::test]
+async fn an_account_that_loses_jetstream_stores_nothing_until_it_has_it_again() {
+    let files = tempfile::tempdir().unwrap();
+    let quota = json!({"R1": {"disk_storage": 1 << 20}});
+    let mut it = Deployment::start(vec![Setup::alone("solo", files.path())], json!({})).await;
+    it.push(quota.clone()).await;
+    it.stream("CREATE", "S", json!({})).await.unwrap();
+    it.request("S", "kept").await.unwrap();
+    it.push(json!({})).await;
+    assert_eq!(it.request("S", "refused").await, Err(10039));
+
+    let setup = it.brokers.remove(0).stop().await;
+    it.brokers.push(Broker::start(setup).await);
+    it.client = connect(&it.brokers[0], &it.tenant).await;
+    assert_eq!(it.request("S", "refused").await, Err(10039));
+    it.push(quota).await;
+    assert_eq!(it.request("S", "stored").await.unwrap()["seq"], 2);
+}

@@ -74,6 +74,12 @@ impl Accounts {
         accounts.get(name)?.allowance.clone()
     }
 
+    /// Whether an account is known to have no JetStream. One whose JWT has not arrived is not.
+    pub(crate) fn is_disabled(&self, name: &str) -> bool {
+        let accounts = self.by_name.read();
+        accounts.get(name).is_some_and(|it| it.allowance.is_none())
+    }
+
     /// The sum of all quotas for a storage type. Unlimited ones count as zero.
     pub(crate) fn total_quota(&self, storage: Storage) -> u64 {
         let bytes = |limits: &AccountLimits| u64::try_from(limits.max_bytes(storage)).unwrap_or(0);

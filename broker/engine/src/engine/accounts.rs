@@ -15,7 +15,7 @@ impl Engine {
         self.set_access(name, Some(allowance.into()), Vec::new());
     }
 
-    /// Takes JetStream away from an account, or refuses it. Its streams stay and come back with it.
+    /// Takes JetStream away from an account, or refuses it. Its streams stay, but store nothing until it is back.
     ///
     /// `imports` are the local subjects of its service imports; requests on them are left to the
     /// exporter. If they cover `$JS.API.INFO` the account uses another account's JetStream, and the
@@ -26,8 +26,10 @@ impl Engine {
 
     fn set_access(&self, name: &str, allowance: Option<Allowance>, imports: Vec<String>) {
         let mut accounts = self.accounts().by_name.write();
+        let has_new_limits = accounts
+            .get(name)
+            .is_none_or(|it| it.allowance != allowance);
         let account = accounts.entry(name.to_owned()).or_default();
-        let has_new_limits = account.allowance != allowance;
         if has_new_limits && allowance.as_ref().is_some_and(|it| it.of(1).is_none()) {
             tracing::warn!(
                 account = name,

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use consensus::NodeId;
+use jetstream::ApiError;
 use jetstream::config::Storage;
 use parking_lot::Mutex;
 
@@ -88,7 +89,16 @@ impl Quotas {
             room: quotas.entry(key).or_default().clone(),
             server: self.of_server(storage).clone(),
             replicas,
-            lacks_tier: allowance.is_some_and(|it| it.of(replicas).is_none()),
+            prohibition: match allowance {
+                Some(allowance) => allowance
+                    .of(replicas)
+                    .is_none()
+                    .then_some(ApiError::NO_LIMITS),
+                None => self
+                    .accounts
+                    .is_disabled(&account)
+                    .then_some(ApiError::NOT_ENABLED_FOR_ACCOUNT),
+            },
         });
         drop(all);
         if is_new {
@@ -176,11 +186,10 @@ impl Quotas {
                 true => Storage::File,
                 false => Storage::Memory,
             };
-            quota.set(
-                allowance
-                    .as_ref()
-                    .and_then(|it| it.left(tier.unwrap_or(1), storage, &used)),
-            );
+            quota.set(match &allowance {
+                Some(allowance) => allowance.left(tier.unwrap_or(1), storage, &used),
+                None => self.accounts.is_disabled(account).then_some(Quota::NOTHING),
+            });
         }
     }
 

@@ -25,6 +25,9 @@ impl Default for Quota {
 impl Quota {
     const UNLIMITED: i64 = i64::MAX;
 
+    /// What is left if nothing may be stored, however much is removed.
+    pub const NOTHING: i64 = i64::MIN / 2;
+
     /// What is left of a limit; `None` is no limit.
     pub fn set(&self, left: Option<i64>) {
         let left = left.map_or(Quota::UNLIMITED, |left| left.min(Quota::UNLIMITED - 1));
@@ -55,8 +58,8 @@ pub struct Share {
     pub server: Arc<Quota>,
     /// How often each byte counts.
     pub replicas: u64,
-    /// The account no longer has limits for this number of replicas.
-    pub lacks_tier: bool,
+    /// Why the account may store nothing: it no longer has JetStream, or limits for this number of replicas.
+    pub prohibition: Option<ApiError>,
 }
 
 impl Share {
@@ -86,10 +89,9 @@ impl Share {
 
     /// The error for a write that [`Share::is_allowed`] refuses.
     pub fn refusal(&self) -> ApiError {
-        match self.lacks_tier {
-            true => ApiError::NO_LIMITS,
-            false => ApiError::ACCOUNT_RESOURCES_EXCEEDED,
-        }
+        self.prohibition
+            .clone()
+            .unwrap_or(ApiError::ACCOUNT_RESOURCES_EXCEEDED)
     }
 
     /// Whether the account may store this many bytes more.
