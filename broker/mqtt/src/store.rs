@@ -173,6 +173,11 @@ pub struct Store {
     ready: Ready,
     /// Sessions of failed edges that are about to be detached without their wills.
     without_will: BTreeSet<SessionKey>,
+    /// An edge has outlived the previous instance of the store. If none has, the whole site was down, and missed what
+    /// other domains retained meanwhile.
+    has_surviving_edge: bool,
+    /// Sessions from before such an outage. Other domains do not retain their wills, since the devices may be there now.
+    local_wills: BTreeSet<SessionKey>,
     session_deadlines: BTreeSet<(u64, SessionKey)>,
     retained_deadlines: BTreeSet<(u64, MessageId)>,
     /// Built when a search first needs it.
@@ -222,6 +227,8 @@ impl Store {
             paces: BTreeMap::new(),
             ready: Ready::default(),
             without_will: BTreeSet::new(),
+            has_surviving_edge: false,
+            local_wills: BTreeSet::new(),
             session_deadlines: BTreeSet::new(),
             retained_deadlines: BTreeSet::new(),
             retained_tokens: None,

@@ -6,7 +6,7 @@ use ahash::AHashMap;
 use bytes::Bytes;
 
 use super::id_map::IdMap;
-use super::state::{Change, MessageId, Progress, SessionKey};
+use super::state::{Change, MessageId, PackedWill, Progress, SessionKey};
 use super::{Access, EventFrame, Store, TICK_MS, expected_bytes};
 use crate::binary::Binary;
 use crate::frame::{EventHead, Op, Push, RequestHead, VERSION};
@@ -14,6 +14,8 @@ use crate::session::{Closure, Outcome, Request};
 
 /// An edge that is silent for so long has died: its sessions are detached and their wills published.
 const EDGE_TIMEOUT_MS: u64 = 15_000;
+/// An edge sends a probe each second. One that is silent for longer may have died, and its wills are checked this often.
+const SUSPICION_MS: u64 = 1500;
 const MAX_EDGES: usize = 10_000;
 /// No more of an edge's ops are applied while it has not confirmed so many outcomes.
 const MAX_UNCONFIRMED: usize = (4 << 20) / size_of::<Outcome>();
@@ -28,6 +30,10 @@ pub(super) struct Edge {
     pub access: Access,
     serial: u64,
     silent_ms: u64,
+    /// The wills that were removed during its silence, by connection.
+    pub superseded_wills: Vec<(u64, PackedWill)>,
+    /// It was known before this instance of the store started.
+    is_inherited: bool,
     /// The store's newest message when this edge was last heard from, or when the store started.
     pub last_message: MessageId,
     /// Present while the way to the edge is congested: the sessions that wait for it.
@@ -91,7 +97,7 @@ impl Store {
     pub(super) fn index_edges(&mut self) {
         for id in self.state.edges.keys() {
             let edge = self.edges.entry(*id).or_default();
-            edge.last_message = self.last_message;
+            (edge.last_message, edge.is_inherited) = (self.last_message, true);
             edge.answer_from(0);
             self.touched_edges.insert(*id);
         }
@@ -120,6 +126,7 @@ impl Store {
         let Some(mut progress) = self.admit(&head, is_remote) else {
             return true;
         };
+        self.restore_superseded_wills(head.edge);
         self.set_access(head.edge, access);
         let (before, last_message) = (progress.applied, self.last_message);
         let mut number = head.first;
@@ -142,6 +149,7 @@ impl Store {
         }
         if let Some(edge) = self.edges.get_mut(&head.edge) {
             (edge.silent_ms, edge.last_message) = (0, self.last_message);
+            self.has_surviving_edge |= edge.is_inherited;
             edge.has_gap |= head.first > before;
             edge.has_progressed |= progress.applied > before;
             edge.answer_from(if head.is_probe { 0 } else { before });
@@ -290,13 +298,18 @@ impl Store {
     }
 
     pub(super) fn watch_edges(&mut self) {
-        let mut dead = Vec::new();
+        let (mut dead, mut suspected) = (Vec::new(), Vec::new());
         for (id, edge) in &mut self.edges {
             self.ready.extend(edge.held.take().into_iter().flatten());
             edge.silent_ms += TICK_MS;
             if edge.silent_ms > EDGE_TIMEOUT_MS {
                 dead.push(*id);
+            } else if edge.silent_ms.is_multiple_of(SUSPICION_MS) {
+                suspected.push(*id);
             }
+        }
+        for id in suspected {
+            self.drop_superseded_wills(id);
         }
         self.give_up(&dead);
     }
@@ -312,6 +325,9 @@ impl Store {
         let outdated = self.outdated_wills(&removed);
         self.without_will.extend(outdated);
         for edge in removed {
+            if edge.is_inherited && !self.has_surviving_edge {
+                self.local_wills.extend(edge.sessions.values());
+            }
             self.stats.connected_sessions -= edge.sessions.len() as u64;
             let due = edge.sessions.values().map(|key| (0, *key));
             self.session_deadlines.extend(due);

@@ -14,6 +14,54 @@ impl Store {
         unpack(&self.state.sessions.get(&key)?.status.will.as_ref()?.1)
     }
 
+    fn would_replace_newer(&self, edge: &Edge, will: &Message<&[u8]>) -> bool {
+        let retained = self.state.retained.get(will.subject);
+        will.retain && retained.is_some_and(|id| *id > edge.last_message)
+    }
+
+    /// Removes the wills of a silent edge that would replace a message which was retained since. That is journaled,
+    /// whereas the next leader could not tell when the edge fell silent.
+    pub(super) fn drop_superseded_wills(&mut self, id: u64) {
+        let Some(edge) = self
+            .edges
+            .get(&id)
+            .filter(|it| it.last_message < self.last_message)
+        else {
+            return;
+        };
+        let mut keys: Vec<SessionKey> = edge.sessions.values().copied().collect();
+        keys.retain(|key| {
+            self.will_of(*key)
+                .is_some_and(|will| self.would_replace_newer(edge, &will))
+        });
+        for key in keys {
+            let mut will = None;
+            self.update_status(key, |status| will = status.will.take());
+            if let (Some(owner), Some(will), Some(edge)) =
+                (self.owner(key), will, self.edges.get_mut(&id))
+            {
+                edge.superseded_wills.push((owner.connection, will));
+            }
+        }
+    }
+
+    /// Gives the wills back to the devices of an edge that turns out to be alive.
+    pub(super) fn restore_superseded_wills(&mut self, id: u64) {
+        let wills = self
+            .edges
+            .get_mut(&id)
+            .map(|edge| std::mem::take(&mut edge.superseded_wills));
+        for (connection, will) in wills.into_iter().flatten() {
+            if let Some(&key) = self
+                .edges
+                .get(&id)
+                .and_then(|edge| edge.sessions.get(&connection))
+            {
+                self.update_status(key, |status| status.will = Some(will));
+            }
+        }
+    }
+
     /// The sessions of edges that were just removed whose will is out of date: it would replace a message that was retained
     /// after the edge fell silent, or a newer session is connected with the same will.
     pub(super) fn outdated_wills(&self, removed: &[Edge]) -> Vec<SessionKey> {
@@ -23,8 +71,7 @@ impl Store {
                 let Some(will) = self.will_of(key) else {
                     continue;
                 };
-                let retained = self.state.retained.get(will.subject);
-                if will.retain && retained.is_some_and(|id| *id > edge.last_message) {
+                if self.would_replace_newer(edge, &will) {
                     outdated.push(key);
                 } else {
                     others

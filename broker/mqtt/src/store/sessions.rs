@@ -74,6 +74,7 @@ impl Store {
             detached_ms: 0,
             will: will.map(|will| (will.delay_seconds, pack(&will.message))),
         };
+        self.local_wills.remove(&key);
         self.update_status(key, |old| *old = status);
         self.announce(key);
         self.restart_delivery(key);
@@ -216,6 +217,7 @@ impl Store {
     }
 
     fn publish_will(&mut self, key: SessionKey, will: Option<(u32, Box<[u8]>)>) {
+        let is_local = self.local_wills.remove(&key);
         let Some(will) = will.as_ref().and_then(|(_, packed)| unpack(packed)) else {
             return;
         };
@@ -226,7 +228,11 @@ impl Store {
         };
         // A will that is neither retained nor above QoS 0 reaches devices as any plain message does.
         if wire::mqtt::Marks::read(will.headers).is_stored() {
+            let updates = self.round.retained.len();
             self.publish_always(&will, Some(key));
+            if is_local {
+                self.round.retained.truncate(updates);
+            }
         }
         let is_source = |name: &[u8]| name == wire::mqtt::SOURCE.as_bytes();
         let headers = wire::headers::without(will.headers, is_source);

@@ -22,6 +22,8 @@ const PACKET_IDS: u64 = u16::MAX as u64;
 
 pub(super) type SessionKey = u64;
 pub(super) type MessageId = u64;
+/// Its delay in seconds, and the packed message.
+pub(super) type PackedWill = (u32, Box<[u8]>);
 
 /// The result of replaying a journal.
 #[derive(Debug, Default, PartialEq)]
@@ -79,8 +81,7 @@ pub(super) struct Status {
     pub owner: Option<Owner>,
     pub expiry_seconds: u32,
     pub detached_ms: u64,
-    /// Its delay in seconds, and the packed message.
-    pub will: Option<(u32, Box<[u8]>)>,
+    pub will: Option<PackedWill>,
 }
 binary!(struct Status { owner, expiry_seconds, detached_ms, will });
 

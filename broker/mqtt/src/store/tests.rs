@@ -35,6 +35,8 @@ struct World {
     outputs: VecDeque<(usize, Bytes)>,
     events: BTreeMap<Device, Vec<Event>>,
     wills: Vec<Message<Bytes>>,
+    /// How many retained messages were sent to other domains.
+    exported: usize,
 }
 
 impl World {
@@ -52,6 +54,7 @@ impl World {
             outputs: VecDeque::new(),
             events: BTreeMap::new(),
             wills: Vec::new(),
+            exported: 0,
         }
     }
 
@@ -113,6 +116,7 @@ impl World {
             self.journal.drain(..self.checkpoint_at);
         }
         self.wills.extend(round.wills);
+        self.exported += round.retained.len();
         let frames = round.frames.into_iter();
         let frames = frames.map(|it| (it.edge as usize, it.encode()));
         self.outputs

@@ -461,6 +461,61 @@ fn a_late_will_does_not_report_a_returned_device_as_offline() {
     world.check_replay();
 }
 
+/// A device with a retained will on edge 1, and one without on edge 0.
+fn with_retained_will() -> (World, Device) {
+    let mut world = World::new(Limits::default());
+    let will = Will {
+        message: retained("state", "offline"),
+        delay_seconds: 0,
+    };
+    let connect = Connect {
+        will: Some(will),
+        ..persistent("old")
+    };
+    world.connect(1, connect);
+    let other = world.device("new");
+    (world, other)
+}
+
+#[test]
+fn a_superseded_will_stays_dropped_after_a_failover() {
+    let (mut world, back) = with_retained_will();
+    world.cut = vec![1];
+    world.publish(back, retained("state", "online"));
+    world.wait(2);
+    world.fail_over();
+    world.wait(16);
+    assert_eq!(world.wills.len(), 0);
+    world.check_replay();
+}
+
+#[test]
+fn an_edge_that_was_only_slow_keeps_its_wills() {
+    let (mut world, other) = with_retained_will();
+    world.cut = vec![1];
+    world.publish(other, retained("state", "online"));
+    world.wait(4);
+    world.cut.clear();
+    world.wait(2);
+    world.fail_over();
+    world.cut = vec![1];
+    world.wait(16);
+    assert_eq!(world.wills.len(), 1);
+    world.check_replay();
+}
+
+#[test]
+fn other_domains_retain_a_late_will_unless_the_whole_site_was_down() {
+    for (failed_edges, exported) in [(vec![1], 1), (vec![0, 1], 0)] {
+        let (mut world, _) = with_retained_will();
+        world.cut = failed_edges;
+        world.fail_over();
+        world.wait(16);
+        assert_eq!((world.wills.len(), world.exported), (1, exported));
+        assert_eq!(world.store.stats().retained_messages, 1);
+    }
+}
+
 #[test]
 fn a_ticket_stays_the_same_until_its_publish_is_committed() {
     let mut world = World::new(Limits::default());
