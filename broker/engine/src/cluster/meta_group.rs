@@ -14,7 +14,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use consensus::{Group, Machine, MachineError, ProposeError, Role, SnapshotReader, SnapshotWriter};
 use parking_lot::{Mutex, RwLock};
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::cluster::meta_plan::{Plan, Underway};
@@ -57,6 +57,8 @@ pub struct MetaGroup {
     stored_level: Mutex<Level>,
     changes: mpsc::UnboundedSender<Change>,
     role: watch::Sender<Role>,
+    /// Notified when a command raises the feature level.
+    pub(crate) level_raised: Notify,
     elected: Mutex<Option<Instant>>,
     leadership_ended: Mutex<Option<Instant>>,
     group: RwLock<Option<Group>>,
@@ -94,6 +96,7 @@ impl MetaGroup {
             seal: Mutex::new(seal),
             changes,
             role: watch::Sender::new(Role::Follower { leader: None }),
+            level_raised: Notify::new(),
             elected: Mutex::default(),
             leadership_ended: Mutex::default(),
             group: RwLock::default(),
@@ -315,6 +318,9 @@ impl Machine for MetaGroup {
             && let Some(recorder) = &*self.recorder.read()
         {
             recorder.applied(index, request);
+        }
+        if matches!(command, MetaCommand::RaiseLevel { .. }) {
+            self.level_raised.notify_one();
         }
         let event = held.state.apply(command);
         // Under the lock: whoever reads the new state finds its event in the channel.

@@ -47,7 +47,7 @@ pub(super) fn activate(cluster: &Arc<Cluster>) {
 /// Runs until this server is at the newest level that it supports.
 pub(super) async fn run(cluster: Arc<Cluster>) {
     let (env, meta) = (&cluster.env, &cluster.meta);
-    let mut reported = Vec::new();
+    let (mut reported, mut roles) = (Vec::new(), meta.role_changes());
     loop {
         let committed = meta.read(MetaState::level);
         if committed > meta.stored_level() {
@@ -69,7 +69,13 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
             }
             reported = blockers;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        // A new cluster is to have its level before its first requests.
+        tokio::select! {
+            biased;
+            () = meta.level_raised.notified() => {}
+            Ok(()) = roles.changed() => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+        }
     }
 }
 
