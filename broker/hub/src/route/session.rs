@@ -482,9 +482,18 @@ impl RouteSession {
     }
 }
 
-/// Parses a server's CONNECT. A client's CONNECT is rejected, because it is on the wrong port.
+/// Parses a server's CONNECT. That of a client or a gateway is rejected, because it is on the wrong port.
 fn connect(json: &[u8]) -> Result<Box<ConnectOptions>, Error> {
     let options = ConnectOptions::parse(json).map_err(|_| Error::Malformed { verb: "CONNECT" })?;
+    if !options.gateway.is_empty() {
+        return Err(Error::LinkRefused {
+            text: format!(
+                "Rejecting connection from gateway {:?} on the Route port",
+                options.gateway
+            ),
+            reason: CloseReason::WrongGateway,
+        });
+    }
     match options.lang.is_empty() {
         true => Ok(Box::new(options)),
         false => Err(Error::WrongPortRoute),

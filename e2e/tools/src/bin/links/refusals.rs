@@ -314,9 +314,7 @@ async fn wrong_port(lab: &Lab) {
         ("gateway", &gateway, "hub1.leaf"),
         ("gateway", &gateway, "hub1.route"),
     ] {
-        let mut errors = closes(lab, address, who, &format!("CONNECT {login}\r\n")).await;
-        // Only nats-server sends this one; see docs/compatibility.md.
-        errors.retain(|error| !error.ends_with("on the Route port'"));
+        let errors = closes(lab, address, who, &format!("CONNECT {login}\r\n")).await;
         lab.note(format!("{who} at {address}: {errors:?}"));
     }
     for (name, address) in [
