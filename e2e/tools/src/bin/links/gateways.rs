@@ -230,7 +230,10 @@ async fn leaves_and_imports(lab: &Lab) {
         ("left", "west1"),
         ("west1", "left"),
     ] {
-        assert_eq!(shared(lab, from, to).await, ["B"]);
+        // A nats-server spoke names the link's account.
+        let is_confined = [("left", lab.b), ("right", lab.a)].contains(&(to, Kind::Nats));
+        let named = if is_confined { "A" } else { "B" };
+        assert_eq!(shared(lab, from, to).await, [named], "from {from} to {to}");
     }
 }
 

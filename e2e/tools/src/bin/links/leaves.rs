@@ -147,8 +147,11 @@ async fn imports(lab: &Lab, on_hub: &str, on_leaf: &str) {
         .await;
     for (from, to) in [("hub", "leaf"), ("leaf", "hub"), ("leaf", "leaf")] {
         let named = shared(lab, from, to).await;
-        // nats-server passes on whom a leafnode names. A Weir hub names the link's account.
-        let is_confined = on_hub.is_empty() && to == "hub" && lab.a == Kind::Weir;
+        // A request that crosses the link after its import names the link's account, except on a Weir spoke.
+        let is_confined = match on_hub.is_empty() {
+            true => to == "hub",
+            false => to == "leaf" && lab.b == Kind::Nats,
+        };
         assert_eq!(
             named,
             [if is_confined { "A" } else { "B" }],
