@@ -1,6 +1,7 @@
 """The servers under comparison, and the clients that observe them."""
 
 import contextlib
+import json
 import os
 import queue
 import socket
@@ -17,7 +18,7 @@ from paho.mqtt.enums import CallbackAPIVersion, MQTTProtocolVersion
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 from paho.mqtt.subscribeoptions import SubscribeOptions
-from weirkit import DEADLINE, HOST, Client, Process, free_port
+from weirkit import DEADLINE, HOST, Client, Process, free_port, until
 
 END = "end"
 
@@ -34,6 +35,18 @@ class Server:
         """The output of one of Mosquitto's clients."""
         command = [program, "-h", HOST, "-p", str(self.port), "-V", self.version, *arguments]
         return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=DEADLINE).stdout
+
+    def await_absence(self) -> None:
+        """Waits until nats-server has unbound the sessions' consumers. It holds back what they send earlier for its ack wait."""
+        if self.nats_port:
+            client = Client(self.nats_port)
+
+            def is_unbound() -> bool:
+                # Weir has no such stream.
+                consumers = json.loads(client.request("$JS.API.CONSUMER.LIST.$MQTT_msgs").payload).get("consumers") or []
+                return not any(consumer.get("push_bound") for consumer in consumers)
+
+            until("no consumer is bound", is_unbound)
 
 
 @contextlib.contextmanager

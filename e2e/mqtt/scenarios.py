@@ -54,6 +54,7 @@ def sessions(server: Server) -> Observations:
     publisher, device = Device(server, "publisher"), Device(server, "device", persistent=True)
     yield device.session_present, device.subscribe("t/#", 1)
     device.disconnect()
+    server.await_absence()
     for payload, qos in [("one", 1), ("two", 2), (END, 1)]:
         publisher.publish("t/a", payload, qos)
     device = Device(server, "device", persistent=True)
