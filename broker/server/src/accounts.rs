@@ -157,6 +157,16 @@ pub fn grant_jetstream(options: &Options, engine: &Engine) {
     }
 }
 
+/// Whether an account has JetStream on this server, or can get it by a JWT.
+pub fn may_have_jetstream(options: &Options, account: &str) -> bool {
+    let has_jwts = !options.operators.is_empty() || !options.trusted_keys.is_empty();
+    options.jetstream.enabled
+        && (has_jwts
+            || with_jetstream(options)
+                .iter()
+                .any(|(name, _)| name == account))
+}
+
 /// The configured accounts that may use JetStream. Without accounts it is the global one.
 fn with_jetstream(options: &Options) -> Vec<(String, JetStreamLimits)> {
     let system = system_account::name(options);

@@ -39,13 +39,19 @@ pub fn hub_options(
         .map(|port| listener(options, port, ocsp_registry));
     let defaults = options.default_jetstream_domain.iter();
     let open = defaults.filter(|(_, domain)| domain.is_empty());
+    let open: Vec<String> = open.map(|(account, _)| account.clone()).collect();
+    // Otherwise both sides would execute each request.
+    let using_hub = open
+        .iter()
+        .filter(|it| !crate::accounts::may_have_jetstream(options, it));
     Ok(LeafOptions {
+        hub_jetstream_accounts: using_hub.cloned().collect(),
         listener: listener.transpose()?,
         remotes: remotes::of(leafnodes, ocsp_registry)?,
         reconnect: leafnodes.reconnect,
         isolate: leafnodes.isolate,
         timeouts: transport::link_timeouts(&leafnodes.timeouts),
-        open_jetstream_accounts: open.map(|(account, _)| account.clone()).collect(),
+        open_jetstream_accounts: open,
         never_extends: options.jetstream.never_extends(),
         will_extend: options.jetstream.will_extend(),
         connect_error_reports: options.connect_error_reports,

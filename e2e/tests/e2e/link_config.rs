@@ -279,6 +279,31 @@ async fn an_empty_default_js_domain_on_the_leafnode_alone_reaches_the_hub() {
 }
 
 #[tokio::test]
+async fn a_leafnode_with_its_own_jetstream_keeps_requests_from_the_hub() {
+    let (site, port) = (Site::new(), free_port());
+    let jetstream = |name: &str| {
+        format!(
+            "jetstream {{ domain: {name}, store_dir: {:?} }}\n",
+            site.0.path().join(name)
+        )
+    };
+    let hub = site
+        .broker("hub", &(jetstream("hub") + &listener(port, "")))
+        .await;
+    let config = jetstream("leaf")
+        + &remote(&format!("nats://127.0.0.1:{port}"), "")
+        + "default_js_domain { '$G': '' }";
+    let leaf = site.broker("leaf", &config).await;
+    let (near, far) = (leaf.client().await, hub.client().await);
+    crosses(&near, &far).await;
+    leaf.jetstream().await.create_stream("S").await.unwrap();
+    crosses(&near, &far).await;
+    // The hub serves this after any request that crossed the link.
+    hub.jetstream().await.create_stream("H").await.unwrap();
+    assert_eq!(hub.setup.json("/jsz").await["streams"], 1);
+}
+
+#[tokio::test]
 async fn an_empty_default_js_domain_lets_a_hub_use_its_leafnode() {
     let site = Site::new();
     let common = |jetstream: &str| {

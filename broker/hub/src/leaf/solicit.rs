@@ -166,7 +166,7 @@ fn connect(
         isolate: settings.request_isolation,
         compress_mode: compression.name().to_owned(),
         weir_link: link::VERSION,
-        weir_sends_api: (leaves.options().open_jetstream_accounts).contains(&settings.account),
+        weir_sends_api: (leaves.options().hub_jetstream_accounts).contains(&settings.account),
         ..ConnectOptions::default()
     }
 }

@@ -18,6 +18,8 @@ pub struct LeafOptions {
     pub timeouts: LinkTimeouts,
     /// Accounts whose JetStream API crosses leafnode links without a domain prefix.
     pub open_jetstream_accounts: Vec<String>,
+    /// Those of them that have no JetStream here, and so use their hub's.
+    pub hub_jetstream_accounts: Vec<String>,
     /// JetStream stays separate from a hub's, even with the same system account and domain.
     pub never_extends: bool,
     /// Links extend JetStream even if this server has neither JetStream nor a domain.
@@ -36,6 +38,7 @@ impl Default for LeafOptions {
             isolate: false,
             timeouts: LinkTimeouts::default(),
             open_jetstream_accounts: Vec::new(),
+            hub_jetstream_accounts: Vec::new(),
             never_extends: false,
             will_extend: false,
             connect_error_reports: 3600,
