@@ -123,7 +123,7 @@ pub async fn at_apply(_world: &mut World) -> anyhow::Result<Outcome> {
         let mut file = tempfile::NamedTempFile::new()?;
         write!(
             file,
-            "{{apiVersion: weir.dev/v1alpha1, kind: {kind}, metadata: {{name: {name}}}, spec: {spec}}}"
+            "---\n{{apiVersion: weir.dev/v1alpha1, kind: {kind}, metadata: {{name: {name}}}, spec: {spec}}}"
         )?;
         let path = file.path().display().to_string();
         let refused = kubectl(&["apply", "--dry-run=server", "-f", &path]).await;
@@ -190,7 +190,7 @@ async fn of_secrets() -> anyhow::Result<()> {
         let mut file = tempfile::NamedTempFile::new()?;
         write!(
             file,
-            "{{apiVersion: weir.dev/v1alpha1, kind: {kind}, metadata: {{name: x}}, spec: {spec}}}"
+            "---\n{{apiVersion: weir.dev/v1alpha1, kind: {kind}, metadata: {{name: x}}, spec: {spec}}}"
         )?;
         let path = file.path().display().to_string();
         kubectl(&["create", "--dry-run=server", "--as=writer", "-f", &path]).await
