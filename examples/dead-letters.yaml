@@ -1,4 +1,4 @@
-# A work queue whose failed jobs go to a dead-letter stream. See docs/dead-letters.md.
+# A work queue whose failed jobs go to a dead-letter stream. See docs/develop/dead-letters.md.
 # Start it on this machine:  cargo run --release -- up examples/dead-letters.yaml
 apiVersion: weir.dev/v1alpha1
 kind: Account

@@ -1,5 +1,5 @@
 # A store with one broker, which keeps accepting sales while its link to hub.yaml is down. Links need Kubernetes; see
-# docs/edge.md.
+# docs/multi-site/edge.md.
 #
 #   kubectl apply -f examples/hub.yaml -f examples/edge.yaml
 #   kubectl wait --for condition=LinksConnected --timeout 5m cluster.weir.dev/store-1

@@ -6,7 +6,7 @@
 #   kubectl create secret generic old-servers --from-file=user.creds=me.creds
 #   kubectl apply -f examples/external-servers.yaml
 #
-# `kubectl weir export` generates such manifests from existing streams; see docs/migration.md.
+# `kubectl weir export` generates such manifests from existing streams; see docs/migrate/migration.md.
 apiVersion: weir.dev/v1alpha1
 kind: Stream
 metadata:

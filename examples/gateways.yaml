@@ -1,4 +1,4 @@
-# A super-cluster of two Clusters that share their accounts. Gateways need Kubernetes; see docs/edge.md.
+# A super-cluster of two Clusters that share their accounts. Gateways need Kubernetes; see docs/multi-site/edge.md.
 #
 #   kubectl apply -f examples/gateways.yaml
 #   kubectl wait --for condition=LinksConnected --timeout 5m cluster.weir.dev/east cluster.weir.dev/west

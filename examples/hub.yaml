@@ -1,5 +1,5 @@
 # A central cluster that accepts leafnodes: it collects the sales of edge.yaml, and standby.yaml mirrors its payments.
-# Links need Kubernetes; see docs/edge.md.
+# Links need Kubernetes; see docs/multi-site/edge.md.
 #
 #   kubectl apply -f examples/hub.yaml -f examples/edge.yaml -f examples/standby.yaml
 apiVersion: weir.dev/v1alpha1

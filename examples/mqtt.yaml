@@ -1,5 +1,5 @@
 # MQTT devices that log in with a username and a password, and a NATS application that stores what they publish.
-# docs/mqtt.md uses this example. Locally: weir up examples/mqtt.yaml
+# docs/develop/mqtt.md uses this example. Locally: weir up examples/mqtt.yaml
 #
 # On Kubernetes, first create a Secret with a certificate for the names that devices connect to:
 #

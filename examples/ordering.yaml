@@ -1,4 +1,4 @@
-# Parallel workers that get the events of each parcel in order, with fairness between carriers. See docs/ordering.md.
+# Parallel workers that get the events of each parcel in order, with fairness between carriers. See docs/develop/ordering.md.
 # Start it on this machine:  cargo run --release -- up examples/ordering.yaml
 apiVersion: weir.dev/v1alpha1
 kind: Account

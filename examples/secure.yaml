@@ -23,7 +23,7 @@ spec:
     client:
       tls:
         secretName: secure-tls
-    # TLS for routes. Optional: by default the certificate comes from a CA that the operator manages (docs/cluster-tls.md).
+    # TLS for routes. Optional: by default the certificate comes from a CA that the operator manages (docs/secure/cluster-tls.md).
     cluster:
       tls:
         secretName: secure-tls
@@ -53,7 +53,7 @@ spec:
 ---
 # The Secret `cashier` holds user.creds, url, and the ca.crt that verifies the brokers. Credentials are renewed ten
 # days before they expire. Deleting the User revokes them. Deleting the Secret rotates them: the old ones are
-# revoked two minutes later (rotationOverlap). See docs/credentials.md.
+# revoked two minutes later (rotationOverlap). See docs/secure/authentication.md.
 apiVersion: weir.dev/v1alpha1
 kind: User
 metadata:

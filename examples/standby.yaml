@@ -1,5 +1,5 @@
 # A standby that mirrors the stream PAYMENTS of hub.yaml, and can be promoted if the hub is lost. Links need Kubernetes;
-# docs/edge.md has the promotion procedure.
+# docs/multi-site/edge.md has the promotion procedure.
 #
 #   kubectl apply -f examples/hub.yaml -f examples/standby.yaml
 #   kubectl get stream.weir.dev standby-payments -o jsonpath={.status.mirror}

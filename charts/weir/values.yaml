@@ -168,7 +168,7 @@ monitoring:
     # Additional labels of the PrometheusRule.
     labels: {}
     # URL under which your copy of Weir's repository can be browsed. It prefixes each alert's runbook_url,
-    # docs/troubleshooting.md#ALERT. Empty: the links stay relative.
+    # docs/on-call/troubleshooting.md#ALERT. Empty: the links stay relative.
     runbookBaseUrl: ""
   dashboard:
     # Create a ConfigMap with the Grafana dashboard, for Grafana's dashboard sidecar.

@@ -1,4 +1,4 @@
-"""The programs of examples/clients do what docs/applications.md says."""
+"""The programs of examples/clients do what docs/develop/applications.md says."""
 
 import asyncio
 import json

@@ -1,10 +1,10 @@
-"""The code in docs/applications.md is the code that test_examples.py runs."""
+"""The code in docs/develop/applications.md is the code that test_examples.py runs."""
 
 import re
 
 from clients_rig import EXAMPLES, ROOT
 
-GUIDE = (ROOT / "docs/applications.md").read_text()
+GUIDE = (ROOT / "docs/develop/applications.md").read_text()
 BLOCKS = re.findall(r"^```(\w*)\n(.*?)^```$", GUIDE, re.MULTILINE | re.DOTALL)
 FILES = {"go": "go/*.go", "python": "python/*.py", "js": "javascript/*.js", "yaml": "*.yaml", "": "*.conf"}
 MAIN_PROGRAMS = {"main.go", "bookshop.py", "bookshop.js"}

@@ -1,4 +1,4 @@
-# The resources that the programs in this directory use. See docs/applications.md.
+# The resources that the programs in this directory use. See docs/develop/applications.md.
 #   weir up examples/clients/bookshop.yaml
 apiVersion: weir.dev/v1alpha1
 kind: Account

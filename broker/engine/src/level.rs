@@ -1,4 +1,4 @@
-//! Feature levels: which formats, commands and peer messages a cluster may use. See `docs/upgrades.md`.
+//! Feature levels: which formats, commands and peer messages a cluster may use. See `docs/operate/upgrades.md`.
 
 use std::fmt;
 use std::time::Duration;

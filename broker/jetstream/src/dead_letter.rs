@@ -1,4 +1,4 @@
-//! Dead letters: the settings, and the message that a target stream stores. See `docs/dead-letters.md`.
+//! Dead letters: the settings, and the message that a target stream stores. See `docs/develop/dead-letters.md`.
 //!
 //! The origin's side is [`crate::consumer::DeadLetters`], the target's side `stream/dead_letters.rs`.
 

@@ -1,4 +1,4 @@
-//! Divides the memory limit and the volume among buffers, caches and the write-ahead log. See `docs/limits.md`.
+//! Divides the memory limit and the volume among buffers, caches and the write-ahead log. See `docs/reference/limits.md`.
 
 use consensus::Limits;
 use engine::memory::{Memory, ReadCache};

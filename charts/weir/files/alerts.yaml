@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: Broker {{ $labels.pod }} is unhealthy
           description: Its health check is failing. See /healthz?details=true on its monitoring port, and its log.
-          runbook_url: docs/troubleshooting.md#weirbrokerunhealthy
+          runbook_url: docs/on-call/troubleshooting.md#weirbrokerunhealthy
       - alert: WeirNoQuorum
         # Each replica reports separately. Fires when at least half of them have no leader.
         expr: |
@@ -21,7 +21,7 @@ groups:
         annotations:
           summary: Stream {{ $labels.stream }} of account {{ $labels.account }} has no leader
           description: The Raft group has lost quorum and cannot accept writes (_meta_ is the meta group). Restore the missing brokers or their network.
-          runbook_url: docs/troubleshooting.md#weirnoquorum
+          runbook_url: docs/on-call/troubleshooting.md#weirnoquorum
       - alert: WeirReplicaLag
         expr: max by (namespace, cluster, account, stream, replica) (weir_raft_replica_lag_entries) > 10000
         for: 5m
@@ -29,7 +29,7 @@ groups:
         annotations:
           summary: Replica {{ $labels.replica }} of stream {{ $labels.stream }} is {{ $value }} log entries behind
           description: Fewer replicas are available for failover. Check the lagging broker's disk and network.
-          runbook_url: docs/troubleshooting.md#weirreplicalag
+          runbook_url: docs/on-call/troubleshooting.md#weirreplicalag
       - alert: WeirStreamsUnderReplicated
         expr: max by (namespace, cluster) (weir_streams_under_replicated) > 0
         for: 30m
@@ -37,7 +37,7 @@ groups:
         annotations:
           summary: Cluster {{ $labels.cluster }} has {{ $value }} streams with fewer replicas than configured
           description: They tolerate fewer failures. Each stream's info says what it is waiting for.
-          runbook_url: docs/troubleshooting.md#weirstreamsunderreplicated
+          runbook_url: docs/on-call/troubleshooting.md#weirstreamsunderreplicated
       - alert: WeirStreamDependsOnZone
         expr: max by (namespace, cluster, account, stream, zone) (weir_stream_depends_on_zone) > 0
         for: 30m
@@ -45,7 +45,7 @@ groups:
         annotations:
           summary: Stream {{ $labels.stream }} of account {{ $labels.account }} would stop without zone {{ $labels.zone }}
           description: Half or more of its replicas are in that zone (_meta_ is the meta group). It needs brokers with room in three zones.
-          runbook_url: docs/troubleshooting.md#weirstreamdependsonzone
+          runbook_url: docs/on-call/troubleshooting.md#weirstreamdependsonzone
       - alert: WeirStoreNearlyFull
         expr: weir_jetstream_stored_bytes / (weir_jetstream_limit_bytes > 0) > 0.85
         for: 5m
@@ -53,14 +53,14 @@ groups:
         annotations:
           summary: Broker {{ $labels.pod }} has used {{ $value | humanizePercentage }} of its JetStream {{ $labels.storage }} storage limit
           description: Publishes are rejected at 100%. Lower stream limits, or raise the Cluster's storage.size, jetstream.fileStore or jetstream.memoryStore.
-          runbook_url: docs/troubleshooting.md#weirstorenearlyfull
+          runbook_url: docs/on-call/troubleshooting.md#weirstorenearlyfull
       - alert: WeirDiskFull
         expr: weir_wal_full == 1
         labels: {severity: critical}
         annotations:
           summary: The disk of broker {{ $labels.pod }} is full
           description: The broker cannot acknowledge writes. Expand its PVC; writes resume automatically.
-          runbook_url: docs/troubleshooting.md#weirdiskfull
+          runbook_url: docs/on-call/troubleshooting.md#weirdiskfull
       - alert: WeirVolumeNearlyFull
         expr: |
           kubelet_volume_stats_available_bytes{persistentvolumeclaim=~"data-.+"} / kubelet_volume_stats_capacity_bytes < 0.15
@@ -70,21 +70,21 @@ groups:
         annotations:
           summary: PVC {{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} free space
           description: Raise the Cluster's storage.size. The StorageClass must allow volume expansion.
-          runbook_url: docs/troubleshooting.md#weirvolumenearlyfull
+          runbook_url: docs/on-call/troubleshooting.md#weirvolumenearlyfull
       - alert: WeirCertificateExpiry
         expr: weir_tls_certificate_not_after_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: The {{ $labels.listener }} TLS certificate of broker {{ $labels.pod }} expires in {{ $value | humanizeDuration }}
           description: TLS handshakes will fail after expiry. Renew the certificate in its Secret; brokers reload it without a restart.
-          runbook_url: docs/troubleshooting.md#weircertificateexpiry
+          runbook_url: docs/on-call/troubleshooting.md#weircertificateexpiry
       - alert: WeirSlowConsumers
         expr: increase(weir_slow_consumers_total[10m]) > 0
         labels: {severity: info}
         annotations:
           summary: Broker {{ $labels.pod }} disconnected slow consumers
           description: Clients did not read their messages fast enough. weir_account_slow_consumers_total shows the account.
-          runbook_url: docs/troubleshooting.md#weirslowconsumers
+          runbook_url: docs/on-call/troubleshooting.md#weirslowconsumers
       - alert: WeirRouteDown
         # Every broker of a cluster has a route to every other one.
         expr: |
@@ -95,7 +95,7 @@ groups:
         annotations:
           summary: Broker {{ $labels.pod }} is missing a route to another broker
           description: Check the network between the Cluster's pods on port 6222, and the brokers' logs.
-          runbook_url: docs/troubleshooting.md#weirroutedown
+          runbook_url: docs/on-call/troubleshooting.md#weirroutedown
       - alert: WeirLeafnodeRemoteDown
         expr: weir_leafnode_remote_up == 0
         for: 5m
@@ -103,7 +103,7 @@ groups:
         annotations:
           summary: Broker {{ $labels.pod }} is not connected to leafnode remote {{ $labels.remote }} of account {{ $labels.account }}
           description: The broker keeps serving local clients and retries. /leafz on its monitoring port shows the last error.
-          runbook_url: docs/troubleshooting.md#weirleafnoderemotedown
+          runbook_url: docs/on-call/troubleshooting.md#weirleafnoderemotedown
       - alert: WeirGatewayDown
         expr: weir_gateway_up == 0
         for: 2m
@@ -111,7 +111,7 @@ groups:
         annotations:
           summary: Broker {{ $labels.pod }} has no gateway link to cluster {{ $labels.gateway }}
           description: Messages published on this broker do not reach that cluster. /gatewayz on its monitoring port shows the last error.
-          runbook_url: docs/troubleshooting.md#weirgatewaydown
+          runbook_url: docs/on-call/troubleshooting.md#weirgatewaydown
       - alert: WeirMqttLimitReached
         expr: |
           sum by (namespace, cluster, account) (increase(weir_mqtt_refused_total[10m])) > 0
@@ -120,7 +120,7 @@ groups:
         annotations:
           summary: MQTT requests of account {{ $labels.account }} were refused, or its messages dropped
           description: The account reached an MQTT limit. weir_mqtt_refused_total and weir_mqtt_dropped_messages_total show which.
-          runbook_url: docs/troubleshooting.md#weirmqttlimitreached
+          runbook_url: docs/on-call/troubleshooting.md#weirmqttlimitreached
       - alert: WeirOriginFailing
         expr: max by (namespace, cluster, account, stream, origin) (weir_stream_origin_failing) == 1
         for: 5m
@@ -128,14 +128,14 @@ groups:
         annotations:
           summary: Stream {{ $labels.stream }} cannot copy {{ $labels.origin }}
           description: The mirror or source copies nothing. The Stream's status.mirror.error or status.sources has the cause.
-          runbook_url: docs/troubleshooting.md#weiroriginfailing
+          runbook_url: docs/on-call/troubleshooting.md#weiroriginfailing
       - alert: WeirOriginGap
         expr: max by (namespace, cluster, account, stream, origin) (weir_stream_origin_missing_messages) > 0
         labels: {severity: warning}
         annotations:
           summary: Stream {{ $labels.stream }} may lack up to {{ $value }} messages of {{ $labels.origin }}
           description: The origin removed sequences that were not copied. With a filter, they may have had other subjects. status.mirror.gap or status.sources has the range.
-          runbook_url: docs/troubleshooting.md#weirorigingap
+          runbook_url: docs/on-call/troubleshooting.md#weirorigingap
       - alert: WeirOriginLagging
         expr: max by (namespace, cluster, account, stream, origin) (weir_stream_origin_lag) > 10000
         for: 15m
@@ -143,7 +143,7 @@ groups:
         annotations:
           summary: Stream {{ $labels.stream }} is far behind {{ $labels.origin }}
           description: More than 10,000 messages have not been copied. A standby would lack them.
-          runbook_url: docs/troubleshooting.md#weiroriginlagging
+          runbook_url: docs/on-call/troubleshooting.md#weiroriginlagging
       - alert: WeirDeadLettersBlocked
         expr: |
           max by (namespace, cluster, account, stream, consumer) (
@@ -154,7 +154,7 @@ groups:
         annotations:
           summary: Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} cannot copy its dead letters
           description: The dead-letter stream is missing, full or unavailable. The Consumer's status.deadLetter.error has the cause.
-          runbook_url: docs/troubleshooting.md#weirdeadlettersblocked
+          runbook_url: docs/on-call/troubleshooting.md#weirdeadlettersblocked
       - alert: WeirDeadLettersDropped
         expr: |
           max by (namespace, cluster, account, stream, consumer) (increase(weir_consumer_dead_letters_dropped_total[10m])) > 0
@@ -162,7 +162,7 @@ groups:
         annotations:
           summary: Dead letters of consumer {{ $labels.consumer }} of stream {{ $labels.stream }} were lost
           description: A limit, purge or deletion removed the messages before they were copied to the dead-letter stream.
-          runbook_url: docs/troubleshooting.md#weirdeadlettersdropped
+          runbook_url: docs/on-call/troubleshooting.md#weirdeadlettersdropped
       - alert: WeirKeysBlocked
         expr: |
           max by (namespace, cluster, account, stream, consumer) (weir_consumer_oldest_blocked_key_age_seconds) > 300
@@ -170,7 +170,7 @@ groups:
         annotations:
           summary: Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} has blocked keys
           description: A message reached max_deliver more than 5 minutes ago. The later messages of its key wait for weir release.
-          runbook_url: docs/troubleshooting.md#weirkeysblocked
+          runbook_url: docs/on-call/troubleshooting.md#weirkeysblocked
       - alert: WeirDeliveryHeldBack
         expr: max by (namespace, cluster, account, stream, consumer) (weir_consumer_held_back) == 1
         for: 10m
@@ -178,7 +178,7 @@ groups:
         annotations:
           summary: The broker holds back messages of consumer {{ $labels.consumer }} of stream {{ $labels.stream }}
           description: The memory budget, a limit or the feature level is the cause. The Consumer's status.scheduling.error says which.
-          runbook_url: docs/troubleshooting.md#weirdeliveryheldback
+          runbook_url: docs/on-call/troubleshooting.md#weirdeliveryheldback
   - name: weir-bridges
     rules:
       # The operator also knows of Bridges without a pod. During a rollout, one of two pods is on standby.
@@ -189,7 +189,7 @@ groups:
         annotations:
           summary: Bridge {{ $labels.bridge }} does not move messages
           description: Its Ready condition has the cause. Messages wait at the source until its retention limits remove them.
-          runbook_url: docs/troubleshooting.md#weirbridgedown
+          runbook_url: docs/on-call/troubleshooting.md#weirbridgedown
       - alert: WeirBridgeUndelivered
         expr: |
           sum by (bridge) (increase(weir_bridge_dead_letters_total[10m])) > 0
@@ -198,14 +198,14 @@ groups:
         annotations:
           summary: Bridge {{ $labels.bridge }} dead-lettered or dropped messages
           description: weir_bridge_dead_letters_total and weir_bridge_dropped_total show which. Each dead letter names its cause.
-          runbook_url: docs/troubleshooting.md#weirbridgeundelivered
+          runbook_url: docs/on-call/troubleshooting.md#weirbridgeundelivered
       - alert: WeirBridgeGap
         expr: time() - max by (bridge) (weir_bridge_last_gap_timestamp_seconds) < 3600
         labels: {severity: warning}
         annotations:
           summary: Messages may be missing at the sink of bridge {{ $labels.bridge }}
           description: One side was trimmed, recreated or restored. status.gaps of the Bridge has the ranges.
-          runbook_url: docs/troubleshooting.md#weirbridgegap
+          runbook_url: docs/on-call/troubleshooting.md#weirbridgegap
   - name: weir-operator
     rules:
       - alert: WeirOperatorAbsent
@@ -215,7 +215,7 @@ groups:
         annotations:
           summary: The Weir operator has no leader
           description: Brokers keep serving, but resources are not reconciled. Check the operator's pods and logs.
-          runbook_url: docs/troubleshooting.md#weiroperatorabsent
+          runbook_url: docs/on-call/troubleshooting.md#weiroperatorabsent
       - alert: WeirBackupOverdue
         expr: time() > max by (backup_namespace, scheduled_backup) (weir_operator_backup_overdue_timestamp_seconds)
         for: 15m
@@ -223,7 +223,7 @@ groups:
         annotations:
           summary: ScheduledBackup {{ $labels.backup_namespace }}/{{ $labels.scheduled_backup }} has no recent good backup
           description: Its backups fail, hang or do not start. Check the conditions of its latest Backup.
-          runbook_url: docs/troubleshooting.md#weirbackupoverdue
+          runbook_url: docs/on-call/troubleshooting.md#weirbackupoverdue
       - alert: WeirReconciliationsFail
         expr: |
           sum by (kind) (increase(weir_operator_reconciliations_total{result="error"}[15m])) > 10
@@ -231,4 +231,4 @@ groups:
         annotations:
           summary: Reconciliation of {{ $labels.kind }} resources is failing
           description: Check the conditions and Events of the resources that are not Ready.
-          runbook_url: docs/troubleshooting.md#weirreconciliationsfail
+          runbook_url: docs/on-call/troubleshooting.md#weirreconciliationsfail

@@ -215,7 +215,7 @@ tests:
             exp_annotations:
               summary: The disk of broker c-0 is full
               description: The broker cannot acknowledge writes. Expand its PVC; writes resume automatically.
-              runbook_url: docs/troubleshooting.md#weirdiskfull
+              runbook_url: docs/on-call/troubleshooting.md#weirdiskfull
   - name: MQTT refusals and drops alert once for each account, until they stop
     interval: 1m
     input_series:

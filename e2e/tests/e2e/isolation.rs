@@ -1,4 +1,4 @@
-//! Tenants and users stay apart across routes, gateways and leafnodes, whatever bytes they send. `docs/security.md` states what is promised.
+//! Tenants and users stay apart across routes, gateways and leafnodes, whatever bytes they send. `docs/secure/security.md` states what is promised.
 
 mod devices;
 mod hostile;

@@ -1,4 +1,4 @@
-//! Disk use follows live data, and memory use follows the limit. See `docs/limits.md`.
+//! Disk use follows live data, and memory use follows the limit. See `docs/reference/limits.md`.
 
 use std::path::Path;
 use std::time::Duration;

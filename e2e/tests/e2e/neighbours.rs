@@ -1,4 +1,4 @@
-//! One account overuses what it can, and another goes on working. See `docs/limits.md`.
+//! One account overuses what it can, and another goes on working. See `docs/reference/limits.md`.
 
 use std::any::Any;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Two of three stores are lost, and the cluster is rebuilt from the third as docs/disaster-recovery.md describes.
+//! Two of three stores are lost, and the cluster is rebuilt from the third as docs/on-call/disaster-recovery.md describes.
 
 use std::path::{Path, PathBuf};
 

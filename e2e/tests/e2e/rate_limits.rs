@@ -1,4 +1,4 @@
-//! Rate limits slow a tenant down and lose nothing. See `docs/limits.md#rate-limits`.
+//! Rate limits slow a tenant down and lose nothing. See `docs/reference/limits.md#rate-limits`.
 
 use std::time::{Duration, Instant};
 

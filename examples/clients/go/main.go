@@ -1,4 +1,4 @@
-// The bookshop runs the examples of docs/applications.md.
+// The bookshop runs the examples of docs/develop/applications.md.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Runs the examples of docs/applications.md.
+// Runs the examples of docs/develop/applications.md.
 
 import { once } from "node:events";
 import { writeFile } from "node:fs/promises";

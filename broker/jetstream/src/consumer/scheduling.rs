@@ -1,4 +1,4 @@
-//! The settings for per-key order, fairness and priorities, and how they divide subjects. See `docs/ordering.md`.
+//! The settings for per-key order, fairness and priorities, and how they divide subjects. See `docs/develop/ordering.md`.
 
 mod parse;
 #[cfg(test)]

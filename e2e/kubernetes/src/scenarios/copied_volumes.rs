@@ -68,7 +68,7 @@ pub async fn in_another_namespace(world: &mut World) -> anyhow::Result<Outcome> 
     )))
 }
 
-/// As in docs/disaster-recovery.md.
+/// As in docs/on-call/disaster-recovery.md.
 pub async fn rescued(world: &mut World) -> anyhow::Result<Outcome> {
     const NAMESPACE: &str = "protected";
     let place = Place::create(world, NAMESPACE).await?;

@@ -1,4 +1,4 @@
-//! The examples of leafnodes and gateways, used as docs/edge.md describes.
+//! The examples of leafnodes and gateways, used as docs/multi-site/edge.md describes.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The MQTT example, used as docs/mqtt.md describes.
+//! The MQTT example, used as docs/develop/mqtt.md describes.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Two of three volumes are lost, and recovered by the steps of docs/disaster-recovery.md.
+//! Two of three volumes are lost, and recovered by the steps of docs/on-call/disaster-recovery.md.
 
 use anyhow::{Context as _, ensure};
 use async_nats::jetstream::{self, consumer::PullConsumer};

@@ -76,7 +76,7 @@ pub async fn each_powered_off(world: &mut World) -> anyhow::Result<Outcome> {
     )))
 }
 
-/// Follows "A node is down" in docs/disaster-recovery.md.
+/// Follows "A node is down" in docs/on-call/disaster-recovery.md.
 pub async fn dead_node(world: &mut World) -> anyhow::Result<Outcome> {
     if !world.can_switch_nodes() {
         return Ok(Outcome::Skipped(NO_SWITCH.to_owned()));

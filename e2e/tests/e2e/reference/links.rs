@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::markdown::anchor;
 use super::{items, repository, text, yaml};
 
-const RUNBOOKS: &str = "docs/troubleshooting.md";
+const RUNBOOKS: &str = "docs/on-call/troubleshooting.md";
 /// Directories of build output, besides hidden ones.
 const GENERATED: [&str; 3] = ["target", "dist", "node_modules"];
 

@@ -96,7 +96,7 @@ pub fn explain_termination(cluster: &Cluster, error: &str) -> Option<&'static st
         cluster.spec.deletion_protection && error.contains("because it is being terminated");
     is_held.then_some(
         "the namespace is being deleted, and deletionProtection holds the volumes and their keys; turning it off deletes \
-         them, so first rescue them as in docs/disaster-recovery.md#a-protected-namespace-was-deleted",
+         them, so first rescue them as in docs/on-call/disaster-recovery.md#a-protected-namespace-was-deleted",
     )
 }
 

@@ -1,4 +1,4 @@
-//! Runs the same workloads on two servers in turn, and prints Markdown tables. `docs/benchmarks.md` describes the method.
+//! Runs the same workloads on two servers in turn, and prints Markdown tables. `docs/reference/benchmarks.md` describes the method.
 //!
 //! [`catalog`] lists the rows, [`workloads`] implements them, [`row`] runs their rounds and [`table`] formats the results.
 //! Clients speak the protocols over blocking sockets, so that they take little CPU from the servers.
