@@ -1,5 +1,6 @@
 """Ports, processes, servers and waiting for the tests that are written in Python. It needs only the standard library."""
 
+from weirkit.cgroup import MemoryCgroup
 from weirkit.client import Client, Message
 from weirkit.ports import HOST, free_port
 from weirkit.process import Process, clean_up_on_sigterm, output
@@ -12,6 +13,7 @@ __all__ = [
     "HOST",
     "Client",
     "Cluster",
+    "MemoryCgroup",
     "Message",
     "Process",
     "Proxy",
