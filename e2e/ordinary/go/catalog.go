@@ -74,7 +74,7 @@ func catalog() []workload {
 		ordinary("kv-large-values", largeValues, "64 clients put a value of 900 KiB each, and get four"),
 
 		overuse("keys", overuseKeys, "Keys until they are refused").thenRestart(),
-		overuse("message-ids", overuseMessageIDs, "Message IDs until they are refused, beside an account with 400,000 or 1,600,000 keys"),
+		overuse("message-ids", overuseMessageIDs, "Message IDs until they are refused, beside an account with 550,000 or 2,200,000 keys"),
 		overuse("memory-stream", overuseMemoryStream, "A memory stream until it is refused"),
 		overuse("lanes", overuseLanes, "600 or 2,400 consumers with per-key order and fairness").thenRestart(),
 		overuse("follower", overuseFollower, "Keys in three buckets with different leaders and one common broker").clustered(),

@@ -92,7 +92,7 @@ func overuseMessageIDs() {
 	bucket := large.createBucket("B")
 	config.MaxMsgs, config.Duplicates = keptMessages, longTime
 	c.createStream(config)
-	large.fill(scaled(400_000), entries("B"))
+	large.fill(scaled(550_000), entries("B"))
 	repeatDuring(func() {
 		expectSome("IDs", c.storeUntilRefused("IDs", excess()/idBytes, identified("S", numberBytes, idBytes)))
 	}, probeInterval, func(i int) {
