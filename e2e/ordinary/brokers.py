@@ -79,9 +79,13 @@ class Broker:
                 self.peak_mib = max(self.peak_mib, self.server.peak_mib())
 
     def stop(self) -> None:
+        def has_stopped() -> bool:
+            self.sample_memory()
+            return not self.server.running
+
         self.sample_memory()
         self.server.send(signal.SIGTERM)
-        until(f"{self.server.name} has stopped", lambda: not self.server.running)
+        until(f"{self.server.name} has stopped", has_stopped)
         self.server.kill()
 
     def death(self) -> str | None:
