@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Algorithm, Validation};
+use jsonwebtoken::{Algorithm, crypto};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -94,11 +93,14 @@ pub enum Error {
 
 /// A token that is decoded, but not verified.
 pub(crate) struct Presented<'a> {
-    text: &'a str,
+    /// The encoded header and claims, which the signature covers.
+    message: &'a str,
+    signature: &'a str,
     header: Header,
     claims: Value,
 }
 
+/// Other fields are ignored, whatever their type (RFC 7515, section 4).
 #[derive(Deserialize)]
 struct Header {
     alg: String,
@@ -117,21 +119,20 @@ pub fn is_jwt(text: &str) -> bool {
 
 impl<'a> Presented<'a> {
     pub(crate) fn decode(text: &'a str) -> Result<Presented<'a>, Error> {
-        fn part<T: DeserializeOwned>(part: Option<&str>) -> Option<T> {
-            serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part?).ok()?).ok()
+        fn part<T: DeserializeOwned>(part: &str) -> Option<T> {
+            serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
         }
         if text.len() > TOKEN_BYTES_MAX {
             return Err(Error::TooLong(text.len()));
         }
         // Token files often end with a newline.
-        let text = text.trim();
-        let mut parts = text.split('.');
-        let header = part(parts.next()).ok_or(Error::Malformed)?;
-        let claims = part(parts.next()).ok_or(Error::Malformed)?;
+        let (message, signature) = text.trim().rsplit_once('.').ok_or(Error::Malformed)?;
+        let (header, claims) = message.split_once('.').ok_or(Error::Malformed)?;
         Ok(Presented {
-            text,
-            header,
-            claims,
+            message,
+            signature,
+            header: part(header).ok_or(Error::Malformed)?,
+            claims: part(claims).ok_or(Error::Malformed)?,
         })
     }
 
@@ -154,28 +155,26 @@ impl<'a> Presented<'a> {
         }
     }
 
+    /// `issuer` is one of [`Presented::issuers`], which has compared `iss` and `aud`.
     pub(crate) fn verify(&self, issuer: &Issuer, now_s: i64) -> Result<Verified, Error> {
         if self.header.crit.is_some() {
             return Err(Error::CriticalHeader);
         }
-        let claims = self.signed_claims(issuer)?;
-        check_times(&claims, issuer, now_s)?;
+        self.check_signature(issuer)?;
+        if !is_text_or_list_of_texts(&self.claims["aud"]) {
+            return Err(Error::Malformed);
+        }
+        check_times(&self.claims, issuer, now_s)?;
         Ok(Verified {
             issuer: issuer.name.clone(),
-            claims,
+            claims: self.claims.clone(),
         })
     }
 
     /// Only the issuer's keys are tried, never one that the header carries or points to.
-    fn signed_claims(&self, issuer: &Issuer) -> Result<Value, Error> {
+    fn check_signature(&self, issuer: &Issuer) -> Result<(), Error> {
         let not_allowed = || Error::Algorithm(shown(&self.header.alg));
         let algorithm: Algorithm = self.header.alg.parse().map_err(|_| not_allowed())?;
-        let mut validation = Validation::new(algorithm);
-        validation.set_issuer(&[&issuer.issuer]);
-        validation.set_audience(&[&issuer.audience]);
-        validation.set_required_spec_claims(&["iss", "aud"]);
-        // The library would read the system's clock.
-        validation.validate_exp = false;
         let (keys, key_id) = (issuer.keys.get(), self.header.kid.as_deref());
         let mut error = Error::UnknownKey {
             issuer: issuer.name.clone(),
@@ -188,15 +187,21 @@ impl<'a> Presented<'a> {
                 }
                 continue;
             }
-            match jsonwebtoken::decode::<Value>(self.text, &key.key, &validation) {
-                Ok(token) => return Ok(token.claims),
-                Err(failure) if matches!(failure.kind(), ErrorKind::InvalidSignature) => {
-                    error = Error::Signature;
-                }
+            // The library's `decode` would refuse header fields that are not strings.
+            match crypto::verify(self.signature, self.message.as_bytes(), &key.key, algorithm) {
+                Ok(true) => return Ok(()),
+                Ok(false) => error = Error::Signature,
                 Err(_) => return Err(Error::Malformed),
             }
         }
         Err(error)
+    }
+}
+
+fn is_text_or_list_of_texts(claim: &Value) -> bool {
+    match claim {
+        Value::Array(values) => values.iter().all(Value::is_string),
+        value => value.is_string(),
     }
 }
 

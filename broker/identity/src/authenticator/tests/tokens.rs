@@ -141,6 +141,8 @@ fn each_fault_of_a_token_has_its_reason() {
         (token(json!({"iat": NOW_S + 61})), Error::NotYetValid(61)),
         (token(json!({"iat": NOW_S - 7200})), lifetime),
         (token(json!({"sub": "Web"})), Error::NoUser("Web".into())),
+        (token(json!({"aud": ["weir", 7]})), Error::Malformed),
+        (token(Value::Null) + ".more", Error::Malformed),
         ("eyJ.a.b".to_owned(), Error::Malformed),
         (long.clone(), Error::TooLong(long.len())),
     ] {
@@ -154,6 +156,20 @@ fn each_fault_of_a_token_has_its_reason() {
     ] {
         let login = login(&rules(), presenting(&token)).expect("a login");
         assert_eq!((&*login.user, login.ends_at_s()), ("web", None));
+    }
+}
+
+#[test]
+fn unknown_header_fields_of_any_type_are_ignored() {
+    for value in [
+        json!(["a"]),
+        json!(1),
+        json!({"a": "b"}),
+        json!(true),
+        Value::Null,
+    ] {
+        let token = signed(1, &json!({"extra": value}), &Value::Null);
+        assert_eq!(login(&rules(), presenting(&token)).err(), None, "{value}");
     }
 }
 
