@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::Algorithm::{self, *};
 use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk};
@@ -95,13 +97,26 @@ impl Key {
             let only: Algorithm = only.parse().ok()?;
             algorithms.retain(|algorithm| *algorithm == only);
         }
-        let key = DecodingKey::from_jwk(&jwk).ok()?;
+        let key = match &jwk.algorithm {
+            AlgorithmParameters::RSA(key) => {
+                DecodingKey::from_rsa_raw_components(&integer(&key.n)?, &integer(&key.e)?)
+            }
+            _ => DecodingKey::from_jwk(&jwk).ok()?,
+        };
         (!algorithms.is_empty()).then_some(Key {
             id: jwk.common.key_id,
             algorithms,
             key,
         })
     }
+}
+
+/// The big-endian bytes of an RSA parameter. RFC 7518 allows neither base64 padding nor leading zeros, but some issuers
+/// publish both.
+fn integer(text: &str) -> Option<Vec<u8>> {
+    let bytes = URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()?;
+    let first = bytes.iter().position(|byte| *byte != 0)?;
+    Some(bytes[first..].to_vec())
 }
 
 impl SharedKeys {

@@ -1,5 +1,5 @@
 use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
 use super::*;
@@ -7,6 +7,18 @@ use crate::authenticator::callout::Callout;
 use crate::token::{Error, Issuer, KeySet, KeySetError, Selector, SharedKeys, TOKEN_BYTES_MAX};
 
 const ISSUER: &str = "https://id.example";
+/// A 2048-bit key with the exponent 65537, and a token of `web` that OpenSSL signed with it.
+const RSA_MODULUS: &str = "\
+    rzE74nieiAAxTEeYKHUU7402rIBtYe1CRzDEEga7AlVnQya_Chxcw0HVn0Q7AjAEQIJ5NUEcpxPyEVLxj-cCP87IkBn9-SSjZzWh\
+    xUbvNEgPM9onqzZvYIW6zy6E1_NOqLLU3Hj_FZ2OyUbYuEhkGGHLsFoZ0p_WS5sWtvRUoEJYzgUOZo6uwb6N2Rfu67SD4J9Ebn13\
+    FryP-591tkI8cjLMR2vIjD2WK-6ydsSzKaXp85vJVcwl2HeuQgju15F6Y9giVl37ciy-_rXXwreKts0INOFLGzS9FAJZJuuZRohu\
+    3lvcApvJu7jt3P0lGRpUMXecjSVy1jvh4SdRsTFfnQ";
+const RSA_TOKEN: &str = "\
+    eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJodHRwczovL2lkLmV4YW1wbGUiLCJhdWQiOiJ3ZWlyIiwic3ViIjoid2ViIiwiZXhwIjo\
+    xODAwMDAwNjAwfQ.NDpwWDi9_v7CmLbD9gN1hX0Q-sCuxiTwJY81xUuKIss0HzJn0iuG4aVPuIiVrTrcVo7UWoiVoxD0gh44G3Yn\
+    rvvfFJbMbF-t937fHSXz41K7CgOchqzrNWa16sg1EKRMxB5Vwi4KZeRet7XwtqhpF3UhJ77X8mTMq59QheeGaBw7T25z_tpHsEYC\
+    uXSMiIkYQYomDfTO10jXRpgbNYVHljg2WadcNK-HsBWqZbx8F_f8wwUScvlxOPHN9oIjb9L8QzuH7nOMJ6x5qWCknFWBa_jSD_tt\
+    eRMn2SWP2Iqi4LCikKphiJYL6oUDKbtG5ET1_CMvlb2MshhF50JzzzejxA";
 
 /// Nkeys are Ed25519 keys, so they sign with `EdDSA`.
 fn jwk(number: u8) -> Value {
@@ -209,6 +221,22 @@ fn only_signing_keys_of_supported_kinds_are_used() {
     keys.push(jwk(1));
     assert_eq!(key_set(&keys).usable(), Ok(1));
     assert!(KeySet::parse(b"<html>").is_err());
+}
+
+#[test]
+fn rsa_parameters_may_have_leading_zeros_and_padding() {
+    let modulus = URL_SAFE_NO_PAD.decode(RSA_MODULUS).expect("base64");
+    for encoding in [URL_SAFE_NO_PAD, URL_SAFE] {
+        for prefix in [&[][..], &[0]] {
+            let [n, e] =
+                [&modulus[..], &[1, 0, 1]].map(|it| encoding.encode([prefix, it].concat()));
+            let (rules, jwk) = (rules(), json!({"kty": "RSA", "n": n, "e": e}));
+            rules.token_issuers[0].keys.set(key_set(&[jwk]));
+            assert_eq!(login(&rules, presenting(RSA_TOKEN)).err(), None, "{n} {e}");
+        }
+    }
+    let zero = json!({"kty": "RSA", "n": "AA", "e": "AQAB"});
+    assert_eq!(key_set(&[zero]).usable(), Err(KeySetError::Empty));
 }
 
 #[test]
