@@ -199,10 +199,15 @@ impl AuthError {
         )
     }
 
-    /// The token issuer whose present keys may lead to another answer.
+    /// The token issuer whose present keys may lead to another answer. An issuer may replace a key without changing
+    /// its id, or use no ids, so a known key that does not fit counts like an unknown one.
     pub fn outdated_issuer(&self) -> Option<&str> {
         match self {
-            AuthError::Token(token::Error::UnknownKey { issuer, .. }) => Some(issuer),
+            AuthError::Token(
+                token::Error::UnknownKey { issuer, .. }
+                | token::Error::KeyAlgorithm { issuer, .. }
+                | token::Error::Signature { issuer },
+            ) => Some(issuer),
             _ => None,
         }
     }

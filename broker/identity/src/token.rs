@@ -67,14 +67,16 @@ pub enum Error {
     UnknownIssuer(String),
     #[error("audience {0} is not accepted for this issuer")]
     WrongAudience(String),
-    #[error("algorithm {0:?} is not allowed for the issuer's keys")]
+    #[error("algorithm {0:?} is not allowed")]
     Algorithm(String),
+    #[error("algorithm {algorithm:?} is not allowed for the issuer's keys")]
+    KeyAlgorithm { issuer: String, algorithm: String },
     #[error("token has critical header extensions")]
     CriticalHeader,
     #[error("issuer {issuer:?} has no key {key_id:?}")]
     UnknownKey { issuer: String, key_id: String },
     #[error("signature is invalid")]
-    Signature,
+    Signature { issuer: String },
     #[error("token has no expiry")]
     NoExpiry,
     #[error("token expired {0} s ago")]
@@ -173,8 +175,12 @@ impl<'a> Presented<'a> {
 
     /// Only the issuer's keys are tried, never one that the header carries or points to.
     fn check_signature(&self, issuer: &Issuer) -> Result<(), Error> {
-        let not_allowed = || Error::Algorithm(shown(&self.header.alg));
-        let algorithm: Algorithm = self.header.alg.parse().map_err(|_| not_allowed())?;
+        let algorithm = match self.header.alg.parse() {
+            Ok(Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) | Err(_) => {
+                return Err(Error::Algorithm(shown(&self.header.alg)));
+            }
+            Ok(algorithm) => algorithm,
+        };
         let (keys, key_id) = (issuer.keys.get(), self.header.kid.as_deref());
         let mut error = Error::UnknownKey {
             issuer: issuer.name.clone(),
@@ -182,15 +188,22 @@ impl<'a> Presented<'a> {
         };
         for key in keys.candidates(key_id) {
             if !key.algorithms.contains(&algorithm) {
-                if error != Error::Signature {
-                    error = not_allowed();
+                if matches!(error, Error::UnknownKey { .. }) {
+                    error = Error::KeyAlgorithm {
+                        issuer: issuer.name.clone(),
+                        algorithm: shown(&self.header.alg),
+                    };
                 }
                 continue;
             }
             // The library's `decode` would refuse header fields that are not strings.
             match crypto::verify(self.signature, self.message.as_bytes(), &key.key, algorithm) {
                 Ok(true) => return Ok(()),
-                Ok(false) => error = Error::Signature,
+                Ok(false) => {
+                    error = Error::Signature {
+                        issuer: issuer.name.clone(),
+                    }
+                }
                 Err(_) => return Err(Error::Malformed),
             }
         }

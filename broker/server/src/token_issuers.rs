@@ -1,6 +1,6 @@
 //! The trusted token issuers of a running server, and the tasks that keep their keys current.
 //!
-//! A login never fetches keys. One with an unknown key may wake the source's task, which pauses after every refresh, so a
+//! A login never fetches keys. One that no known key verifies may wake the source's task, which pauses after every refresh, so a
 //! reconnect storm costs the issuer one refresh per [`PAUSE`].
 
 mod source;

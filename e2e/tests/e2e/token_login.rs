@@ -247,6 +247,30 @@ async fn discovered_keys_rotate_outlast_an_outage_and_are_not_fetched_per_login(
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn a_new_key_under_the_same_id_is_fetched_but_not_for_every_invalid_signature() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let [old, new] = ["same", "same"].map(Key::p256);
+    let provider = Provider::start(jwks(&[&old])).await;
+    let token = |key: &Key| key.sign(&claims(&provider.url, "web", Value::Null));
+    let options = json!({"ca": provider.ca, "refresh_interval": "1h"});
+    let started = Instant::now();
+    let broker = start(dir.path(), config(&provider.url, options, &web())).await;
+    let port = broker.setup.client_port;
+    until("a login", async || login(port, &token(&old)).await).await;
+
+    provider.publish(Some(jwks(&[&new])));
+    until("the new key works", async || {
+        login(port, &token(&new)).await
+    })
+    .await;
+    for _ in 0..50 {
+        assert_refused(port, &token(&old)).await;
+    }
+    assert!(provider.fetches() as u64 <= 1 + started.elapsed().as_secs() / 5);
+}
+
+#[tokio::test]
 async fn keys_are_not_taken_from_a_server_that_is_not_trusted() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let key = Key::p256("1");

@@ -118,17 +118,24 @@ fn each_fault_of_a_token_has_its_reason() {
         issuer: "corp".into(),
         key_id: "2".into(),
     };
+    let signature = Error::Signature {
+        issuer: "corp".into(),
+    };
+    let key_algorithm = Error::KeyAlgorithm {
+        issuer: "corp".into(),
+        algorithm: "RS256".into(),
+    };
     let long = token(json!({"padding": "x".repeat(TOKEN_BYTES_MAX)}));
     for (token, reason) in [
-        (signed(2, &Value::Null, &Value::Null), Error::Signature),
+        (signed(2, &Value::Null, &Value::Null), signature.clone()),
         (
             signed(2, &json!({"kid": null, "jwk": jwk(2)}), &Value::Null),
-            Error::Signature,
+            signature.clone(),
         ),
         (signed(2, &json!({"kid": "2"}), &Value::Null), unknown_key),
         algorithm("none"),
         algorithm("HS256"),
-        algorithm("RS256"),
+        (header(json!({"alg": "RS256"})), key_algorithm),
         (header(json!({"crit": ["b64"]})), Error::CriticalHeader),
         (
             token(json!({"iss": "other"})),
@@ -182,6 +189,26 @@ fn unknown_header_fields_of_any_type_are_ignored() {
     ] {
         let token = signed(1, &json!({"extra": value}), &Value::Null);
         assert_eq!(login(&rules(), presenting(&token)).err(), None, "{value}");
+    }
+}
+
+#[test]
+fn only_a_refusal_that_new_keys_could_reverse_asks_for_a_refresh() {
+    let header = |signer: u8, header: Value| signed(signer, &header, &Value::Null);
+    for (token, outdated) in [
+        (header(2, json!({"kid": "2"})), Some("corp")),
+        (header(2, json!({"kid": "1"})), Some("corp")),
+        (header(2, json!({"kid": null})), Some("corp")),
+        (RSA_TOKEN.to_owned(), Some("corp")),
+        (header(1, json!({"alg": "HS256"})), None),
+        (header(1, json!({"alg": "none"})), None),
+        (token(json!({"exp": NOW_S})), None),
+        (token(json!({"sub": "other"})), None),
+    ] {
+        let refusal = login(&rules(), presenting(&token))
+            .err()
+            .expect("a refusal");
+        assert_eq!(refusal.outdated_issuer(), outdated, "{refusal}");
     }
 }
 
