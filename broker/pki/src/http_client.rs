@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT};
 use http::{Method, Request, Response, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -21,6 +21,8 @@ const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
 const MAX_REDIRECTS: usize = 5;
 /// Maximum number of idle connections per host.
 const MAX_IDLE: usize = 4;
+/// The `User-Agent`. Some web application firewalls block requests without one.
+const PRODUCT: &str = concat!("weir-server/", env!("CARGO_PKG_VERSION"));
 
 /// An HTTP client with a timeout for each request.
 pub struct HttpClient {
@@ -123,7 +125,9 @@ impl Target {
     }
 
     fn request(&self, body: Option<&Body<'_>>) -> anyhow::Result<Request<Full<Bytes>>> {
-        let mut request = Request::builder().uri(self.uri.clone());
+        let mut request = Request::builder()
+            .uri(self.uri.clone())
+            .header(USER_AGENT, PRODUCT);
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
@@ -237,6 +241,12 @@ mod tests {
         assert!(requests[1].starts_with("GET /b "));
         assert!(requests[2].starts_with("POST / ") && requests[2].contains("a/b"));
         assert!(requests[2].ends_with("question"));
+        for request in requests.iter() {
+            assert!(
+                request.contains("\r\nuser-agent: weir-server/"),
+                "{request}"
+            );
+        }
     }
 
     #[tokio::test]
