@@ -257,7 +257,13 @@ async fn a_new_key_under_the_same_id_is_fetched_but_not_for_every_invalid_signat
     let started = Instant::now();
     let broker = start(dir.path(), config(&provider.url, options, &web())).await;
     let port = broker.setup.client_port;
-    until("a login", async || login(port, &token(&old)).await).await;
+    // A login before the first fetch would start another refresh.
+    until("the first fetch", async || {
+        let issuer = broker.setup.json("/varz").await["token_issuers"][0].take();
+        (issuer["keys"] == 1).then_some(()).ok_or(issuer)
+    })
+    .await;
+    login(port, &token(&old)).await.expect("a login");
 
     provider.publish(Some(jwks(&[&new])));
     until("the new key works", async || {
