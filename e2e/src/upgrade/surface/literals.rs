@@ -10,6 +10,18 @@ const OPERATOR: [&str; 3] = [
     "operator/controller/src",
     "operator/reconcile/src",
 ];
+/// The sources that name message headers, or keys in the metadata of streams and consumers.
+const MESSAGING: [&str; 8] = [
+    "broker/engine/src",
+    "broker/hub/src",
+    "broker/jetstream/src",
+    "broker/mqtt/src",
+    "broker/routing/src",
+    "broker/wire/src",
+    "operator/bridge/src",
+    "operator/client/src",
+];
+const HEADER_PREFIXES: [&str; 2] = ["Weir-", "Nmqtt-"];
 const HTTP_ROUTERS: [(&str, &str); 4] = [
     ("weir-server", "broker/monitor/src/http.rs"),
     ("weir-operator", "operator/controller/src/http.rs"),
@@ -140,7 +152,23 @@ pub fn list(source: &Path) -> Names {
             key,
         )
     });
+    add("jetstream-metadata-key", &MESSAGING, &|_, key| {
+        let name = key
+            .strip_prefix("weir.dev/")
+            .or(key.strip_prefix("weir."))?;
+        only(is_complete_name(name), key)
+    });
+    add("header", &MESSAGING, &|_, name| {
+        let is_own = HEADER_PREFIXES.iter().any(|it| name.starts_with(it));
+        only(is_own && is_complete_name(name), name)
+    });
     names
+}
+
+/// Words joined by hyphens or dots: no prefix, format string or sentence.
+fn is_complete_name(text: &str) -> bool {
+    let is_word = |word: &str| !word.is_empty() && word.chars().all(char::is_alphanumeric);
+    text.split(['-', '.']).all(is_word)
 }
 
 fn is_upper_case(text: &str) -> bool {
