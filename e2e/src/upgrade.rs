@@ -3,11 +3,14 @@
 pub mod bridges;
 pub mod content;
 pub mod dead_letters;
+pub mod epochs;
 pub mod fixture;
 pub mod inventory;
+pub mod lanes;
 pub mod ledger;
 pub mod message_ids;
 pub mod mqtt;
+pub mod mqtt_capture;
 mod release;
 pub mod super_cluster;
 pub mod surface;

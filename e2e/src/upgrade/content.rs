@@ -68,10 +68,10 @@ pub(super) async fn pull(client: &Client, consumer: &str) -> Message {
     .await
 }
 
-pub(super) async fn acknowledge(client: &Client, message: Message, how: &'static str) {
+pub(super) async fn acknowledge(client: &Client, message: Message, how: &str) {
     let subject = message.reply.expect("an ack subject");
     until("the ack is confirmed", async || {
-        client.request(subject.clone(), how.into()).await
+        client.request(subject.clone(), how.to_owned().into()).await
     })
     .await;
 }

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use crate::{Capture, Cluster, Process, Setup, free_up_port, until, up_command};
 
 /// Each fixture, with the feature level of the first release that can write it.
-pub const ALL: [(&str, u64); 15] = [
+pub const ALL: [(&str, u64); 18] = [
     ("standalone", 1),
     ("clustered", 1),
     ("encrypted", 1),
@@ -24,6 +24,9 @@ pub const ALL: [(&str, u64); 15] = [
     ("repository", 2),
     ("ledger", 2),
     ("bridges", 2),
+    ("lanes", 3),
+    ("epochs", 3),
+    ("mqtt-capture", 3),
 ];
 
 /// The [inventory](super::inventory) that the old release reported.
@@ -61,7 +64,9 @@ spec: {accountRef: {name: shop}}
 /// The brokers of a fixture that is unpacked in `dir`.
 pub fn setups(fixture: &str, dir: &Path) -> Vec<Setup> {
     let options = match fixture {
-        "clustered" | "dead-letters" | "mqtt" => return Cluster::setups(3, dir),
+        "clustered" | "dead-letters" | "mqtt" | "lanes" | "epochs" | "mqtt-capture" => {
+            return Cluster::setups(3, dir);
+        }
         "super-cluster" => return super::super_cluster::setups(dir),
         "encrypted" => "key: 'the key of a test fixture'".to_owned(),
         "archived" => format!(

@@ -23,16 +23,21 @@ const LARGE_PAYLOAD_BYTES: usize = 900_000;
 
 /// Gives each broker an MQTT listener, and returns their ports.
 pub fn listen(setups: &mut [Setup]) -> Vec<u16> {
+    listen_with(setups, "")
+}
+
+/// The same with further options in the `mqtt` block.
+pub(super) fn listen_with(setups: &mut [Setup], options: &str) -> Vec<u16> {
     let listen = |setup: &mut Setup| {
         let port = free_port();
-        setup.extra += &format!("mqtt {{ listen: \"127.0.0.1:{port}\" }}\n");
+        setup.extra += &format!("mqtt {{ listen: \"127.0.0.1:{port}\"\n{options} }}\n");
         port
     };
     setups.iter_mut().map(listen).collect()
 }
 
 /// Waits until the session store has a leader.
-async fn open(connect: Connect, port: u16, is_present: bool) -> Client {
+pub(super) async fn open(connect: Connect, port: u16, is_present: bool) -> Client {
     let (client, answer) = until("the device is accepted", async || {
         match connect.try_open(port).await {
             Some((client, answer)) if answer.reason == 0 => Ok((client, answer)),

@@ -7,8 +7,8 @@ use std::process::Command;
 use async_nats::Client;
 use e2e::upgrade::fixture::{self, PASSPHRASE, REPOSITORY, Up, run_weir};
 use e2e::upgrade::{
-    Release, api, bridges, content, dead_letters, files, inventory, ledger, level_is_raised,
-    message_ids, mqtt, super_cluster, surface,
+    Release, api, bridges, content, dead_letters, epochs, files, inventory, lanes, ledger,
+    level_is_raised, message_ids, mqtt, mqtt_capture, super_cluster, surface,
 };
 use e2e::{Cluster, Ledger, until};
 use futures::StreamExt as _;
@@ -17,6 +17,9 @@ use serde_json::{Value, json};
 /// Together they fill one segment file and start the next.
 const BULK_MESSAGES: usize = 11;
 const BULK_PAYLOAD_BYTES: usize = 900_000;
+/// Together they make a stream's log so long that a stopping broker writes its checkpoint.
+const PADDED_UPDATES: usize = 4;
+const PADDING_BYTES: usize = 100_000;
 const ACKS_BEFORE_KILL: u64 = 500;
 const PUBLISHES_IN_FLIGHT: u64 = 200;
 
@@ -40,9 +43,8 @@ pub async fn run(release: Release, programs: &Path, source: &Path, out: &Path, p
             "up" => up(&weir, source, dir).await,
             "repository" => repository(&weir, dir).await,
             "ledger" => ledger::write(&weir, dir).await,
-            "message-ids" | "dead-letters" | "mqtt" | "super-cluster" | "bridges" => {
-                feature(name, &server, dir).await
-            }
+            "message-ids" | "dead-letters" | "mqtt" | "super-cluster" | "bridges" | "lanes"
+            | "epochs" | "mqtt-capture" => feature(name, &server, dir).await,
             _ => store(release, name, &server, dir).await,
         }
         // They hold this machine's paths, and every start of `weir up` writes them again.
@@ -70,14 +72,21 @@ async fn stop(mut cluster: Cluster) {
 async fn feature(name: &str, server: &Path, dir: &Path) {
     let mut setups = fixture::setups(name, dir);
     let replicas = setups.len();
-    let mqtt_ports = (name == "mqtt").then(|| mqtt::listen(&mut setups));
+    let mqtt_ports = match name {
+        "mqtt" => mqtt::listen(&mut setups),
+        "mqtt-capture" => mqtt_capture::listen(&mut setups),
+        _ => Vec::new(),
+    };
     let mut cluster = crate::released::start_at_once(server, setups).await;
     level_is_raised(&cluster).await;
     let client = cluster.broker(0).client().await;
     match name {
         "message-ids" => message_ids::write(&client, replicas).await,
         "dead-letters" => dead_letters::write(&client, replicas).await,
-        "mqtt" => mqtt::write(mqtt_ports.expect("listeners")[0], &client).await,
+        "mqtt" => mqtt::write(mqtt_ports[0], &client).await,
+        "mqtt-capture" => mqtt_capture::write(mqtt_ports[0], &client, replicas).await,
+        "lanes" => lanes::write(&client, replicas).await,
+        "epochs" => epochs::write(&client).await,
         "super-cluster" => super_cluster::write(&client).await,
         "bridges" => bridges::write(cluster.broker(0), dir).await,
         _ => unreachable!("{name} is not the fixture of a feature"),
@@ -106,9 +115,22 @@ async fn store(release: Release, name: &str, server: &Path, dir: &Path) {
     let mut cluster = crate::released::start(release, server, setups).await;
     let client = cluster.client().await;
     content::write(&client, replicas).await;
+    let has_checkpoints = match name {
+        "killed" | "backup" => false,
+        // The padding would take megabytes, because it does not compress once it is encrypted.
+        "encrypted" => release.level < 3,
+        _ => true,
+    };
+    if has_checkpoints && release.level >= 3 {
+        lengthen_logs(&client).await;
+    }
     match name {
         "standalone" => {
             fill_segment(&client, "none").await;
+            if release.level >= 3 {
+                // The payloads stay in the WAL, so the segment ends only with the WAL's.
+                fill_segment(&client, "none").await;
+            }
             // Only a later checkpoint relies on the index file.
             until("the segment is indexed", async || {
                 files(&store_dir, ".idx").pop().ok_or(())
@@ -121,21 +143,57 @@ async fn store(release: Release, name: &str, server: &Path, dir: &Path) {
         _ => {}
     }
     save_inventory(&client, &dir.join(fixture::INVENTORY)).await;
+    let streams = stream_names(&client).await.len();
     if let Some(options) = archiving {
         cluster.stop(0).await;
         cluster.setup_mut(0).extra = options;
         cluster.restart(0).await;
     }
     match name {
-        "compressed" | "archived" => full_segment_is_gone(&store_dir).await,
+        "compressed" => full_segment_is_gone(&store_dir).await,
+        "archived" => {
+            // A segment whose payloads are in the WAL is small before it is archived, too.
+            until("the segment is archived", async || {
+                files(&store_dir, ".arc").pop().ok_or(())
+            })
+            .await;
+            full_segment_is_gone(&store_dir).await;
+        }
         "killed" => kill_under_load(&mut cluster, &client, dir).await,
         "backup" => fs::write(dir.join(fixture::BACKUP), backup(&client).await).expect("written"),
         "clustered" => vary_replicas(&mut cluster).await,
         _ => {}
     }
     stop(cluster).await;
+    if has_checkpoints {
+        assert_eq!(
+            files(&store_dir, "manifest.1").len(),
+            streams,
+            "checkpoints"
+        );
+    }
     if name == "backup" {
         fs::remove_dir_all(store_dir).expect("removed");
+    }
+}
+
+async fn stream_names(client: &Client) -> Vec<String> {
+    let mut response = api(client, "STREAM.NAMES", json!({})).await;
+    serde_json::from_value(response["streams"].take()).expect("names")
+}
+
+/// From level 3, a broker with many streams leaves those with short logs in the WAL when it stops.
+async fn lengthen_logs(client: &Client) {
+    for name in stream_names(client).await {
+        let config =
+            api(client, &format!("STREAM.INFO.{name}"), Value::Null).await["config"].take();
+        let update = format!("STREAM.UPDATE.{name}");
+        for number in 0..PADDED_UPDATES {
+            let mut padded = config.clone();
+            padded["metadata"]["padding"] = number.to_string().repeat(PADDING_BYTES).into();
+            api(client, &update, padded).await;
+        }
+        api(client, &update, config).await;
     }
 }
 

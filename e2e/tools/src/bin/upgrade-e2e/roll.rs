@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use e2e::upgrade::{
-    Release, api, content, dead_letters, files, inventory, level_is_raised, message_ids,
-    move_leader, mqtt,
+    Release, api, content, dead_letters, epochs, files, inventory, lanes, level_is_raised,
+    message_ids, move_leader, mqtt,
 };
 use e2e::{Broker, Cluster, read_stream, until};
 use serde_json::{Value, json};
@@ -52,6 +52,12 @@ pub async fn run(release: Release, released: &Path) {
     }
     if release.has("message-ids") {
         message_ids::write(&client, BROKERS).await;
+    }
+    if release.has("lanes") {
+        lanes::write(&client, BROKERS).await;
+    }
+    if release.has("epochs") {
+        epochs::write(&client).await;
     }
     if let Some(ports) = &mqtt_ports {
         mqtt::write(ports[0], &client).await;
@@ -101,6 +107,12 @@ pub async fn run(release: Release, released: &Path) {
     }
     if release.has("message-ids") {
         message_ids::resume(&client).await;
+    }
+    if release.has("lanes") {
+        lanes::resume(&client).await;
+    }
+    if release.has("epochs") {
+        epochs::resume(&client).await;
     }
     if let Some(ports) = &mqtt_ports {
         mqtt::resume(ports[0]).await;
