@@ -58,6 +58,49 @@ async fn mqtt() {
 
 #[tokio::test]
 #[ignore = "slow: .ci/full test-slow"]
+async fn mqtt_capture() {
+    for leader in ["n0", KILLED] {
+        for (_, dir) in of_each_release("mqtt-capture") {
+            let mut setups = fixture::setups("mqtt-capture", dir.path());
+            let ports = upgrade::mqtt_capture::listen(&mut setups);
+            let cluster = open(setups, &dir).await;
+            let client = cluster.client().await;
+            move_leader(&client, upgrade::mqtt::STREAM, leader).await;
+            upgrade::mqtt_capture::resume(ports[1], &client).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn lanes() {
+    for leader in ["n0", KILLED] {
+        for (_, dir) in of_each_release("lanes") {
+            let cluster = open(fixture::setups("lanes", dir.path()), &dir).await;
+            let client = cluster.client().await;
+            move_leader(&client, "PARCELS", leader).await;
+            upgrade::lanes::resume(&client).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn epochs() {
+    for leader in ["n0", KILLED] {
+        for (_, dir) in of_each_release("epochs") {
+            let cluster = open(fixture::setups("epochs", dir.path()), &dir).await;
+            let client = cluster.client().await;
+            for stream in read_inventory(&dir, INVENTORY).as_object().unwrap().keys() {
+                move_leader(&client, stream, leader).await;
+            }
+            upgrade::epochs::resume(&client).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn super_cluster() {
     for (_, dir) in of_each_release("super-cluster") {
         let mut setups = fixture::setups("super-cluster", dir.path());
