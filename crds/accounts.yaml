@@ -550,6 +550,13 @@ spec:
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
+                  maxState:
+                    description: |-
+                      Memory that the account's JetStream state may take on each broker: subject indexes, message ids, consumers and
+                      memory streams. Zero is no limit. Brokers before 0.3.0 ignore it.
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
                   maxSubscriptions:
                     description: The same as `subscriptions`.
                     maximum: 4294967295.0

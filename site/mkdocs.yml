@@ -90,6 +90,7 @@ nav:
       - Helm values: reference/helm.md
   - Internals:
       - internals/routing.md
+      - internals/memory.md
       - internals/engine.md
       - internals/storage.md
       - internals/replication.md

@@ -1,9 +1,21 @@
-//! Keeps one account from taking what others need: a [ledger](Budget) of shared resources, and [rate limits](Limiter).
+//! Keeps one account from taking what others need.
 //!
-//! Neither reads a clock or waits. Callers refuse, or pause, as their protocol allows.
+//! - [`Pool`]: the broker's memory. Each account has a [`Share`] of it, and each buffer a [`Holding`].
+//! - [`Queue`] and [`Ticket`]: backpressure. A sender waits until the queue that it filled has room again.
+//! - [`Reason`]: why work was refused. [`Share::refuse`] counts and logs every refusal, drop and forced close.
+//! - [`Slots`]: limits on the number of concurrent operations.
+//! - [`Limiter`]: rate limits.
+//!
+//! Nothing here reads a clock or waits. Callers refuse, or pause, as their protocol allows.
 
-mod ledger;
+mod pool;
+mod queue;
 mod rate;
+mod refusal;
+mod slots;
 
-pub use ledger::{Budget, Holding, Share};
+pub use pool::{Holding, Pool, Pressure, Purpose, Share};
+pub use queue::{Drain, Queue, Ticket};
 pub use rate::{Cost, Limiter, Rates};
+pub use refusal::Reason;
+pub use slots::{Lease, Slots};

@@ -253,6 +253,10 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     let mut is_refused = false;
     let mut refuse = |error: &ApiError| {
         is_refused = true;
+        let env = &api.cluster.env;
+        if let Some(reason) = admission::limit_behind(error, env.wal.is_full()) {
+            env.memory.pool.share(&job.account).refuse(reason, 1);
+        }
         (Vec::new(), api::refuse(request.verb.response_name(), error))
     };
     let (headers, response) = match outcome {

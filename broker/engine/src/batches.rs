@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::{Budget, Holding};
+use budget::{Lease, Slots};
 use jetstream::command::{BatchBounds, MAX_ATOMIC_MESSAGES};
 use parking_lot::RwLock;
 
@@ -31,9 +31,8 @@ const FAST_TOTAL: u64 = 50_000;
 #[derive(Debug)]
 pub struct Batches {
     limits: Arc<RwLock<BatchLimits>>,
-    /// These only count, because the limits can change.
-    atomic: Arc<Budget>,
-    fast: Arc<Budget>,
+    atomic: Arc<Slots>,
+    fast: Arc<Slots>,
 }
 
 impl Default for Batches {
@@ -46,8 +45,8 @@ impl Batches {
     pub fn new(limits: BatchLimits) -> Self {
         Batches {
             limits: Arc::new(RwLock::new(limits)),
-            atomic: Budget::new(u64::MAX),
-            fast: Budget::new(u64::MAX),
+            atomic: Arc::default(),
+            fast: Arc::default(),
         }
     }
 
@@ -74,11 +73,10 @@ impl Batches {
         })
     }
 
-    fn open(&self, all: &Arc<Budget>, account: &str, per_stream: u64, total: u64) -> OpenBatches {
+    fn open(&self, all: &Arc<Slots>, account: &str, per_stream: u64, total: u64) -> OpenBatches {
         OpenBatches {
             limits: self.limits.clone(),
-            all: all.clone(),
-            own: all.holding(account),
+            own: all.lease(account),
             per_stream,
             total,
         }
@@ -89,8 +87,7 @@ impl Batches {
 #[derive(Debug)]
 pub(crate) struct OpenBatches {
     limits: Arc<RwLock<BatchLimits>>,
-    all: Arc<Budget>,
-    own: Holding,
+    own: Lease,
     /// The limits unless others are set.
     per_stream: u64,
     total: u64,
@@ -104,18 +101,14 @@ impl OpenBatches {
 
     /// What the stream's batches may take up now.
     pub(crate) fn bounds(&self) -> BatchBounds {
-        let of_account = self.own.share().used();
-        let siblings = of_account.saturating_sub(self.own.amount());
         let limits = self.limits.read();
         let total = limits.total.unwrap_or(self.total);
-        // As in the memory budgets, an account leaves an eighth to the others.
-        let free = total.saturating_sub(self.all.used().saturating_sub(of_account));
         let idle = limits.idle.unwrap_or(IDLE);
         BatchBounds {
             count: limits
                 .per_stream
                 .unwrap_or(self.per_stream)
-                .min((free - free / 8).saturating_sub(siblings)),
+                .min(self.own.max(total)),
             idle_ns: i64::try_from(idle.as_nanos()).unwrap_or(i64::MAX),
         }
     }

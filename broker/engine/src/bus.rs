@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use budget::Ticket;
 use bytes::Bytes;
 use serde_json::Value;
 
@@ -97,6 +98,10 @@ pub trait Handler: Send + Sync {
     fn deliver(&self, message: &Incoming<'_>);
     /// Somebody asks what would become of this message, see [`Incoming::trace`]. It must have no effect.
     fn rehearse(&self, _: &Incoming<'_>) {}
+    /// What the sender of the last message has to wait for, if the handler's queue is full.
+    fn backpressure(&self) -> Option<Ticket> {
+        None
+    }
     /// Whether it gets what consumers send, under the stored subject. No permission is checked for that subject or for
     /// the one it is sent to, so a handler that executes requests must not.
     fn reads_consumers(&self) -> bool {

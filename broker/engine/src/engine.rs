@@ -14,6 +14,7 @@ mod holders;
 mod housekeeping;
 mod inspect;
 mod leaving;
+mod memory_reports;
 mod mqtt_capture;
 mod mqtt_store;
 mod peer_service;
@@ -235,6 +236,7 @@ impl Engine {
         if self.env().is_clustered() {
             tasks.spawn(membership::run(cluster()));
             tasks.spawn(exclusion::run(cluster()));
+            tasks.spawn(memory_reports::run(self.cluster.env.clone()));
             tasks.spawn(waiting_pulls::run(self.api.router.clone()));
             tasks.spawn(recovery::streams::run(cluster(), self.api.losses.clone()));
         }

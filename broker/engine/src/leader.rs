@@ -252,7 +252,7 @@ fn begin(local: &LocalStream) -> Arc<Leadership> {
     tracing::debug!(account, stream, "became stream leader");
     let inbox = Inbox::new(
         &local.replica.env.offer().ceilings,
-        &local.replica.env.memory.queues.share(&account),
+        local.replica.memory_share(),
     );
     let mailbox = Arc::new(Mailbox {
         wake: inbox.wake.clone(),

@@ -1,4 +1,4 @@
-//! JetStream at run time, in layers that each use only those before them (`tests/layers.rs` checks it):
+//! JetStream at run time, in layers that each use only those before them (`broker/server/tests/layers.rs` checks it):
 //!
 //! 1. what all share: the outside world ([`mod@env`], [`bus`]), the metadata's types ([`meta`]), peer RPCs ([`peer`]);
 //! 2. `replica`: one stream's state, log, checkpoints and snapshots;
@@ -58,6 +58,6 @@ pub use health::zones::{ZoneDependency, ZoneReport};
 pub use health::{APPLY_LAG_MAX, ReplicaProblem};
 pub use identity::load_identity;
 pub use leader::LocalStream;
-pub use meta::allowance::Allowance;
+pub use meta::allowance::{Allowance, QuotaUse};
 pub use replica::Replica;
 pub use replica::archive::request as fetch_archived;

@@ -1,33 +1,102 @@
-//! Memory that all streams of a server share.
+//! JetStream's use of the server's memory, and what the other servers of the cluster report about theirs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use budget::Budget;
+use budget::{Holding, Pool, Pressure, Purpose, Reason, Share};
+use consensus::NodeId;
+use jetstream::ApiError;
 pub use messages::ReadCache;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 /// Segment reads that wait for the disk at once, each with a buffer and a thread.
 const DISK_READS_MAX: usize = 128;
 /// A larger read counts as several.
 const DISK_READ_BYTES: usize = 256 << 10;
+/// A peer's report holds for this long, unless another replaces it.
+pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(5);
+
+/// The accounts of one server whose pressure is [`Pressure::Short`] or higher.
+pub type PressureReport = BTreeMap<String, Pressure>;
 
 pub struct Memory {
-    /// Publishes and requests, from their arrival until they are applied or answered.
-    pub queues: Arc<Budget>,
-    /// Indexes, message ids, consumers and the messages of memory streams.
-    pub state: Arc<Budget>,
+    pub pool: Arc<Pool>,
     /// Decoded frames of encrypted and compressed streams, and regions of plain ones on a slow disk.
     pub read_cache: Arc<ReadCache>,
+    cache_charge: Holding,
     disk_reads: Arc<Semaphore>,
+    /// The accounts that were short of memory here when they were last looked at.
+    watched: Mutex<BTreeMap<String, Arc<Share>>>,
+    pub(crate) has_watched: Notify,
+    /// The latest report of each peer, if it is not empty, and when it arrived.
+    reports: RwLock<BTreeMap<NodeId, (Instant, PressureReport)>>,
 }
 
 impl Memory {
-    pub fn new(queue_bytes: u64, state_bytes: u64, read_cache: ReadCache) -> Memory {
+    /// The read cache is charged to `cache_account`.
+    pub fn new(pool: Arc<Pool>, cache_account: &str, read_cache: ReadCache) -> Memory {
         Memory {
-            queues: Budget::new(queue_bytes),
-            state: Budget::new(state_bytes),
+            cache_charge: pool.share(cache_account).holding(Purpose::Caches),
+            pool,
             read_cache: Arc::new(read_cache),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
+            watched: Mutex::default(),
+            has_watched: Notify::new(),
+            reports: RwLock::default(),
+        }
+    }
+
+    /// Charges the read cache, and shrinks it if its memory is needed elsewhere.
+    pub(crate) fn fit_read_cache(&self) {
+        let ceiling = usize::try_from(self.cache_charge.ceiling()).unwrap_or(usize::MAX);
+        self.cache_charge
+            .set(self.read_cache.fit_into(ceiling) as u64);
+    }
+
+    /// Has the account included in this server's reports, if it is short of memory.
+    pub(crate) fn watch(&self, share: &Arc<Share>) {
+        if share.pressure() >= Pressure::Short {
+            let account = share.account().to_owned();
+            self.watched.lock().insert(account, share.clone());
+            self.has_watched.notify_one();
+        }
+    }
+
+    /// What this server has to tell its peers.
+    pub(crate) fn own_report(&self) -> PressureReport {
+        let mut watched = self.watched.lock();
+        watched.retain(|_, share| share.pressure() >= Pressure::Short);
+        let pressures = watched
+            .iter()
+            .map(|(name, it)| (name.clone(), it.pressure()));
+        pressures.collect()
+    }
+
+    pub(crate) fn set_report(&self, peer: NodeId, report: PressureReport) {
+        let mut reports = self.reports.write();
+        match report.is_empty() {
+            true => reports.remove(&peer),
+            false => reports.insert(peer, (Instant::now(), report)),
+        };
+    }
+
+    /// The highest pressure on an account, here and on the peers that `counts` selects, and the limit that causes it.
+    pub(crate) fn pressure(
+        &self,
+        share: &Share,
+        counts: impl Fn(NodeId) -> bool,
+    ) -> (Pressure, Reason) {
+        let reports = self.reports.read();
+        let reported = reports.iter().filter_map(|(peer, (at, report))| {
+            let pressure = *report.get(share.account())?;
+            (at.elapsed() < REPORT_LIFETIME && counts(*peer)).then_some(pressure)
+        });
+        match (share.pressure(), reported.max()) {
+            (here, Some(elsewhere)) if elsewhere > here => (elsewhere, Reason::ReplicaMemory),
+            (here, _) => (here, share.state_limit()),
         }
     }
 
@@ -57,6 +126,55 @@ fn slots(size_bytes: usize) -> u32 {
 
 impl Default for Memory {
     fn default() -> Memory {
-        Memory::new(u64::MAX, u64::MAX, ReadCache::default())
+        Memory::new(Pool::unlimited(), "", ReadCache::default())
+    }
+}
+
+/// The buffers of a replica, measured on idle streams that were written to. In a cluster, most of it is the Raft group.
+pub(crate) fn idle_stream_bytes(is_clustered: bool) -> u64 {
+    match is_clustered {
+        true => 256 << 10,
+        false => 48 << 10,
+    }
+}
+
+/// Records that a limit has refused `count` operations of an account, and returns the error for their senders.
+#[cold]
+pub(crate) fn refuse(share: &Share, reason: Reason, count: usize) -> ApiError {
+    share.refuse(reason, count);
+    match reason {
+        // nats-server has no such limits, so its text alone would not tell which one is meant.
+        Reason::Memory | Reason::ReplicaMemory | Reason::StateQuota => {
+            let error = ApiError::MEMORY_RESOURCES_EXCEEDED;
+            let description = format!("{}: {}", error.description, reason.cause()).into();
+            ApiError {
+                description,
+                ..error
+            }
+        }
+        Reason::AccountStorage => ApiError::ACCOUNT_RESOURCES_EXCEEDED,
+        Reason::ServerStorage => ApiError::INSUFFICIENT_RESOURCES,
+        Reason::DiskFull => ApiError::STORAGE_RESOURCES_EXCEEDED,
+        Reason::MessageIds => {
+            ApiError::stream_store_failed("too many message ids in the duplicate window")
+        }
+        _ => ApiError::STREAM_TOO_MANY_REQUESTS,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_current_report_of_a_replicas_server_counts() {
+        let memory = Memory::default();
+        let [full, other] = ["full", "other"].map(|account| memory.pool.share(account));
+        memory.set_report(NodeId(2), [("full".to_owned(), Pressure::Exhausted)].into());
+        let on = |share, node| memory.pressure(share, |peer| peer == NodeId(node));
+        assert_eq!(on(&full, 2), (Pressure::Exhausted, Reason::ReplicaMemory));
+        assert_eq!([on(&full, 3).0, on(&other, 2).0], [Pressure::None; 2]);
+        tokio::time::advance(REPORT_LIFETIME).await;
+        assert_eq!(on(&full, 2).0, Pressure::None);
     }
 }

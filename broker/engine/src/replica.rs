@@ -13,6 +13,7 @@ mod directory;
 mod epoch;
 mod error;
 pub(crate) mod events;
+mod limits;
 mod machine;
 mod pages;
 pub(crate) mod promotion;
@@ -53,7 +54,7 @@ use crate::env::Env;
 use crate::executions::{Recorder, RequestId};
 use crate::level::Level;
 use crate::meta::allowance::{TierUsage, replicas_of};
-use budget::Holding;
+use budget::{Holding, Purpose};
 
 use crate::meta::allowance::Usage;
 use crate::meta::{Assignment, ReplyTo, StreamKey};
@@ -180,10 +181,13 @@ impl Replica {
         let directory = Directory::new(&env.options.store_dir, assignment.group_id());
         let state = directory.load(&*env.fs, &env, &assignment)?;
         let node = env.node();
-        let memory = env.memory.state.holding(&assignment.account);
-        memory.set(state.machine.memory_bytes());
+        let memory = env
+            .memory
+            .pool
+            .share(&assignment.account)
+            .holding(Purpose::State);
         let activity = Arc::<Activity>::default();
-        Ok(Arc::new_cyclic(|this| Replica {
+        let replica = Arc::new_cyclic(|this| Replica {
             this: this.clone(),
             unproposed: Unproposed::default(),
 
@@ -219,7 +223,12 @@ impl Replica {
             reassigned: Notify::new(),
             assignment_changes: watch::Sender::new(()),
             env,
-        }))
+        });
+        replica
+            .memory
+            .restore(replica.read(StreamMachine::memory_bytes));
+        replica.update_memory();
+        Ok(replica)
     }
 
     /// Joins the replica to its group.
@@ -235,11 +244,6 @@ impl Replica {
     pub fn attach_volatile(&self) {
         self.log.set(Log::Volatile(Mutex::new(0))).ok();
         self.role.send_replace(Role::Leader { term: 1 });
-    }
-
-    /// Its account's share of the memory for state.
-    pub(crate) fn memory_share(&self) -> &Arc<budget::Share> {
-        self.memory.share()
     }
 
     /// Whether its log is open.
@@ -362,11 +366,6 @@ impl Replica {
         blocking::read(&self.state).is_merging
     }
 
-    /// Reports its memory to the server's budget.
-    pub fn update_memory(&self) {
-        self.memory.set(self.read(StreamMachine::memory_bytes));
-    }
-
     /// Frees the read buffers and files that were not used since the last call. False if the stream is busy.
     pub fn release_idle_buffers(&self) -> bool {
         let Some(mut state) = self.state.try_write() else {
@@ -374,7 +373,7 @@ impl Replica {
         };
         let machine = &mut state.untracked_mut().machine;
         machine.store_mut().relax();
-        self.memory.set(machine.memory_bytes());
+        self.charge_memory(machine);
         true
     }
 

@@ -65,7 +65,7 @@ impl Io {
         }
         let limits = shared.limits();
         let new = NewConnection {
-            pool: shared.outbound.clone(),
+            memory: shared.server_share.clone(),
             id: cid,
             kind: OriginKind::Client,
             peer,
@@ -159,7 +159,7 @@ impl Shared {
     /// Records a connection that was rejected before it was registered as a client.
     pub(crate) fn record_rejected(&self, cid: u64, peer: SocketAddr, reason: CloseReason) {
         let connection = Connection::new(NewConnection {
-            pool: self.outbound.clone(),
+            memory: self.server_share.clone(),
             id: cid,
             kind: OriginKind::Client,
             peer,

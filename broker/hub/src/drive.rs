@@ -3,6 +3,7 @@
 //! An idle connection owns no buffer. Each thread reads into a scratch buffer, and only an incomplete operation at the
 //! end of a read is kept until the rest arrives.
 
+mod backpressure;
 mod memory;
 mod pacing;
 mod socket;
@@ -22,8 +23,9 @@ use std::{
 
 use bytes::BufMut;
 use routing::{
-    batch::{self, Lag},
-    connection::{Connection, NewConnection, Socket, signal},
+    backpressure::{Feedback, Lag, watch},
+    batch,
+    connection::{Connection, NewConnection, Socket, signal, traits},
     delivery::OriginKind,
     protocol_log,
 };
@@ -36,7 +38,8 @@ use wire::{CloseReason, ConnectOptions};
 
 pub(crate) use self::memory::InboundBudget;
 use self::{
-    memory::Charges,
+    backpressure::{PausedSubscriptions, Waiter},
+    memory::{Charges, Grant},
     pacing::READ_BYTES_MAX,
     socket::{read_some, write_through},
 };
@@ -79,6 +82,8 @@ pub(crate) enum Next {
     Pause,
     /// A delay, during which the connection is written but not read; then the rest of the buffer.
     Wait(Duration),
+    /// A wait for the queue that the last message has filled; then the rest of the buffer.
+    Backpressure,
     /// The connection closes.
     Close,
 }
@@ -157,6 +162,10 @@ pub(crate) struct Driver<P> {
     is_paused: bool,
     /// Nothing is read until it has elapsed.
     waiting: Option<Pin<Box<Sleep>>>,
+    /// Nor until this queue has room.
+    waiter: Option<Box<Waiter>>,
+    /// Created when a link first needs it.
+    paused_subscriptions: Option<Arc<PausedSubscriptions>>,
     charges: Charges,
     claim_changes: Arc<AtomicU64>,
     panics: Arc<PanicCounter>,
@@ -176,7 +185,9 @@ impl<P: Protocol> Driver<P> {
             unread: false,
             is_paused: false,
             waiting: None,
-            charges: Charges::new(shared.router.memory()),
+            waiter: None,
+            paused_subscriptions: None,
+            charges: Charges::new(shared.anonymous_share.clone()),
             claim_changes: shared.claim_changes.clone(),
             panics: shared.panics.clone(),
             open: shared.open.register(),
@@ -230,7 +241,7 @@ impl<P: Protocol> Driver<P> {
                 break;
             }
             if let InboundBudget::Account { account, .. } = self.protocol.inbound_budget() {
-                self.connection.out.lock().charge.move_to(&account.outbound);
+                self.connection.out.lock().charge_to(account.share());
             }
         }
     }
@@ -300,7 +311,7 @@ impl<P: Protocol> Driver<P> {
                 .charges
                 .hold_transport(self.protocol.inbound_budget(), it)
         }) {
-            self.connection.close(CloseReason::SlowConsumerPendingBytes);
+            self.connection.close_for_memory();
             return Poll::Ready(Turn::End);
         }
         turn
@@ -342,9 +353,10 @@ impl<P: Protocol> Driver<P> {
             if self.is_paused {
                 return Poll::Pending;
             }
-            if let Some(waiting) = &mut self.waiting {
+            while let Some(waiting) = &mut self.waiting {
                 ready!(waiting.as_mut().poll(cx));
                 self.waiting = None;
+                self.wait_for_queue();
             }
             let step = if self.unread {
                 self.process_leftover()
@@ -358,10 +370,14 @@ impl<P: Protocol> Driver<P> {
                     self.record_activity();
                 }
                 if read.is_pending()
-                    && self
-                        .charges
-                        .is_stalled(&self.connection, self.needed > 0, cx)
+                    && self.charges.is_stalled(
+                        self.protocol.inbound_budget(),
+                        &self.connection,
+                        self.needed > 0,
+                        cx,
+                    )
                 {
+                    self.connection.out.lock().lacked_memory = true;
                     self.connection.close(CloseReason::StaleConnection);
                     return Poll::Ready(Turn::End);
                 }
@@ -413,12 +429,24 @@ impl<P: Protocol> Driver<P> {
 
     fn read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Step>> {
         let budget = self.protocol.inbound_budget();
-        if self.needed > SMALL_READ_BYTES && !self.charges.reserve_input(budget, self.needed) {
-            self.wait(MEMORY_RETRY);
-            return Poll::Ready(Ok(Step::Done));
-        }
-        if self.needed > GATHER_BYTES {
-            return self.read_long(cx);
+        if self.needed > SMALL_READ_BYTES {
+            match self
+                .charges
+                .grant_input(budget, self.leftover.len(), self.needed)
+            {
+                Grant::Bytes(granted) if self.needed > GATHER_BYTES => {
+                    return self.read_long(granted, cx);
+                }
+                Grant::Bytes(_) => {}
+                Grant::Later => {
+                    self.wait_for_memory(MEMORY_RETRY);
+                    return Poll::Ready(Ok(Step::Done));
+                }
+                Grant::Never => {
+                    self.connection.close_for_memory();
+                    return Poll::Ready(Ok(Step::EndTurn(Turn::End)));
+                }
+            }
         }
         // Logging every operation of a long read would keep the worker from other connections and their pings.
         let read_bytes = match budget.is_tight() || protocol_log::is_enabled() {
@@ -447,12 +475,25 @@ impl<P: Protocol> Driver<P> {
         self.waiting = Some(Box::pin(tokio::time::sleep(pause.min(WAIT_MAX))));
     }
 
-    /// Reads the rest of one long operation into its own buffer, and nothing after it if its length is known.
-    fn read_long(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Step>> {
+    fn wait_for_memory(&mut self, pause: Duration) {
+        self.connection.out.lock().share().add_paused(pause);
+        self.wait(pause);
+    }
+
+    /// Suspends reading for another while, unless the queue that the connection waits for has room.
+    fn wait_for_queue(&mut self) {
+        match self.waiter.as_mut().and_then(|waiter| waiter.next_pause()) {
+            Some(pause) => self.wait_for_memory(pause),
+            None => self.waiter = None,
+        }
+    }
+
+    /// Reads up to `granted` bytes of one long operation into its own buffer, and nothing after it if its length is known.
+    fn read_long(&mut self, granted: usize, cx: &mut Context<'_>) -> Poll<io::Result<Step>> {
         let missing = match self.needed - self.leftover.len() {
             // A parser cannot tell how long an unfinished line is, and asks for one more byte each time.
             1 => SMALL_READ_BYTES,
-            missing => missing,
+            _ => granted - self.leftover.len(),
         };
         self.leftover.reserve_exact(missing);
         let mut buf = (&mut self.leftover).limit(missing);
@@ -478,7 +519,7 @@ impl<P: Protocol> Driver<P> {
     /// Passes `buf` to the protocol, writes the resulting output, and keeps the unprocessed tail.
     fn process(&mut self, buf: &[u8]) -> Step {
         self.record_activity();
-        let ((done, next), lag) = batch::run_watching_lag(|| self.protocol.process(buf));
+        let ((done, next), feedback) = watch(|| self.protocol.process(buf));
         let rest = &buf[done..];
         self.leftover.clear();
         self.leftover.extend_from_slice(rest);
@@ -486,16 +527,16 @@ impl<P: Protocol> Driver<P> {
             self.leftover = Vec::new();
         }
         self.needed = 0;
+        let budget = self.protocol.inbound_budget();
+        self.charges.hold_input(budget, self.leftover.capacity());
+        self.unread = !self.leftover.is_empty();
         let step = match next {
             Next::Read { needed } => {
-                self.needed = needed;
-                if done > 0 {
-                    self.charges.release_input();
-                }
+                (self.needed, self.unread) = (needed, false);
                 if self.protocol.stalls_on_slow_consumers() {
-                    self.pace(lag, buf.len());
+                    self.pace(feedback.lag, buf.len());
                 }
-                return Step::Done;
+                Step::Done
             }
             Next::Login(options) => Step::EndTurn(Turn::Login(Some(options))),
             Next::ImplicitLogin => Step::EndTurn(Turn::Login(None)),
@@ -507,16 +548,33 @@ impl<P: Protocol> Driver<P> {
                 self.wait(pause);
                 Step::Done
             }
+            Next::Backpressure => Step::Done,
             Next::Close => Step::EndTurn(Turn::End),
         };
-        self.unread = !self.leftover.is_empty();
-        self.charges.release_input();
-        let held = self.leftover.len();
-        if held > SMALL_READ_BYTES {
-            self.charges
-                .hold_input(self.protocol.inbound_budget(), held);
+        if feedback.ticket.is_some() || !feedback.notices.is_empty() {
+            self.apply_backpressure(feedback);
         }
         step
+    }
+
+    /// Pauses the publishers whose messages have filled a queue: this connection, or those behind it.
+    #[cold]
+    fn apply_backpressure(&mut self, feedback: Feedback) {
+        let sends_notices = self.connection.has_trait(traits::NOTICES);
+        for notice in feedback.notices.into_iter().filter(|_| sends_notices) {
+            let paused = self.paused_subscriptions.get_or_insert_default();
+            paused.pause(&self.connection, notice);
+        }
+        // A leafnode link belongs to one account. It waits itself unless its notices are enough.
+        let waits = |ticket: &budget::Ticket| {
+            !self.connection.is_shared() && (ticket.is_urgent || !sends_notices)
+        };
+        if let Some(ticket) = feedback.ticket.filter(waits) {
+            self.waiter = Some(Box::new(Waiter::new(ticket)));
+            if self.waiting.is_none() {
+                self.wait_for_queue();
+            }
+        }
     }
 
     fn pace(&mut self, lag: Lag, sent: usize) {

@@ -60,7 +60,7 @@ pub use routing::delivery::{
 };
 pub use routing::lookups::Lookups;
 pub use routing::mappings::{Destination, Mapping, MappingError};
-pub use routing::memory::Memory;
+pub use routing::memory::SERVER_ACCOUNT;
 pub use routing::protocol_log::set_protocol_log;
 pub use routing::publisher::Publisher;
 pub use routing::sharing::{

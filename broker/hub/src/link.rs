@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use routing::{connection::Connection, protocol_log};
+use routing::{backpressure, connection::Connection, protocol_log};
 use wire::{
     Error, ServerInfo, encode,
     route::{Message, Op, Parsed},
@@ -32,7 +32,9 @@ use crate::{address::split, drive::Next};
 /// The server protocol that includes message tracing.
 pub(crate) const PROTOCOL: i32 = 3;
 /// See [`ServerInfo::weir_link`].
-pub(crate) const VERSION: u64 = 1;
+pub(crate) const VERSION: u64 = 2;
+/// The first version that understands [`Op::Pause`].
+pub(crate) const VERSION_WITH_PAUSES: u64 = 2;
 /// Maximum number of discovered addresses that are kept for one remote.
 pub(crate) const DISCOVERED_MAX: usize = 256;
 /// Characters of a peer's error that are kept.
@@ -87,6 +89,9 @@ pub(crate) trait LinkSession {
             }
             if connection.is_closed() {
                 break Next::Close;
+            }
+            if !connection.is_shared() && backpressure::must_stop() {
+                break Next::Backpressure;
             }
         };
         connection

@@ -45,7 +45,8 @@ pub struct Options {
     pub system_account: String,
     /// Disables the publishers' caches of recent subscription matches.
     pub no_match_cache: bool,
-    pub memory: routing::memory::Memory,
+    /// The memory that connections share with the rest of the broker.
+    pub memory: Arc<budget::Pool>,
 }
 
 impl Default for Options {

@@ -6,6 +6,7 @@ mod info;
 mod watch;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use budget::Share;
 use parking_lot::Mutex;
 use routing::Router;
 use std::{
@@ -20,7 +21,7 @@ pub use self::{
     history::ByKind,
     watch::{ClientEvent, ClientWatcher},
 };
-use routing::outbound::Pool;
+use routing::memory::{ANONYMOUS_ACCOUNT, SERVER_ACCOUNT};
 use tokio::sync::watch::{Receiver, Sender};
 
 use crate::{
@@ -42,8 +43,10 @@ pub enum Phase {
 
 pub struct Shared {
     pub(crate) router: Arc<Router>,
-    /// For the unsent bytes of routes and gateways, and of peers that have not logged in.
-    pub(crate) outbound: Arc<Pool>,
+    /// Charged for the unsent bytes of routes and gateways, and of peers that have not logged in.
+    pub(crate) server_share: Arc<Share>,
+    /// Charged for the input of those peers.
+    pub(crate) anonymous_share: Arc<Share>,
     options: Options,
     pub(crate) limits: ArcSwap<Limits>,
     pub(crate) advertised: ArcSwap<Advertised>,
@@ -76,7 +79,8 @@ impl Shared {
             .map_or(0, |websocket| websocket.port);
         Shared {
             router,
-            outbound: options.memory.outbound.of(""),
+            server_share: options.memory.share(SERVER_ACCOUNT),
+            anonymous_share: options.memory.share(ANONYMOUS_ACCOUNT),
             limits: ArcSwap::from_pointee(options.limits.clone()),
             advertised: ArcSwap::from_pointee(options.advertised.clone()),
             jetstream: ArcSwap::default(),

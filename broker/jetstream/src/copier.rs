@@ -462,6 +462,11 @@ impl Copier {
             .take_if(|error| *error == ApiError::SOURCE_CONSUMER_FLOW_CONTROL_STALLED);
     }
 
+    /// The bytes of the messages that have arrived and have not been handed out.
+    pub fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes
+    }
+
     /// Whether there is something to hand out.
     pub fn has_stretch(&self) -> bool {
         !self.is_skipping() && (self.ready_seq() > self.handed.seq || self.next_gap().is_some())

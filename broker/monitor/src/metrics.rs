@@ -7,6 +7,7 @@
 mod connections;
 mod definitions;
 mod jetstream;
+mod limits;
 mod links;
 mod mqtt;
 mod process;
@@ -60,6 +61,7 @@ impl Collector for ServerCollector {
             process::fill(&sources, &mut sheet);
             tasks::fill(&mut sheet);
             connections::fill(&sources, &mut sheet);
+            limits::fill(&sources, &mut sheet);
             if let Some(engine) = sources.engine() {
                 jetstream::fill(&engine, &mut sheet);
                 mqtt::fill(engine.mqtt_stats(), &mut sheet);

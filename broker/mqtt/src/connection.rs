@@ -63,8 +63,8 @@ pub trait Host {
 
     /// How long a PUBLISH of this size has to wait for a rate limit. If at all, it is offered again next.
     fn delay(&mut self, bytes: usize) -> Option<Duration>;
-    /// Whether the account has memory for another subscription.
-    fn has_memory(&self) -> bool;
+    /// Whether the connection may add a subscription. `is_at_limit` if it has as many as it is allowed.
+    fn admits_subscription(&self, is_at_limit: bool) -> bool;
     /// The subject that an account mapping puts in place of this one.
     fn map(&self, subject: &[u8]) -> Option<Vec<u8>>;
     fn may_publish(&mut self, subject: &[u8], reply: &[u8]) -> bool;

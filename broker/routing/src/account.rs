@@ -13,18 +13,18 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use budget::{Holding, Share};
+use budget::{Holding, Pool, Purpose, Reason, Share};
 use parking_lot::{Mutex, RwLock};
 use subject::{Changes, MatchCache, Matches, Sublist};
 
 pub use self::watches::InterestWatcher;
 use self::{index::Index, watches::Watches};
 use crate::{
+    link::pause::Pauses,
     lookups::{Caches, Lookups},
     mappings::Mappings,
-    memory::{CONNECTION_BYTES, Memory},
+    memory::CONNECTION_BYTES,
     mesh::Mesh,
-    outbound::Pool,
     policy::LinkKind,
     rate_limits::RateLimits,
     remote_counts::RemoteCounts,
@@ -103,10 +103,7 @@ pub struct Account {
     pub(crate) members: Mutex<BTreeSet<u64>>,
     /// The memory charged for its connections and subscriptions.
     pub(crate) memory: Holding,
-    match_memory: Arc<Share>,
-    /// Its memory share for operations that are still arriving.
-    pub inbound: Arc<Share>,
-    pub outbound: Arc<Pool>,
+    pub(crate) pauses: Pauses,
     pub rate_limits: Arc<RateLimits>,
     pub remote_clients: RemoteCounts,
     /// Its leafnode links on other servers.
@@ -133,7 +130,7 @@ impl Account {
     pub(crate) fn new(
         name: &str,
         mesh: Arc<Mesh>,
-        memory: &Memory,
+        memory: &Arc<Pool>,
         expiring: &Arc<Worklist<String>>,
     ) -> Arc<Account> {
         let index = Index::new(&mesh);
@@ -161,10 +158,8 @@ impl Account {
             reserved_connections: AtomicUsize::new(0),
             mqtt_connections: AtomicUsize::new(0),
             members: Mutex::default(),
-            memory: memory.sessions.holding(name),
-            match_memory: memory.matches.share(name),
-            inbound: memory.inbound.share(name),
-            outbound: memory.outbound.of(name),
+            memory: memory.share(name).holding(Purpose::Sessions),
+            pauses: Pauses::default(),
             rate_limits: Arc::default(),
             remote_clients: RemoteCounts::default(),
             remote_leaves: RemoteCounts::default(),
@@ -219,31 +214,49 @@ impl Account {
         leafnodes.store(limits.max_leafnodes, Ordering::Relaxed);
     }
 
-    /// Its share of the memory for connections and subscriptions.
-    pub fn session_memory(&self) -> &Arc<Share> {
+    /// Its share of the server's memory, which also records its refusals.
+    #[inline]
+    pub fn share(&self) -> &Arc<Share> {
         self.memory.share()
     }
 
-    /// Whether its share of memory allows another connection or subscription.
-    pub fn has_memory(&self) -> bool {
-        !self.memory.share().is_exhausted()
+    /// Checks whether a connection may add a subscription. `is_at_limit` if it has as many as it is allowed.
+    pub fn admit_subscription(&self, is_at_limit: bool) -> Result<(), wire::Error> {
+        let (reason, error) = match is_at_limit {
+            true => (Reason::MaxSubscriptions, wire::Error::MaxSubscriptions),
+            false if self.share().has_room_for_session() => return Ok(()),
+            false => (Reason::Memory, wire::Error::NoMemoryForSubscription),
+        };
+        self.share().refuse(reason, 1);
+        Err(error)
     }
 
     /// Counts a client, if the cluster-wide limit allows it. As in nats-server, this server's leafnodes count too.
     pub fn join(&self) -> Result<(), wire::Error> {
-        let has_memory = self.has_memory();
+        let has_memory = self.share().has_room_for_session();
         let before = self.connections.fetch_add(1, Ordering::Relaxed);
         self.memory.add(CONNECTION_BYTES);
-        if !has_memory || self.is_full_with(before) {
-            self.leave();
-            return Err(wire::Error::MaxAccountConnections);
-        }
-        Ok(())
+        let (reason, error) = match self.is_full_with(before) {
+            true => (
+                Reason::AccountConnections,
+                wire::Error::MaxAccountConnections,
+            ),
+            false if has_memory => return Ok(()),
+            false => (Reason::Memory, wire::Error::NoMemoryForConnection),
+        };
+        self.leave();
+        self.share().refuse(reason, 1);
+        Err(error)
     }
 
     /// Whether another client would exceed the connection limit.
     pub fn is_full(&self) -> bool {
         self.is_full_with(self.connections.load(Ordering::Relaxed))
+    }
+
+    /// The connections that count towards its limit.
+    pub fn connections_in_cluster(&self) -> usize {
+        self.connections.load(Ordering::Relaxed) + self.remote_clients.total() + self.leaf_count()
     }
 
     fn is_full_with(&self, local_clients: usize) -> bool {
@@ -332,7 +345,7 @@ impl Account {
 
     /// Creates a match cache with up to `slots_max` entries for a publisher in this account.
     pub fn match_cache(&self, slots_max: u16) -> MatchCache<Sub> {
-        let cache = MatchCache::new(slots_max, Holding::new(&self.match_memory));
+        let cache = MatchCache::new(slots_max, self.share().holding(Purpose::Caches));
         self.caches.lock().add(cache.tally().clone());
         cache
     }

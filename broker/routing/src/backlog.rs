@@ -1,18 +1,30 @@
-//! Backpressure from a connection's unsent bytes: consumers wait, publishers are slowed down, and finally the
-//! connection is closed as a slow consumer.
+//! The rules for a connection's unsent bytes.
+//!
+//! On the way to its own `max_pending`, consumers wait and publishers are slowed down, and there it is closed, as in
+//! nats-server. While its account's queues are congested, publishers wait until it has made progress.
 
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use budget::{Drain, Ticket};
 use subject::Location;
 use wire::CloseReason;
 
 use crate::{
     account::Account,
-    batch::{self, Lag},
+    backpressure::{self, Lag},
+    batch,
     connection::{Connection, traits},
+    deliver::Message,
     delivery::OriginKind,
-    outbound::{CHUNK_BYTES, Outbound, Pressure, Writer},
+    outbound::{CHUNK_BYTES, NEGLIGIBLE_BYTES, Outbound, Writer},
     subscription::{Sub, Target},
 };
 
+/// A small backlog is checked in steps of this, so that shared counters stay off the path of a single message.
+const CHECK_STEP_BYTES: usize = 16 * 1024;
 /// A publisher is slowed down a little when a target has more than this part of its allowed backlog,
 const BEHIND_SHARE: usize = 32;
 /// and a lot when it has three quarters of it.
@@ -34,12 +46,8 @@ impl Account {
         self.at_recipient(subject, |account, subject| {
             let (matches, mut is_remote) = (account.matches(subject), false);
             let mut is_congested = |sub: &Sub| {
-                connection_of(sub).is_some_and(|target| {
-                    is_remote |= target.kind != OriginKind::Client;
-                    let out = target.out.lock();
-                    out.pending() > CONGESTED_BYTES.min(target.max_pending / 4)
-                        || out.charge.pressure() > Pressure::None
-                })
+                is_remote |= sub.remote().is_some();
+                is_congested(sub)
             };
             // One slow member must not stop a queue group, but a route carries the messages of others too.
             let is_congested = matches.plain().any(&mut is_congested)
@@ -57,23 +65,33 @@ impl Account {
     }
 }
 
-fn connection_of(sub: &Sub) -> Option<&Connection> {
-    match &sub.target {
-        Target::Client(target) => Some(target),
-        Target::Encoded(encoded) => Some(&encoded.connection),
-        Target::Link(remote) => Some(&remote.link.connection),
-        Target::Shadow(shadow) => connection_of(&shadow.of),
-        Target::Handler(_) | Target::Service(_) => None,
-    }
+fn is_congested(sub: &Sub) -> bool {
+    let target = match &sub.target {
+        Target::Client(target) => target,
+        Target::Encoded(encoded) => &encoded.connection,
+        Target::Link(_) if sub.is_paused.load(Ordering::Relaxed) => return true,
+        Target::Link(remote) => &remote.link.connection,
+        Target::Shadow(shadow) => return is_congested(&shadow.of),
+        Target::Handler(handler) => return handler.backpressure().is_some(),
+        Target::Service(_) => return false,
+    };
+    let out = target.out.lock();
+    out.pending() > CONGESTED_BYTES.min(target.max_pending / 4) || holds_scarce_memory(&out)
 }
+
+fn holds_scarce_memory(out: &Outbound) -> bool {
+    out.pending() > NEGLIGIBLE_BYTES && out.share().is_congested()
+}
+
+/// The message that was appended, and the subscription that it is for. `None` for the protocol's own operations.
+pub(crate) type Cause<'a> = Option<(&'a Message<'a>, &'a Sub)>;
 
 /// Called after an append: assigns a writer and applies backpressure. Returns whether the caller must put the target on
 /// its batch's list.
 #[inline]
-pub fn settle(out: &mut Outbound, target: &Connection) -> bool {
-    let pending = out.pending();
-    if (pending > target.max_pending / BEHIND_SHARE || !out.charge.covers(pending))
-        && let Some(must_write) = apply_backpressure(out, target)
+pub(crate) fn settle(out: &mut Outbound, target: &Arc<Connection>, cause: Cause<'_>) -> bool {
+    if out.pending() >= out.next_check
+        && let Some(must_write) = apply_backpressure(out, target, cause)
     {
         return must_write;
     }
@@ -86,40 +104,71 @@ pub fn settle(out: &mut Outbound, target: &Connection) -> bool {
 
 /// Overrides [`settle`] if the target must be flushed at once or closed.
 #[inline(never)]
-fn apply_backpressure(out: &mut Outbound, target: &Connection) -> Option<bool> {
+fn apply_backpressure(
+    out: &mut Outbound,
+    target: &Arc<Connection>,
+    cause: Cause<'_>,
+) -> Option<bool> {
     let pending = out.pending();
-    if !out.charge.covers(pending) {
-        out.report_traffic();
+    out.next_check = (pending + CHECK_STEP_BYTES).min(target.max_pending / BEHIND_SHARE);
+    if pending <= NEGLIGIBLE_BYTES.min(target.max_pending / BEHIND_SHARE) {
+        return None;
     }
-    out.charge.set(pending);
-    let (pressure, is_blocked) = (
-        out.charge.pressure(),
-        matches!(out.writer, Writer::Blocked | Writer::Writing),
-    );
-    if is_critical(out, target) || is_blocked && pressure > Pressure::None {
-        batch::note_lag(Lag::Critical);
+    out.report_traffic();
+    out.charge();
+    if is_near_max_pending(out, target) {
+        backpressure::note_lag(Lag::Critical);
     } else if is_behind(out, target) {
-        batch::note_lag(Lag::Behind);
+        backpressure::note_lag(Lag::Behind);
     } else if has_backlog(out, target) {
-        batch::note_lag(Lag::Backlog);
+        backpressure::note_lag(Lag::Backlog);
     }
-    if is_critical(out, target) && target.has_trait(traits::DROPS_WHEN_SLOW) {
+    let drops = target.has_trait(traits::DROPS_WHEN_SLOW);
+    if drops && is_critical(out, target) {
         target.set_full(true);
     }
-    // A link that all accounts share is closed only when it alone has used up the pool.
-    let is_to_blame = !matches!(target.kind, OriginKind::Route | OriginKind::Gateway)
-        || out.charge.exceeds_budget();
-    out.exhausted_pool |= is_blocked && pressure == Pressure::Exhausted && is_to_blame;
-    if pending > target.max_pending || out.exhausted_pool {
+    let is_scarce = holds_scarce_memory(out);
+    // Only senders that cannot wait flood an account. A link of all accounts is kept until no memory is left at all.
+    out.lacked_memory |= is_scarce
+        && out.writer == Writer::Blocked
+        && out.share().is_flooded()
+        && (!target.is_shared() || out.share().pool().is_overrun());
+    if pending > target.max_pending || out.lacked_memory {
         out.clear();
         target.close(CloseReason::SlowConsumerPendingBytes);
         return Some(false);
     }
+    if !is_scarce {
+        return None;
+    }
+    if let Some((message, sub)) = cause.filter(|_| !drops) {
+        let ticket = Ticket::new(
+            target.clone(),
+            out.progress_position(),
+            pending as u64,
+            true,
+        );
+        backpressure::hold_back(message, sub, ticket);
+    }
     // A wide fan-out would otherwise hold a copy for every target until the batch ends.
-    (pressure > Pressure::None && !is_blocked).then(|| {
+    matches!(out.writer, Writer::Idle | Writer::Scheduled).then(|| {
         batch::flush_next_at_once();
         true
     })
+}
+
+impl Drain for Connection {
+    fn drained(&self) -> u64 {
+        match self.is_closed() {
+            true => u64::MAX,
+            false => self.out.lock().sent(),
+        }
+    }
+
+    /// A publisher's requests must not time out while it is decided whether this connection is [lagging](Outbound::is_lagging).
+    fn releases_overdue(&self, _: Duration) -> bool {
+        true
+    }
 }
 
 /// A client with a full socket has enough to read during a publisher's pause, so a longer backlog would only take memory.
@@ -132,6 +181,11 @@ fn has_backlog(out: &Outbound, target: &Connection) -> bool {
     target.kind == OriginKind::Client && out.pending() > CHUNK_BYTES
 }
 
-pub fn is_critical(out: &Outbound, target: &Connection) -> bool {
+fn is_near_max_pending(out: &Outbound, target: &Connection) -> bool {
     out.pending() > target.max_pending / CRITICAL_SHARE.1 * CRITICAL_SHARE.0
+}
+
+/// Whether a target whose publishers do not wait for it has to miss messages.
+pub(crate) fn is_critical(out: &Outbound, target: &Connection) -> bool {
+    is_near_max_pending(out, target) || out.writer == Writer::Blocked && holds_scarce_memory(out)
 }

@@ -16,7 +16,6 @@ use crate::connection::Connection;
 thread_local! {
     static DEPTH: Cell<u32> = const { Cell::new(0) };
     static IS_URGENT: Cell<bool> = const { Cell::new(false) };
-    static LAG: Cell<Lag> = const { Cell::new(Lag::None) };
     static DIRTY: RefCell<Vec<Arc<Connection>>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -27,25 +26,6 @@ pub fn run<R>(f: impl FnOnce() -> R) -> R {
     let result = f();
     drop(guard);
     result
-}
-
-/// How far behind the slowest target of a batch is.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Lag {
-    None,
-    /// It is a client with more than one write queued.
-    Backlog,
-    /// Its backlog is large enough to slow publishers down.
-    Behind,
-    /// It is about to be closed as a slow consumer.
-    Critical,
-}
-
-/// Like [`run`], and also returns how far behind the targets are.
-pub fn run_watching_lag<R>(f: impl FnOnce() -> R) -> (R, Lag) {
-    LAG.set(Lag::None);
-    let result = run(f);
-    (result, LAG.replace(Lag::None))
 }
 
 /// Schedules a flush of a target that has no writer yet, for the end of the batch. Outside a batch it is flushed at
@@ -61,11 +41,6 @@ pub fn schedule_flush(target: &Arc<Connection>) {
 /// Makes the next [`schedule_flush`] flush at once.
 pub fn flush_next_at_once() {
     IS_URGENT.set(true);
-}
-
-/// Records that a target is behind.
-pub fn note_lag(lag: Lag) {
-    LAG.set(LAG.get().max(lag));
 }
 
 struct Guard;

@@ -5,15 +5,16 @@
 //! wake-up. Only a full socket (or TLS, whose state cannot be shared) leaves the writing to the target's task.
 
 use std::{
-    io::ErrorKind,
+    io::{ErrorKind, IoSlice},
     net::SocketAddr,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant, SystemTime},
 };
 
+use budget::Share;
 use futures::task::AtomicWaker;
 use identity::Login;
 use parking_lot::{Mutex, RwLock};
@@ -24,7 +25,7 @@ use crate::{
     claimed::{Claimed, CookieLogin},
     delivery::OriginKind,
     liveness::Liveness,
-    outbound::{Outbound, Writer},
+    outbound::{Chunk, Outbound, Writer},
     permission::ReplyGrants,
     protocol_log,
     subs::SubTable,
@@ -49,21 +50,23 @@ pub mod signal {
 /// Bits of [`Connection::set_trait`].
 pub mod traits {
     /// Supports headers.
-    pub const HEADERS: u8 = 1;
+    pub const HEADERS: u16 = 1;
     /// Receives its own messages.
-    pub const ECHO: u8 = 2;
+    pub const ECHO: u16 = 2;
     /// May answer requests it is sent (`allow_responses`).
-    pub const REPLIES: u8 = 4;
+    pub const REPLIES: u16 = 4;
     /// Understands INFO at any time.
-    pub const ASYNC_INFO: u8 = 8;
+    pub const ASYNC_INFO: u16 = 8;
     /// Was sent its first ping.
-    pub const PINGED: u8 = 16;
+    pub const PINGED: u16 = 16;
     /// A link whose peer has identified itself and was accepted.
-    pub const INTRODUCED: u8 = 32;
+    pub const INTRODUCED: u16 = 32;
     /// Came over WebSocket.
-    pub const WEBSOCKET: u8 = 64;
+    pub const WEBSOCKET: u16 = 64;
     /// When it is far behind, messages to it are dropped instead of stalling their publishers.
-    pub const DROPS_WHEN_SLOW: u8 = 128;
+    pub const DROPS_WHEN_SLOW: u16 = 128;
+    /// A link whose peer pauses its publishers when it gets a [`Notice`](crate::backpressure::Notice).
+    pub const NOTICES: u16 = 256;
 }
 
 /// Whether a connection accepts messages.
@@ -77,7 +80,7 @@ mod state {
 /// A socket that any thread may write to.
 pub trait Socket: Send + Sync {
     /// Writes what fits without waiting; fails with [`ErrorKind::WouldBlock`] if nothing does.
-    fn try_write(&self, bytes: &[u8]) -> std::io::Result<usize>;
+    fn try_write(&self, pieces: &[IoSlice<'_>]) -> std::io::Result<usize>;
 }
 
 /// Facts about a finished TLS handshake.
@@ -106,7 +109,7 @@ pub struct Connection {
     reason: Mutex<Option<CloseReason>>,
     pub max_pending: usize,
     /// The properties of the receiver that delivery depends on; see [`traits`].
-    traits: AtomicU8,
+    traits: AtomicU16,
     pub subs: Mutex<SubTable>,
     pub replies: Mutex<Option<Box<ReplyGrants>>>,
     pub in_messages: AtomicU64,
@@ -176,7 +179,8 @@ pub struct NewConnection {
     pub kind: OriginKind,
     pub peer: SocketAddr,
     pub socket: Option<Arc<dyn Socket>>,
-    pub pool: std::sync::Arc<crate::outbound::Pool>,
+    /// Charged for its unsent bytes.
+    pub memory: Arc<Share>,
     pub max_pending: usize,
     pub tls: Option<Box<PeerTls>>,
     pub nonce: Box<str>,
@@ -191,13 +195,13 @@ impl Connection {
             started: SystemTime::now(),
             started_at: Instant::now(),
             socket: RwLock::new(new.socket),
-            out: Mutex::new(Outbound::new(new.pool)),
+            out: Mutex::new(Outbound::new(&new.memory)),
             waker: AtomicWaker::new(),
             signals: AtomicU8::new(0),
             state: AtomicU8::new(state::OPEN),
             reason: Mutex::new(None),
             max_pending: new.max_pending,
-            traits: AtomicU8::new(traits::ECHO),
+            traits: AtomicU16::new(traits::ECHO),
             subs: Mutex::default(),
             replies: Mutex::new(None),
             in_messages: AtomicU64::new(0),
@@ -325,7 +329,7 @@ impl Connection {
         self.is_mqtt.store(true, Ordering::Relaxed);
     }
 
-    pub fn set_trait(&self, bit: u8, on: bool) {
+    pub fn set_trait(&self, bit: u16, on: bool) {
         if on {
             self.traits.fetch_or(bit, Ordering::Relaxed);
         } else {
@@ -333,7 +337,7 @@ impl Connection {
         }
     }
 
-    pub fn has_trait(&self, bit: u8) -> bool {
+    pub fn has_trait(&self, bit: u16) -> bool {
         self.traits.load(Ordering::Relaxed) & bit != 0
     }
 
@@ -386,6 +390,17 @@ impl Connection {
         self.waker.wake();
     }
 
+    /// Closes it as a slow consumer because its account needs the memory that it holds.
+    pub fn close_for_memory(&self) {
+        self.out.lock().lacked_memory = true;
+        self.close(CloseReason::SlowConsumerPendingBytes);
+    }
+
+    /// Whether it carries the messages of many accounts.
+    pub fn is_shared(&self) -> bool {
+        matches!(self.kind, OriginKind::Route | OriginKind::Gateway)
+    }
+
     pub fn close_reason(&self) -> CloseReason {
         self.reason.lock().unwrap_or(CloseReason::ClientClosed)
     }
@@ -435,8 +450,7 @@ impl Connection {
             if chunk.is_untouched() {
                 protocol_log::sent(self, chunk.rest());
             }
-            let (written, result) = write_all_ready(&**socket, chunk.rest());
-            chunk.advance(written);
+            let (written, result) = write_all_ready(&**socket, &mut chunk);
             let blocked = matches!(&result, Err(error) if error.kind() == ErrorKind::WouldBlock);
             out = self.out.lock();
             out.put_back(
@@ -477,12 +491,16 @@ impl Connection {
 }
 
 /// Writes until everything is written or the socket is full.
-fn write_all_ready(socket: &dyn Socket, bytes: &[u8]) -> (usize, std::io::Result<()>) {
+fn write_all_ready(socket: &dyn Socket, chunk: &mut Chunk) -> (usize, std::io::Result<()>) {
     let mut written = 0;
-    while written < bytes.len() {
-        match socket.try_write(&bytes[written..]) {
+    while !chunk.rest().is_empty() {
+        let pieces = [chunk.rest(), chunk.after_rest()].map(IoSlice::new);
+        match socket.try_write(&pieces[..1 + usize::from(!pieces[1].is_empty())]) {
             Ok(0) => return (written, Err(ErrorKind::WriteZero.into())),
-            Ok(n) => written += n,
+            Ok(n) => {
+                chunk.advance(n);
+                written += n;
+            }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return (written, Err(error)),
         }

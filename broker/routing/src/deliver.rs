@@ -15,6 +15,7 @@ mod retained;
 
 use std::{sync::Arc, time::Instant};
 
+use budget::Reason;
 use subject::Matches;
 use wire::{Field, encode, route::Queues};
 
@@ -24,9 +25,10 @@ pub(crate) use self::reply::to_requester;
 use crate::{
     account::Account,
     backlog::{is_critical, settle},
-    batch,
+    backpressure, batch,
     connection::{Connection, traits},
     delivery::{Delivery, Origin, OriginKind},
+    outbound::SharedBody,
     policy::{self, LinkKind, Source},
     reply_routes::ReplyPrefix,
     reserved,
@@ -58,6 +60,8 @@ pub struct Message<'a> {
     pub chain: Option<&'a ImportChain<'a>>,
     /// Present if it came into this account over a link.
     pub relayed: Option<&'a Relayed<'a>>,
+    /// Present if this account imports it: the exporting account, and the subscription that it matched there.
+    pub export: Option<(&'a Arc<Account>, &'a Sub)>,
 }
 
 /// The routing decisions of the server that forwarded a message.
@@ -155,6 +159,7 @@ fn fan_out<F: MaybeTrace>(message: &Message<'_>, matches: &Matches<Sub>, traced:
     {
         return retained::to_stores(message, topic, matches);
     }
+    let _sharing = SharedBody::of(message.body);
     let mut delivered = false;
     let mut hops = Hops::new();
     if message.relayed.is_none_or(|relayed| relayed.passes == 0) {
@@ -209,7 +214,7 @@ fn to_other_account(message: &Message<'_>, sub: &Sub, trace: Option<&Arc<Trace>>
     }
     match &sub.target {
         Target::Service(link) => sharing::request(message, link, trace),
-        Target::Shadow(shadow) => sharing::to_importer(message, shadow, sub.subject(), trace),
+        Target::Shadow(shadow) => sharing::to_importer(message, shadow, sub, trace),
         Target::Client(_) | Target::Encoded(_) | Target::Handler(_) | Target::Link(_) => false,
     }
 }
@@ -236,6 +241,9 @@ fn to_handler<F: MaybeTrace>(message: &Message<'_>, sub: &Sub, traced: F) -> boo
     match traced.trace() {
         Some(trace) if trace.is_dry_run() => handler.dry_run(&delivery),
         _ => handler.deliver(&delivery),
+    }
+    if let Some(ticket) = handler.backpressure() {
+        backpressure::hold_back(message, sub, ticket);
     }
     true
 }
@@ -284,19 +292,17 @@ fn to_client<F: MaybeTrace>(
     // Before the request is queued: another thread may flush it, and the response arrive, at once.
     if let Some(reply) = message.reply {
         target.allow_reply(&reply);
+        out.consumer_deliveries += u64::from(reserved::is_consumer_reply(&reply));
     }
-    let size = line_size(message, sid.len()) + body.len();
-    out.append(size, |buf| {
-        let subject = message.shown.unwrap_or(message.subject);
-        if with_headers {
-            encode::hmsg(buf, subject, sid, message.reply, message.header_len, body);
-        } else {
-            encode::msg(buf, subject, sid, message.reply, body);
-        }
-    });
+    let (subject, reply) = (message.shown.unwrap_or(message.subject), message.reply);
+    let line = |buf: &mut Vec<u8>| match with_headers {
+        true => encode::hmsg_line(buf, subject, sid, reply, message.header_len, body.len()),
+        false => encode::msg_line(buf, subject, sid, reply, body.len()),
+    };
+    out.append_message(line_size(message, sid.len()), line, body);
     out.messages += 1;
     out.bytes += body.len() as u64;
-    let must_flush = settle(&mut out, target);
+    let must_flush = settle(&mut out, target, Some((message, sub)));
     drop(out);
     if let Some(trace) = traced.trace() {
         trace.reached(target, sub);
@@ -317,10 +323,18 @@ fn accepts_when_behind(message: &Message<'_>, target: &Connection) -> bool {
     if target.is_closed() {
         return false;
     }
-    let is_full =
-        target.has_trait(traits::DROPS_WHEN_SLOW) && is_critical(&target.out.lock(), target);
+    let out = target.out.lock();
+    let is_full = target.has_trait(traits::DROPS_WHEN_SLOW) && is_critical(&out, target);
     target.set_full(is_full);
-    !is_full || message.origin.kind != OriginKind::Client
+    let is_dropped = is_full && message.origin.kind == OriginKind::Client;
+    if is_dropped {
+        let reason = match out.share().is_congested() {
+            true => Reason::QueueMemory,
+            false => Reason::MaxPending,
+        };
+        out.share().refuse(reason, 1);
+    }
+    !is_dropped
 }
 
 /// Checks `echo`, and denied subjects inside a wildcard subscription.
@@ -372,7 +386,7 @@ impl Connection {
     pub fn send(self: &Arc<Connection>, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut out = self.out.lock();
         out.append(size, encode);
-        let must_flush = settle(&mut out, self);
+        let must_flush = settle(&mut out, self, None);
         drop(out);
         if must_flush {
             batch::schedule_flush(self);
@@ -383,7 +397,7 @@ impl Connection {
     pub fn send_first(self: &Arc<Connection>, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut out = self.out.lock();
         out.prepend(encode);
-        let must_flush = settle(&mut out, self);
+        let must_flush = settle(&mut out, self, None);
         drop(out);
         if must_flush {
             batch::schedule_flush(self);

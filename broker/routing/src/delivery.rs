@@ -2,6 +2,8 @@
 
 use std::{fmt, sync::Arc};
 
+use budget::Ticket;
+
 use crate::{account::Account, sharing::ImportChain, trace::Trace};
 
 /// An in-process subscriber. Called on the task that read the message, so it must be quick: copy what it needs, hand it
@@ -10,6 +12,10 @@ pub trait Handler: Send + Sync + 'static {
     fn deliver(&self, delivery: &Delivery<'_>);
     /// A dry run of a traced message, see [`Delivery::trace`]. It must have no side effects.
     fn dry_run(&self, _: &Delivery<'_>) {}
+    /// What the sender of the last message has to wait for, if the handler's queue is full.
+    fn backpressure(&self) -> Option<Ticket> {
+        None
+    }
     /// Whether it receives the deliveries of JetStream consumers. Their users choose both [`Delivery::subject`] and
     /// [`Delivery::routed`] without a permission check, so a handler that executes requests must not.
     fn reads_consumers(&self) -> bool {

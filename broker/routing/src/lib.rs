@@ -8,6 +8,7 @@
 
 pub mod account;
 pub mod backlog;
+pub mod backpressure;
 pub mod batch;
 pub mod claimed;
 pub mod connection;

@@ -4,6 +4,7 @@
 //! - [`subscriptions`]: the interest that the other server has announced.
 //! - [`inbound`]: the messages that it sends.
 //! - `mqtt`: how its filter reaches the session store behind it.
+//! - `pause`: the subscriptions whose publishers it has asked to wait.
 //! - [`pulls`]: the pull requests that were last forwarded on it.
 //! - [`announce`] and [`message`]: how interest and messages are written to it.
 
@@ -12,6 +13,7 @@ pub mod filter;
 pub mod inbound;
 pub mod message;
 mod mqtt;
+pub(crate) mod pause;
 pub mod pulls;
 pub mod subscriptions;
 

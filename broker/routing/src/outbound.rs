@@ -4,12 +4,19 @@
 //! A drained queue owns no memory: its chunks go back to a small pool of the thread that wrote
 //! them, where the next message finds them warm.
 
-mod pool;
+mod payload;
 
-use std::{cell::RefCell, collections::VecDeque, sync::Arc, time::Instant};
+use std::{
+    cell::RefCell,
+    collections::VecDeque,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-pub use pool::{Charge, Pool, Pools, Pressure};
+use budget::{Holding, Purpose, Share};
 
+use self::payload::Payload;
+pub(crate) use self::payload::SharedBody;
 use crate::traffic::{Tally, Traffic};
 
 /// A chunk is closed when it has this many bytes; the next message starts another. Somewhat more than
@@ -23,6 +30,10 @@ const POOL_CHUNK_MIN_BYTES: usize = 4 * 1024;
 const POOL_CHUNK_MAX_BYTES: usize = 2 * CHUNK_BYTES;
 /// First allocation of a queue when the pool is empty.
 const FIRST_CHUNK_BYTES: usize = 1024;
+/// A shorter queue is not charged, and no publisher waits for it. That keeps shared counters off the path of a request.
+pub(crate) const NEGLIGIBLE_BYTES: usize = 4 * 1024;
+/// A peer makes progress if it reads an eighth of its backlog in this time.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 thread_local! {
     static POOL: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
@@ -69,18 +80,23 @@ pub enum Writer {
 
 pub struct Outbound {
     /// Closed chunks, oldest first.
-    full: VecDeque<Vec<u8>>,
+    full: VecDeque<Chunk>,
     /// The chunk messages are appended to.
     tail: Vec<u8>,
-    /// Bytes at the start of the oldest chunk that are written already.
-    written: usize,
     /// Unwritten bytes in all chunks, including one that a writer holds.
     pending: usize,
     /// Bytes that the socket has taken so far.
     sent: u64,
-    pub charge: Charge,
-    /// The connection was closed for the pool's limit rather than its own.
-    pub exhausted_pool: bool,
+    /// The capacity of all chunks. Shared payloads have their own charge.
+    capacity: usize,
+    /// Follows `capacity`, unless the queue holds a few bytes that are about to be written.
+    memory: Holding,
+    /// The rules for backlogs are applied again when `pending` reaches this, and after any allocation.
+    pub(crate) next_check: usize,
+    /// The connection was closed for its account's memory rather than for `max_pending`.
+    pub lacked_memory: bool,
+    /// While there is a backlog: the time by which `sent` has to reach this value.
+    progress_due: Option<(Instant, u64)>,
     pub writer: Writer,
     /// Set while [`Writer::Blocked`]: when the socket last accepted bytes,
     blocked_since: Option<Instant>,
@@ -88,20 +104,49 @@ pub struct Outbound {
     chunk_since: Option<Instant>,
     pub messages: u64,
     pub bytes: u64,
+    /// The messages that consumers have delivered, and that the peer may therefore acknowledge.
+    pub(crate) consumer_deliveries: u64,
     /// The total of a client's account, and the part of `messages` and `bytes` that has been added to it.
     total: Option<Arc<Tally>>,
     reported: Traffic,
 }
 
-/// A chunk that a writer holds.
+/// Whole operations that are written together.
 pub struct Chunk {
     bytes: Vec<u8>,
+    /// The body of the last message, if other queues have it too.
+    payload: Option<Arc<Payload>>,
+    /// The bytes of both that are written already.
     start: usize,
 }
 
 impl Chunk {
+    fn new(bytes: Vec<u8>) -> Chunk {
+        Chunk {
+            bytes,
+            payload: None,
+            start: 0,
+        }
+    }
+
+    fn payload(&self) -> &[u8] {
+        self.payload.as_ref().map_or(&[], |it| &it.bytes)
+    }
+
+    /// The next unwritten bytes that are contiguous. Empty once all are written.
     pub fn rest(&self) -> &[u8] {
-        &self.bytes[self.start..]
+        match self.start.checked_sub(self.bytes.len()) {
+            Some(in_payload) => &self.payload()[in_payload..],
+            None => &self.bytes[self.start..],
+        }
+    }
+
+    /// The unwritten bytes that follow [`Chunk::rest`].
+    pub fn after_rest(&self) -> &[u8] {
+        match self.start < self.bytes.len() {
+            true => self.payload(),
+            false => &[],
+        }
     }
 
     /// Whether nothing of it is written yet, so that it begins with an operation.
@@ -115,13 +160,16 @@ impl Chunk {
 }
 
 impl Outbound {
-    pub fn new(pool: Arc<Pool>) -> Outbound {
+    pub fn new(share: &Arc<Share>) -> Outbound {
         Outbound {
-            charge: Charge::new(pool),
-            exhausted_pool: false,
+            capacity: 0,
+            memory: share.holding(Purpose::Queues),
+            next_check: 0,
+            lacked_memory: false,
+            progress_due: None,
+            consumer_deliveries: 0,
             full: VecDeque::new(),
             tail: Vec::new(),
-            written: 0,
             pending: 0,
             sent: 0,
             writer: Writer::Idle,
@@ -132,6 +180,15 @@ impl Outbound {
             total: None,
             reported: Traffic::default(),
         }
+    }
+
+    /// The account that is charged for the queue.
+    pub fn share(&self) -> &Arc<Share> {
+        self.memory.share()
+    }
+
+    pub fn charge_to(&mut self, share: &Arc<Share>) {
+        self.memory.move_to(share);
     }
 
     pub(crate) fn set_total(&mut self, total: Option<Arc<Tally>>) {
@@ -158,6 +215,11 @@ impl Outbound {
         self.pending
     }
 
+    /// Bytes that the socket has taken so far.
+    pub(crate) fn sent(&self) -> u64 {
+        self.sent
+    }
+
     /// Bytes queued since the connection began, sent or not.
     pub fn offset(&self) -> u64 {
         self.sent + self.pending as u64
@@ -165,8 +227,8 @@ impl Outbound {
 
     /// The same up to where [`Outbound::prepend`] puts its bytes.
     pub fn front_offset(&self) -> u64 {
-        let begun = self.full.front().filter(|_| self.written > 0);
-        self.sent + begun.map_or(0, |chunk| chunk.len() - self.written) as u64
+        let begun = self.full.front().filter(|chunk| !chunk.is_untouched());
+        self.sent + begun.map_or(0, |chunk| chunk.rest().len() + chunk.after_rest().len()) as u64
     }
 
     /// Lets `encode` append about `size` bytes to the queue.
@@ -175,28 +237,88 @@ impl Outbound {
         if self.tail.len() + size >= self.tail.capacity().min(CHUNK_BYTES) {
             self.make_room(size);
         }
-        let before = self.tail.len();
+        let (before, capacity) = (self.tail.len(), self.tail.capacity());
         encode(&mut self.tail);
         self.pending += self.tail.len() - before;
+        if self.tail.capacity() != capacity {
+            self.grow(self.tail.capacity() - capacity, 0);
+        }
+    }
+
+    /// Appends a control line of about `line_size` bytes, a body and its line end.
+    #[inline]
+    pub fn append_message(
+        &mut self,
+        line_size: usize,
+        line: impl FnOnce(&mut Vec<u8>),
+        body: &[u8],
+    ) {
+        let shared = match body.len() >= payload::SHARED_BYTES_MIN {
+            true => payload::shared(body, self.share()),
+            false => None,
+        };
+        let copied = if shared.is_some() { 0 } else { body.len() };
+        self.append(line_size + copied, |buf| {
+            line(buf);
+            if shared.is_none() {
+                buf.extend_from_slice(body);
+                buf.extend_from_slice(b"\r\n");
+            }
+        });
+        if let Some(payload) = shared {
+            self.close_tail_with(payload);
+        }
+    }
+
+    #[cold]
+    fn close_tail_with(&mut self, payload: Arc<Payload>) {
+        self.pending += payload.bytes.len();
+        self.next_check = 0;
+        // A reused buffer would stay nearly empty for as long as the backlog lasts.
+        let line = (self.tail.capacity() > 4 * self.tail.len()).then(|| self.tail.clone());
+        if let Some(line) = line {
+            self.grow(line.capacity(), 0);
+            let unused = std::mem::replace(&mut self.tail, line);
+            self.free(unused);
+        }
+        self.full.push_back(Chunk {
+            payload: Some(payload),
+            ..Chunk::new(std::mem::take(&mut self.tail))
+        });
     }
 
     /// Lets `encode` insert whole operations ahead of every chunk that is not partly written.
     pub fn prepend(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
-        let mut chunk = Vec::new();
-        encode(&mut chunk);
-        self.pending += chunk.len();
-        self.full.insert(usize::from(self.written > 0), chunk);
+        let mut bytes = Vec::new();
+        encode(&mut bytes);
+        self.pending += bytes.len();
+        self.grow(bytes.capacity(), 0);
+        let is_begun = self.full.front().is_some_and(|it| !it.is_untouched());
+        self.full.insert(usize::from(is_begun), Chunk::new(bytes));
     }
 
     #[cold]
     fn make_room(&mut self, size: usize) {
-        if self.tail.capacity() == 0 {
-            self.tail = take_chunk(size);
-        } else if !self.tail.is_empty() && self.tail.len() + size > CHUNK_BYTES {
+        let mut charged = self.tail.capacity();
+        let next = if charged == 0 {
+            Some(take_chunk(size))
+        } else if self.tail.is_empty() {
+            None
+        } else if self.share().is_congested() {
+            // The subscribers of one subject grow in step. Doubling them all would flood the account with one message.
+            let small = (self.pending / 16).clamp(FIRST_CHUNK_BYTES, CHUNK_BYTES);
+            Some(Vec::with_capacity(size.max(small)))
+        } else if self.tail.len() + size > CHUNK_BYTES {
             // There is a backlog, so the next chunk will be filled too: it starts at its full size,
             // where growing it would copy what is in it again and again.
-            let next = take_chunk(size.max(CHUNK_BYTES));
-            self.full.push_back(std::mem::replace(&mut self.tail, next));
+            Some(take_chunk(size.max(CHUNK_BYTES)))
+        } else {
+            None
+        };
+        if let Some(next) = next {
+            let closed = std::mem::replace(&mut self.tail, next);
+            self.full.extend((charged > 0).then(|| Chunk::new(closed)));
+            charged = 0;
         }
         let needed = self.tail.len() + size;
         if needed > self.tail.capacity() {
@@ -207,32 +329,47 @@ impl Outbound {
             };
             self.tail.reserve_exact(capacity - self.tail.len());
         }
+        self.grow(self.tail.capacity() - charged, size);
+    }
+
+    /// Records an allocation for `incoming` more bytes.
+    fn grow(&mut self, capacity: usize, incoming: usize) {
+        self.capacity += capacity;
+        self.next_check = 0;
+        if self.pending + incoming > NEGLIGIBLE_BYTES || self.memory.amount() > 0 {
+            self.charge();
+        }
+    }
+
+    pub(crate) fn charge(&self) {
+        self.memory.set(self.capacity as u64);
+    }
+
+    fn free(&mut self, bytes: Vec<u8>) {
+        // The queue may have been cleared while a writer held this chunk.
+        self.capacity = self.capacity.saturating_sub(bytes.capacity());
+        if self.memory.amount() > 0 {
+            self.charge();
+        }
+        recycle(bytes);
     }
 
     /// Hands the oldest waiting bytes to a writer.
-    pub fn take(&mut self) -> Option<Chunk> {
-        let bytes = match self.full.pop_front() {
-            Some(chunk) => chunk,
-            None if self.tail.is_empty() => return None,
-            None => std::mem::take(&mut self.tail),
-        };
-        Some(Chunk {
-            bytes,
-            start: std::mem::take(&mut self.written),
-        })
+    fn take(&mut self) -> Option<Chunk> {
+        let tail = &mut self.tail;
+        let open = || (!tail.is_empty()).then(|| Chunk::new(std::mem::take(tail)));
+        self.full.pop_front().or_else(open)
     }
 
     /// Accounts for the bytes that a writer wrote of its chunk; the rest, if any, goes back to the front.
-    pub fn give_back(&mut self, chunk: Chunk, written: usize) {
+    fn give_back(&mut self, chunk: Chunk, written: usize) {
         self.pending = self.pending.saturating_sub(written);
         self.sent += written as u64;
-        self.charge.set(self.pending);
-        if chunk.start == chunk.bytes.len() {
-            recycle(chunk.bytes);
-            return;
+        self.next_check = self.next_check.saturating_sub(written);
+        match chunk.rest().is_empty() {
+            true => self.free(chunk.bytes),
+            false => self.full.push_front(chunk),
         }
-        self.written = chunk.start;
-        self.full.push_front(chunk.bytes);
     }
 
     /// [`Outbound::take`], recording the writer. An empty queue has no writer.
@@ -247,6 +384,7 @@ impl Outbound {
         if chunk.is_none() {
             self.blocked_since = None;
             self.chunk_since = None;
+            self.progress_due = None;
             self.full.shrink_to_fit();
         }
         chunk
@@ -263,6 +401,7 @@ impl Outbound {
         self.give_back(chunk, written);
         self.writer = writer;
         if writer == Writer::Blocked {
+            self.charge();
             let since = *self.blocked_since.get_or_insert_with(Instant::now);
             self.chunk_since.get_or_insert(since);
         }
@@ -282,13 +421,29 @@ impl Outbound {
         }
     }
 
+    /// The position that the socket has to reach for its backlog to count as shrinking.
+    pub(crate) fn progress_position(&self) -> u64 {
+        self.sent + self.pending.div_ceil(8) as u64
+    }
+
+    /// Whether the peer has failed to make progress. Call it regularly while the socket is full.
+    pub fn is_lagging(&mut self, now: Instant) -> bool {
+        match self.progress_due {
+            Some((due, position)) if self.sent < position => now >= due,
+            _ => {
+                self.progress_due = Some((now + PROGRESS_INTERVAL, self.progress_position()));
+                false
+            }
+        }
+    }
+
     /// Drops all queued bytes.
     pub fn clear(&mut self) {
         self.full = VecDeque::new();
         self.tail = Vec::new();
-        self.written = 0;
         self.pending = 0;
-        self.charge.set(0);
+        self.capacity = 0;
+        self.memory.set(0);
     }
 }
 
@@ -311,7 +466,7 @@ mod tests {
     #[test]
     fn bytes_leave_in_order_however_little_the_socket_takes() {
         for step in [1000, CHUNK_BYTES, usize::MAX] {
-            let mut out = Outbound::new(Pools::new(u64::MAX).of(""));
+            let mut out = Outbound::new(&budget::Pool::unlimited().share(""));
             let mut expected = Vec::new();
             for n in 0..500usize {
                 let message = vec![n as u8; 1 + n * 7 % 3000];
@@ -319,7 +474,7 @@ mod tests {
                 expected.extend_from_slice(&message);
             }
             assert_eq!(out.pending(), expected.len());
-            assert!(out.full.iter().all(|it| it.capacity() == CHUNK_BYTES));
+            assert!(out.full.iter().all(|it| it.bytes.capacity() == CHUNK_BYTES));
             assert!(drain(&mut out, step) == expected, "step {step}");
             assert_eq!((out.pending(), out.writer), (0, Writer::Idle));
         }
@@ -327,7 +482,7 @@ mod tests {
 
     #[test]
     fn what_is_prepended_overtakes_all_but_the_chunk_in_progress() {
-        let mut out = Outbound::new(Pools::new(u64::MAX).of(""));
+        let mut out = Outbound::new(&budget::Pool::unlimited().share(""));
         out.append(5, |buf| buf.extend_from_slice(b"begun"));
         let mut chunk = out.take_for(Writer::Writing).unwrap();
         chunk.advance(2);
@@ -339,16 +494,64 @@ mod tests {
 
     #[test]
     fn a_drained_queue_owns_no_memory() {
-        let mut out = Outbound::new(Pools::new(u64::MAX).of(""));
+        let mut out = Outbound::new(&budget::Pool::unlimited().share(""));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         assert_eq!(drain(&mut out, usize::MAX), b"hello");
         assert_eq!((out.tail.capacity(), out.full.capacity()), (0, 0));
+        assert_eq!(out.share().pool().used(), 0);
+    }
+
+    #[test]
+    fn a_large_message_is_held_twice_however_many_queues_get_it() {
+        let (pool, body) = (budget::Pool::unlimited(), vec![7; 1 << 20]);
+        let mut queues = [(); 50].map(|()| Outbound::new(&pool.share("A")));
+        let sharing = SharedBody::of(&body);
+        for out in &mut queues {
+            out.append_message(6, |buf| buf.extend_from_slice(b"line\r\n"), &body);
+            out.append(4, |buf| buf.extend_from_slice(b"next"));
+        }
+        drop(sharing);
+        assert_eq!(pool.used() >> 20, 2);
+        let expected = [b"line\r\n", &body[..], b"\r\nnext"].concat();
+        for out in &mut queues {
+            assert!(out.pending() == expected.len() && drain(out, 100_000) == expected);
+        }
+        assert_eq!(pool.used(), 0);
+    }
+
+    #[test]
+    fn backlogs_grow_in_small_steps_while_their_account_is_congested() {
+        let pool = budget::Pool::new(8 << 20);
+        let mut queues = Vec::from_iter((0..100).map(|_| Outbound::new(&pool.share("A"))));
+        let mut largest_step = 0;
+        while pool.used() < 6 << 20 {
+            let (before, was_congested) = (pool.used(), queues[0].share().is_congested());
+            for out in &mut queues {
+                out.append(100, |buf| buf.extend_from_slice(&[0; 100]));
+            }
+            largest_step = largest_step.max((pool.used() - before) * u64::from(was_congested));
+        }
+        assert!((1..pool.used() / 8).contains(&largest_step));
+    }
+
+    #[test]
+    fn a_peer_lags_unless_it_reads_an_eighth_of_its_backlog_in_time() {
+        let mut out = Outbound::new(&budget::Pool::unlimited().share(""));
+        out.append(800, |buf| buf.extend_from_slice(&[0; 800]));
+        let start = Instant::now();
+        let lags = [(0, 0), (99, 1), (1, 1), (0, 2)].map(|(read, intervals)| {
+            let mut chunk = out.take_for(Writer::Writing).unwrap();
+            chunk.advance(read);
+            out.put_back(chunk, read, Writer::Blocked);
+            out.is_lagging(start + PROGRESS_INTERVAL * intervals)
+        });
+        assert_eq!(lags, [false, true, false, true]);
     }
 
     #[test]
     fn the_write_deadline_restarts_with_progress_or_with_a_whole_chunk() {
         use WriteTimeout::{Close, Retry};
-        let mut out = Outbound::new(Pools::new(u64::MAX).of(""));
+        let mut out = Outbound::new(&budget::Pool::unlimited().share(""));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         let chunk = out.take_for(Writer::Writing).unwrap();
         out.put_back(chunk, 0, Writer::Blocked);
@@ -370,7 +573,7 @@ mod tests {
 
     #[test]
     fn a_cleared_queue_survives_a_writer_that_returns_late() {
-        let mut out = Outbound::new(Pools::new(u64::MAX).of(""));
+        let mut out = Outbound::new(&budget::Pool::unlimited().share(""));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         let mut chunk = out.take_for(Writer::Writing).unwrap();
         out.clear();

@@ -153,6 +153,7 @@ impl<'a> Publisher<'a> {
             origin: Origin::SYSTEM,
             chain: None,
             relayed: None,
+            export: None,
         };
         batch::run(|| deliver::deliver(&message, matches, NoTrace))
     }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use budget::Pool;
 use parking_lot::{Mutex, RwLock};
 use subject::MatchCache;
 
@@ -17,7 +18,6 @@ use crate::{
     batch,
     connection::Connection,
     delivery::{Handler, Publish, SubscriptionId, WatchId},
-    memory::Memory,
     mesh::Mesh,
     publisher::Publisher,
     rate::Rate,
@@ -37,7 +37,7 @@ pub struct RouterOptions {
     /// Disables the match caches of publishers.
     pub no_match_cache: bool,
     pub mesh: Arc<Mesh>,
-    pub memory: Memory,
+    pub memory: Arc<Pool>,
 }
 
 pub struct Router {
@@ -46,7 +46,7 @@ pub struct Router {
     system_account: String,
     no_match_cache: bool,
     mesh: Arc<Mesh>,
-    memory: Memory,
+    memory: Arc<Pool>,
     accounts: RwLock<BTreeMap<String, Arc<Account>>>,
     /// The same accounts, oldest first.
     created: Mutex<Vec<Arc<Account>>>,
@@ -122,7 +122,7 @@ impl Router {
         }
     }
 
-    pub fn memory(&self) -> &Memory {
+    pub fn memory(&self) -> &Arc<Pool> {
         &self.memory
     }
 

@@ -34,6 +34,7 @@ pub use client_info::ClientInfo;
 pub use client_info::{confine_to_account, rfc3339};
 pub use definitions::Definitions;
 pub use import_chain::ImportChain;
+pub(crate) use import_chain::{Crossing, includes as has_crossed};
 pub use links::Links;
 pub use pending_snapshot::PendingResponseSnapshot;
 pub use remote_latency::{RemoteMeasurements, is_measured};

@@ -79,6 +79,8 @@ pub struct Subscription {
     /// Ends by itself after this many messages; 0 = never.
     max: AtomicU64,
     closed: AtomicBool,
+    /// The server that announced it has asked its publishers to wait.
+    pub(crate) is_paused: AtomicBool,
     filter: Filter,
     /// Members behind a route's queue subscription; 1 elsewhere.
     pub weight: u32,
@@ -122,6 +124,7 @@ impl Sub {
             delivered: AtomicU64::new(0),
             max: AtomicU64::new(0),
             closed: AtomicBool::new(false),
+            is_paused: AtomicBool::new(false),
             filter: Filter {
                 is_set: AtomicBool::new(new.deny.is_some()),
                 permissions: Mutex::new(new.deny),

@@ -53,7 +53,7 @@ fn connection(router: &Router, kind: OriginKind) -> Arc<Connection> {
         kind,
         peer: ([127, 0, 0, 1], 0).into(),
         socket: None,
-        pool: router.account("A").outbound.clone(),
+        memory: router.account("A").share().clone(),
         max_pending: 64 << 20,
         tls: None,
         nonce: Box::default(),

@@ -32,10 +32,10 @@ pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
         map(&system, &Sharing::default(), &[])?;
     }
     for account in &options.accounts {
-        hub.router
-            .account(&account.name)
-            .rate_limits
-            .set(account.rate_limits);
+        let running = hub.router.account(&account.name);
+        running.rate_limits.set(account.rate_limits);
+        let state_quota = account.limits.max_state_bytes.filter(|bytes| *bytes > 0);
+        running.share().set_state_quota(state_quota);
         hub.update_account(
             &account.name,
             &AccountLimits {

@@ -201,6 +201,10 @@ impl hub::Handler for Adapter {
         self.0.deliver(&incoming(delivery, trace.as_ref()));
     }
 
+    fn backpressure(&self) -> Option<budget::Ticket> {
+        self.0.backpressure()
+    }
+
     fn dry_run(&self, delivery: &Delivery<'_>) {
         let trace = delivery.trace.map(BusTrace);
         self.0.rehearse(&incoming(delivery, trace.as_ref()));

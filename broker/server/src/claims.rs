@@ -56,11 +56,13 @@ impl Claims {
             return;
         };
         let limits = &claims.body.limits;
-        hub.router.account(account).set_tag(&claims.name);
-        hub.router
-            .account(account)
-            .rate_limits
-            .set(limits.rate_limits);
+        let running = hub.router.account(account);
+        running.set_tag(&claims.name);
+        running.rate_limits.set(limits.rate_limits);
+        let state_quota = u64::try_from(limits.max_state).ok();
+        running
+            .share()
+            .set_state_quota(state_quota.filter(|bytes| *bytes > 0));
         hub.update_account(
             account,
             &AccountLimits {

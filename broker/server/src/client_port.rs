@@ -41,7 +41,7 @@ pub fn hub_options(
         mqtt: mqtt::hub_options(options, ocsp_registry)?,
         system_account: system_account::name(options),
         no_match_cache: options.disable_sublist_cache,
-        memory: crate::sizing::connections(crate::memory::limit_bytes()),
+        memory: crate::sizing::pool(crate::memory::limit_bytes()),
     })
 }
 

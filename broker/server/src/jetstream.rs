@@ -129,7 +129,7 @@ impl JetStream {
                 peers: peers.clone(),
             }),
             batches: Batches::new(batch_limits(&options.jetstream.limits.batch)),
-            memory: sizing.engine(),
+            memory: sizing.engine(hub.router.memory().clone()),
             executions: Default::default(),
             random: Random::new(rand::random()),
             level,

@@ -1,5 +1,8 @@
 //! Divides the memory limit and the volume among buffers, caches and the write-ahead log. See `docs/reference/limits.md`.
 
+use std::sync::Arc;
+
+use budget::Pool;
 use consensus::Limits;
 use engine::memory::{Memory, ReadCache};
 use storage::wal;
@@ -15,9 +18,10 @@ pub struct Sizing {
     pub max_file_store: Option<u64>,
 }
 
-/// For connections and subscriptions, operations that are still arriving, and unsent bytes.
-pub fn connections(memory_bytes: u64) -> hub::Memory {
-    hub::Memory::new(memory_bytes / 8, memory_bytes / 16, memory_bytes / 6)
+/// The memory that accounts share. The rest is for the program, the allocator, and the queues and the cache of the log.
+pub fn pool(memory_bytes: u64) -> Arc<Pool> {
+    let reserved = 16 * MIB + (memory_bytes / 4).min(memory_bytes / 8 + 128 * MIB);
+    Pool::new(memory_bytes - reserved.min(memory_bytes / 2))
 }
 
 impl Sizing {
@@ -55,14 +59,8 @@ impl Sizing {
         (self.memory_bytes / 16).min(256 * MIB) as usize
     }
 
-    pub fn engine(&self) -> Memory {
-        // The rest is for the buffers above, their copies and the program, which do not grow beyond a point.
-        let reserved = (self.memory_bytes / 8 * 5).min(self.memory_bytes / 5 + 256 * MIB);
+    pub fn engine(&self, pool: Arc<Pool>) -> Memory {
         let read_cache = ReadCache::new((self.memory_bytes / 32).min(1024 * MIB) as usize);
-        Memory::new(
-            self.memory_bytes / 8,
-            self.memory_bytes - reserved,
-            read_cache,
-        )
+        Memory::new(pool, hub::SERVER_ACCOUNT, read_cache)
     }
 }

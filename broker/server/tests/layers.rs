@@ -19,8 +19,8 @@ const LAYERS: [(&str, &str); 4] = [
     ),
     (
         "routing",
-        "claimed remote_counts liveness lookups traffic outbound memory permission policy rate rate_limits reserved reply_routes worklist \
-         account + backlog + batch + connection + deliver + delivery + ingress + interest + link + mappings + mesh + \
+        "claimed remote_counts liveness lookups traffic memory permission policy rate rate_limits reserved reply_routes worklist \
+         account + backlog + backpressure + outbound + batch + connection + deliver + delivery + ingress + interest + link + mappings + mesh + \
          protocol_log + publisher + router + sharing + snapshot + subs + subscription + trace lib",
     ),
     (

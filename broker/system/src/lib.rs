@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use budget::{Queue, Reason, Ticket};
 use bytes::Bytes;
 use hub::{Account, Delivery, Hub, Origin, Publish, SubscriptionId};
 use monitor::Sources;
@@ -33,6 +34,10 @@ use request::{AccountEndpoint, RequestKind, ServerEndpoint};
 
 /// Capacity of each request queue. Further requests are dropped.
 const MAX_QUEUED_REQUESTS: usize = 1024;
+/// An account's requests to one subject that may wait before their senders are paused, so that it cannot fill the queue for the others.
+const WINDOW_BYTES: u64 = 256 * 1024;
+/// What a request counts at least.
+const REQUEST_BYTES_MIN: usize = 16 * 1024;
 /// Maximum number of concurrent slow requests. Further ones are dropped and must be retried.
 const MAX_SLOW_REQUESTS: usize = 16;
 /// Interval between checks for accounts that have no services yet.
@@ -76,6 +81,59 @@ struct Request {
     reply: Bytes,
     headers: Bytes,
     body: Bytes,
+    /// Counts it among its account's requests to that subject.
+    queue: Arc<Queue>,
+}
+
+impl Request {
+    fn size(&self) -> u64 {
+        REQUEST_BYTES_MIN.max(self.reply.len() + self.headers.len() + self.body.len()) as u64
+    }
+}
+
+impl Drop for Request {
+    fn drop(&mut self) {
+        self.queue.pop(self.size());
+    }
+}
+
+/// Queues the requests to one subject.
+struct Enqueuer {
+    kind: RequestKind,
+    requests: mpsc::Sender<Request>,
+    queue: Arc<Queue>,
+}
+
+impl hub::Handler for Enqueuer {
+    fn deliver(&self, delivery: &Delivery<'_>) {
+        let kind = self.kind;
+        if delivery.reply.is_empty() && !kind.needs_no_reply() {
+            return;
+        }
+        let request = Request {
+            kind,
+            target_account: kind.target_account(delivery.subject, delivery.account.name()),
+            account: delivery.account.clone(),
+            origin: delivery.origin,
+            reply: Bytes::copy_from_slice(delivery.reply),
+            headers: Bytes::copy_from_slice(delivery.headers()),
+            body: Bytes::copy_from_slice(delivery.payload()),
+            queue: self.queue.clone(),
+        };
+        let share = self.queue.share();
+        let is_flooded = self.queue.bytes() > 0 && share.is_flooded();
+        self.queue.push(request.size());
+        // The requester retries if it gets no response.
+        if is_flooded {
+            share.refuse(Reason::QueueMemory, 1);
+        } else if self.requests.try_send(request).is_err() {
+            share.refuse(Reason::RequestQueue, 1);
+        }
+    }
+
+    fn backpressure(&self) -> Option<Ticket> {
+        self.queue.ticket()
+    }
 }
 
 /// Starts the services in the system account. Must be called inside a tokio runtime. `reload`
@@ -243,7 +301,7 @@ impl Shared {
     ) -> SubscriptionId {
         self.hub
             .router
-            .subscribe(account, subject, None, self.handler(kind))
+            .subscribe(account, subject, None, self.handler(account, kind))
     }
 
     /// Receives requests only from this server's own clients.
@@ -255,31 +313,19 @@ impl Shared {
     ) -> SubscriptionId {
         self.hub
             .router
-            .subscribe_local(account, subject, None, self.handler(kind))
+            .subscribe_local(account, subject, None, self.handler(account, kind))
     }
 
-    fn handler(self: &Arc<Self>, kind: RequestKind) -> Arc<dyn hub::Handler> {
-        let queue = match kind.is_user_request() {
+    fn handler(&self, account: &str, kind: RequestKind) -> Arc<dyn hub::Handler> {
+        let requests = match kind.is_user_request() {
             true => self.user_queue.clone(),
             false => self.system_queue.clone(),
         };
-        Arc::new(move |delivery: &Delivery<'_>| {
-            if delivery.reply.is_empty() && !kind.needs_no_reply() {
-                return;
-            }
-            let request = Request {
-                kind,
-                target_account: kind.target_account(delivery.subject, delivery.account.name()),
-                account: delivery.account.clone(),
-                origin: delivery.origin,
-                reply: Bytes::copy_from_slice(delivery.reply),
-                headers: Bytes::copy_from_slice(delivery.headers()),
-                body: Bytes::copy_from_slice(delivery.payload()),
-            };
-            // The requester retries if it gets no response.
-            if queue.try_send(request).is_err() {
-                tracing::debug!("system request dropped: queue is full");
-            }
+        let queue = Queue::new(&self.hub.router.memory().share(account), WINDOW_BYTES);
+        Arc::new(Enqueuer {
+            kind,
+            requests,
+            queue,
         })
     }
 
@@ -320,6 +366,8 @@ async fn handle_requests(shared: Arc<Shared>, mut requests: mpsc::Receiver<Reque
                 handle_request(&shared, &request).await;
                 drop(slot);
             });
+        } else {
+            request.queue.share().refuse(Reason::RequestQueue, 1);
         }
         // Yields so that consecutive expensive responses do not starve this thread's other tasks.
         tokio::task::yield_now().await;

@@ -42,6 +42,10 @@ pub enum Error {
     MaxAccountConnections,
     #[error("maximum subscriptions exceeded")]
     MaxSubscriptions,
+    #[error("connection refused: the server's memory is nearly full")]
+    NoMemoryForConnection,
+    #[error("subscription refused: the server's memory is nearly full")]
+    NoMemoryForSubscription,
     #[error("invalid subject")]
     InvalidSubject,
     #[error("invalid publish subject")]
@@ -117,6 +121,11 @@ impl Error {
             Error::MaxConnections => "maximum connections exceeded",
             Error::MaxAccountConnections => "maximum account active connections exceeded",
             Error::MaxSubscriptions => "maximum subscriptions exceeded",
+            Error::NoMemoryForConnection => "server memory is nearly full",
+            // Clients know by this prefix that the connection stays open.
+            Error::NoMemoryForSubscription => {
+                "maximum subscriptions exceeded: server memory is nearly full"
+            }
             Error::InvalidSubject => "Invalid Subject",
             Error::InvalidPublishSubject => "Invalid Publish Subject",
             Error::InvalidClientProtocol => "invalid client protocol",
@@ -202,8 +211,12 @@ impl Error {
             Error::UserExpired | Error::AccountExpired => CloseReason::AuthenticationExpired,
             Error::UserRevoked => CloseReason::Revocation,
             Error::MaxConnections => CloseReason::MaxConnectionsExceeded,
-            Error::MaxAccountConnections => CloseReason::MaxAccountConnectionsExceeded,
-            Error::MaxSubscriptions => CloseReason::MaxSubscriptionsExceeded,
+            Error::MaxAccountConnections | Error::NoMemoryForConnection => {
+                CloseReason::MaxAccountConnectionsExceeded
+            }
+            Error::MaxSubscriptions | Error::NoMemoryForSubscription => {
+                CloseReason::MaxSubscriptionsExceeded
+            }
             Error::InvalidClientProtocol => CloseReason::BadClientProtocolVersion,
             Error::NoRespondersRequiresHeaders => CloseReason::NoRespondersRequiresHeaders,
             Error::TlsRequired => CloseReason::TlsHandshakeError,

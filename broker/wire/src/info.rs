@@ -107,7 +107,8 @@ pub struct ServerInfo {
     /// Present on a leafnode port, even if empty: nats-server before 2.15 recognises the port by it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leafnode_urls: Option<Vec<String>>,
-    /// The version of Weir's additions to the leafnode and gateway protocols; 0 for nats-server.
+    /// The version of Weir's additions to the protocols between servers; 0 for nats-server. Version 2 adds
+    /// [pauses](crate::route::Op::Pause), and is the first that routes announce.
     #[serde(skip_serializing_if = "is_zero")]
     pub weir_link: u64,
     /// The most bytes of headers and payload that a hub accepts in one message on this leafnode link.

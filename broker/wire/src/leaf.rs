@@ -48,15 +48,24 @@ pub fn msg<'a, Q>(out: &mut Vec<u8>, to: Address<'a, Q>, header_len: usize, mess
 where
     Q: IntoIterator<Item = Field<'a>>,
 {
+    msg_line(out, to, header_len, message.len());
+    out.extend_from_slice(message);
+    out.extend_from_slice(CRLF);
+}
+
+/// The control line of [`msg`] alone. The message of `total_len` bytes and a line end must follow.
+#[inline]
+pub fn msg_line<'a, Q>(out: &mut Vec<u8>, to: Address<'a, Q>, header_len: usize, total_len: usize)
+where
+    Q: IntoIterator<Item = Field<'a>>,
+{
     out.extend_from_slice(if header_len == 0 { b"LMSG" } else { b"HMSG" });
     let to = Address {
         origin: None,
         account: None,
         ..to
     };
-    msg_arguments(out, to, header_len, message.len());
-    out.extend_from_slice(message);
-    out.extend_from_slice(CRLF);
+    msg_arguments(out, to, header_len, total_len);
 }
 
 #[cfg(test)]
@@ -71,6 +80,8 @@ mod tests {
             "LS+ a q 3\r\n",
             "LS- a.*\r\n",
             "LS- a q\r\n",
+            "RP+ a.*\r\n",
+            "RP- a q\r\n",
             "LMSG a 2\r\nhi\r\n",
             "LMSG a reply 2\r\nhi\r\n",
             "LMSG a | q1 q2 2\r\nhi\r\n",
@@ -83,6 +94,8 @@ mod tests {
             match op {
                 Op::Sub(interest) => sub(&mut out, &interest),
                 Op::Unsub(interest) => unsub(&mut out, &interest),
+                Op::Pause(interest) => route::encode::pause(&mut out, &interest, true),
+                Op::Resume(interest) => route::encode::pause(&mut out, &interest, false),
                 Op::Msg(message) => {
                     let to = Address {
                         origin: message.origin,

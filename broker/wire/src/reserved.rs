@@ -1,5 +1,5 @@
 //! Subjects that carry server metadata. Clients can neither publish to the first kind nor name the second as a reply
-//! subject, which is why servers may trust them. `docs/secure/security.md` lists every such marker.
+//! subject, which is why servers may trust them. `docs/internals/isolation.md` lists every such marker.
 
 use crate::{headers::SERVICE_REPLY, mqtt};
 

@@ -70,6 +70,11 @@ pub enum Op<'a> {
     Sub(Interest<'a>),
     /// `RS-`, or `LS-` when there is an origin. The weight of a queue is not on the line.
     Unsub(Interest<'a>),
+    /// `RP+`, or `LP+` when there is an origin: the queue behind an interest is full, so its publishers should wait. It is
+    /// written like [`Op::Unsub`], and sent only to servers with a [`weir_link`](crate::ServerInfo::weir_link) of 2 or more.
+    Pause(Interest<'a>),
+    /// `RP-` or `LP-`: the end of a pause.
+    Resume(Interest<'a>),
     /// `RMSG`, `HMSG`, or `LMSG` when there is an origin.
     Msg(Message<'a>),
     /// A message or interest with an argument that is no [`Field`]. Older servers forward those from their clients,
@@ -155,6 +160,8 @@ pub(crate) enum Verb {
     RUnsub,
     LSub,
     LUnsub,
+    Pause(Origin),
+    Resume(Origin),
     Ping,
     Pong,
     Info,
@@ -169,7 +176,7 @@ const fn word(text: &'static [u8], verb: Verb, gap: Gap) -> Word<Verb> {
     Word { text, verb, gap }
 }
 
-const WORDS: [Word<Verb>; 15] = [
+const WORDS: [Word<Verb>; 19] = [
     word(b"RMSG", Verb::RMsg, Gap::Required),
     word(b"HMSG", Verb::HMsg, Gap::Required),
     word(b"LMSG", Verb::LMsg, Gap::Required),
@@ -185,6 +192,10 @@ const WORDS: [Word<Verb>; 15] = [
     word(b"-ERR", Verb::Err, Gap::Required),
     word(b"A+", Verb::AccountSub, Gap::Required),
     word(b"A-", Verb::AccountUnsub, Gap::Required),
+    word(b"RP+", Verb::Pause(Origin::Absent), Gap::Required),
+    word(b"RP-", Verb::Resume(Origin::Absent), Gap::Required),
+    word(b"LP+", Verb::Pause(Origin::Present), Gap::Required),
+    word(b"LP-", Verb::Resume(Origin::Present), Gap::Required),
 ];
 
 /// Parses the first operation of `buf`. Copies nothing and allocates nothing. An error ends the
@@ -255,7 +266,7 @@ pub(crate) fn plain_message<'a>(
 
 /// On a leafnode link, `LMSG`, `LS+` and `LS-` are what the `R` verbs are on a dedicated route. nats-server also
 /// accepts those.
-pub(crate) const LEAF_WORDS: [Word<Verb>; 13] = [
+pub(crate) const LEAF_WORDS: [Word<Verb>; 15] = [
     word(b"LMSG", Verb::RMsg, Gap::Required),
     word(b"HMSG", Verb::HMsg, Gap::Required),
     word(b"LS+", Verb::RSub, Gap::Required),
@@ -269,6 +280,8 @@ pub(crate) const LEAF_WORDS: [Word<Verb>; 13] = [
     word(b"RMSG", Verb::RMsg, Gap::Required),
     word(b"RS+", Verb::RSub, Gap::Required),
     word(b"RS-", Verb::RUnsub, Gap::Required),
+    word(b"RP+", Verb::Pause(Origin::Absent), Gap::Required),
+    word(b"RP-", Verb::Resume(Origin::Absent), Gap::Required),
 ];
 
 pub(crate) fn parse_words<'a>(
@@ -282,13 +295,22 @@ pub(crate) fn parse_words<'a>(
     };
     let op = match line.verb {
         Verb::RMsg | Verb::HMsg | Verb::LMsg => return message(buf, line, limits),
-        Verb::RSub | Verb::RUnsub | Verb::LSub | Verb::LUnsub if !splits_into_fields(line.args) => {
+        Verb::RSub
+        | Verb::RUnsub
+        | Verb::LSub
+        | Verb::LUnsub
+        | Verb::Pause(_)
+        | Verb::Resume(_)
+            if !splits_into_fields(line.args) =>
+        {
             Op::Invalid
         }
         Verb::RSub => Op::Sub(interest(line.args, Form::Sub, Origin::Absent, limits)?),
         Verb::RUnsub => Op::Unsub(interest(line.args, Form::Unsub, Origin::Absent, limits)?),
         Verb::LSub => Op::Sub(interest(line.args, Form::Sub, Origin::Present, limits)?),
         Verb::LUnsub => Op::Unsub(interest(line.args, Form::Unsub, Origin::Present, limits)?),
+        Verb::Pause(origin) => Op::Pause(interest(line.args, Form::Unsub, origin, limits)?),
+        Verb::Resume(origin) => Op::Resume(interest(line.args, Form::Unsub, origin, limits)?),
         Verb::Ping => Op::Ping,
         Verb::Pong => Op::Pong,
         Verb::Info => Op::Info(line.args),
@@ -310,8 +332,8 @@ enum Form {
     Unsub,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
     Absent,
     Present,
 }

@@ -112,39 +112,49 @@ async fn a_work_queue_consumer_beside_another_cannot_drop_its_filter() {
     assert_eq!(error_of("A", "").await, Some(10099));
 }
 
-/// A client that has overrun the queue of a stream with 1,000 publishes.
-async fn overrun(no_ack: bool) -> (Client, Broker, tempfile::TempDir) {
+/// A client that has sent 1,000 publishes at once to a stream with this configuration and a queue of one.
+async fn burst(mut config: serde_json::Value) -> (Client, Broker, tempfile::TempDir) {
     let files = tempfile::tempdir().unwrap();
     let mut setup = Setup::alone("one", files.path());
     setup.set_jetstream_options("max_buffered_msgs: 1");
     let broker = Broker::start(setup).await;
     let client = Client::connect(broker.setup.client_port, "").await;
-    client
-        .create_stream(json!({"name": "S", "subjects": ["s"], "no_ack": no_ack}))
-        .await;
-    let burst = "PUB s replies 0\r\n\r\n".repeat(1000);
+    config["name"] = json!("S");
+    client.create_stream(config).await;
+    let burst = "PUB S replies 0\r\n\r\n".repeat(1000);
     client.send(format!("SUB replies 1\r\n{burst}")).await;
     (client, broker, files)
 }
 
 #[tokio::test]
-async fn a_full_queue_is_reported_with_status_429() {
-    let (client, _broker, _files) = overrun(false).await;
+async fn a_full_queue_pauses_its_publisher() {
+    let (client, _broker, _files) = burst(json!({})).await;
+    let last = client.message("the last ack", |it| it.json()["seq"] == 1000);
+    assert_eq!(last.await.headers, "");
+}
+
+#[tokio::test]
+async fn too_many_requests_are_reported_with_status_429() {
+    let limited = json!({"metadata": {"weir.dev/max-messages-per-second": "1"}});
+    let (client, _broker, _files) = burst(limited).await;
     let refusal = client.message("a refusal", |it| it.json()["error"]["err_code"] == 10167);
     assert_eq!(
         refusal.await.headers,
         "NATS/1.0 429 Too Many Requests\r\n\r\n"
     );
-    let ack = client.message("an ack", |it| it.json()["seq"] == 1);
-    assert_eq!(ack.await.headers, "");
 }
 
 /// Its publishers wait for the reply of a service.
 #[tokio::test]
-async fn a_stream_without_acks_does_not_report_a_full_queue() {
-    let (client, _broker, _files) = overrun(true).await;
-    let info = client.api("STREAM.INFO.S", json!(null)).await;
-    assert!(info["state"]["messages"].as_u64() < Some(1000), "{info}");
+async fn a_stream_without_acks_stores_a_burst_without_a_word() {
+    let (client, _broker, _files) = burst(json!({"no_ack": true})).await;
+    e2e::until("all are stored", async || {
+        let info = client.api("STREAM.INFO.S", json!(null)).await;
+        (info["state"]["messages"] == 1000)
+            .then_some(())
+            .ok_or(info)
+    })
+    .await;
     assert!(client.messages().iter().all(|it| it.sid != "1"));
 }
 

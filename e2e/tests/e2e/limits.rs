@@ -64,8 +64,9 @@ fn bytes_below(path: &Path) -> u64 {
     }
 }
 
+/// The kernel can drop the program's own pages, of which a debug build has many.
 fn peak_memory_bytes(broker: &Broker) -> u64 {
-    broker.process.memory_bytes("VmHWM")
+    broker.process.memory_bytes("VmHWM") - broker.process.memory_bytes("RssFile")
 }
 
 async fn cluster_with(dir: &Path, options: &str) -> Cluster {
@@ -218,8 +219,8 @@ async fn replicated_streams_are_refused_before_they_exhaust_the_memory() {
         }
     })
     .await;
-    // 12 MiB for state, and 256 KiB for each.
-    assert!((40..=50).contains(&created), "{created}: {refusal}");
+    // 20 MiB for state, and 272 KiB for each.
+    assert!((70..=80).contains(&created), "{created}: {refusal}");
     assert_eq!(fill(&context, MIB).await, (MIB, String::new()));
 }
 

@@ -26,6 +26,7 @@ mod leaving;
 mod limits;
 mod link_config;
 mod logins;
+mod memory;
 mod messages;
 mod migrate;
 mod moving;

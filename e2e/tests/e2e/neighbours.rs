@@ -7,6 +7,7 @@ use std::time::Duration;
 use e2e::mqtt::{Connect, Message, Version};
 use e2e::raw::{Client, unique};
 use e2e::{Broker, Connection, Setup, free_port};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -255,8 +256,7 @@ impl Site {
             }
             Overuse::Batches => {
                 self.hog.try_api("STREAM.CREATE.KEYS", keys()).await;
-                // Fewer bytes than a stream's own limit, but more than the account's share.
-                let mut places = (0..5).flat_map(|batch| (1..=50).map(move |it| (batch, it)));
+                let mut places = (0..8).flat_map(|batch| (1..=50).map(move |it| (batch, it)));
                 loop {
                     let (batch, sequence) = places.next().expect("a refusal");
                     let headers = format!(
@@ -309,10 +309,21 @@ impl Site {
                 }
             }
             Overuse::Decompressors => {
-                let mut left = 0..900;
+                let files = getrlimit(Resource::Nofile).maximum;
+                let all = Rlimit {
+                    current: files,
+                    maximum: files,
+                };
+                setrlimit(Resource::Nofile, all).unwrap();
+                let closed = r#"weir_refusals_total{account="A",reason="queue_memory"}"#;
+                let (before, mut left) = (self.broker.metric(closed).await, 0..10_000);
                 while let Some(socket) = self.decompressing_socket().await {
-                    left.next().expect("a refusal");
                     self.held.push(Box::new(socket));
+                    if left.next().expect("a refusal") % 100 == 0
+                        && self.broker.metric(closed).await > before
+                    {
+                        break;
+                    }
                 }
             }
             Overuse::Streams => {

@@ -104,6 +104,30 @@ async fn api_requests_and_devices_are_limited() {
 }
 
 #[tokio::test]
+async fn acknowledgements_are_free_only_for_what_was_delivered() {
+    let site = Site::start("", "messages: 100").await;
+    let (feeder, worker) = (site.client("reader").await, site.client("writer").await);
+    feeder.create_stream(json!({"name": "S"})).await;
+    feeder.send("PUB S 0\r\n\r\n".repeat(300)).await;
+    feeder.create_consumer("S", "C").await;
+    worker.send("SUB jobs 1\r\n").await;
+    let pull = "$JS.API.CONSUMER.MSG.NEXT.S.C";
+    worker.publish(pull, "jobs", "", "300").await;
+    let is_last = |it: &e2e::raw::Message| it.reply.starts_with(b"$JS.ACK.S.C.1.300.");
+    worker.message("the last job", is_last).await;
+    let acks = worker
+        .messages()
+        .into_iter()
+        .flat_map(|job| worker.publication(&job.reply, b"", b"", ""));
+    worker.send(acks.collect::<Vec<u8>>()).await;
+    assert_eq!(site.throttled_seconds("A").await, 0.0);
+
+    let pretender = site.client("writer").await;
+    pretender.send("PUB $JS.ACK.a 0\r\n\r\n".repeat(150)).await;
+    assert!(site.throttled_seconds("A").await > 0.0);
+}
+
+#[tokio::test]
 async fn a_stream_refuses_the_excess_but_acknowledges_duplicates() {
     let site = Site::start("", "").await;
     let client = site.client("writer").await;

@@ -210,6 +210,10 @@ pub struct AccountLimits {
     /// Maximum message payload size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_payload: Option<Quantity>,
+    /// Memory that the account's JetStream state may take on each broker: subject indexes, message ids, consumers and
+    /// memory streams. Zero is no limit. Brokers before 0.3.0 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_state: Option<Quantity>,
 }
 
 /// JetStream limits, shared by all streams and consumers that they apply to.

@@ -130,7 +130,7 @@ pub(super) fn config_fits<T: serde::Serialize>(share: &Share, new: &T, old: Opti
     config_memory::of(new)
         <= old
             .map_or(0, config_memory::of)
-            .saturating_add(share.left())
+            .saturating_add(share.headroom())
 }
 
 /// What an account may use; everything if it is not known.

@@ -1,6 +1,6 @@
 //! Decides whether an account may have a stream. Creations, restores, updates and scaling all pass through [`check`].
 
-use budget::Budget;
+use budget::{Pressure, Reason, Share};
 use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};
 
@@ -8,6 +8,7 @@ use super::account::{allowance_of, config_fits};
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
 use crate::cluster::meta_plan::Plan;
+use crate::memory;
 use crate::meta::Promises;
 use crate::meta::allowance::{Allowance, max_bytes, replicas_of};
 
@@ -69,11 +70,13 @@ pub fn check(
         config,
         old,
     )?;
-    if !config_fits(&env.memory.state.share(account), config, old)
-        || old.is_none() && !has_memory_for_stream(cluster, plan, account)
-    {
-        return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
-    }
+    let share = env.memory.pool.share(account);
+    let has_memory = match old {
+        _ if !config_fits(&share, config, old) => Err(share.state_limit()),
+        None => check_memory_for_stream(cluster, plan, &share),
+        Some(_) => Ok(()),
+    };
+    has_memory.map_err(|reason| memory::refuse(&share, reason, 1))?;
     if let Admitted::Overcommits(reason) = admitted {
         tracing::warn!(
             account,
@@ -144,24 +147,43 @@ pub(super) fn insufficient(storage: Storage) -> ApiError {
     }
 }
 
-/// Whether the buffers of one more stream fit beside the state. In a cluster this server stands for all of them.
-fn has_memory_for_stream(cluster: &Cluster, plan: &Plan<'_>, account: &str) -> bool {
-    /// Measured on idle streams that were written to. Most of it is the Raft group.
-    const REPLICATED_BYTES: u64 = 256 << 10;
-    const STANDALONE_BYTES: u64 = 48 << 10;
-    let each = match cluster.env.is_clustered() {
-        true => REPLICATED_BYTES,
-        false => STANDALONE_BYTES,
+/// Whether the account has the memory for one more stream. Its replicas are not placed yet, so every server counts.
+fn check_memory_for_stream(
+    cluster: &Cluster,
+    plan: &Plan<'_>,
+    share: &Share,
+) -> Result<(), Reason> {
+    /// Kept free for each stream of the account, so that it can take its first messages.
+    const STATE_BYTES: u64 = 16 << 10;
+    let env = &cluster.env;
+    let (pressure, limit) = env.memory.pressure(share, |_| true);
+    // Replicas are charged when they open, which is after their proposal.
+    let planned = plan.load(env.node()).replicas.streams;
+    let promises = plan.promises(share.account()).into_values();
+    let own = planned.min(promises.map(|tier| tier.streams).sum()) as u64;
+    let unopened = own.min(planned.saturating_sub(cluster.registry.count()) as u64);
+    let needed = (unopened + 1) * memory::idle_stream_bytes(env.is_clustered()) + own * STATE_BYTES;
+    match pressure {
+        Pressure::Exhausted | Pressure::Overdrawn => Err(limit),
+        _ if needed > share.headroom() => Err(share.state_limit()),
+        _ => Ok(()),
+    }
+}
+
+/// The limit behind a refusal of the API that was decided without access to the account's counters.
+pub(super) fn limit_behind(error: &ApiError, is_disk_full: bool) -> Option<Reason> {
+    let storage = match is_disk_full {
+        true => Reason::DiskFull,
+        false => Reason::Reservation,
     };
-    let state = &cluster.env.memory.state;
-    let buffers = Budget::new(state.limit().saturating_sub(state.used()));
-    let all = plan.load(cluster.env.node()).replicas.streams;
-    let promises = plan.promises(account).into_values();
-    let own = all.min(promises.map(|tier| tier.streams).sum());
-    let (ours, others) = (buffers.holding(account), buffers.holding(""));
-    ours.set(own as u64 * each);
-    others.set((all - own) as u64 * each);
-    !ours.share().is_exhausted()
+    let limits = [
+        (ApiError::MAXIMUM_STREAMS_LIMIT, Reason::MaxStreams),
+        (ApiError::MAXIMUM_CONSUMERS_LIMIT, Reason::MaxConsumers),
+        (insufficient(Storage::Memory), Reason::Reservation),
+        (insufficient(Storage::File), storage),
+    ];
+    let mut limits = limits.into_iter();
+    limits.find_map(|(known, reason)| (known == *error).then_some(reason))
 }
 
 #[cfg(test)]

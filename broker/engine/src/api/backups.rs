@@ -32,6 +32,10 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome 
         return ApiError::SNAPSHOT_DELIVER_SUBJECT_INVALID.into();
     }
     let Some(slot) = api.backups.take(&job.account, &job.client) else {
+        local
+            .replica
+            .memory_share()
+            .refuse(budget::Reason::Backups, 1);
         return ApiError::stream_snapshot("too many concurrent backups, try again later").into();
     };
     let now_ns = api.cluster.env.now_ns();

@@ -203,9 +203,11 @@ fn prepare(
                 return Err(ApiError::CONSUMER_DOES_NOT_EXIST);
             }
             let config = rules::validate_create(config, &facts, &limits)?;
-            let memory = replica.memory_share();
-            if memory.is_overdrawn() || !config_fits(memory, &config, None) {
-                return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
+            let (pressure, limit) = replica.memory_pressure();
+            if pressure == budget::Pressure::Overdrawn
+                || !config_fits(replica.memory_share(), &config, None)
+            {
+                return Err(replica.refusal(limit, 1));
             }
             let action = Action::CreateConsumer {
                 name: name.clone(),
@@ -214,7 +216,7 @@ fn prepare(
             return Ok(Prepared::Change { name, action });
         };
         if !config_fits(replica.memory_share(), &config, Some(&existing.config)) {
-            return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
+            return Err(replica.refusal(replica.memory_share().state_limit(), 1));
         }
         // Only a request of its own changes a pause.
         config.pause_until = existing.config.pause_until;

@@ -47,6 +47,11 @@ impl Registry {
         visit(self.open.read().by_key.values())
     }
 
+    /// How many replicas are open.
+    pub fn count(&self) -> usize {
+        self.open.read().by_key.len()
+    }
+
     /// The open replicas of one account, ordered by name.
     pub fn of_account(&self, account: &str) -> Vec<Arc<LocalStream>> {
         visit(self.open.read().of_account(account))

@@ -20,6 +20,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, quotas: Arc<Quotas>) {
     for tick in (1..=TICKS_PER_RELEASE).cycle() {
         ticks.tick().await;
         usage.update(&quotas);
+        cluster.env.memory.fit_read_cache();
         if tick == TICKS_PER_RELEASE {
             release_buffers(&cluster.registry, &mut used);
         }

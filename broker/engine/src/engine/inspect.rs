@@ -112,6 +112,15 @@ impl Engine {
         reserved
     }
 
+    /// The JetStream quotas of the accounts that have streams, with their use in this cluster.
+    pub fn quota_uses(&self) -> Vec<crate::QuotaUse> {
+        let usage = self.quotas.cluster_usage();
+        let uses = usage.iter().filter_map(|(account, used)| {
+            Some(self.api.accounts.allowance(account)?.uses(account, used))
+        });
+        uses.flatten().collect()
+    }
+
     /// The MQTT session stores that run on this server, by account.
     pub fn mqtt_stats(&self) -> Vec<(String, mqtt::limits::Stats)> {
         let replicas = self.cluster.registry.all().into_iter();

@@ -69,8 +69,7 @@ async fn serve(
 ) -> Result<Infallible, Failure> {
     let (mut journal, state) = Journal::open(replica, role_count).await?;
     let id = replica.assignment.read().created_ns as u64;
-    let memory = replica.env.memory.queues.holding(&replica.account());
-    let inbox = Arc::new(Inbox::new(memory));
+    let inbox = Arc::new(Inbox::new(replica.memory_share()));
     let (requests, listings) = mpsc::channel(MAX_QUEUED_LISTINGS);
     let mut rounds = Rounds::new(replica, id, state, inbox.clone(), listings).spawn(tasks);
     *leadership.mqtt_listings.lock() = Some(requests);
@@ -87,13 +86,28 @@ async fn serve(
         // One record at a time: a second could be stored although the first was refused.
         journal.append(&mut round).await?;
         warner.check(&port.account, &stats);
-        *leadership.mqtt_stats.lock() = Some(stats);
+        let before = leadership.mqtt_stats.lock().replace(stats);
+        let refused = refusals(&stats).saturating_sub(before.as_ref().map_or(0, refusals));
+        if refused > 0 {
+            replica
+                .memory_share()
+                .refuse(budget::Reason::MqttStore, refused as usize);
+        }
         sent.send(port.send(round)).ok();
     }
     Err(Failure::Ended)
 }
 
-/// Logs that a store has refused or dropped something.
+/// Everything that a store's limits have refused or dropped.
+fn refusals(stats: &Stats) -> u64 {
+    stats.refused_sessions
+        + stats.refused_subscriptions
+        + stats.refused_publishes
+        + stats.refused_retained
+        + stats.dropped_messages
+}
+
+/// Logs which of a store's limits has refused or dropped something.
 #[derive(Default)]
 struct Warner {
     told: [u64; 6],

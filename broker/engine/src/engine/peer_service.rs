@@ -55,6 +55,10 @@ impl Engine {
             Request::ReportUsageChanges(rpc) => {
                 rpc.reply(self.quotas.amend_report(from, rpc.serial, &rpc.accounts))
             }
+            Request::ReportPressure(rpc) => {
+                env.memory.set_report(from, rpc.accounts.clone());
+                rpc.reply(())
+            }
             Request::ReportSpace(rpc) => rpc.reply(usage::space(cluster, &rpc.groups)),
             Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(
                 &cluster.registry,

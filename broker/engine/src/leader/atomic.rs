@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use budget::Holding;
+use budget::{Holding, Pressure, Purpose, Reason};
 use bytes::Bytes;
 use jetstream::staging::{Outcome, Place, Staging};
 use jetstream::{ApiError, Publish};
@@ -38,7 +38,7 @@ impl AtomicBatches {
         AtomicBatches {
             staging: Staging::default(),
             open: replica.env.batches.atomic(&replica.account()),
-            memory: Holding::new(replica.memory_share()),
+            memory: replica.memory_share().holding(Purpose::State),
             followers: HashMap::new(),
         }
     }
@@ -63,6 +63,9 @@ impl AtomicBatches {
                 None
             }
             Outcome::Refused { error, abandoned } => {
+                if error == ApiError::ATOMIC_PUBLISH_TOO_MANY_INFLIGHT {
+                    replica.memory_share().refuse(Reason::OpenBatches, 1);
+                }
                 if let Some(follower) = follower {
                     follower.decided(Err(error.to_string()));
                 }
@@ -91,9 +94,9 @@ impl AtomicBatches {
     }
 
     fn stage(&mut self, replica: &Replica, message: Publish) -> Outcome {
-        let checked = match self.memory.share().is_overdrawn() {
-            true => Err(ApiError::MEMORY_RESOURCES_EXCEEDED),
-            false => replica.read(|machine| machine.check_stream(&message)),
+        let checked = match replica.memory_pressure() {
+            (Pressure::Exhausted | Pressure::Overdrawn, limit) => Err(replica.refusal(limit, 1)),
+            _ => replica.read(|machine| machine.check_stream(&message)),
         };
         if let Err(error) = checked {
             return Outcome::Refused {

@@ -39,7 +39,7 @@ pub(crate) struct Gets {
 impl Gets {
     pub(super) fn new(replica: &Replica) -> Gets {
         Gets {
-            lanes: lane::Lanes::new(replica.env.memory.queues.holding(&replica.account())),
+            lanes: lane::Lanes::new(replica.memory_share()),
             barrier: barrier::Barrier::default(),
             cold: Semaphore::new(COLD_GETS_MAX),
             long: Arc::new(Semaphore::new(LONG_GETS_MAX)),
@@ -71,10 +71,15 @@ impl Handler for GetHandler {
         if may_answer && answer_at_once(&local, leadership.is_some(), message) {
             return;
         }
-        if lane::enqueue(&local, message, unsettled).is_err() {
+        if let Err(reason) = lane::enqueue(&local, message, unsettled) {
+            local.replica.memory_share().refuse(reason, 1);
             let refusal = refusal(reply, "429 Too Many Requests");
             local.replica.env.bus.publish(message.account, &[refusal]);
         }
+    }
+
+    fn backpressure(&self) -> Option<budget::Ticket> {
+        self.0.upgrade()?.gets.lanes.backpressure()
     }
 }
 

@@ -20,15 +20,19 @@ use crate::env::Ceilings;
 use crate::peer::Forwarded;
 use crate::replica::batch::{PublishBatch, Settled, Unanswered, Unsettled};
 use crate::replica::traces::{Rehearsal, Traces};
-use budget::{Holding, Share};
+use budget::{Queue, Reason, Share, Ticket};
 use jetstream::consumer::status;
 
 /// Most acknowledgements and pull requests waiting for one stream.
 const MAX_WAITING_REQUESTS: usize = 200_000;
 /// Most bytes of them, and of the messages that are only followed.
 const MAX_REQUEST_BYTES: usize = 64 * 1024 * 1024;
-/// So many of those bytes are not charged, so that acknowledgements pass while publishes hold all of the memory.
-const FREE_REQUEST_BYTES: usize = 256 * 1024;
+/// Senders wait while a stream has more than this of requests, or of publishes that are not applied yet. The second keeps
+/// a slow disk busy; more would only add latency.
+const REQUEST_WINDOW_BYTES: u64 = 4 * 1024 * 1024;
+const PUBLISH_WINDOW_BYTES: usize = 16 * 1024 * 1024;
+/// Memory that a request takes besides its text.
+const REQUEST_OVERHEAD_BYTES: usize = 192;
 /// Memory that a publish takes besides its text until it is answered: its command, outcome and acknowledgement.
 const PUBLISH_OVERHEAD_BYTES: usize = 512;
 /// Two such publishes share no batch: another command costs less than moving the first to a larger buffer.
@@ -80,10 +84,6 @@ pub enum RequestKind {
     Throttled,
 }
 
-/// The queue was full and the message was not taken.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Overflow;
-
 /// The publishes without a reply subject that arrived before a read. Their publishers cannot wait for them.
 pub struct Settlement {
     settled: Arc<Settled>,
@@ -108,13 +108,15 @@ impl Settlement {
 }
 
 pub struct Inbox {
-    /// Most messages that wait to be proposed, and most bytes of them.
+    /// Most messages that wait to be proposed while the stream is stalled, and most bytes of them.
     max_messages: usize,
     max_bytes: usize,
     queues: Mutex<Queues>,
     /// Wakes the stream's task when something arrives.
     pub wake: Arc<Notify>,
     settled: Arc<Settled>,
+    /// The requests and the rehearsals.
+    requests: Arc<Queue>,
 }
 
 #[derive(Default)]
@@ -129,9 +131,6 @@ struct Queues {
     traces: Traces,
     requests: Vec<Request>,
     rehearsals: Vec<Rehearsal>,
-    /// Bytes of the requests and the rehearsals.
-    request_bytes: usize,
-    request_memory: Option<Holding>,
     /// Publishes without a reply subject so far.
     unanswered: u64,
 }
@@ -145,20 +144,37 @@ struct Lengths {
 
 impl Inbox {
     pub fn new(ceilings: &Ceilings, memory: &Arc<Share>) -> Self {
+        let window = PUBLISH_WINDOW_BYTES.min(ceilings.max_buffered_bytes).min(
+            ceilings
+                .max_buffered_messages
+                .saturating_mul(PUBLISH_OVERHEAD_BYTES),
+        );
         Inbox {
+            requests: Queue::new(memory, REQUEST_WINDOW_BYTES),
             max_messages: ceilings.max_buffered_messages,
             max_bytes: ceilings.max_buffered_bytes,
             queues: Mutex::default(),
             wake: Arc::default(),
             settled: Arc::new(Settled {
-                memory: Holding::new(memory),
+                queue: Queue::new(memory, window as u64),
                 count: AtomicU64::new(0),
                 grown: Notify::new(),
             }),
         }
     }
 
-    pub fn publish(&self, message: &Incoming<'_>) -> Result<(), Overflow> {
+    /// What the sender of the last publish has to wait for, if anything.
+    pub fn publish_ticket(&self) -> Option<Ticket> {
+        self.settled.queue.ticket()
+    }
+
+    /// The same for the sender of the last request.
+    pub fn request_ticket(&self) -> Option<Ticket> {
+        self.requests.ticket()
+    }
+
+    /// Takes a publish, also beyond the window. It fails only if senders have stopped waiting, or cannot.
+    pub fn publish(&self, message: &Incoming<'_>) -> Result<(), Reason> {
         self.add(message, None)
     }
 
@@ -167,7 +183,7 @@ impl Inbox {
         &self,
         message: &Incoming<'_>,
         follower: Arc<dyn Follower>,
-    ) -> Result<(), Overflow> {
+    ) -> Result<(), Reason> {
         self.add(message, Some(follower))
     }
 
@@ -175,16 +191,22 @@ impl Inbox {
         &self,
         message: &Incoming<'_>,
         follower: Option<Arc<dyn Follower>>,
-    ) -> Result<(), Overflow> {
+    ) -> Result<(), Reason> {
         let mut queues = self.queues.lock();
         let size = size(message);
-        if queues.publishes.len() >= self.max_messages
-            || queues.bytes + size > self.max_bytes && !queues.publishes.is_empty()
-            || !self.settled.memory.try_add(
-                (size + message.reply.map_or(0, <[u8]>::len) + PUBLISH_OVERHEAD_BYTES) as u64,
-            )
+        let queue = &self.settled.queue;
+        if queue.is_stalled()
+            && (queues.publishes.len() >= self.max_messages
+                // The other streams of its account must not be congested by it.
+                || queue.bytes() > queue.share().queue_limit() / 4
+                || queues.bytes + size > self.max_bytes && !queues.publishes.is_empty())
         {
-            return Err(Overflow);
+            return Err(Reason::StreamStalled);
+        }
+        if !queue
+            .try_push((size + message.reply.map_or(0, <[u8]>::len) + PUBLISH_OVERHEAD_BYTES) as u64)
+        {
+            return Err(Reason::QueueMemory);
         }
         let first = queues.publishes.is_empty();
         if let Some(follower) = follower {
@@ -215,8 +237,11 @@ impl Inbox {
     /// Takes a request, or tells its sender that too many wait. Any answer would confirm an acknowledgement, so that
     /// gets none, and its message is delivered again.
     pub fn request_or_refuse(&self, bus: &dyn Bus, kind: RequestKind, message: &Incoming<'_>) {
-        if self.request(kind, message).is_err()
-            && kind == RequestKind::Pull
+        let Err(reason) = self.request(kind, message) else {
+            return;
+        };
+        self.requests.share().refuse(reason, 1);
+        if kind == RequestKind::Pull
             && let Some(reply) = message.reply
         {
             let headers = status::line("429 Too Many Requests");
@@ -230,11 +255,11 @@ impl Inbox {
         }
     }
 
-    pub fn request(&self, kind: RequestKind, message: &Incoming<'_>) -> Result<(), Overflow> {
+    pub fn request(&self, kind: RequestKind, message: &Incoming<'_>) -> Result<(), Reason> {
         let request = Request::new(kind, message);
         let mut queues = self.queues.lock();
         let count = queues.requests.len();
-        queues.make_room(count, message, self.settled.memory.share())?;
+        self.count_request(count, message)?;
         queues.requests.push(request);
         let first = queues.requests.len() == 1;
         drop(queues);
@@ -249,10 +274,10 @@ impl Inbox {
         &self,
         message: &Incoming<'_>,
         follower: Arc<dyn Follower>,
-    ) -> Result<(), Overflow> {
+    ) -> Result<(), Reason> {
         let mut queues = self.queues.lock();
         let count = queues.rehearsals.len();
-        queues.make_room(count, message, self.settled.memory.share())?;
+        self.count_request(count, message)?;
         let after = queues.unanswered;
         queues.rehearsals.push(Rehearsal {
             message: Publish {
@@ -280,7 +305,7 @@ impl Inbox {
             .rehearsals
             .partition_point(|one| one.after <= settled);
         let ready: Vec<Rehearsal> = queues.rehearsals.drain(..ready).collect();
-        queues.count_requests();
+        self.requests.set(queues.request_bytes());
         ready
     }
 
@@ -337,7 +362,7 @@ impl Inbox {
     pub fn take_requests(&self) -> Vec<Request> {
         let mut queues = self.queues.lock();
         let ready = std::mem::take(&mut queues.requests);
-        queues.count_requests();
+        self.requests.set(queues.request_bytes());
         ready
     }
 
@@ -368,35 +393,32 @@ impl Inbox {
         let queues = self.queues.lock();
         queues.publishes.is_empty() && queues.requests.is_empty()
     }
+
+    /// Counts a request in, if there is room beside `count` others. The caller holds the lock.
+    fn count_request(&self, count: usize, message: &Incoming<'_>) -> Result<(), Reason> {
+        let added = REQUEST_OVERHEAD_BYTES + size(message) + message.reply.map_or(0, <[u8]>::len);
+        let held = self.requests.bytes() as usize;
+        if count >= MAX_WAITING_REQUESTS || held + added > MAX_REQUEST_BYTES && held > 0 {
+            return Err(Reason::RequestQueue);
+        }
+        match self.requests.try_push(added as u64) {
+            true => Ok(()),
+            false => Err(Reason::QueueMemory),
+        }
+    }
+}
+
+impl Drop for Inbox {
+    /// Releases the senders of what arrived after the leadership had ended.
+    fn drop(&mut self) {
+        while !self.take_batch().publishes.is_empty() {}
+        self.requests.set(0);
+    }
 }
 
 impl Queues {
-    /// Counts a request in, if there is room beside `count` others.
-    fn make_room(
-        &mut self,
-        count: usize,
-        message: &Incoming<'_>,
-        share: &Arc<Share>,
-    ) -> Result<(), Overflow> {
-        let added = size(message) + message.reply.map_or(0, <[u8]>::len);
-        let bytes = self.request_bytes + added;
-        if count >= MAX_WAITING_REQUESTS || bytes > MAX_REQUEST_BYTES && self.request_bytes > 0 {
-            return Err(Overflow);
-        }
-        if self.request_bytes > FREE_REQUEST_BYTES {
-            let memory = self
-                .request_memory
-                .get_or_insert_with(|| Holding::new(share));
-            if !memory.try_add(added as u64) {
-                return Err(Overflow);
-            }
-        }
-        self.request_bytes = bytes;
-        Ok(())
-    }
-
-    /// Counts the bytes of what is left when some were taken, which are few.
-    fn count_requests(&mut self) {
+    /// The memory of what is left when some were taken, which are few.
+    fn request_bytes(&self) -> u64 {
         let requests = self.requests.iter().map(|one| {
             one.subject.len()
                 + one.reply.as_ref().map_or(0, Bytes::len)
@@ -404,10 +426,10 @@ impl Queues {
                 + one.payload.len()
         });
         let rehearsals = self.rehearsals.iter().map(|one| one.message.size());
-        self.request_bytes = requests.chain(rehearsals).sum();
-        if let Some(memory) = &self.request_memory {
-            memory.set(self.request_bytes.saturating_sub(FREE_REQUEST_BYTES) as u64);
-        }
+        let sizes = requests.chain(rehearsals);
+        sizes
+            .map(|size| (REQUEST_OVERHEAD_BYTES + size) as u64)
+            .sum()
     }
 
     /// Counts a publish into the open batch, or into a new one. A backlog thus grows without being copied.
@@ -460,10 +482,7 @@ mod tests {
 
     #[test]
     fn a_batch_keeps_order_and_contents() {
-        let inbox = Inbox::new(
-            &Ceilings::default(),
-            &budget::Budget::new(u64::MAX).share("A"),
-        );
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
         inbox.publish(&incoming(b"a", b"one")).unwrap();
         inbox.publish(&incoming(b"b", b"two")).unwrap();
         let batch = inbox.take_batch();
@@ -476,10 +495,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_read_waits_for_publishes_that_nobody_is_told_about() {
-        let inbox = Inbox::new(
-            &Ceilings::default(),
-            &budget::Budget::new(u64::MAX).share("A"),
-        );
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
         let silent = Incoming {
             reply: None,
             ..incoming(b"a", b"one")
@@ -507,20 +523,14 @@ mod tests {
 
     #[test]
     fn a_read_does_not_wait_for_publishes_that_are_acknowledged() {
-        let inbox = Inbox::new(
-            &Ceilings::default(),
-            &budget::Budget::new(u64::MAX).share("A"),
-        );
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
         inbox.publish(&incoming(b"a", b"one")).unwrap();
         assert!(inbox.unsettled().is_none());
     }
 
     #[tokio::test]
     async fn who_asks_the_api_waits_for_publishes_that_nobody_is_told_about() {
-        let inbox = Inbox::new(
-            &Ceilings::default(),
-            &budget::Budget::new(u64::MAX).share("A"),
-        );
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
         inbox.publish(&incoming(b"a", b"zero")).unwrap();
         inbox.settle().await;
         let silent = Incoming {
@@ -545,10 +555,7 @@ mod tests {
 
     #[test]
     fn batches_are_bounded() {
-        let inbox = Inbox::new(
-            &Ceilings::default(),
-            &budget::Budget::new(u64::MAX).share("A"),
-        );
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
         for _ in 0..MAX_BATCH_MESSAGES + 1 {
             inbox.publish(&incoming(b"a", b"x")).unwrap();
         }
@@ -561,26 +568,26 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_is_refused() {
+    fn a_flood_is_paused_and_refused_only_once_the_stream_has_stalled() {
         let inbox = Inbox::new(
             &Ceilings {
                 max_buffered_messages: 2,
                 max_buffered_bytes: 100,
                 ..Ceilings::default()
             },
-            &budget::Budget::new(u64::MAX).share("A"),
+            &budget::Pool::unlimited().share("A"),
         );
         let publish = |size: usize| inbox.publish(&incoming(b"a", &vec![0; size]));
-        assert_eq!(
-            [publish(1), publish(1), publish(1)],
-            [Ok(()), Ok(()), Err(Overflow)]
-        );
+        assert_eq!([publish(1), publish(1), publish(1)], [Ok(()); 3]);
+        let ticket = inbox.publish_ticket().expect("backpressure");
+        assert!(ticket.queue().releases_overdue(Duration::MAX));
+        assert_eq!(publish(1), Err(Reason::StreamStalled));
         inbox.take_batch();
-        // One message is taken whatever its size.
-        assert_eq!([publish(200), publish(1)], [Ok(()), Err(Overflow)]);
+        assert!(ticket.is_ready());
+        assert_eq!([publish(200), publish(1)], [Ok(()); 2]);
         let large = vec![0; MAX_REQUEST_BYTES / 2];
         let ask = || inbox.request(RequestKind::Pull, &incoming(b"pull", &large));
-        assert_eq!([ask(), ask()], [Ok(()), Err(Overflow)]);
+        assert_eq!([ask(), ask()], [Ok(()), Err(Reason::RequestQueue)]);
         assert_eq!(inbox.take_requests().len(), 1);
         assert_eq!(ask(), Ok(()));
     }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use budget::Reason;
 use bytes::Bytes;
 use consensus::{Group, ProposeError};
 use jetstream::command::{Action, ConsumerProgress};
@@ -73,39 +74,35 @@ impl Proposal {
 
     /// Refuses what is beyond a limit of the server or the account; false if that is everything.
     fn admit(&mut self, replica: &Replica) -> bool {
-        let share = replica.share();
-        if share.is_used_up() {
-            refuse(replica, self, ApiError::INSUFFICIENT_RESOURCES);
-            return false;
-        }
-        let is_out_of_memory = replica.memory_share().is_exhausted();
         let is_out_of_ids = replica.read(|machine| machine.free_message_ids())
             < replica.publishes_in_flight() + self.messages().len();
-        if !is_out_of_memory
-            && !is_out_of_ids
-            && (share.room.left().is_none() || share.is_allowed(size(replica, self.messages())))
-        {
+        let has_quota = replica.share().room.left().is_some();
+        let total = if has_quota {
+            size(replica, self.messages())
+        } else {
+            0
+        };
+        if !is_out_of_ids && replica.check_growth(total, || true).is_ok() {
             return true;
         }
         let mut bytes = 0;
         self.retain(replica, |message| {
-            replica.read(|machine| {
-                if is_out_of_memory
-                    && (replica.memory_share().is_overdrawn() || machine.needs_memory(message))
-                {
-                    return Err(ApiError::MEMORY_RESOURCES_EXCEEDED);
-                }
-                if is_out_of_ids && machine.has_new_id(&message.headers) {
-                    return Err(ApiError::stream_store_failed(
-                        "too many message ids in the duplicate window",
-                    ));
-                }
-                if !share.is_allowed(bytes + machine.size_of(message)) {
-                    return Err(share.refusal());
-                }
-                bytes += machine.size_of(message);
+            let (size, adds_state, has_new_id) = replica.read(|machine| {
+                let has_new_id = is_out_of_ids && machine.has_new_id(&message.headers);
+                (
+                    machine.size_of(message),
+                    machine.needs_memory(message),
+                    has_new_id,
+                )
+            });
+            let checked = replica.check_growth(bytes + size, || adds_state);
+            let checked = checked.and(if has_new_id {
+                Err(Reason::MessageIds)
+            } else {
                 Ok(())
-            })
+            });
+            bytes += checked.map_or(0, |()| size);
+            checked.map_err(|reason| replica.refusal(reason, 1))
         })
     }
 
@@ -121,7 +118,7 @@ impl Proposal {
                 .map_err(|error| refuse(replica, self, error))
                 .is_ok();
         };
-        let mut refused = Vec::new();
+        let (mut refused, sends_acks) = (Vec::new(), !replica.assignment.read().config.no_ack);
         let mut kept = PublishBatch {
             unanswered: batch.unanswered.clone(),
             ..PublishBatch::default()
@@ -134,7 +131,11 @@ impl Proposal {
             if let Some(follower) = follower {
                 follower.decided(Err(error.to_string()));
             }
-            refused.extend(reply.map(|reply| refusal(replica, reply, error)));
+            refused.extend(
+                reply
+                    .filter(|_| sends_acks)
+                    .map(|reply| refusal(replica, reply, error)),
+            );
         }
         *batch = kept;
         replica.env.bus.publish(&replica.account(), &refused);
@@ -315,10 +316,6 @@ impl Outbox {
             if !proposal.admit(replica) {
                 continue;
             }
-            if replica.is_full() {
-                refuse(replica, &proposal, ApiError::STORAGE_RESOURCES_EXCEEDED);
-                continue;
-            }
             let replies = proposal.replies();
             let propose = self.way_of(&replies);
             let waiter =
@@ -327,15 +324,14 @@ impl Outbox {
             match replica.propose_as(self.role_count, propose, action, Some(waiter)) {
                 Err(ProposeError::Busy) => return self.publishes.push_front(proposal),
                 Err(ProposeError::Full) => {
-                    refuse(replica, &proposal, ApiError::STORAGE_RESOURCES_EXCEEDED);
+                    let error = replica.refusal(Reason::DiskFull, proposal.messages().len());
+                    refuse(replica, &proposal, error);
                 }
-                Err(ProposeError::TooLarge { limit, .. }) => refuse(
-                    replica,
-                    &proposal,
-                    ApiError::stream_store_failed(format_args!(
-                        "message too large: the limit is {limit} bytes"
-                    )),
-                ),
+                Err(ProposeError::TooLarge { limit, .. }) => {
+                    (replica.memory_share()).refuse(Reason::MessageSize, proposal.messages().len());
+                    let detail = format!("message too large: the limit is {limit} bytes");
+                    refuse(replica, &proposal, ApiError::stream_store_failed(detail));
+                }
                 Err(ProposeError::NotLeader { .. }) => leave(replica, proposal),
                 Err(ProposeError::Closed) => {
                     refuse(replica, &proposal, ApiError::CLUSTER_NOT_AVAIL)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use budget::{Cost, Limiter, Rates};
 use jetstream::rate_limit::{BYTES_KEY, MESSAGES_KEY};
 use jetstream::staging::{BATCH_ID, BATCH_SEQUENCE};
-use jetstream::{ApiError, PubAck, StreamConfig, fast};
+use jetstream::{PubAck, StreamConfig, fast};
 use tokio::time::Instant;
 
 use super::inbox::Request;
@@ -89,7 +89,7 @@ pub(super) fn answer(replica: &Replica, request: Request, out: &mut Vec<Outgoing
         duplicate: true,
         ..PubAck::default()
     });
-    let outcome = ack.ok_or(ApiError::STREAM_TOO_MANY_REQUESTS);
+    let outcome = ack.ok_or_else(|| replica.refusal(budget::Reason::StreamRate, 1));
     out.extend(
         request
             .reply

@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use budget::{Reason, Share, Ticket};
+use jetstream::ApiError;
 use jetstream::api::publish::PubAckWriter;
 use jetstream::config::source::short_hash;
 
 use super::rate_limit::RateLimit;
 use super::{GetHandler, Leadership, LocalStream};
 use crate::bus::{Bus, Handler, Incoming, SubscriptionId, Trace};
-use crate::leader::inbox::{Overflow, RequestKind};
+use crate::leader::inbox::RequestKind;
+use crate::memory;
 use crate::replica::Replica;
 use crate::replica::acks::publish_reply;
 
@@ -130,6 +133,7 @@ impl Subscriptions {
         let publishes: Arc<dyn Handler> = Arc::new(Publishes {
             bus: self.bus.clone(),
             acks: replica.acks.clone(),
+            share: replica.memory_share().clone(),
             leadership: leadership.clone(),
             stream: config.name,
             captured,
@@ -155,6 +159,7 @@ impl Subscriptions {
 struct Publishes {
     bus: Arc<dyn Bus>,
     acks: PubAckWriter,
+    share: Arc<Share>,
     leadership: Arc<Leadership>,
     stream: String,
     captured: mqtt::capture::Stream,
@@ -182,16 +187,19 @@ impl Handler for Publishes {
         self.leadership.order.hear(message);
         let outcome = match message.trace {
             _ if !self.rate_limit.admits(message) => self.throttle(message),
-            None => self.leadership.inbox.publish(message),
+            None => (self.leadership.inbox.publish(message)).map_err(|reason| self.refuse(reason)),
             Some(trace) => self.publish_followed(message, trace),
         };
-        if let (Err(Overflow), Some(reply)) = (outcome, message.reply)
+        if let (Err(error), Some(reply)) = (outcome, message.reply)
             && !self.no_ack.load(Ordering::Relaxed)
         {
-            let error = jetstream::ApiError::STREAM_TOO_MANY_REQUESTS;
             let refusal = publish_reply(&self.acks, reply.to_vec(), &Err(error));
             self.bus.publish(message.account, &[refusal]);
         }
+    }
+
+    fn backpressure(&self) -> Option<Ticket> {
+        self.leadership.inbox.publish_ticket()
     }
 
     fn rehearse(&self, message: &Incoming<'_>) {
@@ -204,8 +212,12 @@ impl Handler for Publishes {
 }
 
 impl Publishes {
+    fn refuse(&self, reason: Reason) -> ApiError {
+        memory::refuse(&self.share, reason, 1)
+    }
+
     #[cold]
-    fn throttle(&self, message: &Incoming<'_>) -> Result<(), Overflow> {
+    fn throttle(&self, message: &Incoming<'_>) -> Result<(), ApiError> {
         let headers = Incoming {
             payload: b"",
             ..*message
@@ -213,10 +225,11 @@ impl Publishes {
         self.leadership
             .inbox
             .request(RequestKind::Throttled, &headers)
+            .map_err(|_| self.refuse(Reason::StreamRate))
     }
 
     #[cold]
-    fn publish_followed(&self, message: &Incoming<'_>, trace: &dyn Trace) -> Result<(), Overflow> {
+    fn publish_followed(&self, message: &Incoming<'_>, trace: &dyn Trace) -> Result<(), ApiError> {
         let follower = trace.enter(&self.stream);
         let headers = trace.kept_headers(message.headers);
         let message = Incoming {
@@ -225,11 +238,8 @@ impl Publishes {
         };
         let inbox = &self.leadership.inbox;
         let outcome = inbox.publish_followed(&message, follower.clone());
-        if outcome.is_err() {
-            let error = jetstream::ApiError::STREAM_TOO_MANY_REQUESTS;
-            follower.decided(Err(error.to_string()));
-        }
-        outcome
+        let outcome = outcome.map_err(|reason| self.refuse(reason));
+        outcome.inspect_err(|error| follower.decided(Err(error.to_string())))
     }
 }
 
@@ -255,5 +265,9 @@ impl Handler for Requests {
         self.leadership
             .inbox
             .request_or_refuse(&*self.bus, self.kind, message);
+    }
+
+    fn backpressure(&self) -> Option<Ticket> {
+        self.leadership.inbox.request_ticket()
     }
 }

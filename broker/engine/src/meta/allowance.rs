@@ -24,6 +24,17 @@ pub type TierUsage = BTreeMap<u64, Usage>;
 
 pub type UsageByAccount = BTreeMap<String, TierUsage>;
 
+/// One quota of an account, and how much of it is used.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuotaUse {
+    pub account: String,
+    /// The number of replicas, if the account has tiers.
+    pub tier: Option<u64>,
+    pub resource: &'static str,
+    pub used: u64,
+    pub limit: u64,
+}
+
 impl From<AccountLimits> for Allowance {
     fn from(limits: AccountLimits) -> Self {
         Allowance::Flat(limits)
@@ -85,6 +96,45 @@ impl Allowance {
         let limit = u64::try_from(limit).ok()?.saturating_mul(factor);
         let signed = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
         Some(signed(limit) - signed(used))
+    }
+
+    /// The account's quotas that have a limit, with their use.
+    pub fn uses(&self, account: &str, used: &TierUsage) -> Vec<QuotaUse> {
+        let tiers = match self {
+            Allowance::Flat(limits) => vec![(None, limits, total(used))],
+            Allowance::Tiered(tiers) => Vec::from_iter(tiers.iter().map(|(tier, limits)| {
+                (
+                    Some(*tier),
+                    limits,
+                    used.get(tier).copied().unwrap_or_default(),
+                )
+            })),
+        };
+        let uses = tiers.into_iter().flat_map(|(tier, limits, used)| {
+            // The limits of a tier count each byte once.
+            let copies = tier.unwrap_or(1).max(1);
+            let resources = [
+                ("file_bytes", used.file_bytes / copies, limits.max_storage),
+                (
+                    "memory_bytes",
+                    used.memory_bytes / copies,
+                    limits.max_memory,
+                ),
+                ("streams", used.streams, limits.max_streams),
+            ];
+            resources
+                .into_iter()
+                .filter_map(move |(resource, used, limit)| {
+                    Some(QuotaUse {
+                        limit: u64::try_from(limit).ok()?,
+                        account: account.to_owned(),
+                        tier,
+                        resource,
+                        used,
+                    })
+                })
+        });
+        uses.collect()
     }
 
     /// What tells limits of the account apart: the number of replicas where there are tiers.

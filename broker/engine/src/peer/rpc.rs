@@ -23,6 +23,7 @@ use super::{
 };
 use crate::env::PeerCalls;
 use crate::level::Level;
+use crate::memory::PressureReport;
 use crate::meta::ServerFacts;
 use crate::meta::allowance::TierUsage;
 
@@ -150,6 +151,8 @@ rpcs! {
         #[serde(deserialize_with = "usage_by_account")]
         accounts: BTreeMap<String, TierUsage>,
     } -> bool;
+    /// Reports the accounts that are short of memory on the caller, in place of its last such report.
+    "pressure": ReportPressure { accounts: PressureReport } -> ();
     /// The callee's free space, and the size of its replicas of these groups. Only from feature level 3.
     "space": ReportSpace { groups: Vec<u64> } -> Space;
     /// Checks a stream's existing consumers against new limits.

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::traces::Traces;
 use crate::bus::Follower;
-use budget::Holding;
+use budget::Queue;
 
 /// Publishes that go into one command, with the reply subjects of their publishers.
 #[derive(Debug, Default)]
@@ -97,14 +97,15 @@ pub(crate) struct Unsettled {
 /// How many publishes without a reply subject were stored, or lost.
 #[derive(Debug)]
 pub(crate) struct Settled {
-    pub(crate) memory: Holding,
+    /// The publishes from their arrival until they are applied or refused.
+    pub(crate) queue: Arc<Queue>,
     pub(crate) count: AtomicU64,
     pub(crate) grown: Notify,
 }
 
 impl Drop for Unsettled {
     fn drop(&mut self) {
-        self.settled.memory.release(self.bytes);
+        self.settled.queue.pop(self.bytes);
         if self.count == 0 {
             return;
         }

@@ -11,6 +11,7 @@ use jetstream::codec::Damaged;
 use jetstream::command::Action;
 use jetstream::config::{Compression, Retention};
 use jetstream::consumer::config::DeliverPolicy;
+use jetstream::stream::BatchReply;
 use jetstream::stream::{Answer, ApplyError};
 use jetstream::{ApiError, Command, Effect, StreamMachine};
 use messages::ColdRead;
@@ -180,6 +181,8 @@ struct Outcome {
     unanswered: Vec<Unanswered>,
     events: Vec<ChangeEvent>,
     purges: Vec<(String, u64)>,
+    /// Fast batches that were refused because too many are open.
+    refused_batches: usize,
     answers: Vec<(Requester, Result<Answer, ApiError>)>,
 }
 
@@ -314,7 +317,7 @@ impl Replica {
                     > bytes_before / MEMORY_REPORT_BYTES
                 || configs(&state.machine) != configs_before
             {
-                self.memory.set(state.machine.memory_bytes());
+                self.charge_memory(&state.machine);
             }
             self.batches.set(state.machine.open_batch_count());
             let bytes = state.machine.store().bytes();
@@ -337,6 +340,10 @@ impl Replica {
             self.env.bus.publish(&self.account(), &outcome.republished);
         }
         drop(outcome.unanswered);
+        if outcome.refused_batches > 0 {
+            self.memory_share()
+                .refuse(budget::Reason::OpenBatches, outcome.refused_batches);
+        }
         if let Some(mailbox) = mailbox {
             mailbox.wake.notify_one();
         }
@@ -399,6 +406,9 @@ impl Outcome {
                 }
                 Effect::BatchTold { position, reply } => {
                     if let Some(Some(to)) = publishers.get(position) {
+                        let too_many =
+                            BatchReply::End(Err(ApiError::BATCH_PUBLISH_TOO_MANY_INFLIGHT));
+                        self.refused_batches += usize::from(reply == too_many);
                         let mut text = Vec::with_capacity(PUBLISH_ACK_BYTES);
                         acks.write_batch_reply(&reply, &mut text);
                         self.messages.push(Outgoing::new(to.clone(), text));

@@ -87,13 +87,6 @@ impl Share {
         !self.is_used_up() && self.is_allowed(bytes)
     }
 
-    /// The error for a write that [`Share::is_allowed`] refuses.
-    pub fn refusal(&self) -> ApiError {
-        self.prohibition
-            .clone()
-            .unwrap_or(ApiError::ACCOUNT_RESOURCES_EXCEEDED)
-    }
-
     /// Whether the account may store this many bytes more.
     pub fn is_allowed(&self, bytes: u64) -> bool {
         self.room.left().is_none_or(|left| {

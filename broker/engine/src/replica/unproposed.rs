@@ -69,6 +69,7 @@ impl Replica {
         let mut waiting = self.unproposed.waiting.lock();
         if waiting.1.len() >= WAITING_MAX {
             drop(waiting);
+            (self.memory_share()).refuse(budget::Reason::StreamStalled, batch.publishes.len());
             return self.refuse(
                 batch.replies.into_iter().flatten(),
                 ApiError::CLUSTER_NOT_AVAIL,

@@ -6,51 +6,47 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::meta::StreamKey;
-use budget::{Budget, Holding};
+use budget::{Lease, Slots};
 
-/// Most bytes of all requests that wait. One stream gets at most half of what the others leave.
-const BYTES_MAX: u64 = 16 * 1024 * 1024;
-/// What each request counts at least, so that there are not too many.
-const REQUEST_BYTES_MIN: u64 = 8 * 1024;
+/// Requests that wait, a large one counting as several. One stream gets at most half of what the others leave.
+const SLOTS: u64 = 2048;
+const SLOT_BYTES: usize = 8 * 1024;
 
+#[derive(Default)]
 pub(super) struct Parking {
-    budget: Arc<Budget>,
-    /// What each stream holds, and for how many requests.
-    by_stream: Mutex<HashMap<StreamKey, (Holding, usize)>>,
+    slots: Arc<Slots>,
+    by_stream: Mutex<HashMap<StreamKey, Lease>>,
 }
 
 /// The space of one request; given back when dropped.
 pub(super) struct Permit {
     parking: Arc<Parking>,
     stream: StreamKey,
-    bytes: u64,
+    slots: u64,
 }
 
 impl Parking {
     pub(super) fn new() -> Arc<Parking> {
-        Arc::new(Parking {
-            budget: Budget::new(BYTES_MAX),
-            by_stream: Mutex::default(),
-        })
+        Arc::default()
     }
 
     pub(super) fn reserve(self: &Arc<Self>, stream: StreamKey, bytes: usize) -> Option<Permit> {
-        let bytes = REQUEST_BYTES_MIN.max(bytes as u64);
+        let slots = bytes.div_ceil(SLOT_BYTES).max(1) as u64;
         let mut by_stream = self.by_stream.lock();
-        let (holding, count) = by_stream
+        let lease = by_stream
             .entry(stream.clone())
-            .or_insert_with(|| (self.budget.holding(&stream.0), 0));
-        if !holding.try_add(bytes) {
-            if *count == 0 {
+            .or_insert_with(|| self.slots.lease(&stream.0));
+        if !lease.try_take(SLOTS) {
+            if lease.count() == 0 {
                 by_stream.remove(&stream);
             }
             return None;
         }
-        *count += 1;
+        lease.set(lease.count() + slots - 1);
         Some(Permit {
             parking: self.clone(),
             stream,
-            bytes,
+            slots,
         })
     }
 }
@@ -58,10 +54,9 @@ impl Parking {
 impl Drop for Permit {
     fn drop(&mut self) {
         let mut by_stream = self.parking.by_stream.lock();
-        if let Some((holding, count)) = by_stream.get_mut(&self.stream) {
-            holding.release(self.bytes);
-            *count -= 1;
-            if *count == 0 {
+        if let Some(lease) = by_stream.get(&self.stream) {
+            lease.set(lease.count() - self.slots);
+            if lease.count() == 0 {
                 by_stream.remove(&self.stream);
             }
         }

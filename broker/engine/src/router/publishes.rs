@@ -111,11 +111,11 @@ pub fn accept(local: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) 
                 &messages[at..=at],
                 ApiError::CLUSTER_NOT_AVAIL,
             ),
-            Some(Err(_)) => {
+            Some(Err(reason)) => {
                 refuse(
                     &local.replica,
                     &messages[at..],
-                    ApiError::STREAM_TOO_MANY_REQUESTS,
+                    local.replica.refusal(reason, messages.len() - at),
                 );
                 break;
             }

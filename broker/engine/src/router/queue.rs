@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, OnceLock, Weak};
 
-use budget::Holding;
+use budget::{Holding, Purpose, Reason};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -128,7 +128,12 @@ impl RequestQueue {
         let backlog = lanes.entry(key).or_insert_with_key(|key| {
             let backlog = Backlog {
                 jobs: VecDeque::new(),
-                memory: cluster.env.memory.queues.holding(&key.0),
+                memory: cluster
+                    .env
+                    .memory
+                    .pool
+                    .share(&key.0)
+                    .holding(Purpose::Queues),
                 arrived: Arc::default(),
             };
             worker = self
@@ -138,12 +143,14 @@ impl RequestQueue {
                 .zip(Some(Lane::new(shard, key, &backlog)));
             backlog
         });
-        // One always fits, so that the API works while publishes hold all of the memory.
-        if backlog.jobs.is_empty() {
-            backlog.memory.set(job.size() as u64);
-        } else if backlog.jobs.len() >= cluster.env.offer().ceilings.max_waiting_requests
-            || !backlog.memory.try_add(job.size() as u64)
-        {
+        let limit =
+            if backlog.jobs.len() >= cluster.env.offer().ceilings.max_waiting_requests.max(1) {
+                Some(Reason::RequestQueue)
+            } else {
+                (!backlog.memory.try_add(job.size() as u64)).then_some(Reason::QueueMemory)
+            };
+        if let Some(reason) = limit {
+            backlog.memory.share().refuse(reason, 1);
             return self.shed(job);
         }
         backlog.jobs.push_back(job);
@@ -304,6 +311,6 @@ mod tests {
         for _ in 0..3 {
             ask(&engine.api.router.queue, "flood", &vec![0; 1 << 20]);
         }
-        assert!(engine.env().memory.queues.used() >= 3 << 20);
+        assert!(engine.env().memory.pool.used() >= 3 << 20);
     }
 }

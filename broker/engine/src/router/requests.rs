@@ -76,7 +76,12 @@ impl Router {
 
     fn reserve(&self, job: &Job) -> Option<Permit> {
         let stream = stream_of(&self.cluster.meta, job)?;
-        self.parking.reserve(stream, job.size())
+        let permit = self.parking.reserve(stream, job.size());
+        if permit.is_none() {
+            let share = self.cluster.env.memory.pool.share(&job.account);
+            share.refuse(budget::Reason::RequestQueue, 1);
+        }
+        permit
     }
 
     /// Who answers the request after a pause; nobody if the deadline comes first.

@@ -129,4 +129,8 @@ impl Handler for ToLeader {
             _ => self.handler.deliver(message),
         }
     }
+
+    fn backpressure(&self) -> Option<budget::Ticket> {
+        self.handler.backpressure()
+    }
 }

@@ -10,6 +10,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use routing::{
     account::Account,
+    backpressure,
     connection::{Connection, traits},
     deliver::{MaybeTrace, Message, NoTrace},
     ingress::{self, Sender},
@@ -86,6 +87,7 @@ impl Protocol for Session {
                     }
                     done += consumed;
                     match self.handle_op(op) {
+                        Ok(None) if backpressure::must_stop() => break Next::Backpressure,
                         Ok(None) => {}
                         Ok(Some(next)) => break next,
                         Err(error) => break self.fail(error),
@@ -414,10 +416,8 @@ impl Session {
         }
         let account = sender.account();
         let count = self.connection.subs.lock().len();
-        if (count >= self.subscriptions_allowed(account) || !account.has_memory())
-            && count >= self.reserved_subscriptions()
-        {
-            return Err(Error::MaxSubscriptions);
+        if count >= self.reserved_subscriptions() {
+            account.admit_subscription(count >= self.subscriptions_allowed(account))?;
         }
         let is_field = |text| Field::new(text).is_some();
         if !(subject::is_valid_subscribe(subject) && queue.is_none_or(is_field) && is_field(sid)) {

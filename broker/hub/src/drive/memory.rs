@@ -7,18 +7,23 @@ use std::{
     time::Duration,
 };
 
-use budget::{Holding, Share};
-use routing::{account::Account, connection::Connection, ingress::Throttle, memory::Memory};
+use budget::{Holding, Purpose, Share};
+use routing::{account::Account, connection::Connection, ingress::Throttle};
 use tokio::time::{Instant, Sleep};
 
+use super::SMALL_READ_BYTES;
 use crate::{stream::AsyncStream, transport::Transport};
 
 /// A peer that is silent for this long in the middle of an operation is closed if its account is short of that memory.
 const STALL_MAX: Duration = Duration::from_secs(10);
 /// Time between further checks of that.
 const STALL_RECHECK: Duration = Duration::from_millis(500);
-/// The account that peers are charged to before their login. No real account has this name.
-const ANONYMOUS: &str = "";
+/// The buffer of a long operation starts at this size, and grows to so many times the bytes that have arrived.
+const FIRST_STEP_BYTES: usize = 64 * 1024;
+const GROWTH_FACTOR: usize = 4;
+/// A connection that holds part of an operation is closed when it has waited this long for the memory for the rest. Such
+/// connections could otherwise wait for each other.
+const STARVATION_MAX: Duration = Duration::from_secs(60);
 
 /// Who is charged for a connection's buffers.
 #[derive(Clone, Copy)]
@@ -48,97 +53,154 @@ impl<'a> InboundBudget<'a> {
             InboundBudget::Account {
                 account,
                 is_rate_limited,
-            } => is_rate_limited || account.inbound.is_short(),
+            } => is_rate_limited || account.share().is_congested(),
             InboundBudget::Unmetered => false,
         }
     }
+
+    /// Two sizes of the account's queues. Below the first, buffers grow as their bytes arrive, so that slow senders hold
+    /// little. Up to the second, an operation gets all of its memory at once, so that it can finish.
+    fn input_limits(self, share: &Share) -> [u64; 2] {
+        let sixteenths = match self {
+            // Strangers and throttled senders hold their memory for long.
+            InboundBudget::Anonymous => [1, 2],
+            InboundBudget::Account {
+                is_rate_limited: true,
+                ..
+            } => [4, 6],
+            _ => [8, 12],
+        };
+        sixteenths.map(|part| share.queue_limit() / 16 * part)
+    }
+}
+
+/// The answer to [`Charges::grant_input`].
+pub(super) enum Grant {
+    /// The buffer may grow to this size.
+    Bytes(usize),
+    Later,
+    Never,
 }
 
 pub(super) struct Charges {
     /// For unprocessed input, if that is or will be large.
-    input: Option<Box<Holding>>,
+    input: Option<Box<Input>>,
     stall_check: Option<Pin<Box<Sleep>>>,
     anonymous: Arc<Share>,
-    /// For TLS, WebSocket and compression.
-    transport: Option<Box<Holding>>,
+    transport: Option<Box<TransportCharges>>,
+}
+
+struct Input {
+    memory: Holding,
+    starved_since: Option<Instant>,
+}
+
+/// For TLS, WebSocket and compression.
+struct TransportCharges {
+    idle: Holding,
+    buffered: Holding,
 }
 
 impl Charges {
-    pub fn new(memory: &Memory) -> Charges {
+    pub fn new(anonymous: Arc<Share>) -> Charges {
         Charges {
             input: None,
             stall_check: None,
             transport: None,
-            anonymous: memory.inbound.share(ANONYMOUS),
+            anonymous,
         }
-    }
-
-    /// Charges what a transport holds between two turns. Returns false if its account cannot afford that.
-    pub fn hold_transport(&mut self, budget: InboundBudget<'_>, transport: &Transport) -> bool {
-        let memory = transport.memory();
-        let (share, bytes) = match budget {
-            InboundBudget::Account { account, .. } => {
-                (account.session_memory(), memory.idle + memory.buffered)
-            }
-            // Strangers must not use up the memory that logins need.
-            InboundBudget::Anonymous => (&self.anonymous, memory.buffered),
-            InboundBudget::Unmetered => {
-                self.transport = None;
-                return true;
-            }
-        };
-        self.transport.take_if(|it| !Arc::ptr_eq(it.share(), share));
-        let holding = self
-            .transport
-            .get_or_insert_with(|| Box::new(Holding::new(share)));
-        holding.set(bytes as u64);
-        memory.buffered == 0 || !share.is_overdrawn()
     }
 
     /// `None` if the connection is unmetered.
-    fn input(&mut self, budget: InboundBudget<'_>) -> Option<&Holding> {
-        let share = match budget {
-            InboundBudget::Anonymous => &self.anonymous,
-            InboundBudget::Account { account, .. } => &account.inbound,
-            InboundBudget::Unmetered => return None,
-        };
-        Some(
-            self.input
-                .get_or_insert_with(|| Box::new(Holding::new(share))),
-        )
-    }
-
-    /// Reserves memory for an operation of this size. Returns whether it may be read.
-    pub fn reserve_input(&mut self, budget: InboundBudget<'_>, bytes: usize) -> bool {
-        self.input(budget).is_none_or(|input| {
-            let missing = (bytes as u64).saturating_sub(input.amount());
-            // A throttled message holds its memory while it waits, so it must leave half of the budget to the account's
-            // other users.
-            let headroom = match budget {
-                InboundBudget::Account {
-                    is_rate_limited: true,
-                    ..
-                } => input.share().limit() / 2,
-                _ => 0,
-            };
-            missing == 0 || input.try_add_whole(missing, headroom)
-        })
-    }
-
-    /// Charges input that has been read already.
-    pub fn hold_input(&mut self, budget: InboundBudget<'_>, bytes: usize) {
-        if let Some(input) = self.input(budget) {
-            input.set(bytes as u64);
+    fn share<'a>(anonymous: &'a Arc<Share>, budget: InboundBudget<'a>) -> Option<&'a Arc<Share>> {
+        match budget {
+            InboundBudget::Anonymous => Some(anonymous),
+            InboundBudget::Account { account, .. } => Some(account.share()),
+            InboundBudget::Unmetered => None,
         }
     }
 
-    pub fn release_input(&mut self) {
+    /// Charges what a transport holds between two turns. Returns false if its buffers have grown in a flooded account.
+    pub fn hold_transport(&mut self, budget: InboundBudget<'_>, transport: &Transport) -> bool {
+        let Some(share) = Charges::share(&self.anonymous, budget) else {
+            self.transport = None;
+            return true;
+        };
+        let memory = transport.memory();
+        (self.transport).take_if(|it| !Arc::ptr_eq(it.idle.share(), share));
+        let charges = self.transport.get_or_insert_with(|| {
+            Box::new(TransportCharges {
+                idle: share.holding(Purpose::Sessions),
+                buffered: share.holding(Purpose::Queues),
+            })
+        });
+        let has_grown = memory.buffered as u64 > charges.buffered.amount();
+        charges.idle.set(memory.idle as u64);
+        charges.buffered.set(memory.buffered as u64);
+        !has_grown || !share.is_flooded()
+    }
+
+    fn input(&mut self, budget: InboundBudget<'_>) -> Option<&mut Input> {
+        let share = Charges::share(&self.anonymous, budget)?;
+        Some(self.input.get_or_insert_with(|| {
+            Box::new(Input {
+                memory: share.holding(Purpose::Queues),
+                starved_since: None,
+            })
+        }))
+    }
+
+    /// Reserves memory to read more of an operation of `needed` bytes, of which `arrived` have been read.
+    pub fn grant_input(
+        &mut self,
+        budget: InboundBudget<'_>,
+        arrived: usize,
+        needed: usize,
+    ) -> Grant {
+        let Some(input) = self.input(budget) else {
+            return Grant::Bytes(needed);
+        };
+        let (share, held) = (input.memory.share(), input.memory.amount());
+        if held as usize > arrived {
+            return Grant::Bytes(needed.min(held as usize));
+        }
+        let others = share.used(Purpose::Queues).saturating_sub(held);
+        let [gradual, whole] = budget.input_limits(share);
+        let step = needed.min(FIRST_STEP_BYTES.max(GROWTH_FACTOR * arrived));
+        let is_ordinary = needed <= FIRST_STEP_BYTES
+            && matches!(budget, InboundBudget::Account { .. })
+            && !share.is_congested();
+        let granted = if is_ordinary || others + step as u64 <= gradual {
+            step
+        } else if others + needed as u64 <= whole || others <= gradual / 8 {
+            // An account that holds next to nothing else can receive a message of any size.
+            needed
+        } else {
+            let since = *input.starved_since.get_or_insert_with(Instant::now);
+            return match held > 0 && since.elapsed() >= STARVATION_MAX {
+                true => Grant::Never,
+                false => Grant::Later,
+            };
+        };
+        input.starved_since = None;
+        input.memory.set(granted as u64);
+        Grant::Bytes(granted)
+    }
+
+    /// Ends the reservation, and charges the input that has been read and not processed.
+    pub fn hold_input(&mut self, budget: InboundBudget<'_>, bytes: usize) {
         self.input = None;
+        if bytes > SMALL_READ_BYTES
+            && let Some(input) = self.input(budget)
+        {
+            input.memory.set(bytes as u64);
+        }
     }
 
     /// Whether the peer has stopped in the middle of an operation and holds memory that its account is short of.
     pub fn is_stalled(
         &mut self,
+        budget: InboundBudget<'_>,
         connection: &Connection,
         is_in_operation: bool,
         cx: &mut Context<'_>,
@@ -147,13 +209,15 @@ impl Charges {
             self.stall_check = None;
             return false;
         };
+        let share = input.memory.share();
         let timer = self
             .stall_check
             .get_or_insert_with(|| Box::pin(tokio::time::sleep(STALL_MAX)));
         while timer.as_mut().poll(cx).is_ready() {
             let last_in_ms = connection.last_in_ms.load(Ordering::Relaxed);
             let silence = Duration::from_millis(connection.age_ms().saturating_sub(last_in_ms));
-            if silence >= STALL_MAX && input.share().left() < input.amount() {
+            if silence >= STALL_MAX && share.used(Purpose::Queues) >= budget.input_limits(share)[0]
+            {
                 return true;
             }
             timer.as_mut().reset(Instant::now() + STALL_RECHECK);

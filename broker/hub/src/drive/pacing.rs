@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use routing::batch::Lag;
+use routing::backpressure::Lag;
 
 /// Every read and write of a socket may wake its peer, which costs as much as copying tens of kilobytes; what one read
 /// sends to one target should still fit in a core's cache.
@@ -16,8 +16,11 @@ const READ_BYTES_STEP: usize = 2 * 1024;
 const PAUSE: Duration = Duration::from_millis(1);
 /// A publisher that sends less than this at a time is assumed to do request-reply, not bulk publishing.
 const FLOOD_BYTES: usize = 16 * 1024;
-/// How long a publisher waits when a subscriber is about to be closed as a slow consumer.
+/// How long a publisher waits when a subscriber is about to be closed as a slow consumer: at least this long,
 const STALL: Duration = Duration::from_millis(4);
+/// and this long for each 64 KiB that it has sent. That is nats-server's longest stall, so a subscriber that keeps up
+/// there does so here.
+const STALL_PER_64_KIB: Duration = Duration::from_millis(10);
 
 /// The size of the next read, after one of at most `current` bytes met `lag`.
 pub(super) fn next_read_bytes(current: usize, lag: Lag) -> usize {
@@ -33,7 +36,7 @@ pub(super) fn next_read_bytes(current: usize, lag: Lag) -> usize {
 pub(super) fn pause(lag: Lag, sent: usize) -> Option<Duration> {
     match lag {
         Lag::Behind if sent >= FLOOD_BYTES => Some(PAUSE),
-        Lag::Critical => Some(STALL),
+        Lag::Critical => Some(STALL.max(STALL_PER_64_KIB * (sent / 1024) as u32 / 64)),
         Lag::None | Lag::Backlog | Lag::Behind => None,
     }
 }
@@ -48,6 +51,10 @@ mod tests {
         let pauses = |sent| lags.map(|lag| pause(lag, sent));
         assert_eq!(pauses(100), [None, None, None, Some(STALL)]);
         assert_eq!(pauses(FLOOD_BYTES), [None, None, Some(PAUSE), Some(STALL)]);
+        assert_eq!(
+            pause(Lag::Critical, READ_BYTES_MAX),
+            Some(4 * STALL_PER_64_KIB)
+        );
     }
 
     #[test]

@@ -23,6 +23,9 @@ use crate::{
 /// arrives while it is processed.
 const SHORT_READ_BYTES: usize = 4 * 1024;
 
+/// A transport keeps its own copy of what a full socket does not take, so it gets little at a time while memory is short.
+const CONGESTED_WRITE_BYTES: usize = 4 * 1024;
+
 /// Reads at least one byte. The end of the stream is an error here.
 pub(super) fn read_some(
     socket: Option<&Tcp>,
@@ -79,13 +82,19 @@ pub(super) fn write_through(
     cx: &mut Context<'_>,
 ) -> io::Result<()> {
     loop {
-        let Some(mut chunk) = connection.out.lock().take_for(Writer::Writing) else {
+        let mut out = connection.out.lock();
+        let Some(mut chunk) = out.take_for(Writer::Writing) else {
             break;
         };
+        let mut size = chunk.rest().len();
+        if size > CONGESTED_WRITE_BYTES && out.share().is_congested() {
+            size = CONGESTED_WRITE_BYTES;
+        }
+        drop(out);
         if chunk.is_untouched() {
             protocol_log::sent(connection, chunk.rest());
         }
-        let poll = pin!(&mut *transport).poll_write(cx, chunk.rest());
+        let poll = pin!(&mut *transport).poll_write(cx, &chunk.rest()[..size]);
         let written = match &poll {
             Poll::Ready(Ok(written)) => *written,
             _ => 0,

@@ -180,6 +180,8 @@ impl GatewaySession {
         self.connection.facts.lock().name = info.server_name.as_str().into();
         self.connection.set_deadline_ms(u64::MAX);
         self.connection.set_trait(traits::INTRODUCED, true);
+        self.connection
+            .set_trait(traits::NOTICES, info.weir_link >= link::VERSION_WITH_PAUSES);
         if let Some(entry) = self
             .gateways
             .table
@@ -330,7 +332,12 @@ impl LinkSession for GatewaySession {
             (Op::Unsub(interest), State::Outbound(subscriptions)) => {
                 subscriptions.remove(&interest)
             }
-            (Op::Msg(_) | Op::Unsub(_) | Op::Connect(_), _) => return Err(Error::UnknownOperation),
+            (Op::Pause(interest) | Op::Resume(interest), State::Outbound(subscriptions)) => {
+                subscriptions.set_paused(&interest, matches!(op, Op::Pause(_)));
+            }
+            (Op::Msg(_) | Op::Unsub(_) | Op::Pause(_) | Op::Resume(_) | Op::Connect(_), _) => {
+                return Err(Error::UnknownOperation);
+            }
             // Whole accounts are switched off only in optimistic mode.
             (
                 Op::AccountSub(_)

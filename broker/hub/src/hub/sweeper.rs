@@ -32,6 +32,8 @@ const TICK: Duration = Duration::from_millis(250);
 const ACTIVATION_TICKS: u32 = 8;
 /// Ticks between two summaries of rate-limited events.
 const REPORT_TICKS: u32 = 4;
+/// Ticks between two log lines about the same limit and account.
+const REFUSAL_TICKS: u32 = 40;
 /// The first ping comes early: it measures the round trip.
 const FIRST_PING_CLIENT_MS: u64 = 2000;
 const FIRST_PING_LINK_MS: u64 = 1000;
@@ -72,11 +74,16 @@ async fn run(hub: Weak<Hub>) {
         if tick.is_multiple_of(ACTIVATION_TICKS) {
             hub.router.check_activations();
         }
+        hub.router.memory().clear_overdrafts();
+        if tick.is_multiple_of(REFUSAL_TICKS) {
+            hub.router.memory().unmute_refusals();
+        }
         if tick.is_multiple_of(REPORT_TICKS) {
             let refused =
                 hub.clients.handshakes.take_refused() + hub.websockets.handshakes.take_refused();
             if refused > 0 {
                 tracing::warn!("Rejected {refused} connections due to TLS rate limiting");
+                (hub.shared.server_share).refuse(budget::Reason::ConnectionRate, refused as usize);
             }
             let unlogged = hub.router.take_unlogged_errors();
             if unlogged > 0 {
@@ -258,6 +265,12 @@ fn check(connection: &Arc<Connection>, policy: &Policy) {
             connection.liveness.is_some() && age < silent_for(connection, policy.write_deadline);
         if stuck_for > policy.write_limit(is_live_link) {
             return connection.close(CloseReason::SlowConsumerWriteDeadline);
+        }
+        let mut out = connection.out.lock();
+        let is_wasteful = out.is_lagging(std::time::Instant::now()) && out.share().is_congested();
+        drop(out);
+        if is_wasteful && !connection.is_shared() {
+            return connection.close_for_memory();
         }
         if stuck_for >= WRITE_RETRY {
             connection.signal(signal::RETRY_WRITE);
@@ -452,7 +465,7 @@ mod tests {
                 kind: OriginKind::Client,
                 peer: ([127, 0, 0, 1], 0).into(),
                 socket: None,
-                pool: router.memory().outbound.of(""),
+                memory: router.memory().share(""),
                 max_pending: 1 << 20,
                 tls: None,
                 nonce: Box::default(),

@@ -353,6 +353,10 @@ impl LeafSession {
             connection.set_account(&mut facts, Some(account.clone()));
             facts.was_admitted = true;
         }
+        // A leafnode follows the pauses of the hub that it has dialled.
+        let is_hub = response.is_some() && peer.kind == LinkKind::Spoke;
+        let knows_pauses = peer.server.weir_link >= crate::link::VERSION_WITH_PAUSES;
+        connection.set_trait(routing::connection::traits::NOTICES, is_hub && knows_pauses);
         let established = Established {
             link: link.clone(),
             remote: peer.server,
@@ -364,9 +368,9 @@ impl LeafSession {
         leaves.table.lock().links.insert(connection.id, established);
         let login = connection.facts.lock().login.clone();
         // The driver does this at a login, which a dialled link does not have.
-        connection.out.lock().charge.move_to(&account.outbound);
+        connection.out.lock().charge_to(account.share());
         self.bound = Some(Box::new(Bound {
-            throttle: login.map(|login| Throttle::new(&account, &login)),
+            throttle: login.map(|login| Throttle::new(&account, connection.clone(), &login)),
             subscriptions: RemoteSubscriptions::new(link.clone()),
             inbound: Inbound::new(&leaves.router, account.clone()),
             loops: LoopWatch::new(),

@@ -151,11 +151,10 @@ impl LeafSession {
             let servers = [self.leaves.router.server_name(), &peer];
             return (bound.loops).marker_returned(&self.connection, bound.account.name(), servers);
         }
-        let lacks_memory = bound.throttle.is_some() && !bound.account.has_memory();
-        if (bound.subscriptions.len() >= self.max_subscriptions || lacks_memory)
-            && !bound.subscriptions.contains(interest)
-        {
-            return Err(Error::MaxSubscriptions);
+        // The interest of a hub that this server dialled is not limited.
+        if bound.throttle.is_some() && !bound.subscriptions.contains(interest) {
+            let is_at_limit = bound.subscriptions.len() >= self.max_subscriptions;
+            bound.account.admit_subscription(is_at_limit)?;
         }
         bound.subscriptions.add(&bound.account, interest);
         Ok(())
@@ -223,6 +222,10 @@ impl LinkSession for LeafSession {
                     bound.loops.marker_withdrawn();
                 }
                 bound.subscriptions.remove(&interest);
+            }
+            Op::Pause(interest) | Op::Resume(interest) => {
+                let bound = self.bound.as_ref().ok_or(Error::AuthorizationViolation)?;
+                (bound.subscriptions).set_paused(&interest, matches!(op, Op::Pause(_)));
             }
             Op::Connect(json) if matches!(self.role, Role::Accepted) && self.bound.is_none() => {
                 let options = ConnectOptions::parse(json)

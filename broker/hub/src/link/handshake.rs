@@ -321,7 +321,7 @@ impl Handshake {
             kind,
             peer: self.peer,
             socket: None,
-            pool: shared.outbound.clone(),
+            memory: shared.server_share.clone(),
             max_pending,
             tls: self.tls,
             nonce: nonce.into(),

@@ -200,9 +200,15 @@ impl Host for BrokerHost {
             })
     }
 
-    fn has_memory(&self) -> bool {
+    fn admits_subscription(&self, is_at_limit: bool) -> bool {
         let membership = self.membership.as_ref();
-        membership.is_some_and(|membership| membership.sender.account().has_memory())
+        membership.is_some_and(|membership| {
+            membership
+                .sender
+                .account()
+                .admit_subscription(is_at_limit)
+                .is_ok()
+        })
     }
 
     fn source(&self) -> Option<&str> {

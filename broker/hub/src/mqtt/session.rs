@@ -14,12 +14,12 @@ use ::mqtt::{
     packet::{Error, Reason},
     session::{Event, NEVER, QoS},
 };
+use budget::{Holding, Purpose};
 use identity::Login;
 use routing::{
     batch,
     connection::{Connection, signal, traits},
     ingress::Sender,
-    outbound::{Charge, Pressure},
     protocol_log,
 };
 use wire::{CloseReason, ConnectOptions};
@@ -59,8 +59,8 @@ pub(super) struct Session {
     backlog: VecDeque<Event>,
     /// The size of the QoS 0 deliveries in the backlog, which `max_pending` limits.
     backlog_bytes: usize,
-    /// The charge for those bytes in the server's outbound budget.
-    charge: Charge,
+    /// The charge for those bytes.
+    charge: Holding,
 }
 
 impl Protocol for Session {
@@ -183,15 +183,15 @@ impl Protocol for Session {
         }
         self.host.flush_writes();
         let connection = &self.host.connection;
-        self.charge.set(self.backlog_bytes);
+        self.charge.set(self.backlog_bytes as u64);
         if self.backlog.is_empty() {
             self.backlog = VecDeque::new();
         } else if !is_blocked {
             connection.signal(signal::EVENTS);
-        } else if self.backlog_bytes > connection.max_pending
-            || self.charge.pressure() == Pressure::Exhausted
-        {
+        } else if self.backlog_bytes > connection.max_pending {
             connection.close(CloseReason::SlowConsumerPendingBytes);
+        } else if self.backlog_bytes > 0 && self.charge.share().is_flooded() {
+            connection.close_for_memory();
         }
         self.update_keep_alive();
         self.machine.is_paused()
@@ -263,7 +263,7 @@ impl Session {
             downgrade_qos2_subscribe: options.downgrade_qos2_subscribe,
             clock: unix_ms,
         };
-        let charge = Charge::new(mqtt.shared.outbound.clone());
+        let charge = mqtt.shared.server_share.holding(Purpose::Queues);
         Session {
             charge,
             machine: Machine::new(settings),
@@ -339,7 +339,7 @@ impl Session {
             return Err(self.close(CloseReason::SessionStoreUnavailable));
         }
         account.join().map_err(|error| self.refuse(&error))?;
-        self.charge.move_to(&account.outbound);
+        self.charge.move_to(account.share());
         let relay = RelayOptions {
             domain,
             is_remote,

@@ -283,7 +283,7 @@ impl Routes {
             }
         };
         let new = NewConnection {
-            pool: self.shared.outbound.clone(),
+            memory: self.shared.server_share.clone(),
             id: self.router.next_id(),
             kind: OriginKind::Route,
             peer,

@@ -52,6 +52,8 @@ pub(super) struct PeerInfo {
     pub export: Option<SubjectPermission>,
     /// It understands interest and messages that name a leafnode's site.
     pub knows_sites: bool,
+    /// See [`ServerInfo::weir_link`].
+    pub link_version: u64,
     pub has_jetstream: bool,
     pub links: Advertisements,
     /// Its desired connection pool.
@@ -129,6 +131,7 @@ impl PeerInfo {
             import: info.import,
             export: info.export,
             knows_sites: info.lnoc,
+            link_version: info.weir_link,
             has_jetstream: info.jetstream,
             links: extension.links,
             pool: extension.pool,
@@ -185,6 +188,7 @@ impl Routes {
     /// Completes `extension` with this server's state.
     fn encode_info(&self, extension: Extension) -> Vec<u8> {
         let mut info = self.shared.base_info();
+        info.weir_link = crate::link::VERSION;
         let port = self.port.load(Ordering::Relaxed) as u16;
         let mut extension = Extension {
             extra: self.extra.lock().clone(),

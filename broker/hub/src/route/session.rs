@@ -29,7 +29,7 @@ use super::{
 use crate::{
     compressed::CurrentLevel,
     drive::{InboundBudget, Next, Protocol},
-    link::peer_error,
+    link::{VERSION_WITH_PAUSES, peer_error},
     shared::Phase,
 };
 
@@ -233,6 +233,11 @@ impl RouteSession {
                     subscriptions.remove(&interest);
                 }
             }
+            Op::Pause(interest) | Op::Resume(interest) => {
+                if let Some((_, subscriptions)) = &self.link {
+                    subscriptions.set_paused(&interest, matches!(op, Op::Pause(_)));
+                }
+            }
             Op::Ping => {
                 self.connection.note_ping();
                 self.connection.send(0, encode::pong);
@@ -380,6 +385,8 @@ impl RouteSession {
         }
         self.link = Some((link, subscriptions));
         self.connection.set_trait(traits::INTRODUCED, true);
+        self.connection
+            .set_trait(traits::NOTICES, info.link_version >= VERSION_WITH_PAUSES);
         // A reload during the handshake did not see this connection.
         self.connection.signal(signal::REAUTHENTICATE);
         self.connection.facts.lock().name = info.server_name.as_str().into();

@@ -8,6 +8,7 @@ use std::{
     time::SystemTime,
 };
 
+use budget::Reason;
 use routing::{connection::Connection, delivery::OriginKind, protocol_log};
 use wire::CloseReason;
 
@@ -122,6 +123,7 @@ impl Shared {
 
     /// Records a client that closed before anything but its address was known.
     pub(crate) fn record_unregistered(&self, connection: &Connection, reason: CloseReason) {
+        self.count_forced_close(connection, reason);
         self.record_closed(closed(connection, reason, ClosedRecord::default()));
     }
 
@@ -141,6 +143,28 @@ impl Shared {
         }
     }
 
+    /// Every connection that a limit has closed is counted here, unless its account has refused it and counted that.
+    fn count_forced_close(&self, connection: &Connection, reason: CloseReason) {
+        let facts = connection.facts.lock();
+        let (account, was_admitted) = (facts.account.clone(), facts.was_admitted);
+        drop(facts);
+        let limit = match reason {
+            _ if connection.out.lock().lacked_memory => Reason::QueueMemory,
+            CloseReason::SlowConsumerPendingBytes => Reason::MaxPending,
+            CloseReason::SlowConsumerWriteDeadline => Reason::WriteDeadline,
+            CloseReason::StaleConnection => Reason::StaleConnection,
+            CloseReason::MaxPayloadExceeded => Reason::MaxPayload,
+            CloseReason::MaxControlLineExceeded => Reason::MaxControlLine,
+            CloseReason::MaxConnectionsExceeded => Reason::MaxConnections,
+            CloseReason::MaxAccountConnectionsExceeded if was_admitted => {
+                Reason::AccountConnections
+            }
+            _ => return,
+        };
+        let share = account.as_ref().map_or(&self.server_share, |it| it.share());
+        share.refuse(limit, 1);
+    }
+
     /// Adds the counters of a closing connection to the totals.
     pub(crate) fn add_to_totals(&self, connection: &Connection, reason: CloseReason) {
         let add = |counter: &AtomicU64, value: u64| {
@@ -157,6 +181,7 @@ impl Shared {
         add(&totals.in_messages, load(&connection.in_messages));
         add(&totals.in_bytes, load(&connection.in_bytes));
         add(&totals.stalls, load(&connection.stalls));
+        self.count_forced_close(connection, reason);
         let account = connection.facts.lock().account.clone();
         match reason {
             CloseReason::SlowConsumerPendingBytes | CloseReason::SlowConsumerWriteDeadline => {
@@ -166,7 +191,7 @@ impl Shared {
                 }
                 let cause = match reason {
                     CloseReason::SlowConsumerPendingBytes => {
-                        match connection.out.lock().exhausted_pool {
+                        match connection.out.lock().lacked_memory {
                             true => "server memory limit for pending outbound messages exceeded"
                                 .to_owned(),
                             false => format!("MaxPending of {} Exceeded", connection.max_pending),

@@ -79,23 +79,22 @@ impl Tcp {
 }
 
 impl Socket for Tcp {
-    fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        self.retried_write(&[IoSlice::new(bytes)])
-            .unwrap_or_else(|| self.stream.try_write(bytes))
+    fn try_write(&self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.retried_write(pieces).unwrap_or_else(|| match pieces {
+            [only] => self.stream.try_write(only),
+            _ => self.stream.try_write_vectored(pieces),
+        })
     }
 }
 
 /// Never blocks: a full socket fails with [`io::ErrorKind::WouldBlock`].
 impl Write for Tcp {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let result = self.try_write(bytes);
-        self.record_write(result)
+        self.write_vectored(&[IoSlice::new(bytes)])
     }
 
     fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        let result = self
-            .retried_write(pieces)
-            .unwrap_or_else(|| self.stream.try_write_vectored(pieces));
+        let result = self.try_write(pieces);
         self.record_write(result)
     }
 

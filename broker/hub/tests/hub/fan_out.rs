@@ -14,13 +14,13 @@ use crate::support::{DEADLINE, Server, eventually};
 struct Rendezvous(Mutex<u64>, Condvar);
 
 impl Socket for Rendezvous {
-    fn try_write(&self, bytes: &[u8]) -> std::io::Result<usize> {
+    fn try_write(&self, pieces: &[std::io::IoSlice<'_>]) -> std::io::Result<usize> {
         let mut writes = self.0.lock().unwrap();
         *writes += 1;
         self.1.notify_all();
         let waited = self.1.wait_timeout_while(writes, DEADLINE, |it| *it < 2);
         assert!(!waited.unwrap().1.timed_out(), "no other thread writes");
-        Ok(bytes.len())
+        Ok(pieces[0].len())
     }
 }
 
@@ -35,7 +35,7 @@ async fn several_workers_write_a_large_fan_out() {
             kind: OriginKind::Client,
             peer: server.clients,
             socket: Some(socket.clone()),
-            pool: router.memory().outbound.of(""),
+            memory: router.memory().share(""),
             max_pending: 1 << 20,
             tls: None,
             nonce: Box::default(),

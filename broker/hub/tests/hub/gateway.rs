@@ -5,7 +5,7 @@ use tokio::net::TcpListener;
 
 use crate::support::{DEADLINE, Server, Users, cluster, eventually, options};
 
-async fn region(
+pub async fn region(
     id: &str,
     name: &str,
     known: &[&Server],
@@ -42,7 +42,7 @@ async fn region(
     server
 }
 
-async fn connected(servers: &[&Server], clusters: usize) {
+pub async fn connected(servers: &[&Server], clusters: usize) {
     eventually("every server reaches every other cluster", || {
         servers.iter().all(|server| {
             let others = server.hub.gateways.snapshots();

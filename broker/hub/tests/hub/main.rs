@@ -1,6 +1,7 @@
 //! Byte-level tests: real sockets, hubs of this process.
 
 mod admission;
+mod backpressure;
 mod client;
 mod close_reasons;
 mod compression;

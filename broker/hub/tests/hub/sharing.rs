@@ -12,14 +12,14 @@ use tokio::net::TcpStream;
 use crate::support::{Client, MODERN, Server, Users, cluster, eventually, options};
 
 /// Users of the same name as their account, in lower case.
-fn users() -> Users {
+pub fn users() -> Users {
     let user = |user, account| (user, account, PermissionRules::default());
     Users {
         users: vec![user("a", "A"), user("b", "B")],
     }
 }
 
-fn export(kind: ShareKind, subject: &str) -> Export {
+pub fn export(kind: ShareKind, subject: &str) -> Export {
     Export {
         kind,
         subject: subject.to_owned(),
@@ -31,7 +31,7 @@ fn export(kind: ShareKind, subject: &str) -> Export {
     }
 }
 
-fn import(kind: ShareKind, subject: &str, local: Option<&str>) -> Import {
+pub fn import(kind: ShareKind, subject: &str, local: Option<&str>) -> Import {
     Import {
         kind,
         account: "B".to_owned(),
@@ -44,7 +44,7 @@ fn import(kind: ShareKind, subject: &str, local: Option<&str>) -> Import {
 }
 
 /// Lets A import everything of this kind that B exports under `subject`.
-fn share(server: &Server, export: Export, import: Import) {
+pub fn share(server: &Server, export: Export, import: Import) {
     let exports = Sharing {
         exports: vec![export],
         ..Sharing::default()
@@ -62,7 +62,7 @@ async fn start() -> Server {
     Server::with(options("NTEST"), users()).await
 }
 
-async fn login(server: &Server, user: &str) -> Client<TcpStream> {
+pub async fn login(server: &Server, user: &str) -> Client<TcpStream> {
     let mut client = server.connect().await;
     let hello = MODERN.replace(
         "\"protocol\":1",

@@ -110,6 +110,9 @@ pub struct OperatorLimits {
     /// An extension, which nats-server ignores.
     #[serde(skip_serializing_if = "crate::Rates::is_unlimited")]
     pub rate_limits: crate::Rates,
+    /// Bytes of memory for JetStream state on each server; zero is no limit. An extension, which nats-server ignores.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub max_state: i64,
     /// The public key of the user that manages and backs up the account, see [`crate::Login::is_management`]. An
     /// extension, which nats-server ignores.
     #[serde(skip_serializing_if = "String::is_empty")]

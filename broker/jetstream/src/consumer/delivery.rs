@@ -22,6 +22,7 @@ mod upkeep;
 
 use std::sync::Arc;
 
+use budget::Pressure;
 use bytes::Bytes;
 use messages::{Error, StoredMessage};
 
@@ -98,8 +99,7 @@ pub struct Delivery {
     progress: Progress,
     scheduler: Scheduler,
     budget: Budget,
-    is_short_of_memory: bool,
-    is_tight_on_memory: bool,
+    memory: Pressure,
     redelivery: Redelivery,
     dead_letters: dead_letters::Copying,
     mode: Mode,
@@ -135,8 +135,7 @@ impl Delivery {
             progress: Progress::default(),
             scheduler: Scheduler::new(&state),
             budget: Budget::new(),
-            is_short_of_memory: false,
-            is_tight_on_memory: false,
+            memory: Pressure::None,
             redelivery: Redelivery::new(&config, &state),
             dead_letters: dead_letters::Copying::default(),
             mode,
@@ -220,20 +219,10 @@ impl Delivery {
             + pulls
     }
 
-    /// While the server is short of memory, few messages may be unacknowledged whatever the configuration allows.
-    pub fn set_short_of_memory(&mut self, is_short: bool) {
-        self.is_short_of_memory = is_short;
-    }
-
-    /// While memory is tight, which it is before it is short, the scheduler opens few lanes. Looking ahead thus takes
-    /// nothing from publishes and other consumers.
-    pub fn set_tight_on_memory(&mut self, is_tight: bool) {
-        self.is_tight_on_memory = is_tight;
-    }
-
-    /// Whether it has a scheduler with lanes.
-    pub fn has_lanes(&self) -> bool {
-        self.scheduler.lanes().is_some()
+    /// As its account runs out of memory, a consumer opens fewer lanes, and then keeps fewer messages unacknowledged than
+    /// its configuration allows.
+    pub fn set_memory_pressure(&mut self, pressure: Pressure) {
+        self.memory = pressure;
     }
 
     /// How far its filters have skipped messages. The log has only long stretches.
@@ -322,7 +311,7 @@ impl Delivery {
                     payload,
                     reply,
                     available,
-                    is_short_of_memory: self.is_short_of_memory,
+                    is_short_of_memory: self.memory >= Pressure::Short,
                 };
                 pulls.arrive(now_ns, arrival, &self.config, source, out);
             }

@@ -36,7 +36,7 @@ pub(super) struct Context<'a> {
     pub redelivery: &'a mut Redelivery,
     pub source: &'a dyn MessageSource,
     pub budget: &'a mut Budget,
-    pub is_tight_on_memory: bool,
+    pub memory: budget::Pressure,
 }
 
 impl Context<'_> {

@@ -91,6 +91,24 @@ definitions! {
     ACCOUNT_THROTTLED: COUNTER "weir_account_throttled_seconds_total" ["account"]
         "Time that the account's connections have waited for rate limits, summed over the connections.";
 
+    // Memory, quotas and refusals.
+    POOL_LIMIT: GAUGE "weir_memory_limit_bytes" []
+        "Size of the memory pool that all accounts share.";
+    POOL_USED: GAUGE "weir_memory_used_bytes" []
+        "Memory that is charged to the pool.";
+    ACCOUNT_MEMORY: GAUGE "weir_account_memory_bytes" ["account", "purpose"]
+        "Memory that is charged to the account for sessions, state, queues or caches.";
+    ACCOUNT_MEMORY_LIMIT: GAUGE "weir_account_memory_limit_bytes" ["account", "purpose"]
+        "The size at which the account's state is refused, or the senders to its queues are paused, as things are now.";
+    ACCOUNT_BACKPRESSURE: COUNTER "weir_account_backpressure_seconds_total" ["account"]
+        "Time that the account's connections have waited for full queues, summed over the connections; absent until the account is first paused or refused.";
+    QUOTA_USED: GAUGE "weir_account_quota_used" ["account", "tier", "resource"]
+        "Use of an account's quota: file_bytes, memory_bytes, streams and connections in the cluster, state_bytes on this server.";
+    QUOTA_LIMIT: GAUGE "weir_account_quota_limit" ["account", "tier", "resource"]
+        "The limit of that quota; absent if there is none.";
+    REFUSALS: COUNTER "weir_refusals_total" ["account", "reason"]
+        "Operations refused, messages dropped and connections closed because of a limit; absent until the first.";
+
     // Routes.
     ROUTE_UP: GAUGE "weir_route_up" ["remote"]
         "1 for each remote server with an established route.";

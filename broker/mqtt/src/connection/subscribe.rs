@@ -43,8 +43,8 @@ impl Machine {
         if filter.subject.starts_with(RESERVED_PREFIX) || !host.may_subscribe(&filter) {
             return Err(Reason::NotAuthorized);
         }
-        let is_full = self.feeds.len() >= self.limits.max_subscriptions || !host.has_memory();
-        if self.position(&filter).is_err() && is_full {
+        let is_at_limit = self.feeds.len() >= self.limits.max_subscriptions;
+        if self.position(&filter).is_err() && !host.admits_subscription(is_at_limit) {
             return Err(Reason::QuotaExceeded);
         }
         let mut options = subscription.options;

@@ -57,8 +57,8 @@ impl Host for Recorder {
         None
     }
 
-    fn has_memory(&self) -> bool {
-        true
+    fn admits_subscription(&self, is_at_limit: bool) -> bool {
+        !is_at_limit
     }
 
     fn new_client_id(&mut self) -> String {

@@ -7,6 +7,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use budget::Reason;
 use subject::{Changes, Location, Sublist};
 
 use super::Account;
@@ -259,6 +260,7 @@ impl Account {
         let max = usize::try_from(self.limits().max_leafnodes).unwrap_or(usize::MAX);
         let mut index = self.index.write();
         if index.leaves.len() + self.remote_leaves.total() >= max {
+            self.share().refuse(Reason::AccountConnections, 1);
             return false;
         }
         index.count_all();

@@ -1,11 +1,15 @@
 //! Forwards a message on links: once per link, with the queue groups that were chosen for it.
 
+use std::sync::atomic::Ordering;
+
+use budget::Reason;
 use smallvec::SmallVec;
 use wire::{Field, oversized::Oversized};
 
 use super::{LINE_OVERHEAD_BYTES, MaybeTrace, Message, line_size};
 use crate::{
     backlog::settle,
+    backpressure,
     batch::{
         self,
         link_traffic::{self, Direction},
@@ -16,6 +20,7 @@ use crate::{
         message::{encode, warn_oversized},
     },
     policy::LinkKind,
+    reserved,
     sharing::StreamLink,
     subscription::Sub,
     trace,
@@ -25,6 +30,8 @@ use crate::{
 #[derive(Clone, Copy)]
 pub(super) struct Hop<'a> {
     pub link: &'a Link,
+    /// The interest that it serves. A reply that names its way needs none.
+    sub: Option<&'a Sub>,
     queue: Option<&'a [u8]>,
     /// The link belongs to an account that imports the message.
     import: Option<&'a StreamLink>,
@@ -37,6 +44,7 @@ impl<'a> Hop<'a> {
     pub fn on(link: &'a Link) -> Hop<'a> {
         Hop {
             link,
+            sub: None,
             queue: None,
             import: None,
         }
@@ -68,9 +76,22 @@ impl<'a> Hop<'a> {
         };
         is_allowed.then_some(Hop {
             link,
+            sub: Some(sub),
             queue,
             import,
         })
+    }
+
+    /// Has the publisher wait if the other server has paused this interest.
+    #[inline]
+    fn follow_pause(&self, message: &Message<'_>) {
+        if let Some(sub) = self.sub
+            && sub.is_paused.load(Ordering::Relaxed)
+            && let Some(ticket) =
+                (message.account.pauses).ticket(sub, line_size(message, 0) + message.body.len())
+        {
+            backpressure::hold_back(message, sub, ticket);
+        }
     }
 
     fn destination(&self) -> (u64, usize) {
@@ -83,23 +104,17 @@ impl<'a> Hop<'a> {
 
 /// Returns whether the message was sent on any link.
 pub(super) fn send<F: MaybeTrace>(message: &Message<'_>, hops: &mut [Hop<'_>], traced: F) -> bool {
-    if let [
-        Hop {
-            link,
-            queue,
-            import: None,
-        },
-    ] = hops
-    {
-        return send_on(message, link, queue.as_slice(), traced);
+    hops.iter().for_each(|hop| hop.follow_pause(message));
+    if let [hop @ Hop { import: None, .. }] = hops {
+        return send_on(message, hop, hop.queue.as_slice(), traced);
     }
     hops.sort_unstable_by_key(Hop::destination);
     let mut is_sent = false;
     for same in hops.chunk_by(|one, other| one.destination() == other.destination()) {
         let queues: SmallVec<[&[u8]; 2]> = same.iter().filter_map(|hop| hop.queue).collect();
         is_sent |= match same[0].import {
-            None => send_on(message, same[0].link, &queues, traced),
-            Some(import) => send_imported(message, same[0].link, import, &queues, traced),
+            None => send_on(message, &same[0], &queues, traced),
+            Some(import) => send_imported(message, &same[0], import, &queues, traced),
         };
     }
     is_sent
@@ -108,7 +123,7 @@ pub(super) fn send<F: MaybeTrace>(message: &Message<'_>, hops: &mut [Hop<'_>], t
 #[cold]
 fn send_imported<F: MaybeTrace>(
     message: &Message<'_>,
-    link: &Link,
+    hop: &Hop<'_>,
     import: &StreamLink,
     queues: &[&[u8]],
     traced: F,
@@ -123,6 +138,7 @@ fn send_imported<F: MaybeTrace>(
     let message = Message {
         account: &importer,
         subject,
+        export: hop.sub.map(|sub| (message.account, sub)),
         ..*message
     };
     if let Some(trace) = traced.trace() {
@@ -132,11 +148,16 @@ fn send_imported<F: MaybeTrace>(
         }
     }
     // Not traced: the peer would report to the importing account, which did not request a trace.
-    send_on(&message, link, queues, super::NoTrace)
+    send_on(&message, hop, queues, super::NoTrace)
 }
 
-fn send_on<F: MaybeTrace>(message: &Message<'_>, link: &Link, queues: &[&[u8]], traced: F) -> bool {
-    let connection = &link.connection;
+fn send_on<F: MaybeTrace>(
+    message: &Message<'_>,
+    hop: &Hop<'_>,
+    queues: &[&[u8]],
+    traced: F,
+) -> bool {
+    let (link, connection) = (hop.link, &hop.link.connection);
     if connection.is_closed() {
         return false;
     }
@@ -151,7 +172,7 @@ fn send_on<F: MaybeTrace>(message: &Message<'_>, link: &Link, queues: &[&[u8]], 
     });
     let message = marked.as_ref().unwrap_or(message);
     if message.body.len() > link.max_message() {
-        return refuse_oversized(message, link, queues);
+        return refuse_oversized(message, hop, queues);
     }
     if let (Some(reply), true) = (message.reply, connection.has_trait(traits::REPLIES)) {
         connection.grant_reply(&reply);
@@ -160,13 +181,18 @@ fn send_on<F: MaybeTrace>(message: &Message<'_>, link: &Link, queues: &[&[u8]], 
     link.note_pull(message, queues);
     let prefix = crate::link::message::reply_prefix(link, message);
     let size = line_size(message, message.account.name().len() + LINE_OVERHEAD_BYTES)
-        + queues.iter().map(|queue| queue.len() + 1).sum::<usize>()
-        + message.body.len();
+        + queues.iter().map(|queue| queue.len() + 1).sum::<usize>();
     let mut out = connection.out.lock();
-    out.append(size, |buf| encode(buf, link, message, prefix, queues));
+    encode(&mut out, size, link, message, prefix, queues);
+    out.consumer_deliveries += u64::from(
+        message
+            .reply
+            .as_deref()
+            .is_some_and(reserved::is_consumer_reply),
+    );
     out.messages += 1;
     out.bytes += message.body.len() as u64;
-    let must_flush = settle(&mut out, connection);
+    let must_flush = settle(&mut out, connection, hop.sub.map(|sub| (message, sub)));
     drop(out);
     if let Some(trace) = traced.trace() {
         trace.forwarded(connection);
@@ -185,7 +211,9 @@ fn send_on<F: MaybeTrace>(message: &Message<'_>, link: &Link, queues: &[&[u8]], 
 
 /// Drops a message at which the peer would close the link. The receiver of a consumer gets a notice in its place.
 #[cold]
-fn refuse_oversized(message: &Message<'_>, link: &Link, queues: &[&[u8]]) -> bool {
+fn refuse_oversized(message: &Message<'_>, hop: &Hop<'_>, queues: &[&[u8]]) -> bool {
+    let link = hop.link;
+    message.account.share().refuse(Reason::MaxPayload, 1);
     warn_oversized(link, message);
     let Some(reply) = message.reply.filter(|_| message.is_from_consumer()) else {
         return false;
@@ -204,7 +232,7 @@ fn refuse_oversized(message: &Message<'_>, link: &Link, queues: &[&[u8]]) -> boo
         ..*message
     };
     if link.has_headers {
-        send_on(&notice, link, queues, super::NoTrace);
+        send_on(&notice, hop, queues, super::NoTrace);
     }
     // It counts as a delivery, so that the consumer repeats it at its usual pace.
     true

@@ -42,7 +42,7 @@ impl Sender {
             is_in_system_account: account.name() == router.system_account(),
             has_direct_api: login.has_direct_api,
             cache: router.match_cache(&account, MATCHES_CACHED),
-            throttle: Throttle::new(&account, login),
+            throttle: Throttle::new(&account, connection.clone(), login),
             account,
             connection,
         }
@@ -169,6 +169,7 @@ fn message<'a>(
         },
         chain: None,
         relayed: None,
+        export: None,
     }
 }
 

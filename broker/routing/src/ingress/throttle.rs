@@ -10,16 +10,23 @@ use identity::Login;
 
 use crate::{
     account::Account,
+    connection::Connection,
     rate_limits::{RateLimits, now},
     reserved,
 };
 
 /// Acknowledgements and answers to flow control are free up to this size: delaying them only causes redeliveries.
 const FREE_ACK_BYTES: usize = 256;
+/// That holds for so many of them for each message that a consumer has delivered to the connection, because anybody can
+/// publish to their subjects.
+const FREE_ACKS_PER_DELIVERY: u64 = 4;
 
 /// The account's and the user's limits, as applied to one connection.
 pub struct Throttle {
     limits: Arc<RateLimits>,
+    connection: Arc<Connection>,
+    /// The acknowledgements that were not charged.
+    free_acks: u64,
     user: Option<Arc<Limiter>>,
     /// False for the management user, whose own limiter has the account's rates.
     shares_account_limit: bool,
@@ -28,12 +35,14 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    pub fn new(account: &Account, login: &Login) -> Throttle {
+    pub fn new(account: &Account, connection: Arc<Connection>, login: &Login) -> Throttle {
         let limits = account.rate_limits.clone();
         Throttle {
             user: limits.of_user(login),
             shares_account_limit: !login.is_management,
             limits,
+            connection,
+            free_acks: 0,
             due: None,
         }
     }
@@ -59,7 +68,13 @@ impl Throttle {
 
     #[cold]
     fn charge(&mut self, subject: &[u8], bytes: usize) -> Option<Duration> {
-        if reserved::is_consumer_reply(subject) && bytes <= FREE_ACK_BYTES {
+        if self.due.is_none()
+            && reserved::is_consumer_reply(subject)
+            && bytes <= FREE_ACK_BYTES
+            && self.free_acks
+                < FREE_ACKS_PER_DELIVERY * self.connection.out.lock().consumer_deliveries
+        {
+            self.free_acks += 1;
             return None;
         }
         let now = now();

@@ -1,12 +1,14 @@
 //! How interest is written to a link.
 
+use std::sync::Arc;
+
 use wire::{
     Field, gateway, leaf,
     route::{self, FIELDS_BYTES_MAX, Interest, Queue},
 };
 
 use super::{Dialect, Link, message::warn_unroutable};
-use crate::interest::Label;
+use crate::{backpressure::Notice, connection::Connection, delivery::OriginKind, interest::Label};
 
 /// Verb, weight and separators of an interest line.
 const LINE_OVERHEAD_BYTES: usize = 32;
@@ -67,6 +69,26 @@ impl Link {
         // Gateways choose by round-trip time, not by weight.
         let has_weights = is_queue && !matches!(self.dialect, Dialect::Gateway { .. });
         has_weights || now == 0 || i64::try_from(now) == Ok(change)
+    }
+}
+
+impl Notice {
+    /// Asks the server at the other end of a link to pause or resume the publishers to this subscription.
+    pub fn send(&self, link: &Arc<Connection>, is_paused: bool) {
+        let (account, sub) = (self.account.name(), &self.sub);
+        let site = sub.holder().and_then(|(_, site)| site);
+        let site = site.filter(|_| link.kind == OriginKind::Route);
+        let site = site.map(super::Site::as_bytes);
+        let Some(mut interest) = interest(account, sub.subject(), sub.queue(), site, 0) else {
+            return;
+        };
+        interest.account.take_if(|_| link.kind == OriginKind::Leaf);
+        let mut line = Vec::new();
+        route::encode::pause(&mut line, &interest, is_paused);
+        // A longer interest was not announced either.
+        if line.len() <= FIELDS_BYTES_MAX {
+            link.send(line.len(), |out| out.extend_from_slice(&line));
+        }
     }
 }
 

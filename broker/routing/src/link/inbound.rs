@@ -137,6 +137,7 @@ impl Inbound {
                 connection: link.connection.id,
             },
             chain: None,
+            export: None,
             relayed: Some(&relayed),
         };
         let is_for_mesh = |(to, _): (ReplyPrefix, _)| {

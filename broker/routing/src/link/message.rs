@@ -11,6 +11,7 @@ use wire::{
 use super::{Dialect, Link, mqtt};
 use crate::{
     deliver::{Message, PASSES_MAX},
+    outbound::Outbound,
     policy::LinkKind,
     rate::Rate,
     reply_routes::ReplyPrefix,
@@ -131,7 +132,8 @@ pub(crate) fn reply_prefix(link: &Link, message: &Message<'_>) -> Option<ReplyPr
 /// A line that the other server refuses would close a link that others share. So a message whose subjects alone are too
 /// long is dropped. Queue groups that do not fit one line follow in further ones on a route, and are left out elsewhere.
 pub(crate) fn encode(
-    out: &mut Vec<u8>,
+    out: &mut Outbound,
+    line_size: usize,
     link: &Link,
     message: &Message<'_>,
     prefix: Option<ReplyPrefix>,
@@ -185,12 +187,13 @@ pub(crate) fn encode(
             reply,
             queues: now.iter().copied().filter_map(Field::new),
         };
-        match link.dialect {
-            Dialect::Leaf { .. } => leaf::msg(out, to, header_len, body),
+        let line = |buf: &mut Vec<u8>| match link.dialect {
+            Dialect::Leaf { .. } => leaf::msg_line(buf, to, header_len, body.len()),
             Dialect::Route { .. } | Dialect::Gateway { .. } => {
-                route::encode::msg(out, to, header_len, body)
+                route::encode::msg_line(buf, to, header_len, body.len())
             }
-        }
+        };
+        out.append_message(line_size, line, body);
         queues = match later {
             [_, ..] if link.kind != LinkKind::Route => return warn_unroutable(name, "message"),
             [_too_long, rest @ ..] if now.is_empty() => {

@@ -89,6 +89,7 @@ impl RemoteSubscriptions {
         };
         if let Some(replaced) = self.entries.insert(key, entry) {
             replaced.sub.close();
+            account.pauses.remove(&replaced.sub);
         }
         self.count();
     }
@@ -98,6 +99,16 @@ impl RemoteSubscriptions {
             entry.end();
         }
         self.count();
+    }
+
+    /// Pauses or resumes the publishers to an interest. A leafnode that dialled this server may be anybody with permission to
+    /// subscribe, so it cannot.
+    pub fn set_paused(&self, interest: &Interest<'_>, is_paused: bool) {
+        if let Some(entry) = self.entries.get(&key(interest))
+            && self.link.is_trusted()
+        {
+            entry.account.pauses.set(&entry.sub, is_paused);
+        }
     }
 
     pub fn set_permissions(&mut self, permissions: Permissions) {
@@ -129,6 +140,7 @@ impl RemoteSubscriptions {
 impl Entry {
     fn end(&self) {
         self.sub.close();
+        self.account.pauses.remove(&self.sub);
         if self.is_served {
             self.account.remove(&self.sub);
         }

@@ -297,6 +297,7 @@ impl Handler for Listener {
             body,
             origin: response.origin,
             relayed: None,
+            export: None,
             chain: Some(&chain),
         };
         let delivered = deliver::deliver_uncached(&message, NoTrace);

@@ -119,7 +119,13 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
             share: link.share,
             measure,
         });
-        let Some(token) = token else { return false };
+        let Some(token) = token else {
+            message
+                .account
+                .share()
+                .refuse(budget::Reason::RequestQueue, 1);
+            return false;
+        };
         let subject = match is_measured {
             true => responses.measured_subject(token),
             false => responses.subject(token),
@@ -136,6 +142,7 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
         origin: message.origin,
         chain: Some(&chain),
         relayed: None,
+        export: None,
     };
     let delivered = match trace {
         None => deliver::deliver_uncached(&request, NoTrace),

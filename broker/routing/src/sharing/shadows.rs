@@ -238,11 +238,11 @@ fn has_shadows(sub: &Sub) -> bool {
     }
 }
 
-/// Delivers a message of the exporting account to the importer's subscription, whose shadow has the subject `exported`.
+/// Delivers a message of the exporting account to the importer's subscription, whose shadow is `exported`.
 pub fn deliver(
     message: &Message<'_>,
     shadow: &Shadow,
-    exported: &[u8],
+    exported: &Sub,
     trace: Option<&Arc<Trace>>,
 ) -> bool {
     let (Some(importer), Some(subject)) = (
@@ -257,6 +257,7 @@ pub fn deliver(
     let local = Message {
         account: &importer,
         subject,
+        export: Some((message.account, exported)),
         ..*message
     };
     let Some(trace) = trace else {
@@ -270,6 +271,6 @@ pub fn deliver(
         return deliver::to_local(&local, &shadow.of, NoTrace);
     }
     let delivered = deliver::to_local(&local, &shadow.of, Some(trace));
-    trace.set_exported_subject(exported);
+    trace.set_exported_subject(exported.subject());
     delivered
 }

@@ -28,6 +28,7 @@ pub struct AccountLimits {
     pub max_subscriptions: Option<u64>,
     pub max_payload_bytes: Option<u64>,
     pub max_leafnodes: Option<u64>,
+    pub max_state_bytes: Option<u64>,
 }
 
 /// No limit where a field is absent.

@@ -90,6 +90,7 @@ impl Reader<'_> {
                 "max_subscriptions" | "max_subs" => &mut limits.max_subscriptions,
                 "max_payload" | "max_pay" => &mut limits.max_payload_bytes,
                 "max_leafnodes" | "max_leafs" => &mut limits.max_leafnodes,
+                "max_state" => &mut limits.max_state_bytes,
                 _ => {
                     self.unknown(entry);
                     continue;

@@ -75,8 +75,8 @@ impl Host for Edge {
         None
     }
 
-    fn has_memory(&self) -> bool {
-        true
+    fn admits_subscription(&self, is_at_limit: bool) -> bool {
+        !is_at_limit
     }
 
     fn write(&mut self, _: usize, encode: impl FnOnce(&mut Vec<u8>)) {

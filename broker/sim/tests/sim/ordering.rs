@@ -510,9 +510,9 @@ fn ordering_is_refused_until_the_feature_level_allows_it() {
     });
 }
 
-/// While the budget is short, the consumer looks no further ahead than 1,000 lanes.
+/// While memory is tight, the consumer looks no further ahead than 1,000 lanes.
 #[test]
-fn a_short_memory_budget_delays_keys_and_loses_none() {
+fn tight_memory_delays_keys_and_loses_none() {
     const KEYS: u64 = 1200;
     play(async |cluster| {
         let mut worker = Worker::create(
@@ -521,14 +521,19 @@ fn a_short_memory_budget_delays_keys_and_loses_none() {
             json!({ "max_ack_pending": 5000, "metadata": { "weir.dev/fair-by": "2" } }),
         )
         .await;
-        // The simulation's budget is the largest number, of which an account may use seven eighths.
-        let hogs = cluster
-            .engines_at(0)
-            .map(|engine| engine.env().memory.state.holding(ACCOUNT));
+        let hogs = cluster.engines_at(0).map(|engine| {
+            engine
+                .env()
+                .memory
+                .pool
+                .share(ACCOUNT)
+                .holding(budget::Purpose::State)
+        });
         let hogs: Vec<_> = hogs.collect();
         for hog in &hogs {
-            hog.add(u64::MAX / 5 * 4);
-            assert!(hog.share().is_short() && !hog.share().is_exhausted());
+            hog.share().set_state_quota(Some(10 << 30));
+            hog.add(8 << 30);
+            assert_eq!(hog.share().pressure(), budget::Pressure::Tight);
         }
         for seq in 1..=2 * KEYS {
             let subject = format!("s.t.{}.x", (seq - 1) / 2);

@@ -1,6 +1,6 @@
 use std::convert::Infallible;
 
-use budget::Budget;
+use budget::{Pool, Purpose};
 
 use super::*;
 use crate::Sublist;
@@ -13,7 +13,10 @@ struct Rig {
 
 impl Rig {
     fn new(slots_max: u16) -> Rig {
-        let mut cache = MatchCache::new(slots_max, Budget::new(u64::MAX).holding("A"));
+        let mut cache = MatchCache::new(
+            slots_max,
+            Pool::unlimited().share("A").holding(Purpose::Caches),
+        );
         // The seeds decide which subjects evict each other.
         cache.hasher = RandomState::with_seeds(1, 2, 3, 4);
         Rig {
@@ -102,14 +105,14 @@ fn a_long_list_is_neither_copied_nor_kept_alive() {
 
 #[test]
 fn stops_growing_at_its_budget() {
-    let (mut rig, budget) = (Rig::new(1024), Budget::new(16 << 10));
-    rig.cache.memory = budget.holding("A");
+    let (mut rig, budget) = (Rig::new(1024), Pool::new(12 * (16 << 10)));
+    rig.cache.memory = budget.share("A").holding(Purpose::Caches);
     rig.subscribe(">", 1);
     for number in 0..2000 {
         assert_eq!(rig.lookup(&format!("{number:01000}")), [1]);
     }
     let held: usize = rig.cache.slots.iter().map(|it| it.subject.len()).sum();
-    assert!(held > 0 && (held as u64..budget.limit()).contains(&budget.used()));
+    assert!(held > 0 && (held as u64..16 << 10).contains(&budget.used()));
     drop(rig);
     assert_eq!(budget.used(), 0);
 }

@@ -31,11 +31,17 @@ pub fn sub(out: &mut Vec<u8>, interest: &Interest<'_>) {
 
 /// `RS-`, or `LS-` when the interest has an origin. The weight of the queue is not written.
 pub fn unsub(out: &mut Vec<u8>, interest: &Interest<'_>) {
-    out.extend_from_slice(if interest.origin.is_some() {
-        b"LS-"
-    } else {
-        b"RS-"
-    });
+    without_weight(out, b"S-", interest);
+}
+
+/// `RP+` or `RP-`, with an `L` when the interest has an origin. On a leafnode link it has no account.
+pub fn pause(out: &mut Vec<u8>, interest: &Interest<'_>, is_paused: bool) {
+    without_weight(out, if is_paused { b"P+" } else { b"P-" }, interest);
+}
+
+fn without_weight(out: &mut Vec<u8>, verb: &[u8], interest: &Interest<'_>) {
+    out.push(interest.origin.map_or(b'R', |_| b'L'));
+    out.extend_from_slice(verb);
     address(out, interest.origin, interest.account, interest.subject);
     if let Some(queue) = interest.queue {
         word(out, queue.name);

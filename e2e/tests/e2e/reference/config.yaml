@@ -113,8 +113,8 @@
     max_rtt: [duration, '`"375ms"`', Longest round-trip time between servers. A higher value slows failover. Weir only.]
     max_feature_level: [integer, the newest, "Highest feature level to activate, so that a rollback stays possible. Weir only."]
     limits: ["{JetStream limits}", "", Limits on streams and consumers.]
-    max_buffered_msgs: [integer, "`100000`", Publishes that may be queued for a stream.]
-    max_buffered_size: [size, "`128MB`", Bytes of publishes that may be queued for a stream.]
+    max_buffered_msgs: [integer, "`100000`", "Publishes that may be queued for a stream that has stalled. A low value also pauses publishers sooner."]
+    max_buffered_size: [size, "`128MB`", "The same in bytes. Publishers are paused at this size, or at 16 MiB if that is less."]
     request_queue_limit: [integer, "`10000`", API requests that may be queued for one stream or for the rest of an account.]
     info_queue_limit: [integer, "", "Separate queue limit for info requests. `request_queue_limit` covers all requests.", ignored]
     extension_hint: [string, "", "For a leafnode that shares its hub's system account and domain. `will_extend`: create no stream before joining the hub. `no_extend`: never join it. On a hub server without JetStream or a domain, `will_extend` lets leafnodes join through it."]
@@ -550,6 +550,7 @@
     max_subscriptions, max_subs: [integer, unlimited, Maximum subscriptions per connection.]
     max_payload, max_pay: [integer, the server's limit, Maximum bytes in a message.]
     max_leafnodes, max_leafs: [integer, "", Maximum leafnode connections.]
+    max_state: [integer, unlimited, "Bytes of memory that the account's JetStream state may take on each server. Weir only."]
 
 - title: Account JetStream limits
   block: true

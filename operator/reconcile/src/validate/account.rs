@@ -249,6 +249,7 @@ fn limits(account: &Account) -> jwt::OperatorLimits {
         conn: limit(limits.connections),
         subs: limit(limits.subscriptions),
         payload: bytes(limits.max_payload),
+        max_state: bytes(limits.max_state).max(0),
         jetstream: jetstream.map(jetstream_limits).unwrap_or_default(),
         tiered_limits: tiers
             .map(|(tier, limits)| (tier.clone(), jetstream_limits(limits)))

@@ -8,14 +8,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::{Holding, Share};
+use budget::{Holding, Purpose, Reason, Share};
 use bytes::Bytes;
 use jetstream::ApiError;
 use jetstream::api::advisory::ActionKind;
 use jetstream::api::stream::{CreateResponse, RestoreResponse};
 use jetstream::api::{self, Verb};
 use jetstream::command::{Action, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES, Restore};
-use jetstream::config::Storage;
 use jetstream::snapshot::{RestoreError, Restoring};
 use jetstream::stream::Restoration;
 use stream_snapshot::{BackupReader, Item};
@@ -23,6 +22,7 @@ use tokio::sync::mpsc;
 
 use super::listening::Listening;
 use crate::api::Api;
+use crate::api::admission::insufficient;
 use crate::api::{consumer_limits, stream_info};
 use crate::bus::{Handler, Incoming, Outgoing};
 use crate::cluster::Cluster;
@@ -98,7 +98,7 @@ async fn receive(
     advisory::restore_begun(&local.replica, &transfer);
     let deliver_subject = format!("$JS.SNAPSHOT.RESTORE.{stream}.{:016x}", env.random.draw());
     let (chunks, mut waiting) = mpsc::channel(WAITING_CHUNKS);
-    let memory = env.memory.queues.share(&account);
+    let memory = env.memory.pool.share(&account);
     let handler = Arc::new(Chunks {
         chunks,
         memory: memory.clone(),
@@ -193,10 +193,10 @@ struct Chunks {
 impl Handler for Chunks {
     fn deliver(&self, message: &Incoming<'_>) {
         // One always fits, so that a restore goes on while publishes hold all of the memory.
-        if self.memory.is_exhausted() && self.chunks.capacity() < WAITING_CHUNKS {
-            return;
+        if self.memory.is_flooded() && self.chunks.capacity() < WAITING_CHUNKS {
+            return self.memory.refuse(Reason::QueueMemory, 1);
         }
-        let memory = Holding::new(&self.memory);
+        let memory = self.memory.holding(Purpose::Queues);
         memory.set(message.payload.len() as u64);
         let chunk = Chunk {
             _memory: memory,
@@ -204,7 +204,9 @@ impl Handler for Chunks {
             payload: Bytes::copy_from_slice(message.payload),
         };
         // Who sends more than may wait gets a backup with a hole, which is refused.
-        self.chunks.try_send(chunk).ok();
+        if self.chunks.try_send(chunk).is_err() {
+            self.memory.refuse(Reason::RequestQueue, 1);
+        }
     }
 }
 
@@ -252,7 +254,7 @@ impl<'a> Session<'a> {
         Session {
             local,
             reader: BackupReader::new(ENTRY_BYTES_MAX),
-            memory: Holding::new(memory),
+            memory: memory.holding(Purpose::Queues),
             restoring: Restoring::new(local.replica.config(), limits),
             messages: Vec::new(),
             message_bytes: 0,
@@ -293,8 +295,8 @@ impl<'a> Session<'a> {
         let reserved = self.reader.reserved_bytes();
         let has_grown = reserved > self.memory.amount().max(ENTRY_BYTES_MIN);
         self.memory.set(reserved);
-        match has_grown && self.memory.share().is_overdrawn() {
-            true => Err(ApiError::MEMORY_RESOURCES_EXCEEDED.into()),
+        match has_grown && self.memory.share().is_flooded() {
+            true => Err(self.local.replica.refusal(Reason::Memory, 1).into()),
             false => Ok(item),
         }
     }
@@ -340,13 +342,15 @@ impl<'a> Session<'a> {
     }
 
     async fn store(&self, part: Restore) -> Result<(), Failure> {
-        if !self.local.replica.share().fits(1) || self.local.replica.is_full() {
-            return Err(Failure::Refused(
-                match self.local.replica.config().storage {
-                    Storage::File => ApiError::STORAGE_RESOURCES_EXCEEDED,
-                    Storage::Memory => ApiError::MEMORY_RESOURCES_EXCEEDED,
-                },
-            ));
+        let replica = &self.local.replica;
+        if let Err(reason) = replica.check_copying() {
+            let error = replica.refusal(reason, 1);
+            return Err(Failure::Refused(match reason {
+                Reason::AccountStorage | Reason::ServerStorage => {
+                    insufficient(replica.config().storage)
+                }
+                _ => error,
+            }));
         }
         match self.local.replica.request(Action::Restore(part)).await {
             Some(outcome) => outcome.map(drop).map_err(Failure::Refused),

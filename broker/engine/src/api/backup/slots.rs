@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use budget::{Budget, Holding};
+use budget::Lease;
 use serde_json::Value;
 
 const SHARED: u64 = 16;
@@ -10,32 +10,24 @@ const SHARED: u64 = 16;
 const RESERVED: u64 = 16;
 const RESERVED_PER_ACCOUNT: u64 = 2;
 
+#[derive(Default)]
 pub struct Slots {
-    shared: Arc<Budget>,
-    reserved: Arc<Budget>,
-}
-
-impl Default for Slots {
-    fn default() -> Slots {
-        Slots {
-            shared: Budget::new(SHARED),
-            reserved: Budget::new(RESERVED),
-        }
-    }
+    shared: Arc<budget::Slots>,
+    reserved: Arc<budget::Slots>,
 }
 
 impl Slots {
     /// `client` describes the requester. The slot is free again when the result is dropped.
-    pub fn take(&self, account: &str, client: &Value) -> Option<Holding> {
-        let slot = self.shared.holding(account);
-        if slot.try_add(1) {
+    pub fn take(&self, account: &str, client: &Value) -> Option<Lease> {
+        let slot = self.shared.lease(account);
+        if slot.try_take(SHARED) {
             return Some(slot);
         }
         // A request through an import may be from the management user of another account.
         let is_management = client["management"] == true && client["acc"] == account;
-        let slot = self.reserved.holding(account);
-        let is_entitled = is_management && slot.share().used() < RESERVED_PER_ACCOUNT;
-        (is_entitled && slot.try_add(1)).then_some(slot)
+        let slot = self.reserved.lease(account);
+        let is_entitled = is_management && slot.count_of_account() < RESERVED_PER_ACCOUNT;
+        (is_entitled && slot.try_take(RESERVED)).then_some(slot)
     }
 }
 

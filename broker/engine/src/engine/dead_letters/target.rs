@@ -38,7 +38,6 @@ pub(crate) async fn store(
 
 /// The limits of the server and the account, as for a publish.
 fn admit(replica: &Replica, batch: &DeadLetterBatch) -> Result<(), ApiError> {
-    let (share, memory) = (replica.share(), replica.memory_share());
     let messages = || batch.letters.iter().map(|(_, message)| message);
     let (bytes, needs_memory) = replica.read(|machine| {
         let bytes = messages().map(|message| machine.size_of(message)).sum();
@@ -47,17 +46,10 @@ fn admit(replica: &Replica, batch: &DeadLetterBatch) -> Result<(), ApiError> {
             messages().any(|message| machine.needs_memory(message)),
         )
     });
-    if share.is_used_up() {
-        Err(ApiError::INSUFFICIENT_RESOURCES)
-    } else if !share.is_allowed(bytes) {
-        Err(share.refusal())
-    } else if memory.is_exhausted() && (needs_memory || memory.is_overdrawn()) {
-        Err(ApiError::MEMORY_RESOURCES_EXCEEDED)
-    } else if replica.is_full() {
-        Err(ApiError::STORAGE_RESOURCES_EXCEEDED)
-    } else if replica.group().is_some() && replica.env.wal.is_ahead_of_checkpoints() {
-        Err(ApiError::STREAM_TOO_MANY_REQUESTS)
-    } else {
-        Ok(())
+    let checked = replica.check_growth(bytes, || needs_memory);
+    checked.map_err(|reason| replica.refusal(reason, batch.letters.len()))?;
+    match replica.group().is_some() && replica.env.wal.is_ahead_of_checkpoints() {
+        true => Err(ApiError::STREAM_TOO_MANY_REQUESTS),
+        false => Ok(()),
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use budget::Holding;
+use budget::{Holding, Purpose, Queue, Share, Ticket};
 use bytes::Bytes;
 use mqtt::frame::Assembler;
 use mqtt::session::{Message, QoS};
@@ -18,13 +18,15 @@ use crate::bus::{Handler, Incoming};
 const MAX_BYTES: usize = 64 << 20;
 /// Beyond this, messages from NATS are refused. The rest is left to the edges.
 const MAX_BYTES_FOR_MESSAGES: usize = MAX_BYTES / 2;
+/// Beyond this, their publishers wait.
+const WINDOW_BYTES: u64 = MAX_BYTES_FOR_MESSAGES as u64 / 4;
 /// Edges whose frames are partly here. With more, or with more bytes of them than the above, all those frames are dropped.
 const MAX_INCOMPLETE_FRAMES: usize = 256;
 
 pub(super) struct Inbox {
     waiting: Mutex<Waiting>,
     /// For the inputs that wait, and those that were taken last.
-    memory: Holding,
+    queue: Arc<Queue>,
     /// For incomplete frames.
     pieces: Holding,
     filled: Notify,
@@ -40,11 +42,11 @@ struct Waiting {
 }
 
 impl Inbox {
-    pub fn new(memory: Holding) -> Inbox {
+    pub fn new(share: &Arc<Share>) -> Inbox {
         Inbox {
             waiting: Mutex::default(),
-            pieces: Holding::new(memory.share()),
-            memory,
+            pieces: share.holding(Purpose::Queues),
+            queue: Queue::new(share, WINDOW_BYTES),
             filled: Notify::new(),
         }
     }
@@ -53,11 +55,16 @@ impl Inbox {
     pub fn take(&self, inputs: &mut VecDeque<Input>) -> u64 {
         let mut waiting = self.waiting.lock();
         *inputs = std::mem::take(&mut waiting.inputs);
-        self.memory.set(std::mem::take(&mut waiting.bytes) as u64);
+        self.queue.set(std::mem::take(&mut waiting.bytes) as u64);
         std::mem::take(&mut waiting.refused)
     }
 
+    /// Waits for an input. Those that were taken last no longer count, so that their publishers resume.
     pub async fn filled(&self) {
+        {
+            let waiting = self.waiting.lock();
+            self.queue.set(waiting.bytes as u64);
+        }
         while self.waiting.lock().inputs.is_empty() {
             self.filled.notified().await;
         }
@@ -67,8 +74,8 @@ impl Inbox {
         let mut waiting = self.waiting.lock();
         // One always fits, so that the store works while publishes hold all of the memory.
         if waiting.inputs.is_empty() {
-            self.memory.add(input.size() as u64);
-        } else if waiting.bytes >= max_bytes || !self.memory.try_add(input.size() as u64) {
+            self.queue.push(input.size() as u64);
+        } else if waiting.bytes >= max_bytes || !self.queue.try_push(input.size() as u64) {
             return false;
         }
         waiting.bytes += input.size();
@@ -162,6 +169,10 @@ pub(super) struct Messages {
 }
 
 impl Handler for Messages {
+    fn backpressure(&self) -> Option<Ticket> {
+        self.inbox.queue.ticket()
+    }
+
     fn deliver(&self, incoming: &Incoming<'_>) {
         // nats-server and older releases pass on whatever matches.
         let queue = self.queue.name().as_bytes();

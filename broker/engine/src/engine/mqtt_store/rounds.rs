@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::Holding;
+use budget::{Holding, Purpose};
 use mqtt::limits::Stats;
 use mqtt::store::{Input, Round, State, Store, TICK_MS};
 use tokio::sync::{mpsc, oneshot};
@@ -54,7 +54,7 @@ impl Rounds {
             inbox,
             inputs: VecDeque::new(),
             listings,
-            memory: Holding::new(replica.memory_share()),
+            memory: replica.memory_share().holding(Purpose::State),
             next_tick: Instant::now() + TICK,
         }
     }
@@ -132,8 +132,7 @@ impl Rounds {
             self.store.tick();
         }
         let (replica, memory) = (&self.replica, &self.memory);
-        let is_starved =
-            !replica.share().fits(1) || memory.share().is_exhausted() || replica.is_full();
+        let is_starved = replica.check_growth(1, || true).is_err();
         let mut limits = replica.env.offer().ceilings.mqtt;
         let ceiling = usize::try_from(memory.ceiling()).unwrap_or(usize::MAX);
         limits.max_state_bytes = limits.max_state_bytes.min(ceiling);

@@ -58,8 +58,11 @@ async fn apply(replica: &Replica, commands: Vec<Bytes>) -> Reply {
             Ok(action @ (Action::Restore(_) | Action::RememberIds(_))) => action,
             _ => return Reply::Refused("the target cannot read the copy".into()),
         };
-        if !replica.share().fits(1) || replica.is_full() {
-            return Reply::Refused("insufficient storage or account quota in the target".into());
+        if let Err(reason) = replica.check_copying() {
+            replica.memory_share().refuse(reason, 1);
+            return Reply::Refused(
+                "insufficient storage, memory or account quota in the target".into(),
+            );
         }
         match replica.request(action).await {
             Some(Ok(_)) => {}

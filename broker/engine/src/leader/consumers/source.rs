@@ -16,7 +16,7 @@ use super::{Consumer, Consumers};
 use crate::leader::pacing::Pacer;
 use crate::level::Level;
 use crate::replica::Replica;
-use budget::Holding;
+use budget::Purpose;
 
 impl Consumers {
     /// Reads the stream, after its changes have reached the feed.
@@ -180,7 +180,7 @@ impl Consumers {
                     pacer: Pacer::default(),
                     load: None,
                     last_cost: 0,
-                    memory: Holding::new(replica.memory_share()),
+                    memory: replica.memory_share().holding(Purpose::State),
                     deadline_ns: None,
                     inactivity_check_ns: None,
                     is_expiring: false,
@@ -218,10 +218,7 @@ impl Consumer {
             delivery.catch_up(&news, &source, &mut Vec::new());
         }
         delivery.set_clock_offset(machine.timeline().offset_ns());
-        delivery.set_short_of_memory(replica.memory_share().is_short());
-        if delivery.has_lanes() {
-            delivery.set_tight_on_memory(replica.memory_share().is_tight());
-        }
+        delivery.set_memory_pressure(replica.memory_pressure().0);
         if delivery.has_dead_letter_stream() {
             delivery.allow_dead_letters(replica.env.level.get() >= Level::V2);
         }

@@ -1,7 +1,9 @@
 //! Drives the [`Copier`] of one mirror or source: sends its requests, receives its messages and proposes them.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
+use budget::{Queue, Reason, Ticket};
 use bytes::Bytes;
 use jetstream::ApiError;
 use jetstream::command::{Action, Copied, OriginNote};
@@ -21,6 +23,10 @@ const MAX_IN_FLIGHT: usize = 16;
 /// Bytes of one source that arrived and are not handled. What is too much is dropped and asked for
 /// again.
 const MAX_ARRIVED_BYTES: usize = 64 * 1024 * 1024;
+/// The origin's consumer is asked to wait while a source has more than this that the log has not applied.
+const WINDOW_BYTES: u64 = 8 * 1024 * 1024;
+/// Memory that a message takes besides its text.
+const MESSAGE_OVERHEAD_BYTES: usize = 192;
 /// Pause before a batch is proposed again that the log did not take, nanoseconds.
 const BUSY_NS: i64 = 10_000_000;
 
@@ -33,7 +39,12 @@ pub(super) struct Source {
     probes: Vec<(Expected, String, Subscription)>,
     /// A batch that the log did not take.
     held: Option<Copied>,
-    in_flight: usize,
+    /// The sizes of the batches that the log has taken and not applied.
+    in_flight: VecDeque<usize>,
+    /// The messages from their arrival until they are applied.
+    queue: Arc<Queue>,
+    /// The limit that stops the copying, if one does.
+    limit: Option<Reason>,
     /// Present for an external origin.
     reachability: Option<Reachability>,
     /// The reason of a stall that was logged last.
@@ -82,7 +93,9 @@ impl Source {
             deliveries: None,
             probes: Vec::new(),
             held: None,
-            in_flight: 0,
+            in_flight: VecDeque::new(),
+            queue: Queue::new(replica.memory_share(), WINDOW_BYTES),
+            limit: None,
             reachability: None,
             logged: None,
         }
@@ -96,15 +109,23 @@ impl Source {
         self.send(replica, waker);
         self.propose(replica);
         self.log(replica);
+        self.charge();
         match self.held {
             Some(_) => replica.now_ns() + BUSY_NS,
             None => self.copier.next_deadline(),
         }
     }
 
+    fn charge(&self) {
+        let held = self.held.as_ref().map_or(0, size_of_batch);
+        let taken = self.copier.waiting_bytes() + held + self.in_flight.iter().sum::<usize>();
+        let arrived = self.arrived.0.lock();
+        self.queue.set((arrived.bytes + taken) as u64);
+    }
+
     /// The log has applied a batch, up to the message that the stream refused with `stalled`.
     pub fn applied(&mut self, replica: &Replica, stalled: Option<ApiError>) {
-        self.in_flight = self.in_flight.saturating_sub(1);
+        self.in_flight.pop_front();
         if stalled.is_some() {
             self.held.take_if(|copied| copied.note.is_none());
             let position = replica.read(|machine| self.copier.logged_position(machine));
@@ -279,6 +300,7 @@ impl Source {
         let bus = replica.env.bus.clone();
         let handler = Arc::new(Receive {
             arrived: self.arrived.clone(),
+            queue: self.queue.clone(),
             waker: waker.clone(),
             expected,
         });
@@ -314,7 +336,7 @@ impl Source {
     fn propose(&mut self, replica: &Replica) {
         // What the log adds to the messages must have room as well.
         let max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
-        while self.in_flight < MAX_IN_FLIGHT && replica.share().fits(1) && !replica.is_full() {
+        while self.in_flight.len() < MAX_IN_FLIGHT && self.may_store(replica) {
             let held = self.held.take();
             let Some(mut copied) = held.or_else(|| self.take_stretch(replica, max_bytes)) else {
                 return;
@@ -324,9 +346,33 @@ impl Source {
                 self.held = Some(copied);
                 return;
             }
-            self.in_flight += 1;
+            self.in_flight.push_back(size_of_batch(&copied));
         }
     }
+
+    /// Records it when a limit begins to stop the copying.
+    fn may_store(&mut self, replica: &Replica) -> bool {
+        let limit = replica.check_copying().err();
+        if let Some(reason) = limit.filter(|_| self.limit != limit) {
+            replica.memory_share().refuse(reason, 1);
+        }
+        self.limit = limit;
+        limit.is_none()
+    }
+}
+
+impl Drop for Source {
+    /// Releases whoever waits for it.
+    fn drop(&mut self) {
+        (self.deliveries, self.answers, self.probes) = (None, None, Vec::new());
+        let _arrived = self.arrived.0.lock();
+        self.queue.set(0);
+    }
+}
+
+fn size_of_batch(copied: &Copied) -> usize {
+    let sizes = copied.messages.iter().map(|it| it.message.size());
+    sizes.map(|size| size + MESSAGE_OVERHEAD_BYTES).sum()
 }
 
 /// Ends when dropped.
@@ -343,6 +389,7 @@ impl Drop for Subscription {
 
 struct Receive {
     arrived: Arc<Arrived>,
+    queue: Arc<Queue>,
     waker: Waker,
     expected: Expected,
 }
@@ -352,11 +399,23 @@ impl Handler for Receive {
         true
     }
 
+    fn backpressure(&self) -> Option<Ticket> {
+        self.queue
+            .ticket()
+            .filter(|_| self.expected == Expected::Message)
+    }
+
     fn deliver(&self, message: &Incoming<'_>) {
-        let size = message.subject.len() + message.headers.len() + message.payload.len();
+        let size = MESSAGE_OVERHEAD_BYTES
+            + message.subject.len()
+            + message.headers.len()
+            + message.payload.len();
         let mut arrived = self.arrived.0.lock();
-        if arrived.bytes + size > MAX_ARRIVED_BYTES {
-            return;
+        if self.expected != Expected::Message && arrived.inputs.is_empty() {
+            // The messages that wait may wait for this answer.
+            self.queue.push(size as u64);
+        } else if arrived.bytes + size > MAX_ARRIVED_BYTES || !self.queue.try_push(size as u64) {
+            return self.queue.share().refuse(Reason::QueueMemory, 1);
         }
         let headers = Bytes::copy_from_slice(message.headers);
         let payload = Bytes::copy_from_slice(message.payload);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use budget::Holding;
+use budget::{Queue, Reason, Share, Ticket as QueueTicket};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
@@ -17,16 +17,14 @@ use super::barrier::{self, Ticket, Verdict};
 use super::{forward, refusal};
 use crate::bus::{Incoming, Outgoing};
 use crate::leader::LocalStream;
-use crate::leader::inbox::{Overflow, Settlement};
+use crate::leader::inbox::Settlement;
 use crate::peer::Forwarded;
 
 /// Limits of a stream's waiting gets.
 const WAITING_MAX: usize = 200_000;
 const WAITING_BYTES_MAX: u64 = 64 << 20;
-/// This much is accepted even while publishes hold all of the budget.
-const FREE_BYTES: u64 = 256 << 10;
 /// A larger reply waits behind earlier gets only within the budget, and while the stream's gets hold less than the
-/// second size. Otherwise it is read again when its turn comes.
+/// second size. Otherwise it is read again when its turn comes. Beyond that size, senders of gets wait.
 const SMALL_REPLY_BYTES: u64 = 4 << 10;
 const HELD_BYTES_MAX: u64 = 16 << 20;
 /// Gets of one lane that are in progress at once.
@@ -49,7 +47,7 @@ pub(super) struct Lanes {
 
 struct Usage {
     gets: AtomicUsize,
-    memory: Holding,
+    queue: Arc<Queue>,
 }
 
 /// Counts a get until its reply is sent.
@@ -62,12 +60,12 @@ impl Charge {
     /// False if there is no room to hold these replies.
     fn add(&mut self, replies: &[Outgoing], is_first: bool) -> bool {
         let bytes = replies.iter().map(Outgoing::size).sum::<usize>() as u64;
-        let memory = &self.usage.memory;
-        if is_first || bytes <= SMALL_REPLY_BYTES {
-            memory.add(bytes);
-        } else if memory.amount() + bytes > HELD_BYTES_MAX || !memory.try_add(bytes) {
+        let queue = &self.usage.queue;
+        let is_full = || queue.bytes() + bytes > HELD_BYTES_MAX || queue.share().is_congested();
+        if !is_first && bytes > SMALL_REPLY_BYTES && is_full() {
             return false;
         }
+        queue.push(bytes);
         self.bytes += bytes;
         true
     }
@@ -75,7 +73,7 @@ impl Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        self.usage.memory.release(self.bytes);
+        self.usage.queue.pop(self.bytes);
         self.usage.gets.fetch_sub(1, Ordering::AcqRel);
     }
 }
@@ -89,11 +87,11 @@ struct Get {
 }
 
 impl Lanes {
-    pub(super) fn new(memory: Holding) -> Lanes {
-        let gets = AtomicUsize::new(0);
+    pub(super) fn new(share: &Arc<Share>) -> Lanes {
+        let (gets, queue) = (AtomicUsize::new(0), Queue::new(share, HELD_BYTES_MAX));
         Lanes {
             open: Mutex::default(),
-            usage: Arc::new(Usage { gets, memory }),
+            usage: Arc::new(Usage { gets, queue }),
         }
     }
 
@@ -101,12 +99,16 @@ impl Lanes {
         self.usage.gets.load(Ordering::Acquire)
     }
 
+    pub(super) fn backpressure(&self) -> Option<QueueTicket> {
+        self.usage.queue.ticket()
+    }
+
     /// Whether a client of this server has gets that a new one must not overtake.
     pub(super) fn is_open(&self, connection: u64) -> bool {
         connection != REMOTE && self.waiting() > 0 && self.open.lock().contains_key(&connection)
     }
 
-    fn charge(&self, message: &Incoming<'_>) -> Result<Charge, Overflow> {
+    fn charge(&self, message: &Incoming<'_>) -> Result<Charge, Reason> {
         let parts = [
             message.subject,
             message.reply.unwrap_or_default(),
@@ -114,14 +116,12 @@ impl Lanes {
             message.payload,
         ];
         let bytes = (size_of::<Get>() + parts.map(<[u8]>::len).iter().sum::<usize>()) as u64;
-        let (memory, held) = (&self.usage.memory, self.usage.memory.amount());
-        if held < FREE_BYTES {
-            memory.add(bytes);
-        } else if self.waiting() >= WAITING_MAX
-            || held + bytes > WAITING_BYTES_MAX
-            || !memory.try_add(bytes)
-        {
-            return Err(Overflow);
+        let queue = &self.usage.queue;
+        if self.waiting() >= WAITING_MAX || queue.bytes() + bytes > WAITING_BYTES_MAX {
+            return Err(Reason::RequestQueue);
+        }
+        if !queue.try_push(bytes) {
+            return Err(Reason::QueueMemory);
         }
         self.usage.gets.fetch_add(1, Ordering::AcqRel);
         let usage = self.usage.clone();
@@ -133,7 +133,7 @@ pub(super) fn enqueue(
     local: &Arc<LocalStream>,
     message: &Incoming<'_>,
     unsettled: Option<Settlement>,
-) -> Result<(), Overflow> {
+) -> Result<(), Reason> {
     let get = Get {
         charge: local.gets.lanes.charge(message)?,
         request: Forwarded::copy(message),
@@ -150,7 +150,7 @@ pub(super) fn enqueue(
     lane.send(get).map_err(|_| {
         // Its task has panicked. The next get starts another.
         open.remove(&message.connection);
-        Overflow
+        Reason::RequestQueue
     })
 }
 

@@ -163,7 +163,9 @@ impl Session {
         let count = self.connection.subs.lock().len();
         match count > self.subscriptions_allowed(&account) && count > self.reserved_subscriptions()
         {
-            true => Err(ReauthFailure::WithError(Error::MaxSubscriptions)),
+            true => account
+                .admit_subscription(true)
+                .map_err(ReauthFailure::WithError),
             false => Ok(()),
         }
     }

@@ -1,5 +1,6 @@
 //! Turns the scheduler's pick into a message, and applies the limits on unacknowledged messages.
 
+use budget::Pressure;
 use messages::{Error, StoredMessage};
 
 use crate::consumer::action::Action;
@@ -11,6 +12,8 @@ use super::{Delivery, MAX_BLOCKED_KEYS, MAX_DEAD_LETTERS_WAITING};
 
 /// The default `max_ack_pending`, which also holds for consumers with a higher one while the server is short of memory.
 pub(super) const ACK_PENDING_WHEN_SHORT: usize = 1000;
+/// The same once it is overdrawn. This much is part of the estimate for an idle consumer.
+const ACK_PENDING_WHEN_OVERDRAWN: usize = 16;
 
 /// A message to send.
 pub(super) struct Candidate {
@@ -33,7 +36,7 @@ impl Delivery {
             redelivery: &mut self.redelivery,
             source,
             budget: &mut self.budget,
-            is_tight_on_memory: self.is_tight_on_memory,
+            memory: self.memory,
         };
         (&mut self.scheduler, context)
     }
@@ -83,13 +86,23 @@ impl Delivery {
         }
     }
 
+    pub(super) fn lacks_memory_for_pending(&self) -> bool {
+        match self.memory {
+            Pressure::None | Pressure::Tight => false,
+            Pressure::Short | Pressure::Exhausted => {
+                self.state.pending().len() >= ACK_PENDING_WHEN_SHORT
+            }
+            Pressure::Overdrawn => self.state.pending().len() >= ACK_PENDING_WHEN_OVERDRAWN,
+        }
+    }
+
     /// Dead letters and blocked keys are not in flight, and have limits of their own.
     pub(super) fn admission(&self) -> Admission {
         let (limit, state) = (self.config.max_ack_pending, &self.state);
         let has_slot = limit <= 0 || (state.in_flight() as u64) < limit.unsigned_abs();
         let is_full = state.dead_letters_waiting() >= MAX_DEAD_LETTERS_WAITING
             || state.hold_count(Hold::Blocked) >= MAX_BLOCKED_KEYS
-            || self.is_short_of_memory && state.pending().len() >= ACK_PENDING_WHEN_SHORT;
+            || self.lacks_memory_for_pending();
         Admission {
             has_slot,
             takes_new: has_slot && !is_full,

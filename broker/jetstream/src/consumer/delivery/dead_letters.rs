@@ -76,7 +76,7 @@ impl Delivery {
             return false;
         }
         let keeps_reason = self.state.dead_letters_waiting() < MAX_DEAD_LETTERS_WAITING
-            && !self.is_short_of_memory;
+            && self.memory < budget::Pressure::Short;
         let reason = reason.map(|reason| if keeps_reason { reason } else { &[] });
         // Numbers follow the clock. A stream that was recovered from a replica which lagged would otherwise use some
         // again, and the target would take new dead letters for repetitions.

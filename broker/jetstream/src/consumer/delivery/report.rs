@@ -8,7 +8,6 @@ use crate::consumer::scheduler::LaneScheduler;
 use crate::consumer::scheduling::{LEVEL_TOO_LOW, OrderBy};
 use crate::timestamp::Timestamp;
 
-use super::choice::ACK_PENDING_WHEN_SHORT;
 use super::{Delivery, MAX_BLOCKED_KEYS};
 
 /// How many blocked keys are listed.
@@ -86,8 +85,8 @@ impl Delivery {
 
     /// The limit that holds new messages back, if any does.
     fn obstacle(&self, scheduler: &LaneScheduler) -> Option<String> {
-        let lacks_memory = self.is_tight_on_memory && scheduler.is_out_of_lanes()
-            || self.is_short_of_memory && self.state.pending().len() >= ACK_PENDING_WHEN_SHORT;
+        let lacks_memory = self.memory >= budget::Pressure::Tight && scheduler.is_out_of_lanes()
+            || self.lacks_memory_for_pending();
         let text = if scheduler.is_incomplete() {
             "a corrupt message has no known key; restore it from a replica or delete it"
         } else if self.state.hold_count(Hold::Blocked) >= MAX_BLOCKED_KEYS {

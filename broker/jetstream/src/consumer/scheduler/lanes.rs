@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::Hash;
 
 use ahash::RandomState;
+use budget::Pressure;
 use hashbrown::HashMap;
 use messages::{Error, Filters};
 
@@ -26,6 +27,8 @@ use crate::consumer::state::{Lanes, State};
 const MAX_ENCODED_LANE_BYTES: u64 = 24 << 20;
 /// So many lanes are allowed even while the account's memory is tight.
 const LANES_WHEN_TIGHT: usize = 1000;
+/// So many once it is short, which bounds what an account with many consumers can take.
+const LANES_WHEN_SHORT: usize = 16;
 
 /// Lanes whose messages a rebuild counts at once. The others are counted in the next turns.
 const LANES_COUNTED_AT_ONCE: usize = 1024;
@@ -401,7 +404,7 @@ impl LaneScheduler {
         let seqs = from_seq..waiting.last + 1;
         let found = search::matches(&self.settings, key, search, seqs, cx.source).next();
         self.search_bytes -= *bytes;
-        if keeps_search && !cx.is_tight_on_memory {
+        if keeps_search && cx.memory == Pressure::None {
             *bytes = search.filters.as_ref().map_or(0, Filters::memory_bytes);
             self.search_bytes += *bytes;
             waiting.search = Some(kept);
@@ -641,9 +644,14 @@ fn first_place(settings: &Scheduling, stream_seq: u64, subject: &[u8]) -> Place 
 }
 
 fn has_room_for_lane(key: &[u8], cx: &Context<'_>) -> bool {
+    let lanes_max = match cx.memory {
+        Pressure::None => usize::MAX,
+        Pressure::Tight => LANES_WHEN_TIGHT,
+        _ => LANES_WHEN_SHORT,
+    };
     cx.state.lanes().is_none_or(|lanes| {
         lanes.encoded_bytes() + key.len() as u64 <= MAX_ENCODED_LANE_BYTES
-            && !(cx.is_tight_on_memory && lanes.len() >= LANES_WHEN_TIGHT)
+            && lanes.len() < lanes_max
     })
 }
 

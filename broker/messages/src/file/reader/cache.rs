@@ -31,6 +31,8 @@ pub struct ReadCache {
 struct Clock {
     entries: VecDeque<Entry>,
     size_bytes: usize,
+    /// What the cache has given up of its limit, because its memory is needed elsewhere.
+    yielded_bytes: usize,
 }
 
 struct Entry {
@@ -68,8 +70,22 @@ impl ReadCache {
             key,
             size_bytes,
         });
+        self.evict(&mut clock);
+    }
+
+    /// Keeps the cache within `bytes` as well as its own limit, until the next call. Returns its size.
+    pub fn fit_into(&self, bytes: usize) -> usize {
+        let mut clock = self.clock.lock();
+        clock.yielded_bytes = self
+            .limit_bytes
+            .saturating_sub(bytes.max(DEFAULT_LIMIT_BYTES));
+        self.evict(&mut clock);
+        clock.size_bytes
+    }
+
+    fn evict(&self, clock: &mut Clock) {
         let mut chances = SECOND_CHANCES_MAX.min(clock.entries.len() / 2);
-        while clock.size_bytes > self.limit_bytes
+        while clock.size_bytes > self.limit_bytes - clock.yielded_bytes
             && let Some(entry) = clock.entries.pop_front()
         {
             let owner = entry.owner.upgrade();

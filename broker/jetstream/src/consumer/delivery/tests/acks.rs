@@ -346,7 +346,7 @@ fn few_messages_stay_unacknowledged_while_memory_is_short() {
         ..explicit()
     };
     let mut bench = Bench::new(config, 3000);
-    bench.delivery.set_short_of_memory(true);
+    bench.delivery.set_memory_pressure(budget::Pressure::Short);
     bench.pull("3000", "r");
     assert_eq!(bench.delivery.state().pending().len(), 1000);
     assert_eq!(
@@ -355,7 +355,7 @@ fn few_messages_stay_unacknowledged_while_memory_is_short() {
         "an ack makes space for one more"
     );
     let bytes = bench.delivery.memory_bytes();
-    bench.delivery.set_short_of_memory(false);
+    bench.delivery.set_memory_pressure(budget::Pressure::None);
     bench.run();
     assert_eq!(bench.delivery.state().pending().len(), 2999);
     assert!(bench.delivery.memory_bytes() > 2 * bytes);

@@ -31,7 +31,7 @@ fn keys_that_are_free_get_no_lanes() {
 #[test]
 fn with_tight_memory_it_opens_no_more_lanes_and_loses_nothing() {
     let mut rig = Rig::new(config("order-by=subject; fair-by=1"));
-    rig.with(|delivery, _| delivery.set_tight_on_memory(true));
+    rig.with(|delivery, _| delivery.set_memory_pressure(budget::Pressure::Tight));
     rig.publish((0..3000).map(|number| format!("t.{number}")));
     let mut all = rig.fetch(1);
     let info = rig.info();

@@ -1,0 +1,491 @@
+//! The memory that all accounts and purposes borrow from.
+//!
+//! Queues empty by themselves, so their senders wait: an account's queues are [congested](Share::is_congested) once they
+//! hold as much as is still free.
+//!
+//! Sessions and state stay, so their growth is refused, but only when the pool is down to its reserve. What an account adds
+//! from then on is its *overdraft*, and only that counts against it. The account that grows is therefore the one that is
+//! refused, however much the others already hold.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::refusal::{Reason, Refusals};
+
+/// A queue below this size always takes another entry, so that one full queue does not stop the others of its account.
+pub(crate) const QUEUE_FLOOR_BYTES: u64 = 64 << 10;
+
+/// What memory is used for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Connections and subscriptions.
+    Sessions,
+    /// Streams with their indexes, message ids and consumers; memory streams; MQTT sessions.
+    State,
+    /// Messages and requests that are arriving, waiting or being sent.
+    Queues,
+    /// Anything that can be computed or read again.
+    Caches,
+}
+
+impl Purpose {
+    pub const ALL: [Purpose; 4] = [
+        Purpose::Sessions,
+        Purpose::State,
+        Purpose::Queues,
+        Purpose::Caches,
+    ];
+
+    pub fn label(self) -> &'static str {
+        match self {
+            Purpose::Sessions => "sessions",
+            Purpose::State => "state",
+            Purpose::Queues => "queues",
+            Purpose::Caches => "caches",
+        }
+    }
+}
+
+/// How close an account's state is to its limit. The names are part of the peer protocol.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Pressure {
+    #[default]
+    None,
+    /// Less than a quarter is left. Work that only prepares for later should stop.
+    Tight,
+    /// Less than an eighth is left. Work that can wait should, so that publishes are the last to be refused.
+    Short,
+    /// New subjects, message ids and streams are refused.
+    Exhausted,
+    /// The account has kept growing beyond that, so all publishes and new consumers are refused.
+    Overdrawn,
+}
+
+#[derive(Debug)]
+pub struct Pool {
+    limit: u64,
+    used: AtomicU64,
+    /// The parts of `used` that are in caches, and in sessions and state.
+    cached: AtomicU64,
+    retained: AtomicU64,
+    has_overdrafts: AtomicBool,
+    shares: Mutex<BTreeMap<Box<str>, Weak<Share>>>,
+}
+
+impl Default for Pool {
+    /// A pool without a limit.
+    fn default() -> Pool {
+        Pool {
+            limit: u64::MAX / 2,
+            used: AtomicU64::new(0),
+            cached: AtomicU64::new(0),
+            retained: AtomicU64::new(0),
+            has_overdrafts: AtomicBool::new(false),
+            shares: Mutex::default(),
+        }
+    }
+}
+
+impl Pool {
+    pub fn new(limit: u64) -> Arc<Pool> {
+        Arc::new(Pool {
+            limit,
+            ..Pool::default()
+        })
+    }
+
+    pub fn unlimited() -> Arc<Pool> {
+        Arc::default()
+    }
+
+    pub fn limit(&self) -> u64 {
+        self.limit
+    }
+
+    pub fn used(&self) -> u64 {
+        self.used.load(Relaxed)
+    }
+
+    pub fn free(&self) -> u64 {
+        self.limit.saturating_sub(self.used())
+    }
+
+    /// The last part of the pool. It keeps queues moving, and lets other accounts grow after one has been refused.
+    fn reserve(&self) -> u64 {
+        self.limit / 16 * 3
+    }
+
+    /// What each account may use for each purpose whatever the others hold.
+    fn floor(&self) -> u64 {
+        match self.is_overrun() {
+            true => 0,
+            false => self.limit / 512,
+        }
+    }
+
+    /// Whether many accounts together have taken the pool an eighth beyond its limit, which ends their floors.
+    pub fn is_overrun(&self) -> bool {
+        self.used() >= self.limit + self.limit / 8
+    }
+
+    /// Forgets all overdrafts if the reserve is free again, so that an idle account does not bring one into the next
+    /// shortage. Call it regularly.
+    pub fn clear_overdrafts(&self) {
+        if self.free() > self.reserve() && self.has_overdrafts.swap(false, Relaxed) {
+            (self.shares().iter()).for_each(|share| share.overdraft.store(0, Relaxed));
+        }
+    }
+
+    /// Takes a lock, so callers on a hot path keep the result.
+    pub fn share(self: &Arc<Self>, account: &str) -> Arc<Share> {
+        let mut shares = self.shares.lock();
+        if let Some(share) = shares.get(account).and_then(Weak::upgrade) {
+            return share;
+        }
+        let share = Arc::new(Share {
+            pool: self.clone(),
+            account: account.into(),
+            used: Default::default(),
+            overdraft: AtomicU64::new(0),
+            congested_at: AtomicU64::new(u64::MAX),
+            state_quota: AtomicU64::new(u64::MAX),
+            paused_us: AtomicU64::new(0),
+            refusals: Refusals::default(),
+        });
+        shares.insert(account.into(), Arc::downgrade(&share));
+        share
+    }
+
+    /// The shares of all accounts, by name.
+    pub fn shares(&self) -> Vec<Arc<Share>> {
+        let shares = self.shares.lock();
+        shares.values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Lets each account log one more refusal for each reason. The caller's interval is the log's rate limit.
+    pub fn unmute_refusals(&self) {
+        self.shares().iter().for_each(|it| it.refusals.unmute());
+    }
+}
+
+/// One account's use of the pool, and the record of what it was refused.
+#[derive(Debug)]
+pub struct Share {
+    pool: Arc<Pool>,
+    account: Box<str>,
+    /// By [`Purpose`].
+    used: [AtomicU64; 4],
+    /// The sessions and state that it has added since the pool was down to its reserve.
+    overdraft: AtomicU64,
+    /// The least that its queues have held since they became congested; `u64::MAX` while they are not.
+    congested_at: AtomicU64,
+    state_quota: AtomicU64,
+    paused_us: AtomicU64,
+    refusals: Refusals,
+}
+
+impl Share {
+    pub fn pool(&self) -> &Arc<Pool> {
+        &self.pool
+    }
+
+    pub fn account(&self) -> &str {
+        &self.account
+    }
+
+    #[inline]
+    pub fn used(&self, purpose: Purpose) -> u64 {
+        self.used[purpose as usize].load(Relaxed)
+    }
+
+    /// An empty holding.
+    pub fn holding(self: &Arc<Self>, purpose: Purpose) -> Holding {
+        Holding {
+            share: self.clone(),
+            purpose,
+            amount: AtomicU64::new(0),
+        }
+    }
+
+    // Sessions and state.
+
+    pub fn state_quota(&self) -> Option<u64> {
+        Some(self.state_quota.load(Relaxed)).filter(|quota| *quota < u64::MAX)
+    }
+
+    pub fn set_state_quota(&self, bytes: Option<u64>) {
+        self.state_quota.store(bytes.unwrap_or(u64::MAX), Relaxed);
+    }
+
+    fn overdraft(&self) -> u64 {
+        match self.pool.free() > self.pool.reserve() {
+            true => 0,
+            false => self.overdraft.load(Relaxed),
+        }
+    }
+
+    /// The growth that the pool allows: everything above the reserve, and then until the overdraft is a quarter of what
+    /// remains free.
+    fn pool_headroom(&self) -> u64 {
+        let (free, reserve, overdraft) = (self.pool.free(), self.pool.reserve(), self.overdraft());
+        let of_reserve = free.min(reserve).saturating_sub(4 * overdraft) / 5;
+        let of_floor = self.pool.floor().saturating_sub(overdraft);
+        free.saturating_sub(reserve) + of_reserve.max(of_floor)
+    }
+
+    fn quota_headroom(&self) -> u64 {
+        let quota = self.state_quota.load(Relaxed);
+        quota.saturating_sub(self.used(Purpose::State))
+    }
+
+    /// How much the account's state may still grow, as things are now.
+    pub fn headroom(&self) -> u64 {
+        self.pool_headroom().min(self.quota_headroom())
+    }
+
+    /// The limit that decides [`Share::headroom`].
+    pub fn state_limit(&self) -> Reason {
+        match self.quota_headroom() <= self.pool_headroom() {
+            true => Reason::StateQuota,
+            false => Reason::Memory,
+        }
+    }
+
+    /// Whether the overdraft is as much as it leaves of the reserve. Queues do not count, so that a burst of a neighbour
+    /// stops nobody.
+    fn is_overdrawn(&self) -> bool {
+        let pool = &*self.pool;
+        let left = pool.limit.saturating_sub(pool.retained.load(Relaxed));
+        let allowed = match pool.floor() {
+            0 => 0,
+            floor => left.min(pool.reserve() / 2).max(floor),
+        };
+        self.overdraft() > allowed
+    }
+
+    pub fn pressure(&self) -> Pressure {
+        let (used, quota) = (self.used(Purpose::State), self.state_quota.load(Relaxed));
+        match self.headroom() {
+            0 if self.is_overdrawn() || used > quota.saturating_add(quota / 16) => {
+                Pressure::Overdrawn
+            }
+            0 => Pressure::Exhausted,
+            left if left < used / 7 => Pressure::Short,
+            left if left < used / 3 => Pressure::Tight,
+            _ => Pressure::None,
+        }
+    }
+
+    /// Whether the account may add a connection or a subscription. One whose state is refused still may, so that it can
+    /// delete something.
+    pub fn has_room_for_session(&self) -> bool {
+        !self.is_overdrawn() || self.used(Purpose::Sessions) < self.pool.floor()
+    }
+
+    // Queues.
+
+    /// The memory that is free for the account's queues, including what they hold already.
+    #[inline]
+    pub fn queue_limit(&self) -> u64 {
+        let others = self.pool.used().saturating_sub(self.used(Purpose::Queues));
+        let free = self.pool.limit.saturating_sub(others);
+        free.max(self.pool.limit / 128)
+    }
+
+    /// Whether the account's queues hold half of their limit, so that their senders have to wait.
+    #[inline]
+    pub fn is_congested(&self) -> bool {
+        let (used, mark) = (self.used(Purpose::Queues), self.congested_at.load(Relaxed));
+        let is_congested = used >= self.queue_limit() / 2;
+        let new_mark = if is_congested {
+            mark.min(used)
+        } else {
+            u64::MAX
+        };
+        if new_mark != mark {
+            self.congested_at.store(new_mark, Relaxed);
+        }
+        is_congested
+    }
+
+    /// Whether they have grown on to seven eighths, and take no more. Only senders that cannot wait get this far: a
+    /// neighbour that lowers the limit floods nobody.
+    #[inline]
+    pub fn is_flooded(&self) -> bool {
+        let used = self.used(Purpose::Queues);
+        self.is_congested()
+            && used >= self.queue_limit() / 8 * 7
+            && used.saturating_sub(self.congested_at.load(Relaxed)) >= 8 * self.pool.floor()
+    }
+
+    /// Records that a sender was not read for this long.
+    pub fn add_paused(&self, time: Duration) {
+        self.paused_us.fetch_add(time.as_micros() as u64, Relaxed);
+    }
+
+    pub fn paused(&self) -> Duration {
+        Duration::from_micros(self.paused_us.load(Relaxed))
+    }
+
+    // Refusals.
+
+    /// Counts and logs operations that were refused, messages that were dropped or connections that were closed because of
+    /// a limit.
+    #[cold]
+    pub fn refuse(&self, reason: Reason, count: usize) {
+        self.refusals.record(&self.account, reason, count as u64);
+    }
+
+    /// How often each reason has occurred, if it has.
+    pub fn refusals(&self) -> Vec<(Reason, u64)> {
+        self.refusals.totals()
+    }
+
+    /// `change` is in two's complement.
+    #[inline]
+    fn count(&self, purpose: Purpose, change: u64) {
+        self.used[purpose as usize].fetch_add(change, Relaxed);
+        let before = self.pool.used.fetch_add(change, Relaxed);
+        match purpose {
+            Purpose::Queues => {}
+            Purpose::Caches => _ = self.pool.cached.fetch_add(change, Relaxed),
+            Purpose::Sessions | Purpose::State => self.count_overdraft(before, change as i64),
+        }
+    }
+
+    fn count_overdraft(&self, pool_before: u64, change: i64) {
+        self.pool.retained.fetch_add(change as u64, Relaxed);
+        let line = self.pool.limit - self.pool.reserve();
+        let changed = self.overdraft.fetch_update(Relaxed, Relaxed, |old| {
+            let new = match pool_before < line {
+                true => pool_before
+                    .saturating_add_signed(change)
+                    .saturating_sub(line),
+                false => old.saturating_add_signed(change),
+            };
+            (new != old).then_some(new)
+        });
+        if changed.is_ok() {
+            self.pool.has_overdrafts.store(true, Relaxed);
+        }
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        let mut shares = self.pool.shares.lock();
+        // The account may have a new share already.
+        if shares
+            .get(&self.account)
+            .is_some_and(|it| it.strong_count() == 0)
+        {
+            shares.remove(&self.account);
+        }
+    }
+}
+
+/// The memory of one buffer, stream or connection. It returns to the pool when this is dropped.
+#[derive(Debug)]
+pub struct Holding {
+    share: Arc<Share>,
+    purpose: Purpose,
+    amount: AtomicU64,
+}
+
+impl Holding {
+    #[inline]
+    pub fn share(&self) -> &Arc<Share> {
+        &self.share
+    }
+
+    #[inline]
+    pub fn amount(&self) -> u64 {
+        self.amount.load(Relaxed)
+    }
+
+    /// Takes more, unless the account is at its limit for this purpose. The last addition may overshoot.
+    #[inline]
+    pub fn try_add(&self, amount: u64) -> bool {
+        let (share, pool) = (&*self.share, &*self.share.pool);
+        let fits = match self.purpose {
+            Purpose::Sessions => share.has_room_for_session(),
+            Purpose::State => share.headroom() > 0,
+            Purpose::Queues => self.amount() < QUEUE_FLOOR_BYTES || !share.is_flooded(),
+            // An account's caches take at most half of what the others leave of a twelfth of the pool.
+            Purpose::Caches => {
+                let left = (pool.limit / 12).saturating_sub(pool.cached.load(Relaxed));
+                share.used(Purpose::Caches) < left && self.amount() < self.ceiling()
+            }
+        };
+        if fits {
+            self.add(amount);
+        }
+        fits
+    }
+
+    /// The size that a buffer should limit itself to, if it can choose: half of what it could take. A cache has to shrink
+    /// to this before anything else is refused.
+    pub fn ceiling(&self) -> u64 {
+        let (share, pool, own) = (&*self.share, &*self.share.pool, self.amount());
+        let others = |used: u64| used.saturating_sub(own);
+        let available = match self.purpose {
+            Purpose::Sessions | Purpose::State => own + share.headroom(),
+            Purpose::Queues => {
+                (share.queue_limit()).saturating_sub(others(share.used(Purpose::Queues)))
+            }
+            Purpose::Caches => (pool.limit - pool.reserve()).saturating_sub(others(pool.used())),
+        };
+        available / 2
+    }
+
+    /// Takes more, whether it fits or not.
+    #[inline]
+    pub fn add(&self, amount: u64) {
+        self.amount.fetch_add(amount, Relaxed);
+        self.share.count(self.purpose, amount);
+    }
+
+    #[inline]
+    pub fn release(&self, amount: u64) {
+        self.add(amount.wrapping_neg());
+    }
+
+    /// Reports what is held, whether it fits or not.
+    #[inline]
+    pub fn set(&self, amount: u64) {
+        let before = self.amount.swap(amount, Relaxed);
+        if amount != before {
+            self.share.count(self.purpose, amount.wrapping_sub(before));
+        }
+    }
+
+    /// [`Holding::set`] for state that was admitted before a restart. It is no overdraft, because the order in which
+    /// streams open says nothing about which account has grown.
+    pub fn restore(&self, amount: u64) {
+        let overdraft = self.share.overdraft.load(Relaxed);
+        self.set(amount);
+        self.share.overdraft.fetch_min(overdraft, Relaxed);
+    }
+
+    /// Charges it to another account from now on.
+    pub fn move_to(&mut self, share: &Arc<Share>) {
+        let moved = share.holding(self.purpose);
+        moved.set(self.amount());
+        *self = moved;
+    }
+}
+
+impl Drop for Holding {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+#[cfg(test)]
+mod tests;

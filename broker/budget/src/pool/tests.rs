@@ -1,0 +1,164 @@
+use super::*;
+
+const MIB: u64 = 1 << 20;
+const STEP: u64 = 4 << 10;
+
+fn pool() -> Arc<Pool> {
+    Pool::new(192 * MIB)
+}
+
+/// A holding that has grown until it was refused.
+fn filled(pool: &Arc<Pool>, account: &str, purpose: Purpose) -> Holding {
+    let holding = pool.share(account).holding(purpose);
+    while holding.try_add(STEP) {}
+    holding
+}
+
+#[test]
+fn a_sole_account_can_use_most_of_the_pool_for_any_purpose() {
+    for (purpose, mib) in [
+        (Purpose::State, 163),
+        (Purpose::Sessions, 174),
+        (Purpose::Queues, 168),
+    ] {
+        let pool = pool();
+        assert_eq!(filled(&pool, "A", purpose).amount() / MIB, mib);
+        assert!(pool.used() == 0 && pool.shares().is_empty());
+    }
+}
+
+#[test]
+fn the_account_that_grows_is_refused_and_not_the_largest() {
+    let pool = pool();
+    let large = pool.share("large").holding(Purpose::State);
+    large.set(120 * MIB);
+    let growing = filled(&pool, "growing", Purpose::State);
+    assert!(growing.amount() < large.amount());
+    assert_eq!(growing.share().pressure(), Pressure::Exhausted);
+    assert_eq!(growing.share().state_limit(), Reason::Memory);
+    assert!(large.share().headroom() > 5 * MIB);
+}
+
+#[test]
+fn every_account_has_a_floor_after_another_has_overshot_the_pool() {
+    let pool = pool();
+    let hog = pool.share("hog").holding(Purpose::State);
+    hog.set(200 * MIB);
+    assert_eq!(hog.share().pressure(), Pressure::Overdrawn);
+    // It can still connect, to delete something.
+    assert!(hog.share().has_room_for_session());
+    let other = pool.share("other");
+    assert!(other.pressure() == Pressure::None && !other.is_congested());
+    assert_eq!(filled(&pool, "other", Purpose::State).amount(), 384 << 10);
+}
+
+#[test]
+fn no_number_of_accounts_exceeds_the_pool_by_more_than_an_eighth() {
+    let pool = pool();
+    let fill = |number: usize| {
+        [Purpose::State, Purpose::Sessions].map(|it| filled(&pool, &number.to_string(), it))
+    };
+    let _all = Vec::from_iter((0..1000).map(fill));
+    assert!((192 * MIB..221 * MIB).contains(&pool.used()), "{pool:?}");
+}
+
+#[test]
+fn an_overdraft_ends_when_its_memory_or_that_of_another_is_freed() {
+    let pool = pool();
+    let first = pool.share("first").holding(Purpose::State);
+    first.set(100 * MIB);
+    let second = filled(&pool, "second", Purpose::State);
+    second.release(MIB);
+    assert!(second.share().headroom() > 0);
+    while second.try_add(STEP) {}
+    drop(first);
+    assert_eq!(second.share().pressure(), Pressure::None);
+}
+
+#[test]
+fn a_quota_limits_state_and_nothing_else() {
+    let pool = pool();
+    let state = pool.share("A").holding(Purpose::State);
+    let share = state.share().clone();
+    share.set_state_quota(Some(16 * MIB));
+    let pressures = [11, 13, 15, 16, 18].map(|mib| {
+        state.set(mib * MIB);
+        share.pressure()
+    });
+    use Pressure::*;
+    assert_eq!(pressures, [None, Tight, Short, Exhausted, Overdrawn]);
+    assert_eq!(share.state_limit(), Reason::StateQuota);
+    assert!(share.has_room_for_session() && !share.is_congested());
+    share.set_state_quota(Option::None);
+    assert_eq!(share.pressure(), None);
+}
+
+#[test]
+fn full_queues_of_one_account_leave_room_for_those_of_another() {
+    let pool = pool();
+    let hog = filled(&pool, "hog", Purpose::Queues);
+    assert!(hog.share().is_congested() && hog.share().is_flooded());
+    assert!(hog.share().holding(Purpose::Queues).try_add(MIB));
+    let other = pool.share("other").holding(Purpose::Queues);
+    other.set(11 * MIB);
+    assert!(!other.share().is_congested());
+}
+
+#[test]
+fn the_queues_of_a_neighbour_overdraw_nobody() {
+    let pool = pool();
+    let state = filled(&pool, "A", Purpose::State);
+    let _flood = filled(&pool, "B", Purpose::Queues);
+    assert_eq!(state.share().pressure(), Pressure::Exhausted);
+}
+
+#[test]
+fn the_queues_of_a_neighbour_flood_nobody() {
+    let pool = pool();
+    let waiting = pool.share("A").holding(Purpose::Queues);
+    waiting.set(96 * MIB);
+    assert!(waiting.share().is_congested());
+    let _flood = filled(&pool, "B", Purpose::Queues);
+    assert!(waiting.try_add(MIB) && !waiting.share().is_flooded());
+}
+
+#[test]
+fn neither_a_restart_nor_an_earlier_shortage_leaves_an_overdraft() {
+    let pool = pool();
+    let [first, last] = ["first", "last"].map(|it| pool.share(it).holding(Purpose::State));
+    first.restore(70 * MIB);
+    last.restore(100 * MIB);
+    assert!(last.share().headroom() > 4 * MIB);
+    while last.try_add(STEP) {}
+    first.set(0);
+    pool.clear_overdrafts();
+    while first.try_add(STEP) {}
+    assert!(last.share().headroom() > 4 * MIB);
+}
+
+#[test]
+fn caches_give_way_before_state_is_refused() {
+    let pool = pool();
+    let cache = filled(&pool, "A", Purpose::Caches);
+    assert_eq!(cache.amount(), 8 * MIB);
+    let state = pool.share("B").holding(Purpose::State);
+    while state.try_add(STEP) {
+        cache.set(cache.amount().min(cache.ceiling()));
+    }
+    assert_eq!((cache.amount(), state.amount() / MIB), (0, 163));
+    assert!(!cache.try_add(1));
+}
+
+#[test]
+fn refusals_are_counted_by_account_and_reason() {
+    let pool = pool();
+    let shares = ["A", "B"].map(|account| pool.share(account));
+    shares[0].refuse(Reason::Memory, 2);
+    shares[0].refuse(Reason::MaxPayload, 1);
+    shares[0].refuse(Reason::Memory, 3);
+    assert_eq!(
+        shares[0].refusals(),
+        [(Reason::Memory, 5), (Reason::MaxPayload, 1)]
+    );
+    assert_eq!(shares[1].refusals(), []);
+}

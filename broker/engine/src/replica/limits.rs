@@ -1,0 +1,71 @@
+//! Decides whether a stream may grow, and turns the limit that stops it into a counted error.
+
+use std::sync::Arc;
+
+use budget::{Pressure, Reason};
+use jetstream::{ApiError, StreamMachine};
+
+use super::Replica;
+use crate::memory;
+
+impl Replica {
+    /// Its account's share of the server's memory.
+    pub(crate) fn memory_share(&self) -> &Arc<budget::Share> {
+        self.memory.share()
+    }
+
+    /// Reports its memory to the server's pool.
+    pub fn update_memory(&self) {
+        self.read(|machine| self.charge_memory(machine));
+    }
+
+    pub(super) fn charge_memory(&self, machine: &StreamMachine) {
+        let idle_bytes = memory::idle_stream_bytes(self.env.is_clustered());
+        self.memory.set(idle_bytes + machine.memory_bytes());
+        self.env.memory.watch(self.memory_share());
+    }
+
+    /// The pressure on its account at the fullest of its replicas, and the limit that causes it.
+    pub(crate) fn memory_pressure(&self) -> (Pressure, Reason) {
+        let hosts_replica = |node| self.assignment.read().replicas.contains(&node);
+        self.env.memory.pressure(self.memory_share(), hosts_replica)
+    }
+
+    /// Checks the limits on storing `bytes` more. `adds_state` tells whether that takes memory beyond an index entry.
+    pub(crate) fn check_growth(
+        &self,
+        bytes: u64,
+        adds_state: impl FnOnce() -> bool,
+    ) -> Result<(), Reason> {
+        let (storage, (pressure, memory_limit)) = (self.share(), self.memory_pressure());
+        if storage.is_used_up() {
+            Err(Reason::ServerStorage)
+        } else if pressure == Pressure::Overdrawn || pressure == Pressure::Exhausted && adds_state()
+        {
+            Err(memory_limit)
+        } else if !storage.is_allowed(bytes) {
+            Err(Reason::AccountStorage)
+        } else if self.is_full() {
+            Err(Reason::DiskFull)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// [`Replica::check_growth`] for messages of another stream or a backup, which are not inspected one by one.
+    pub(crate) fn check_copying(&self) -> Result<(), Reason> {
+        let is_in_memory =
+            |it: &StreamMachine| it.config().storage == jetstream::config::Storage::Memory;
+        self.check_growth(1, || self.read(is_in_memory))
+    }
+
+    /// Records that a limit has refused `count` messages, and returns the error for their publishers.
+    #[cold]
+    pub(crate) fn refusal(&self, reason: Reason, count: usize) -> ApiError {
+        let error = memory::refuse(self.memory_share(), reason, count);
+        match reason {
+            Reason::AccountStorage => self.share().prohibition.unwrap_or(error),
+            _ => error,
+        }
+    }
+}

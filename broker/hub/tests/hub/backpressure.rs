@@ -1,0 +1,230 @@
+//! Full queues pause their publishers, on this server and on others. See `docs/reference/limits.md#backpressure`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use budget::{Pool, Purpose, Queue, Reason, Share, Ticket};
+use hub::{Delivery, Handler, ShareKind};
+use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
+
+use crate::support::{Client, Server, Users, eventually, options};
+use crate::{gateway, sharing};
+
+const KIB: usize = 1024;
+const MIB: u64 = 1 << 20;
+/// Together far more than the sockets between a publisher and a queue can hold.
+const MESSAGES: usize = 4096;
+const MESSAGE_BYTES: usize = 16 * KIB;
+
+/// A stream that stores only when the test lets it.
+struct SlowStream {
+    queue: Arc<Queue>,
+    received: AtomicUsize,
+}
+
+impl Handler for SlowStream {
+    fn deliver(&self, delivery: &Delivery<'_>) {
+        self.queue.push(delivery.body.len() as u64);
+        self.received.fetch_add(1, Relaxed);
+    }
+
+    fn backpressure(&self) -> Option<Ticket> {
+        self.queue.ticket()
+    }
+}
+
+fn share(server: &Server, account: &str) -> Arc<Share> {
+    server.hub.router.account(account).share().clone()
+}
+
+async fn with_memory(bytes: u64, users: Users) -> Server {
+    let mut options = options("NSMALL");
+    options.memory = Pool::new(bytes);
+    Server::with(options, users).await
+}
+
+/// Ends when the server has read all of the messages.
+fn publish(mut client: Client<TcpStream>, count: usize, size: usize) -> JoinHandle<()> {
+    let message = format!("PUB full.a {size}\r\n{}\r\n", "x".repeat(size));
+    tokio::spawn(async move {
+        for _ in 0..count {
+            client.send(&message).await;
+        }
+        client.flush().await;
+    })
+}
+
+async fn subscribe(mut client: Client<TcpStream>) -> Client<TcpStream> {
+    client.send("SUB full.* 1\r\n").await;
+    client.sync().await;
+    client
+}
+
+async fn receive(mut client: Client<TcpStream>, count: usize, size: usize) {
+    for _ in 0..count {
+        let message = client.message().await.expect("it stays connected");
+        assert_eq!(message.payload.len(), size);
+    }
+}
+
+/// A publisher on `near` waits for a stream on `far`, and other messages pass it on the same way.
+async fn only_the_publisher_waits(near: &Server, far: &Server) {
+    let stream = Arc::new(SlowStream {
+        queue: Queue::new(&share(far, "$G"), MIB),
+        received: AtomicUsize::new(0),
+    });
+    let other = far.hear("other", None);
+    (far.hub.router).subscribe("$G", "full.*", None, stream.clone());
+    near.learns("full.a").await;
+    near.learns("other").await;
+
+    let publisher = publish(near.modern().await, MESSAGES, MESSAGE_BYTES);
+    eventually("it is paused", || !share(near, "$G").paused().is_zero()).await;
+    let mut bystander = near.modern().await;
+    bystander.send("PUB other 0\r\n\r\n").await;
+    other.until("other").await;
+    assert!(!publisher.is_finished() && stream.received.load(Relaxed) < MESSAGES);
+
+    eventually("everything has arrived", || {
+        stream.queue.pop(stream.queue.bytes());
+        stream.received.load(Relaxed) == MESSAGES && publisher.is_finished()
+    })
+    .await;
+    publisher.await.unwrap();
+    assert_eq!(share(far, "$G").refusals(), []);
+}
+
+#[tokio::test]
+async fn a_publisher_waits_for_a_queue_on_its_own_server() {
+    let server = Server::start().await;
+    only_the_publisher_waits(&server, &server).await;
+}
+
+#[tokio::test]
+async fn a_publisher_waits_for_a_queue_behind_a_route() {
+    let far = Server::member("NFAR", &[]).await;
+    only_the_publisher_waits(&Server::member("NNEAR", &[&far]).await, &far).await;
+}
+
+#[tokio::test]
+async fn a_publisher_waits_for_a_queue_behind_a_gateway_and_a_route() {
+    let entry = gateway::region("A1", "a", &[], |_| {}).await;
+    let far = gateway::region("A2", "a", &[], |_| {}).await;
+    let near = gateway::region("B", "b", &[&entry], |_| {}).await;
+    gateway::connected(&[&near], 2).await;
+    far.join(&[&entry]);
+    only_the_publisher_waits(&near, &far).await;
+}
+
+#[tokio::test]
+async fn a_publisher_on_a_leafnode_waits_for_a_queue_behind_its_hub() {
+    let far = Server::member("NFAR", &[]).await;
+    let (hub, near) = (
+        Server::member("NHUB", &[&far]).await,
+        Server::named("EDGE").await,
+    );
+    near.solicit(&[&hub.accept_leaves(|_| {}).await]);
+    only_the_publisher_waits(&near, &far).await;
+}
+
+#[tokio::test]
+async fn a_large_broadcast_takes_its_own_size_and_not_that_of_its_audience() {
+    const SIZE: usize = 1_000_000;
+    let server = with_memory(64 * MIB, Users::default()).await;
+    let mut subscribers = Vec::new();
+    for _ in 0..20 {
+        subscribers.push(subscribe(server.modern().await).await);
+    }
+    publish(server.modern().await, 10, SIZE).await.unwrap();
+    let share = share(&server, "$G");
+    assert!(share.paused().is_zero() && share.used(Purpose::Queues) < 22 * MIB);
+    futures::future::join_all(subscribers.into_iter().map(|it| receive(it, 10, SIZE))).await;
+}
+
+#[tokio::test]
+async fn subscribers_that_pause_slow_their_publisher_down_and_miss_nothing() {
+    const COUNT: usize = 12_000;
+    let server = with_memory(4 * MIB, Users::default()).await;
+    let mut subscribers = Vec::new();
+    for _ in 0..3 {
+        subscribers.push(subscribe(server.modern().await).await);
+    }
+    let (publisher, share) = (
+        publish(server.modern().await, COUNT, KIB),
+        share(&server, "$G"),
+    );
+    eventually("it is paused", || !share.paused().is_zero()).await;
+    assert!(!share.is_flooded());
+    futures::future::join_all(subscribers.into_iter().map(|it| receive(it, COUNT, KIB))).await;
+    publisher.await.unwrap();
+    assert_eq!(share.refusals(), []);
+}
+
+#[tokio::test]
+async fn a_subscriber_that_makes_no_progress_is_closed_for_its_memory() {
+    let server = with_memory(4 * MIB, Users::default()).await;
+    let _stalled = subscribe(server.modern().await).await;
+    let publisher = publish(server.modern().await, MESSAGES, MESSAGE_BYTES);
+    assert_eq!(
+        server.first_close_reason().await,
+        Some("Slow Consumer (Pending Bytes)")
+    );
+    publisher.await.unwrap();
+    assert_eq!(share(&server, "$G").refusals(), [(Reason::QueueMemory, 1)]);
+}
+
+#[tokio::test]
+async fn a_subscriber_of_another_account_pauses_nobody() {
+    let server = with_memory(4 * MIB, sharing::users()).await;
+    let export = sharing::export(ShareKind::Stream, "full.*");
+    sharing::share(
+        &server,
+        export,
+        sharing::import(ShareKind::Stream, "full.*", None),
+    );
+    let _importer = subscribe(sharing::login(&server, "a").await).await;
+    publish(sharing::login(&server, "b").await, 12_000, KIB)
+        .await
+        .unwrap();
+    server.first_close_reason().await;
+    assert_eq!(share(&server, "A").refusals(), [(Reason::QueueMemory, 1)]);
+    assert!(share(&server, "B").paused().is_zero());
+}
+
+#[tokio::test]
+async fn unfinished_uploads_hold_little_more_than_what_has_arrived() {
+    let server = with_memory(16 * MIB, Users::default()).await;
+    let (share, mut uploads) = (share(&server, "$G"), Vec::new());
+    for _ in 0..40 {
+        let mut upload = server.modern().await;
+        upload.send("PUB slow 1000000\r\nthe beginning").await;
+        uploads.push(upload);
+    }
+    eventually("all have begun", || {
+        share.used(Purpose::Queues) >= 40 * 64 * 1024
+    })
+    .await;
+    publish(server.modern().await, 3, 900_000).await.unwrap();
+    assert!(share.paused().is_zero());
+}
+
+#[tokio::test]
+async fn a_refusal_for_memory_names_memory() {
+    let server = with_memory(MIB, Users::default()).await;
+    let mut client = server.modern().await;
+    let lines = (0..4000).map(|sid| format!("SUB a.{sid} {sid}\r\n"));
+    client.send(lines.collect::<String>()).await;
+    client
+        .expect("-ERR 'maximum subscriptions exceeded: server memory is nearly full'\r\n")
+        .await;
+    client.flush().await;
+    let mut late = server.connect().await;
+    late.send(crate::support::MODERN).await;
+    late.expect("-ERR 'server memory is nearly full'\r\n").await;
+    let refusals = share(&server, "$G").refusals();
+    assert!(
+        matches!(refusals[..], [(Reason::Memory, 2..1000)]),
+        "{refusals:?}"
+    );
+}

@@ -1,0 +1,110 @@
+//! Memory, quotas and refusals, by account.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use budget::{Purpose, Share};
+use engine::QuotaUse;
+
+use super::definitions::*;
+use super::sheet::Sheet;
+use super::{MAX_ACCOUNTS, OTHER};
+use crate::Sources;
+
+/// Quotas that are shown; those that are fullest come first.
+const MAX_QUOTAS: usize = 4 * MAX_ACCOUNTS;
+
+pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
+    let pool = sources.hub.router.memory();
+    sheet.count(&POOL_LIMIT, &[], pool.limit());
+    sheet.count(&POOL_USED, &[], pool.used());
+    let shares = pool.shares();
+    fill_counters(&shares, sheet);
+    fill_quotas(sources, &shares, sheet);
+    fill_memory(shares, sheet);
+}
+
+/// The largest accounts are shown under their own names.
+fn fill_memory(mut shares: Vec<Arc<Share>>, sheet: &mut Sheet) {
+    let total = |share: &Share| Purpose::ALL.map(|it| share.used(it)).iter().sum::<u64>();
+    shares.sort_by_cached_key(|share| Reverse(total(share)));
+    let (shown, rest) = shares.split_at(shares.len().min(MAX_ACCOUNTS));
+    for share in shown {
+        let account = share.account();
+        for purpose in Purpose::ALL {
+            sheet.count(
+                &ACCOUNT_MEMORY,
+                &[account, purpose.label()],
+                share.used(purpose),
+            );
+        }
+        let state_limit = share.used(Purpose::State) + share.headroom();
+        sheet.count(
+            &ACCOUNT_MEMORY_LIMIT,
+            &[account, Purpose::State.label()],
+            state_limit,
+        );
+        sheet.count(
+            &ACCOUNT_MEMORY_LIMIT,
+            &[account, Purpose::Queues.label()],
+            share.queue_limit() / 2,
+        );
+    }
+    for purpose in Purpose::ALL.into_iter().filter(|_| !rest.is_empty()) {
+        let used = rest.iter().map(|share| share.used(purpose)).sum();
+        sheet.count(&ACCOUNT_MEMORY, &[OTHER, purpose.label()], used);
+    }
+}
+
+/// Only accounts that have been paused or refused are shown.
+fn fill_counters(shares: &[Arc<Share>], sheet: &mut Sheet) {
+    let (mut paused, mut refused) = (BTreeMap::new(), BTreeMap::new());
+    let is_affected =
+        |share: &&Arc<Share>| !share.paused().is_zero() || !share.refusals().is_empty();
+    for (position, share) in shares.iter().filter(is_affected).enumerate() {
+        let account = match position < MAX_ACCOUNTS {
+            true => share.account(),
+            false => OTHER,
+        };
+        *paused.entry(account).or_insert(0.0) += share.paused().as_secs_f64();
+        for (reason, count) in share.refusals() {
+            *refused.entry([account, reason.label()]).or_insert(0) += count;
+        }
+    }
+    for (account, seconds) in paused {
+        sheet.put(&ACCOUNT_BACKPRESSURE, &[account], seconds);
+    }
+    for (labels, count) in refused {
+        sheet.count(&REFUSALS, &labels, count);
+    }
+}
+
+fn fill_quotas(sources: &Sources, shares: &[Arc<Share>], sheet: &mut Sheet) {
+    let untiered = |account: &str, resource, used, limit| QuotaUse {
+        account: account.to_owned(),
+        tier: None,
+        resource,
+        used,
+        limit,
+    };
+    let mut quotas = sources.engine().map_or(Vec::new(), |it| it.quota_uses());
+    quotas.extend(shares.iter().filter_map(|share| {
+        let (used, limit) = (share.used(Purpose::State), share.state_quota()?);
+        Some(untiered(share.account(), "state_bytes", used, limit))
+    }));
+    quotas.extend(sources.hub.router.accounts().iter().filter_map(|account| {
+        let limit = u64::try_from(account.limits().max_connections).ok()?;
+        let used = account.connections_in_cluster() as u64;
+        Some(untiered(account.name(), "connections", used, limit))
+    }));
+    // A quota of zero turns something off.
+    quotas.retain(|quota| quota.limit > 0);
+    quotas.sort_by_key(|it| Reverse(u128::from(it.used) * 1000 / u128::from(it.limit)));
+    for quota in quotas.iter().take(MAX_QUOTAS) {
+        let tier = quota.tier.map_or(String::new(), |tier| format!("R{tier}"));
+        let labels = [&quota.account, &tier, quota.resource];
+        sheet.count(&QUOTA_USED, &labels, quota.used);
+        sheet.count(&QUOTA_LIMIT, &labels, quota.limit);
+    }
+}

@@ -1,0 +1,136 @@
+//! Tells the reader of a connection which full queues its messages went to, so that their publishers wait.
+//!
+//! A client is paused with a [`Ticket`]. A link that carries the messages of many clients is never paused: the server at
+//! its other end gets a [`Notice`], and pauses those of its publishers that send to that subscription.
+
+use std::{
+    cell::{Cell, RefCell},
+    sync::Arc,
+};
+
+use budget::Ticket;
+
+use crate::{
+    account::Account,
+    batch,
+    deliver::Message,
+    delivery::OriginKind,
+    sharing::{self, Crossing},
+    subscription::Sub,
+};
+
+/// Notices that one read may cause. A subscription that is left out causes one with a later message.
+const NOTICES_MAX: usize = 64;
+
+/// How far behind the slowest subscriber of a read is.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Lag {
+    #[default]
+    None,
+    /// It is a client with more than one write queued.
+    Backlog,
+    /// Its backlog is large enough to slow publishers down.
+    Behind,
+    /// It is about to exceed `max_pending`.
+    Critical,
+}
+
+/// A subscription whose queue is full.
+pub struct Notice {
+    pub account: Arc<Account>,
+    pub sub: Sub,
+    pub ticket: Ticket,
+}
+
+/// What the messages of one read have met.
+#[derive(Default)]
+pub struct Feedback {
+    pub lag: Lag,
+    /// That of the longest queue.
+    pub ticket: Option<Ticket>,
+    /// Empty unless the messages came over a link.
+    pub notices: Vec<Notice>,
+}
+
+thread_local! {
+    static IS_WATCHED: Cell<bool> = const { Cell::new(false) };
+    static IS_URGENT: Cell<bool> = const { Cell::new(false) };
+    static FEEDBACK: RefCell<Feedback> = RefCell::default();
+}
+
+/// Runs `read` as one [batch](batch::run), and returns what its messages have met.
+pub fn watch<R>(read: impl FnOnce() -> R) -> (R, Feedback) {
+    /// Also after a panic, nothing is left for the next connection of this thread.
+    struct Watch;
+    impl Drop for Watch {
+        fn drop(&mut self) {
+            IS_WATCHED.set(false);
+            IS_URGENT.set(false);
+            FEEDBACK.take();
+        }
+    }
+    IS_WATCHED.set(true);
+    let _watch = Watch;
+    (batch::run(read), FEEDBACK.take())
+}
+
+/// Whether the reader has to wait before its next message, although that has been read already.
+#[inline]
+pub fn must_stop() -> bool {
+    IS_URGENT.get() && is_still_urgent()
+}
+
+#[cold]
+fn is_still_urgent() -> bool {
+    // A socket may have taken its backlog at once.
+    FEEDBACK.with_borrow_mut(|feedback| {
+        feedback.ticket.take_if(|ticket| ticket.is_ready());
+        IS_URGENT.set(feedback.ticket.is_some());
+    });
+    IS_URGENT.get()
+}
+
+pub(crate) fn note_lag(lag: Lag) {
+    if IS_WATCHED.get() {
+        FEEDBACK.with_borrow_mut(|feedback| feedback.lag = feedback.lag.max(lag));
+    }
+}
+
+/// Has the publisher of a message wait, because the queue that `sub` leads to is full.
+#[cold]
+pub(crate) fn hold_back(message: &Message<'_>, sub: &Sub, ticket: Ticket) {
+    // A sender does not choose who imports its messages or calls its service, so those accounts must not stop it. They may
+    // stop a consumer that delivers to a subject of their own.
+    let is_delivery =
+        |exported: &Sub| message.is_from_consumer() && subject::is_literal(exported.subject());
+    let is_foreign = message
+        .export
+        .is_some_and(|(_, exported)| !is_delivery(exported))
+        || sharing::has_crossed(message.chain, Crossing::Response);
+    if is_foreign || message.origin.kind == OriginKind::System || !IS_WATCHED.get() {
+        return;
+    }
+    FEEDBACK.with_borrow_mut(|feedback| {
+        let (account, sub) = message.export.unwrap_or((message.account, sub));
+        let notices = &mut feedback.notices;
+        if message.relayed.is_some()
+            && notices.len() < NOTICES_MAX
+            && notices.iter().all(|notice| notice.sub != *sub)
+        {
+            notices.push(Notice {
+                account: account.clone(),
+                sub: sub.clone(),
+                ticket: ticket.clone(),
+            });
+        }
+        // A consumer has flow control of its own, whose requests and answers must not wait on a paused link.
+        if message.is_from_consumer() && !message.account.share().is_congested() {
+            return;
+        }
+        let rank = |ticket: &Ticket| (ticket.is_urgent, ticket.backlog);
+        if feedback.ticket.as_ref().map(rank) <= Some(rank(&ticket)) {
+            IS_URGENT.set(ticket.is_urgent);
+            feedback.ticket = Some(ticket);
+        }
+    });
+}

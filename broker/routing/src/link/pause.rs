@@ -1,0 +1,106 @@
+//! Holds publishers back while the server at the other end of a link has paused one of its subscriptions.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::{Duration, Instant},
+};
+
+use budget::{Drain, Ticket};
+use parking_lot::Mutex;
+
+use crate::subscription::Sub;
+
+/// What may be sent to a paused subscription before its publishers stop in the middle of a read.
+const WINDOW_BYTES: u64 = 4 << 20;
+/// After a pause, the waiting publishers resume in order at this rate, so that the next pause can stop the rest of them.
+const RESUMED_BYTES_PER_MS: u64 = 1 << 20;
+
+/// The remote subscriptions of one account that have ever been paused.
+#[derive(Default)]
+pub(crate) struct Pauses(Mutex<HashMap<usize, Arc<Pause>>>);
+
+impl Pauses {
+    pub fn set(&self, sub: &Sub, is_paused: bool) {
+        let mut all = self.0.lock();
+        let pause = all.entry(sub.address()).or_default();
+        pause.0.lock().set(is_paused, Instant::now());
+        sub.is_paused.store(is_paused, Relaxed);
+    }
+
+    /// Releases the publishers of a subscription that has ended.
+    pub fn remove(&self, sub: &Sub) {
+        sub.is_paused.store(false, Relaxed);
+        if let Some(pause) = self.0.lock().remove(&sub.address()) {
+            pause.0.lock().released = u64::MAX;
+        }
+    }
+
+    /// Counts a message that was sent to a paused subscription.
+    #[cold]
+    pub fn ticket(&self, sub: &Sub, bytes: usize) -> Option<Ticket> {
+        let pause = self.0.lock().get(&sub.address())?.clone();
+        let mut line = pause.0.lock();
+        line.sent += bytes as u64;
+        let (position, backlog) = (line.sent, line.sent.saturating_sub(line.released));
+        drop(line);
+        let is_urgent = backlog > WINDOW_BYTES;
+        Some(Ticket::new(pause, position, backlog, is_urgent))
+    }
+}
+
+#[derive(Default)]
+struct Pause(Mutex<Line>);
+
+/// The publishers that wait, as positions in the bytes that they sent during pauses.
+#[derive(Default)]
+struct Line {
+    sent: u64,
+    /// The position that had been reached at the last pause.
+    released: u64,
+    /// `None` during a pause.
+    resumed_at: Option<Instant>,
+}
+
+impl Line {
+    fn set(&mut self, is_paused: bool, now: Instant) {
+        self.released = self.released_at(now);
+        self.resumed_at = (!is_paused).then_some(now);
+    }
+
+    fn released_at(&self, now: Instant) -> u64 {
+        // Counted from 1, so that even the shortest resumption moves the line.
+        let ms = |since| now.saturating_duration_since(since).as_millis() as u64 + 1;
+        let bytes = self.resumed_at.map_or(0, ms) * RESUMED_BYTES_PER_MS;
+        self.released + bytes.min(self.sent.saturating_sub(self.released))
+    }
+}
+
+impl Drain for Pause {
+    fn drained(&self) -> u64 {
+        self.0.lock().released_at(Instant::now())
+    }
+
+    /// The other server ends the pause of a queue that is stuck, and a dead link ends the subscription.
+    fn releases_overdue(&self, _: Duration) -> bool {
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_publishers_resume_gradually_and_stop_at_the_next_pause() {
+        let (mut line, start) = (Line::default(), Instant::now());
+        let at = |ms| start + Duration::from_millis(ms);
+        line.sent = 10 * RESUMED_BYTES_PER_MS;
+        assert_eq!(line.released_at(at(100)), 0);
+        line.set(false, at(100));
+        line.set(true, at(102));
+        assert_eq!(line.released_at(at(200)), 3 * RESUMED_BYTES_PER_MS);
+        line.set(false, at(200));
+        assert_eq!(line.released_at(at(900)), line.sent);
+    }
+}

@@ -1,0 +1,180 @@
+//! The account that grows is the one that is refused, and every refusal is visible. See `docs/reference/limits.md#memory`.
+
+use e2e::raw::Client;
+use e2e::{Broker, Cluster, Setup};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const MIB: u64 = 1 << 20;
+
+fn accounts(of_first: &str) -> String {
+    format!(
+        "accounts {{ A {{ {of_first}, users: [{{user: a, password: p}}] }}\n\
+         B {{ jetstream: on, users: [{{user: b, password: p}}] }} }}\n"
+    )
+}
+
+async fn start(files: &TempDir, of_first: &str, memory_bytes: u64) -> (Broker, Client, Client) {
+    let mut setup = Setup::alone("broker", files.path());
+    (setup.extra, setup.memory_bytes) = (accounts(of_first), Some(memory_bytes));
+    let broker = Broker::start(setup).await;
+    let first = Client::connect(broker.setup.client_port, "a").await;
+    let second = Client::connect(broker.setup.client_port, "b").await;
+    (broker, first, second)
+}
+
+fn bucket(replicas: usize) -> Value {
+    json!({"name": "KEYS", "subjects": ["key.>"], "max_msgs_per_subject": 1, "num_replicas": replicas})
+}
+
+/// Adds `batches` times 100 keys of 3 KB. Returns the error of the first batch whose last key is refused.
+async fn add_keys(client: &Client, batches: usize) -> Option<Value> {
+    let name = "k".repeat(3000);
+    for batch in 0..batches {
+        let lines = (0..100).map(|it| format!("PUB key.{batch}.{it}.{name} 0\r\n\r\n"));
+        client.send(lines.collect::<String>()).await;
+        let mut answer = client.request(&format!("key.{batch}"), "", "").await.json();
+        if answer["error"].is_object() {
+            return Some(answer["error"].take());
+        }
+    }
+    None
+}
+
+async fn stores(client: &Client, subject: &str) -> bool {
+    client.request(subject, "", "value").await.json()["seq"].is_u64()
+}
+
+async fn refusals(broker: &Broker, account: &str, reason: &str) -> Option<u64> {
+    let name = format!("weir_refusals_total{{account=\"{account}\",reason=\"{reason}\"}}");
+    broker.metric(&name).await
+}
+
+#[tokio::test]
+async fn a_large_account_works_on_after_a_growing_one_is_refused() {
+    let files = TempDir::new().unwrap();
+    let (broker, large, growing) = start(&files, "jetstream: on", 64 * MIB).await;
+    for client in [&large, &growing] {
+        client.create_stream(bucket(1)).await;
+    }
+    assert_eq!(add_keys(&large, 80).await, None);
+    let error = add_keys(&growing, 200).await.expect("a refusal");
+    assert_eq!(error["err_code"], 10028);
+    assert!(stores(&growing, "key.0").await, "an update adds no state");
+    assert!(stores(&large, "key.0").await && stores(&large, "key.new").await);
+    large.create_consumer("KEYS", "C").await;
+    assert!(refusals(&broker, "B", "memory").await > Some(0));
+    assert_eq!(refusals(&broker, "A", "memory").await, None);
+    let pool = broker.metric("weir_memory_limit_bytes").await.unwrap();
+    assert!(broker.metric("weir_memory_used_bytes").await > Some(pool / 4 * 3));
+}
+
+#[tokio::test]
+async fn a_quota_for_state_is_enforced_and_named() {
+    let files = TempDir::new().unwrap();
+    let quota = "jetstream: on, limits { max_state: 4MB }";
+    let (broker, client, _) = start(&files, quota, 256 * MIB).await;
+    client.create_stream(bucket(1)).await;
+    let error = add_keys(&client, 40).await.expect("a refusal");
+    assert!(
+        error["description"]
+            .as_str()
+            .unwrap()
+            .contains("quota for state"),
+        "{error}"
+    );
+    broker.logs("raise its max_state").await;
+    let limit = r#"weir_account_quota_limit{account="A",tier="",resource="state_bytes"}"#;
+    assert_eq!(broker.metric(limit).await, Some(4 * MIB));
+    client.api("STREAM.DELETE.KEYS", json!(null)).await;
+    e2e::until("its memory is free", async || {
+        let answer = client.try_api("STREAM.CREATE.KEYS", bucket(1)).await;
+        answer["error"].is_null().then_some(()).ok_or(answer)
+    })
+    .await;
+    assert_eq!(add_keys(&client, 1).await, None);
+}
+
+#[tokio::test]
+async fn a_full_storage_quota_is_counted_and_logged() {
+    let files = TempDir::new().unwrap();
+    let quota = "jetstream { max_file: 100KB, max_streams: 1 }";
+    let (broker, client, _) = start(&files, quota, 256 * MIB).await;
+    client.create_stream(json!({"name": "S"})).await;
+    let mut refused = 0;
+    for _ in 0..20 {
+        let answer = client.request("S", "", &"x".repeat(10_000)).await.json();
+        refused += u64::from(answer["error"]["err_code"] == 10002);
+    }
+    assert_eq!(
+        (refused, refusals(&broker, "A", "account_storage").await),
+        (10, Some(10))
+    );
+    assert_eq!(
+        broker
+            .log()
+            .matches("resource limits exceeded for account")
+            .count(),
+        1
+    );
+    client
+        .try_api("STREAM.CREATE.T", json!({"name": "T"}))
+        .await;
+    assert_eq!(refusals(&broker, "A", "max_streams").await, Some(1));
+    e2e::until("the gauge follows", async || {
+        let name = r#"weir_account_quota_used{account="A",tier="",resource="file_bytes"}"#;
+        let used = broker.metric(name).await;
+        used.filter(|bytes| *bytes >= 100_000).ok_or(used)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicated_state_is_admitted_by_its_fullest_replica() {
+    let files = TempDir::new().unwrap();
+    let mut setups = Cluster::setups(3, files.path());
+    for (setup, mib) in setups.iter_mut().zip([1024, 1024, 32]) {
+        (setup.extra, setup.memory_bytes) = (accounts("jetstream: on"), Some(mib * MIB));
+    }
+    let cluster = Cluster::start_with(setups).await;
+    let (leader, small) = (cluster.broker(0), cluster.broker(2));
+    let client = Client::connect(leader.setup.client_port, "a").await;
+    client.create_stream(bucket(3)).await;
+    e2e::until("a large broker leads", async || {
+        let info = client.try_api("STREAM.INFO.KEYS", json!(null)).await;
+        if info["cluster"]["leader"] == leader.setup.name {
+            return Ok(());
+        }
+        let preferred = json!({"placement": {"preferred": leader.setup.name}});
+        Err(client
+            .try_api("STREAM.LEADER.STEPDOWN.KEYS", preferred)
+            .await)
+    })
+    .await;
+    let error = add_keys(&client, 200).await.expect("a refusal");
+    assert!(
+        error["description"]
+            .as_str()
+            .unwrap()
+            .contains("another broker"),
+        "{error}"
+    );
+    assert!(refusals(leader, "A", "replica_memory").await > Some(0));
+    assert!(small.metric("weir_memory_used_bytes").await < Some(32 * MIB));
+}
+
+#[tokio::test]
+async fn a_burst_of_system_requests_is_slowed_down_and_answered() {
+    let files = TempDir::new().unwrap();
+    let (broker, client, _) = start(&files, "jetstream: on", 256 * MIB).await;
+    let request = "PUB $SYS.REQ.ACCOUNT.PING.CONNZ answers 0\r\n\r\n";
+    client
+        .send(format!("SUB answers 1\r\n{}", request.repeat(2000)))
+        .await;
+    e2e::until("all are answered", async || {
+        let answers = client.messages().len();
+        (answers == 2000).then_some(()).ok_or(answers)
+    })
+    .await;
+    assert_eq!(refusals(&broker, "A", "request_queue").await, None);
+}
