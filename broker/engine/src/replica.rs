@@ -147,6 +147,7 @@ pub struct State {
     is_merging: bool,
     /// No command after this index has erased a message.
     erased_until: u64,
+    new_subjects: checkpoint::NewSubjects,
 }
 
 impl State {
@@ -156,6 +157,7 @@ impl State {
             machine,
             failed: None,
             is_merging: false,
+            new_subjects: checkpoint::NewSubjects::default(),
         }
     }
 }

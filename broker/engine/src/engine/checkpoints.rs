@@ -1,4 +1,4 @@
-//! Decides when groups write checkpoints: to bound the write-ahead log and restart time, and to free disk space.
+//! Decides when groups write checkpoints: to bound the write-ahead log, their own memory and restart time, and to free disk space.
 
 mod quiet;
 
@@ -40,6 +40,11 @@ const LOG_PER_STATE: u64 = 8;
 /// entry of an idle group keeps all segments behind it, and a restart reads them.
 const LOCAL_SEGMENTS_BYTES_MAX: u64 = 128 << 20;
 const FEW_GROUPS: usize = 16;
+/// A checkpoint holds its subject index twice, and [`CONCURRENCY`] of them run at once. A group writes one when its
+/// index reaches this part of the free memory, so that together they take at most half.
+const FREE_MEMORY_PER_INDEX: u64 = 4 * CONCURRENCY as u64;
+/// A smaller index fits into the memory that the pool leaves to the rest of the process.
+const SMALL_INDEX_BYTES: u64 = 1 << 20;
 /// Time between two attempts to write what a full volume did not take.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two trims of the WAL segments that streams have borrowed from.
@@ -88,6 +93,7 @@ async fn bound_log(cluster: &Arc<Cluster>) {
     let mut written = 0;
     loop {
         let mut due = wal.groups_to_checkpoint();
+        due.extend(groups_with_large_index(cluster));
         let is_pressed = !due.is_empty();
         if !cluster.env.is_clustered() && Instant::now() >= next_tick {
             next_tick = Instant::now() + TICK;
@@ -131,12 +137,25 @@ async fn bound_log(cluster: &Arc<Cluster>) {
             };
             for _ in 0..steps {
                 tokio::time::sleep(TICK / steps).await;
-                if wal.is_ahead_of_checkpoints() {
+                if wal.is_ahead_of_checkpoints() || !groups_with_large_index(cluster).is_empty() {
                     break;
                 }
             }
         }
     }
+}
+
+/// The groups whose next checkpoint must not be delayed, because it would need too much memory later.
+fn groups_with_large_index(cluster: &Cluster) -> Vec<GroupId> {
+    let (wal, pool) = (&cluster.env.wal, &cluster.env.memory.pool);
+    let limit = SMALL_INDEX_BYTES.max(pool.free() / FREE_MEMORY_PER_INDEX);
+    let mut groups = wal.groups_above(limit);
+    groups.retain(|group| {
+        let log_bytes = wal.log(*group).size_bytes();
+        serving(&cluster.registry, *group)
+            .is_some_and(|local| local.replica.pending_index_bytes(log_bytes) > limit)
+    });
+    groups
 }
 
 fn due_when_standalone(cluster: &Arc<Cluster>, quiet: &mut Quiet) -> Vec<GroupId> {

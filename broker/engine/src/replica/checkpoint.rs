@@ -5,6 +5,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use consensus::MachineError;
+use jetstream::Publish;
+use jetstream::command::{Action, Restore};
 use messages::{Checkpoint, Rewrite};
 use parking_lot::RwLockUpgradableReadGuard;
 
@@ -19,7 +21,51 @@ pub(super) struct Captured {
     pages: BTreeSet<u64>,
 }
 
+/// The subjects of the messages that were applied since the last checkpoint. The next one has to index them.
+#[derive(Default)]
+pub(super) struct NewSubjects {
+    count: u64,
+    bytes: u64,
+}
+
+impl NewSubjects {
+    pub(super) fn add(&mut self, action: &Action) {
+        let add = |message: &Publish| {
+            self.count += 1;
+            self.bytes += message.subject.len() as u64;
+        };
+        match action {
+            Action::PublishBatch(messages)
+            | Action::FastBatch { messages, .. }
+            | Action::AtomicBatch { messages, .. } => messages.iter().for_each(add),
+            Action::Copy(jetstream::command::Copied { messages, .. })
+            | Action::Restore(Restore::Messages(messages)) => {
+                messages.iter().map(|it| &it.message).for_each(add);
+            }
+            Action::StoreDeadLetters(batch) => batch.letters.iter().map(|it| &it.1).for_each(add),
+            _ => {}
+        }
+    }
+
+    /// The index of a segment names each of its subjects once.
+    fn index_bytes(&self, distinct_subjects: u64, segments: u64) -> u64 {
+        let names = self.count.min(distinct_subjects.saturating_mul(segments));
+        names * (self.bytes / self.count.max(1))
+    }
+}
+
 impl Replica {
+    /// Estimates the subject index that the next checkpoint builds in memory, given the size of the stream's log.
+    pub(crate) fn pending_index_bytes(&self, log_bytes: u64) -> u64 {
+        let state = crate::blocking::read(&self.state);
+        let segments = 1 + log_bytes / u64::from(self.env.options.files.segment_size_bytes);
+        match state.machine.config().storage {
+            jetstream::config::Storage::Memory => 0,
+            _ => (state.new_subjects)
+                .index_bytes(state.machine.store().state().num_subjects, segments),
+        }
+    }
+
     /// Rewrites the segments that are mostly dead or have repaired messages.
     pub(super) fn compact(&self) {
         if self.failure().is_some() {
@@ -55,6 +101,7 @@ impl Replica {
         }
         .encode();
         let mut state = RwLockUpgradableReadGuard::upgrade(state);
+        state.new_subjects = NewSubjects::default();
         let store = state.machine.store_mut().begin_checkpoint(&blob);
         Ok(Captured {
             store: store.map_err(store_error)?,
@@ -82,8 +129,7 @@ mod tests {
     use std::sync::Arc;
 
     use consensus::Machine;
-    use jetstream::command::Action;
-    use jetstream::{Command, Publish, StreamConfig};
+    use jetstream::{Command, StreamConfig};
     use storage::fs::SimFs;
 
     use super::*;
@@ -106,6 +152,18 @@ mod tests {
             }]),
         };
         replica.apply(index, command.encode());
+    }
+
+    #[test]
+    fn only_distinct_subjects_make_an_index_large() {
+        let message = Publish {
+            subject: "0123456789".into(),
+            ..Publish::default()
+        };
+        let mut subjects = NewSubjects::default();
+        subjects.add(&Action::PublishBatch(vec![message; 1000]));
+        assert_eq!(subjects.index_bytes(1, 3), 30);
+        assert_eq!(subjects.index_bytes(5000, 3), 10_000);
     }
 
     #[tokio::test]

@@ -253,6 +253,7 @@ impl Replica {
                 {
                     state.erased_until = index;
                 }
+                state.new_subjects.add(&command.action);
                 let is_long = may_visit_many(&command.action, &state.machine);
                 if let Err(error) = crate::blocking::run(is_long, || {
                     let machine = &mut state.machine;
