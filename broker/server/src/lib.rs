@@ -113,6 +113,7 @@ fn serve(flags: Flags, options: Options) -> ExitCode {
         let backtrace = std::backtrace::Backtrace::capture();
         tracing::error!(%backtrace, "{panic}");
     }));
+    allocator::fit_to_limit(memory::limit_bytes());
     storage::fs::set_blocking_hook(engine::hand_off);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -1,0 +1,42 @@
+//! Fits mimalloc to the memory limit.
+//!
+//! Freed memory stays resident until mimalloc purges it, by default a second later. In that time a busy broker frees
+//! more than a small container has to spare.
+
+use std::ffi::{c_int, c_long};
+
+// Links the library that has the functions below.
+use mimalloc as _;
+
+/// `mi_option_purge_delay` of `mimalloc.h`, in milliseconds.
+const PURGE_DELAY: c_int = 15;
+const DEFAULT_DELAY_MS: u64 = 1000;
+/// Each millisecond of the delay takes this much of the memory limit: 4 ms at 256 MiB.
+const LIMIT_PER_MS_BYTES: u64 = 64 << 20;
+
+// SAFETY: the signatures are those of `mimalloc.h`. Both functions take integers only, and ignore an unknown option.
+#[expect(unsafe_code, reason = "the mimalloc crate has no wrapper for options")]
+unsafe extern "C" {
+    safe fn mi_option_set_default(option: c_int, value: c_long);
+    #[cfg(test)]
+    safe fn mi_option_get(option: c_int) -> c_long;
+}
+
+/// Shortens the purge delay for a small limit, unless `MIMALLOC_PURGE_DELAY` sets it. Call it before starting threads.
+pub fn fit_to_limit(limit_bytes: u64) {
+    let delay_ms = (limit_bytes / LIMIT_PER_MS_BYTES).min(DEFAULT_DELAY_MS);
+    mi_option_set_default(PURGE_DELAY, delay_ms as c_long);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The default also shows that a new mimalloc has not renumbered its options.
+    #[test]
+    fn a_small_limit_shortens_the_purge_delay() {
+        assert_eq!(mi_option_get(PURGE_DELAY) as u64, DEFAULT_DELAY_MS);
+        fit_to_limit(256 << 20);
+        assert_eq!(mi_option_get(PURGE_DELAY), 4);
+    }
+}
