@@ -71,6 +71,59 @@ groups:
           summary: PVC {{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} free space
           description: Raise the Cluster's storage.size. The StorageClass must allow volume expansion.
           runbook_url: docs/on-call/troubleshooting.md#weirvolumenearlyfull
+      - alert: WeirMemoryNearlyFull
+        # An account's state, unless WeirQuotaNearlyFull reports it; or the pool, without the queues and caches that free themselves.
+        # State is first refused at about 85% of the pool. Queues lower the accounts' limits, so the alert waits for bursts to pass.
+        expr: |
+          max by (namespace, cluster, pod, account) (
+            weir_account_memory_bytes{purpose="state"} / weir_account_memory_limit_bytes > 0.8
+            unless on (namespace, cluster, pod, account) weir_account_quota_used{resource="state_bytes"} / weir_account_quota_limit >= 0.8
+          )
+          or sum by (namespace, cluster, pod) (weir_account_memory_bytes{purpose=~"state|sessions"})
+            / sum by (namespace, cluster, pod) (weir_memory_limit_bytes) > 0.7
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Broker {{ $labels.pod }} has used {{ $value | humanizePercentage }} of
+            {{ if $labels.account }}the memory available to account {{ $labels.account }}{{ else }}its memory pool{{ end }}
+          description: Accounts that keep growing will be refused. Delete unused streams and consumers, or raise the Cluster's resources.limits.memory.
+          runbook_url: docs/on-call/troubleshooting.md#weirmemorynearlyfull
+      - alert: WeirQuotaNearlyFull
+        # Several brokers report a cluster-wide quota. For state_bytes, which applies on each broker, this is the fullest one.
+        expr: max by (namespace, cluster, account, tier, resource) (weir_account_quota_used / weir_account_quota_limit) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Account {{ $labels.account }} has used {{ $value | humanizePercentage }} of its {{ $labels.resource }} quota{{ with $labels.tier }} in tier {{ . }}{{ end }}
+          description: Growth is refused at 100%. Free what the account no longer needs, or raise the Account's limit.
+          runbook_url: docs/on-call/troubleshooting.md#weirquotanearlyfull
+      - alert: WeirWorkRefused
+        # A counter appears with its first refusals, which increase() misses. So a new series counts too, provided that its broker
+        # was scraped 10 minutes ago or has started since. Otherwise a gap in the scrapes would make old refusals look new.
+        # Of the omitted reasons, two are routine, and WeirSlowConsumers and WeirMqttLimitReached report the others.
+        expr: |
+          sum by (namespace, cluster, account, reason) (
+            (
+              (weir_refusals_total{reason!~"stale_connection|stream_rate|max_pending|write_deadline|mqtt_store"} unless weir_refusals_total offset 10m)
+              and on (namespace, cluster, pod) (weir_server_uptime_seconds offset 10m or weir_server_uptime_seconds < 600)
+            )
+            or increase(weir_refusals_total{reason!~"stale_connection|stream_rate|max_pending|write_deadline|mqtt_store"}[10m])
+          ) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Work of account {{ $labels.account }} was refused ({{ $labels.reason }})
+          description: A limit refused operations, dropped messages or closed connections. The brokers' log line "limit reached" names the setting that raises it.
+          runbook_url: docs/on-call/troubleshooting.md#weirworkrefused
+      - alert: WeirBackpressure
+        # The counter sums over connections, so 0.5 is one publisher that waits half of the time, or several that wait less.
+        expr: max by (namespace, cluster, account) (rate(weir_account_backpressure_seconds_total[5m])) > 0.5
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Publishers of account {{ $labels.account }} keep waiting for full queues
+          description: A stream or subscriber has been slower than its publishers for 30 minutes. Check the brokers' disks, and look for slow subscribers.
+          runbook_url: docs/on-call/troubleshooting.md#weirbackpressure
       - alert: WeirCertificateExpiry
         expr: weir_tls_certificate_not_after_seconds - time() < 14 * 86400
         labels: {severity: warning}

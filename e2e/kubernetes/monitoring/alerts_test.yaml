@@ -247,3 +247,126 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{scheduled_backup="stuck"}', value: 1}
+  - name: an account's state near its limit, but not during a burst of queues, nor twice when the limit is its quota
+    interval: 1m
+    input_series:
+      - {series: 'weir_account_memory_bytes{pod="c-0", account="full", purpose="state"}', values: "82x10"}
+      - {series: 'weir_account_memory_limit_bytes{pod="c-0", account="full", purpose="state"}', values: "100x10"}
+      - {series: 'weir_account_memory_bytes{pod="c-1", account="full", purpose="state"}', values: "78x10"}
+      - {series: 'weir_account_memory_limit_bytes{pod="c-1", account="full", purpose="state"}', values: "100x10"}
+      - {series: 'weir_account_memory_bytes{pod="c-0", account="burst", purpose="state"}', values: "50x10"}
+      - {series: 'weir_account_memory_limit_bytes{pod="c-0", account="burst", purpose="state"}', values: "100x3 55x3 100x2"}
+      - {series: 'weir_account_memory_bytes{pod="c-0", account="busy", purpose="queues"}', values: "100x10"}
+      - {series: 'weir_account_memory_limit_bytes{pod="c-0", account="busy", purpose="queues"}', values: "100x10"}
+      - {series: 'weir_account_memory_bytes{pod="c-0", account="capped", purpose="state"}', values: "9x10"}
+      - {series: 'weir_account_memory_limit_bytes{pod="c-0", account="capped", purpose="state"}', values: "10x10"}
+      - {series: 'weir_account_quota_used{pod="c-0", account="capped", resource="state_bytes"}', values: "9x10"}
+      - {series: 'weir_account_quota_limit{pod="c-0", account="capped", resource="state_bytes"}', values: "10x10"}
+      - {series: 'weir_account_quota_used{pod="c-0", account="full", resource="state_bytes"}', values: "82x10"}
+      - {series: 'weir_account_quota_limit{pod="c-0", account="full", resource="state_bytes"}', values: "500x10"}
+    promql_expr_test:
+      - expr: 'count by (alertname, account) (ALERTS{alertstate="firing", account!=""})'
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="WeirMemoryNearlyFull", account="full"}', value: 1}
+          - {labels: '{alertname="WeirQuotaNearlyFull", account="capped"}', value: 1}
+    alert_rule_test:
+      - alertname: WeirMemoryNearlyFull
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, pod: c-0, account: full}
+            exp_annotations:
+              summary: Broker c-0 has used 82% of the memory available to account full
+              description: Accounts that keep growing will be refused. Delete unused streams and consumers, or raise the Cluster's resources.limits.memory.
+              runbook_url: docs/on-call/troubleshooting.md#weirmemorynearlyfull
+  - name: a pool that several accounts fill with state and sessions, and one that is full of queues and caches
+    interval: 1m
+    input_series:
+      - {series: 'weir_memory_limit_bytes{pod="c-0"}', values: "100x10"}
+      - {series: 'weir_account_memory_bytes{pod="c-0", account="a", purpose="state"}', values: "30x10"}
+      - {series: 'weir_account_memory_bytes{pod="c-0", account="b", purpose="state"}', values: "30x10"}
+      - {series: 'weir_account_memory_bytes{pod="c-0", account="other", purpose="sessions"}', values: "12x10"}
+      - {series: 'weir_memory_limit_bytes{pod="c-1"}', values: "100x10"}
+      - {series: 'weir_account_memory_bytes{pod="c-1", account="a", purpose="state"}', values: "68x10"}
+      - {series: 'weir_account_memory_bytes{pod="c-1", account="a", purpose="queues"}', values: "14x10"}
+      - {series: 'weir_account_memory_bytes{pod="c-1", account="a", purpose="caches"}', values: "4x10"}
+    alert_rule_test:
+      - alertname: WeirMemoryNearlyFull
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, pod: c-0}
+            exp_annotations:
+              summary: Broker c-0 has used 72% of its memory pool
+              description: Accounts that keep growing will be refused. Delete unused streams and consumers, or raise the Cluster's resources.limits.memory.
+              runbook_url: docs/on-call/troubleshooting.md#weirmemorynearlyfull
+  - name: a quota at 80% alerts once for the cluster, and not below that or for a short peak
+    interval: 1m
+    input_series:
+      - {series: 'weir_account_quota_used{pod="c-0", account="a", tier="R3", resource="file_bytes"}', values: "80x10"}
+      - {series: 'weir_account_quota_limit{pod="c-0", account="a", tier="R3", resource="file_bytes"}', values: "100x10"}
+      - {series: 'weir_account_quota_used{pod="c-1", account="a", tier="R3", resource="file_bytes"}', values: "80x10"}
+      - {series: 'weir_account_quota_limit{pod="c-1", account="a", tier="R3", resource="file_bytes"}', values: "100x10"}
+      - {series: 'weir_account_quota_used{pod="c-0", account="a", tier="R1", resource="file_bytes"}', values: "79x10"}
+      - {series: 'weir_account_quota_limit{pod="c-0", account="a", tier="R1", resource="file_bytes"}', values: "100x10"}
+      - {series: 'weir_account_quota_used{pod="c-1", account="a", tier="R1", resource="file_bytes"}', values: "79x10"}
+      - {series: 'weir_account_quota_limit{pod="c-1", account="a", tier="R1", resource="file_bytes"}', values: "100x10"}
+      - {series: 'weir_account_quota_used{pod="c-0", account="a", resource="connections"}', values: "5x3 10x3 5x2"}
+      - {series: 'weir_account_quota_limit{pod="c-0", account="a", resource="connections"}', values: "10x10"}
+    alert_rule_test:
+      - alertname: WeirQuotaNearlyFull
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, account: a, tier: R3, resource: file_bytes}
+            exp_annotations:
+              summary: Account a has used 80% of its file_bytes quota in tier R3
+              description: Growth is refused at 100%. Free what the account no longer needs, or raise the Account's limit.
+              runbook_url: docs/on-call/troubleshooting.md#weirquotanearlyfull
+  - name: refusals alert from the first burst, once for each account and reason, until they stop
+    interval: 1m
+    input_series:
+      - {series: 'weir_server_uptime_seconds{pod="c-0"}', values: "9000+60x40"}
+      - {series: 'weir_server_uptime_seconds{pod="c-1"}', values: "9000+60x40"}
+      - {series: 'weir_server_uptime_seconds{pod="started"}', values: "_x20 30+60x20"}
+      - {series: 'weir_refusals_total{pod="c-0", account="first", reason="account_storage"}', values: "_x20 396x20"}
+      - {series: 'weir_refusals_total{pod="started", account="early", reason="memory"}', values: "_x20 7x20"}
+      - {series: 'weir_refusals_total{pod="c-0", account="again", reason="max_streams"}', values: "1x19 2x20"}
+      - {series: 'weir_refusals_total{pod="c-0", account="steady", reason="memory"}', values: "1+1x40"}
+      - {series: 'weir_refusals_total{pod="c-1", account="steady", reason="memory"}', values: "1+1x40"}
+      - {series: 'weir_refusals_total{pod="c-0", account="past", reason="memory"}', values: "5x40"}
+    promql_expr_test:
+      - expr: 'count by (account, reason) (ALERTS{alertname="WeirWorkRefused", alertstate="firing"})'
+        eval_time: 22m
+        exp_samples:
+          - {labels: '{account="first", reason="account_storage"}', value: 1}
+          - {labels: '{account="early", reason="memory"}', value: 1}
+          - {labels: '{account="again", reason="max_streams"}', value: 1}
+          - {labels: '{account="steady", reason="memory"}', value: 1}
+      - expr: 'count by (account) (ALERTS{alertname="WeirWorkRefused"})'
+        eval_time: 32m
+        exp_samples: [{labels: '{account="steady"}', value: 1}]
+  - name: no alert for refusals that are routine or have their own, nor for old ones after a gap in the scrapes
+    interval: 1m
+    input_series:
+      - {series: 'weir_server_uptime_seconds{pod="c-0"}', values: "9000+60x30"}
+      - {series: 'weir_refusals_total{pod="c-0", account="a", reason="stale_connection"}', values: "_x15 1+1x15"}
+      - {series: 'weir_refusals_total{pod="c-0", account="a", reason="stream_rate"}', values: "_x15 1+1x15"}
+      - {series: 'weir_refusals_total{pod="c-0", account="a", reason="max_pending"}', values: "_x15 1+1x15"}
+      - {series: 'weir_refusals_total{pod="c-0", account="a", reason="write_deadline"}', values: "_x15 1+1x15"}
+      - {series: 'weir_refusals_total{pod="c-0", account="a", reason="mqtt_store"}', values: "_x15 1+1x15"}
+      - {series: 'weir_server_uptime_seconds{pod="c-1"}', values: "9000+60x9 stale _x4 9900+60x15"}
+      - {series: 'weir_refusals_total{pod="c-1", account="a", reason="memory"}', values: "5x9 stale _x4 5x15"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="WeirWorkRefused"})', eval_time: 2m, exp_samples: []}
+      - {expr: 'count(ALERTS{alertname="WeirWorkRefused"})', eval_time: 22m, exp_samples: []}
+  - name: publishers that wait most of the time for half an hour, but not a little, or for one bulk load
+    interval: 1m
+    input_series:
+      - {series: 'weir_account_backpressure_seconds_total{pod="c-0", account="slow"}', values: "0+45x40"}
+      - {series: 'weir_account_backpressure_seconds_total{pod="c-1", account="slow"}', values: "0+45x40"}
+      - {series: 'weir_account_backpressure_seconds_total{pod="c-0", account="light"}', values: "0+20x40"}
+      - {series: 'weir_account_backpressure_seconds_total{pod="c-1", account="light"}', values: "0+20x40"}
+      - {series: 'weir_account_backpressure_seconds_total{pod="c-0", account="bulk"}', values: "_x15 0+6000x20 120000x4"}
+    promql_expr_test:
+      - expr: 'count by (account) (ALERTS{alertname="WeirBackpressure", alertstate="firing"})'
+        eval_time: 38m
+        exp_samples: [{labels: '{account="slow"}', value: 1}]
