@@ -13,7 +13,7 @@ from weirkit import MemoryCgroup, clean_up_on_sigterm, output
 
 import trial
 from brokers import MIB, Cell
-from trial import REFERENCE, WEIR, Result, Workload
+from trial import COUNTED, REFERENCE, WEIR, Result, Workload
 
 MEMORY_MIB, BROKERS, DISKS = (256, 1024), (1, 3), ("fast", "slow")
 # Here Weir has to complete everything, so that a workload that no server can complete does not pass unnoticed.
@@ -35,6 +35,7 @@ def parse_options(catalog: list[Workload]) -> tuple[argparse.Namespace, list[Wor
         default="on-failure",
         help="when to run nats-server (default: where Weir fails)",
     )
+    parser.add_argument("--heap", action="store_true", help="run Weir with a counting allocator, and fail if much of its heap is uncharged")
     parser.add_argument("--timeout-factor", type=int, default=1, metavar="N", help="multiplies the clients' timeouts, for a busy machine")
     options = parser.parse_args()
     if options.timeout_factor < 1:
@@ -56,7 +57,7 @@ def select_cells(options: argparse.Namespace) -> list[Cell]:
 
 
 def prepare_machine(options: argparse.Namespace) -> None:
-    servers = {"only": [REFERENCE], "never": [WEIR]}.get(options.reference, [WEIR, REFERENCE])
+    servers = [COUNTED] if options.heap else {"only": [REFERENCE], "never": [WEIR]}.get(options.reference, [WEIR, REFERENCE])
     programs = [os.environ[trial.PROGRAM_VARIABLES[server]] for server in servers] + [os.environ["NATS"], "openssl"]
     for program in programs + ([] if options.disk == "fast" else ["strace"]):
         if not shutil.which(program):
@@ -84,6 +85,8 @@ def run_and_print(workload: Workload, server: str, cell: Cell, timeout_factor: i
 
 def judge(workload: Workload, cell: Cell, options: argparse.Namespace) -> str:
     """`passed`, `failed`, or `excused` if nats-server fails too and Weir's brokers survive."""
+    if options.heap:
+        return "passed" if run_and_print(workload, COUNTED, cell, options.timeout_factor).completed else "failed"
     if options.reference == "only":
         return "passed" if run_and_print(workload, REFERENCE, cell, options.timeout_factor).completed else "failed"
     weir = run_and_print(workload, WEIR, cell, options.timeout_factor)

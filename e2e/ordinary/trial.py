@@ -14,10 +14,11 @@ from typing import NamedTuple
 from weirkit import Process
 
 import brokers
+import heap
 from brokers import Broker, Cell
 
-WEIR, REFERENCE = "weir", "nats-server"
-PROGRAM_VARIABLES = {WEIR: "WEIR_SERVER", REFERENCE: "NATS_SERVER"}
+WEIR, COUNTED, REFERENCE = "weir", "weir-counted", "nats-server"
+PROGRAM_VARIABLES = {WEIR: "WEIR_SERVER", COUNTED: "WEIR_COUNTED", REFERENCE: "NATS_SERVER"}
 WORKLOAD_SECONDS = 300
 SAMPLE_SECONDS = 0.1
 # Clients notice a killed broker before the kernel has finished with it.
@@ -86,6 +87,9 @@ def run(workload: Workload, server: str, cell: Cell, timeout_factor: int) -> Res
         cleanup.callback(remove_subdirectories, directory)
         settings = brokers.tls_settings(certificate) if workload.needs_tls else ""
         cluster = brokers.create(cleanup, directory, os.environ[PROGRAM_VARIABLES[server]], server == REFERENCE, cell, settings)
+        watches = [cleanup.enter_context(heap.HeapWatch(broker.http_port)) for broker in cluster if server == COUNTED]
+        for broker, watch in zip(cluster, watches, strict=False):
+            broker.server.environment = watch.environment
         arguments = [
             f"-urls={','.join(broker.server.url for broker in cluster)}",
             f"-memory-mib={cell.memory_mib}",
@@ -105,6 +109,9 @@ def run(workload: Workload, server: str, cell: Cell, timeout_factor: int) -> Res
         seconds = time.monotonic() - started
         if not completed:
             time.sleep(EXIT_SECONDS)
+        elif watches:
+            watches[0].wait_for_samples()
+            completed, problem = heap.verdict(watches)
         deaths = "; ".join(death for broker in cluster if (death := broker.death()))
     completed = completed and not deaths
     detail = deaths or problem or "".join(log.read_text(errors="replace").splitlines()[-1:])
