@@ -166,6 +166,16 @@ pub fn is_from_device(block: &[u8]) -> bool {
     block.starts_with(b"NATS/1.0\r\nNmqtt-")
 }
 
+/// The header length and body of a message without its [`CAPTURED`] header, if it has one.
+#[inline]
+pub fn without_capture_mark(block: &[u8], payload: &[u8]) -> Option<(usize, Vec<u8>)> {
+    headers::get(block, CAPTURED)?;
+    let mut body = headers::without(block, |name| name == CAPTURED.as_bytes());
+    let header_len = body.len();
+    body.extend_from_slice(payload);
+    Some((header_len, body))
+}
+
 /// Ties a mark to the subject of its message.
 pub fn subject_hash(subject: &[u8]) -> u32 {
     crc32fast::hash(subject)
@@ -178,6 +188,18 @@ fn origin_of(queue: &[u8], subject: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_capture_mark_is_removed_wherever_it_stands() {
+        let plain = b"NATS/1.0\r\nA: b\r\n\r\n";
+        let marked = b"NATS/1.0\r\nA: b\r\nNmqtt-Captured: 1\r\nNmqtt-Captured: 2\r\n\r\n";
+        let expected = (plain.len(), [plain, &b"hi"[..]].concat());
+        assert_eq!(without_capture_mark(marked, b"hi"), Some(expected));
+        let only = b"NATS/1.0\r\nNmqtt-Captured: 1\r\n\r\n";
+        assert_eq!(without_capture_mark(only, b"hi"), Some((0, b"hi".to_vec())));
+        assert_eq!(without_capture_mark(plain, b"hi"), None);
+        assert_eq!(without_capture_mark(b"", b"hi"), None);
+    }
 
     #[test]
     fn a_store_wants_stored_messages_except_its_own() {

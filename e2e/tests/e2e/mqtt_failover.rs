@@ -276,6 +276,34 @@ async fn the_mark_of_a_captured_publish_counts_towards_max_payload_and_does_not_
 }
 
 #[tokio::test]
+async fn a_captured_publish_that_a_leafnode_repeats_is_stored_as_a_new_message() {
+    let (files, port, leaf_port) = (tempfile::tempdir().unwrap(), free_port(), free_port());
+    let mut setup = Setup::alone("one", files.path());
+    setup.extra += &format!(
+        "leafnodes {{ listen: '127.0.0.1:{leaf_port}' }}\n\
+         mqtt {{ listen: '127.0.0.1:{port}', wait_for_streams: true, js_api_timeout: 60s }}"
+    );
+    let broker = Broker::start(setup).await;
+    let client = e2e::raw::Client::connect(broker.setup.client_port, "").await;
+    client
+        .create_stream(serde_json::json!({"name": "S", "subjects": ["s"]}))
+        .await;
+    client.send("SUB s copies\r\n").await;
+    let mut device = Client::connect(port, V311, "device").await;
+    device.publish(Message::new("s", "reading", 1)).await;
+    let copy = client.message("the copy", |it| it.sid == "copies").await;
+    assert_eq!(copy.header("Nmqtt-Captured").len(), 1);
+
+    let leaf = e2e::raw::Client::connect_leaf(leaf_port, "", serde_json::json!({})).await;
+    leaf.publish("s", "", &copy.headers, "repeated").await;
+    let repeated = client
+        .message("the repeat", |it| it.payload == b"repeated"[..])
+        .await;
+    assert!(repeated.header("Nmqtt-Captured").is_empty());
+    assert_eq!(client.request("s", "", "last").await.json()["seq"], 3);
+}
+
+#[tokio::test]
 async fn sessions_move_between_brokers_and_outlive_them() {
     let (mut cluster, ports, _files) = start().await;
     let (mut first, _) = resume(Connect::new(V5, "device"), &ports[..1], 0).await;

@@ -182,6 +182,19 @@ impl LeafSession {
         }
     }
 
+    /// A stream ignores a device's message that is marked for it. Only brokers of the stream's own cluster write that mark, and
+    /// their messages do not return over a leafnode link, so one that arrives here was published again.
+    fn receive_unmarked(&mut self, message: &route::Message<'_>) -> Result<(), Error> {
+        match wire::mqtt::without_capture_mark(message.headers(), message.payload()) {
+            None => self.receive(message),
+            Some((header_len, body)) => self.receive(&route::Message {
+                header_len,
+                message: &body,
+                ..*message
+            }),
+        }
+    }
+
     fn info(&mut self, json: &[u8]) -> Result<(), Error> {
         let Role::Solicited { remote, .. } = &self.role else {
             return Ok(());
@@ -214,6 +227,7 @@ impl LinkSession for LeafSession {
     #[inline]
     fn handle_op(&mut self, op: Op<'_>) -> Result<Option<Next>, Error> {
         match op {
+            Op::Msg(message) if message.header_len > 0 => self.receive_unmarked(&message)?,
             Op::Msg(message) => self.receive(&message)?,
             Op::Sub(interest) => self.subscribe(&interest)?,
             Op::Unsub(interest) => {
