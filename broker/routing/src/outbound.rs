@@ -257,7 +257,7 @@ impl Outbound {
             true => payload::shared(body, self.share()),
             false => None,
         };
-        let copied = if shared.is_some() { 0 } else { body.len() };
+        let copied = if shared.is_some() { 0 } else { body.len() + 2 };
         self.append(line_size + copied, |buf| {
             line(buf);
             if shared.is_none() {
