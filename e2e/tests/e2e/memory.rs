@@ -134,7 +134,8 @@ async fn replicated_state_is_admitted_by_its_fullest_replica() {
     let files = TempDir::new().unwrap();
     let mut setups = Cluster::setups(3, files.path());
     for (setup, mib) in setups.iter_mut().zip([1024, 1024, 32]) {
-        (setup.extra, setup.memory_bytes) = (accounts("jetstream: on"), Some(mib * MIB));
+        setup.extra = accounts("jetstream: on") + "no_auth_user: b\n";
+        setup.memory_bytes = Some(mib * MIB);
     }
     let cluster = Cluster::start_with(setups).await;
     let (leader, small) = (cluster.broker(0), cluster.broker(2));
