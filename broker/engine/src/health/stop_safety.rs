@@ -109,8 +109,9 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
         });
     });
     let mut safety = combine(&expected_before, node, &reports);
-    safety.behind += inherited;
-    safety.current &= inherited == 0 && is_meta_current;
+    let unsettled = inherited + unrecorded_moves(cluster, node);
+    safety.behind += unsettled;
+    safety.current &= unsettled == 0 && is_meta_current;
     safety.server = cluster.server_name(node);
     safety.online = cluster.is_online(node);
     safety.evacuating = cluster.meta.read(|meta| meta.is_evacuating(node));
@@ -122,6 +123,22 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
         safety.block("", META_NAME, reason);
     }
     Some(safety)
+}
+
+/// The server's streams whose new replicas all vote, but whose move has not ended in the meta state. They still count as
+/// under-replicated, so the server must not count as current.
+fn unrecorded_moves(cluster: &Cluster, node: NodeId) -> usize {
+    let moving: Vec<(u64, Vec<NodeId>)> = cluster.meta.read(|meta| {
+        let streams = meta.streams().iter();
+        let moving = streams.filter(|it| it.moving.is_some() && it.replicas.contains(&node));
+        moving.map(|it| (it.group, it.replicas.clone())).collect()
+    });
+    let is_complete = |(group, replicas): &&(u64, Vec<NodeId>)| {
+        let local = cluster.registry.of_group(*group);
+        let voters = local.and_then(|it| Some(it.replica.group()?.members().voters));
+        voters.is_some_and(|voters| replicas.iter().all(|node| voters.contains(node)))
+    };
+    moving.iter().filter(is_complete).count()
 }
 
 async fn gather_reports(cluster: &Cluster, node: NodeId) -> BTreeMap<NodeId, GroupReports> {
