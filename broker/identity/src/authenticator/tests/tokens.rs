@@ -205,9 +205,7 @@ fn only_a_refusal_that_new_keys_could_reverse_asks_for_a_refresh() {
         (token(json!({"exp": NOW_S})), None),
         (token(json!({"sub": "other"})), None),
     ] {
-        let refusal = login(&rules(), presenting(&token))
-            .err()
-            .expect("a refusal");
+        let refusal = login(&rules(), presenting(&token)).expect_err("a refusal");
         assert_eq!(refusal.outdated_issuer(), outdated, "{refusal}");
     }
 }
