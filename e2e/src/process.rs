@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::io::retry_on_intr;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::net::TcpStream;
 
 use crate::{DEADLINE, until};
@@ -80,9 +81,14 @@ impl Process {
         self.child.id()
     }
 
+    /// For `STOP`, waits until all threads have stopped. On a busy machine they run on for a moment.
     pub fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(self.pid() as i32).expect("process ids are positive");
         kill_process(pid, signal).expect("the process can be signalled");
+        if signal == Signal::STOP {
+            let states = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            retry_on_intr(|| waitid(WaitId::Pid(pid), states)).expect("the process is a child");
+        }
     }
 
     /// Everything that this process has written.
