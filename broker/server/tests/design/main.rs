@@ -1,0 +1,14 @@
+//! The design rules that the source text shows, checked in both Cargo workspaces. Tests are exempt.
+//!
+//! This program uses only the standard library, so it also runs without a build of the broker:
+//! `.ci/full design`.
+
+mod crate_layers;
+mod cycles;
+mod exceptions;
+mod functions;
+mod imports;
+mod module_layers;
+mod tokens;
+mod words;
+mod workspace;
