@@ -14,8 +14,20 @@ concurrency:
 
 jobs:
   ci:
+    name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        # All that .ci/run checks, and the long runs that it leaves out. The suites of a job share one build.
+        include:
+          - { name: lint, suites: format lint docs }
+          - { name: test, suites: test quickstart compare-core }
+          - { name: bridge, suites: test-bridge }
+          - { name: slow, suites: test-slow }
+          - { name: simulation, suites: test-sim }
+          - { name: kubernetes, suites: kubernetes-core }
     steps:
       - uses: actions/checkout@v5
         with:
@@ -31,6 +43,26 @@ jobs:
           version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
           rustup default "$version"
-      # As root: the Kubernetes scenarios install packages and create network namespaces.
-      - name: Run .ci/run
-        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.name }}
+          workspaces: |
+            .
+            operator/bridge
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - name: Cache the Kubernetes programs
+        if: matrix.name == 'kubernetes'
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/weir/kubernetes
+          key: kubernetes-${{ hashFiles('e2e/kubernetes/tools/**') }}
+      # As root: suites install packages and create network namespaces. Git must then trust the runner's checkout.
+      - name: Run the suites
+        env:
+          SUITES: ${{ matrix.suites }}
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          read -ra suites <<<"$SUITES"
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/full "${suites[@]}"
+      - name: Let the runner prune and save what root has built
+        run: sudo chown --recursive --no-dereference "$(id -u):$(id -g)" "$HOME" "$GITHUB_WORKSPACE"
