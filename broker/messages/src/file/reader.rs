@@ -100,7 +100,8 @@ impl Reader {
             range: match frame {
                 Some(frame) => frame.start..frame.start + frame.size_bytes,
                 None => {
-                    let end = buffers.read_ahead(block.id, &record, skip_bytes_max);
+                    let end =
+                        buffers.read_ahead(block.id, &record, skip_bytes_max, &self.cache.chunks);
                     record.start..end.min(block.data.written).max(record.end)
                 }
             },
@@ -212,8 +213,13 @@ impl Reader {
             true => REGION_BYTES as usize,
             false => chunk.bytes.len(),
         };
-        if extent.is_scan || (extent.frame.is_none() && !extent.is_region) {
-            buffers.keep_chunk(chunk);
+        // A frame that is not kept would be decoded again for each of its records.
+        let is_recent = match extent.frame {
+            Some(_) => extent.is_scan && self.cache.chunks.fits(size_bytes),
+            None => extent.is_scan || !extent.is_region,
+        };
+        if is_recent {
+            buffers.keep_chunk(chunk, &self.cache.chunks);
         } else if buffers.keep_frame(chunk) {
             drop(buffers);
             self.cache.admit(&self.buffers, key, size_bytes);
@@ -222,11 +228,12 @@ impl Reader {
 
     /// Keeps bytes that were just written, if the store is being read: readers are often close behind the writer.
     pub(super) fn remember_written(&self, block_id: u64, start: u32, bytes: Bytes) {
-        self.buffers.lock().keep_written(Chunk {
+        let chunk = Chunk {
             block_id,
             start,
             bytes,
-        });
+        };
+        self.buffers.lock().keep_written(chunk, &self.cache.chunks);
     }
 
     /// Drops the buffered content of a block, from which a message is erased.

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
-use std::ops::Range;
+use std::ops::{Deref, Range};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
@@ -26,10 +27,54 @@ pub(super) type Key = (u64, u32);
 /// Counts an open file towards the broker's limit until it is dropped.
 pub(super) type FileSlot = Arc<()>;
 
+/// Limits the recent chunks of all stores together. Beyond it, a store keeps only one of the smallest size.
+pub(super) struct ChunkBudget {
+    limit_bytes: usize,
+    used_bytes: AtomicUsize,
+}
+
+impl ChunkBudget {
+    pub(super) fn new(limit_bytes: usize) -> Arc<ChunkBudget> {
+        Arc::new(ChunkBudget {
+            limit_bytes: limit_bytes.max(2 * CHUNKS_BYTES_MAX),
+            used_bytes: AtomicUsize::new(0),
+        })
+    }
+
+    pub(super) fn used_bytes(&self) -> usize {
+        self.used_bytes.load(Relaxed)
+    }
+
+    pub(super) fn fits(&self, bytes: usize) -> bool {
+        self.used_bytes() + bytes <= self.limit_bytes
+    }
+
+    fn charge(self: &Arc<Self>, chunk: Chunk) -> Charged {
+        self.used_bytes.fetch_add(chunk.bytes.len(), Relaxed);
+        Charged(chunk, self.clone())
+    }
+}
+
+struct Charged(Chunk, Arc<ChunkBudget>);
+
+impl Deref for Charged {
+    type Target = Chunk;
+
+    fn deref(&self) -> &Chunk {
+        &self.0
+    }
+}
+
+impl Drop for Charged {
+    fn drop(&mut self) {
+        self.1.used_bytes.fetch_sub(self.0.bytes.len(), Relaxed);
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Buffers {
     /// Recently read or written, the latest first.
-    chunks: VecDeque<Chunk>,
+    chunks: VecDeque<Charged>,
     /// This store's part of the broker's cache.
     frames: BTreeMap<Key, Used<Chunk>>,
     loads: Vec<Weak<Load>>,
@@ -97,7 +142,7 @@ impl Buffers {
 
     pub(super) fn find(&mut self, block_id: u64, record: &Range<u32>) -> Option<Bytes> {
         let slice = |chunk: &Chunk| chunk.slice(block_id, record);
-        if let Some(found) = self.chunks.iter().find_map(slice) {
+        if let Some(found) = self.chunks.iter().find_map(|chunk| slice(chunk)) {
             return Some(found);
         }
         if let Some((_, frame)) = self
@@ -119,20 +164,26 @@ impl Buffers {
         block_id: u64,
         record: &Range<u32>,
         skip_bytes_max: u32,
+        budget: &ChunkBudget,
     ) -> u32 {
         let chunks = self.chunks.iter().filter(|it| it.block_id == block_id);
         let loads = self.loads_of(block_id).map(|load| load.range.clone());
-        let continued = chunks.map(Chunk::range).chain(loads).filter(|before| {
-            (before.start..=before.end.saturating_add(skip_bytes_max)).contains(&record.start)
-        });
+        let continued = chunks
+            .map(|chunk| chunk.range())
+            .chain(loads)
+            .filter(|before| {
+                (before.start..=before.end.saturating_add(skip_bytes_max)).contains(&record.start)
+            });
         let size = match continued.map(|before| before.end - before.start).max() {
             Some(before) => before.saturating_mul(4),
             None if record.start == 0 => CHUNK_SIZE_BYTES_MAX,
             None => return record.end,
         };
-        record
-            .start
-            .saturating_add(size.clamp(CHUNK_SIZE_BYTES_MIN, CHUNK_SIZE_BYTES_MAX))
+        let size_max = match budget.fits(CHUNK_SIZE_BYTES_MAX as usize) {
+            true => CHUNK_SIZE_BYTES_MAX,
+            false => CHUNK_SIZE_BYTES_MIN,
+        };
+        (record.start).saturating_add(size.clamp(CHUNK_SIZE_BYTES_MIN, size_max))
     }
 
     pub(super) fn was_slow(&self, region: Key) -> bool {
@@ -213,8 +264,8 @@ impl Buffers {
     }
 
     /// Keeps a chunk, in place of the one that it continues.
-    pub(super) fn keep_chunk(&mut self, chunk: Chunk) {
-        let is_single = |old: &Chunk| old.bytes.len() < CHUNK_SIZE_BYTES_MIN as usize;
+    pub(super) fn keep_chunk(&mut self, chunk: Chunk, budget: &Arc<ChunkBudget>) {
+        let is_single = |old: &Charged| old.bytes.len() < CHUNK_SIZE_BYTES_MIN as usize;
         if self
             .chunks
             .get(SINGLE_RECORDS_MAX - 1)
@@ -232,13 +283,21 @@ impl Buffers {
             }
             !is_continued && bytes <= CHUNKS_BYTES_MAX
         });
-        self.chunks.push_front(chunk);
+        let fits = budget.fits(chunk.bytes.len());
+        if !fits {
+            self.chunks.clear();
+        }
+        if fits || chunk.bytes.len() <= CHUNK_SIZE_BYTES_MIN as usize {
+            self.chunks.push_front(budget.charge(chunk));
+        }
     }
 
-    pub(super) fn keep_written(&mut self, chunk: Chunk) {
+    pub(super) fn keep_written(&mut self, chunk: Chunk, budget: &Arc<ChunkBudget>) {
         if self.position.is_some() || !self.chunks.is_empty() {
             self.chunks.truncate(WRITTEN_CHUNKS_MAX - 1);
-            self.chunks.push_front(chunk);
+            if budget.fits(chunk.bytes.len()) {
+                self.chunks.push_front(budget.charge(chunk));
+            }
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::buffers::{Buffers, FileSlot, Key};
+use super::buffers::{Buffers, ChunkBudget, FileSlot, Key};
 
 /// Segment files that stay open for reading, besides each store's own.
 const SHARED_FILES_MAX: usize = 512;
@@ -24,6 +24,8 @@ pub struct ReadCache {
     /// Locked before any store's buffers.
     clock: Mutex<Clock>,
     files: FileSlot,
+    /// Read-ahead has a limit of its own, twice as large.
+    pub(super) chunks: Arc<ChunkBudget>,
 }
 
 /// A frame that its store has dropped counts until its turn comes.
@@ -53,6 +55,7 @@ impl ReadCache {
             limit_bytes,
             clock: Mutex::default(),
             files: FileSlot::default(),
+            chunks: ChunkBudget::new(limit_bytes.saturating_mul(2)),
         }
     }
 
@@ -73,14 +76,14 @@ impl ReadCache {
         self.evict(&mut clock);
     }
 
-    /// Keeps the cache within `bytes` as well as its own limit, until the next call. Returns its size.
+    /// Keeps the cache within `bytes` as well as its own limit, until the next call. Returns its size, with all read-ahead.
     pub fn fit_into(&self, bytes: usize) -> usize {
         let mut clock = self.clock.lock();
         clock.yielded_bytes = self
             .limit_bytes
             .saturating_sub(bytes.max(DEFAULT_LIMIT_BYTES));
         self.evict(&mut clock);
-        clock.size_bytes
+        clock.size_bytes + self.chunks.used_bytes()
     }
 
     fn evict(&self, clock: &mut Clock) {

@@ -93,14 +93,17 @@ fn stores_share_a_bounded_cache_of_frames() {
 
 #[test]
 fn random_reads_do_not_displace_read_ahead() {
-    let mut buffers = Buffers::default();
+    let (mut buffers, budget) = (Buffers::default(), buffers::ChunkBudget::new(0));
     for block_id in 0..100 {
         let bytes = vec![0; if block_id == 0 { 64 << 10 } else { 100 }].into();
-        buffers.keep_chunk(Chunk {
-            block_id,
-            start: 0,
-            bytes,
-        });
+        buffers.keep_chunk(
+            Chunk {
+                block_id,
+                start: 0,
+                bytes,
+            },
+            &budget,
+        );
     }
     assert!(buffers.find(0, &(0..100)).is_some());
 }
@@ -192,4 +195,24 @@ fn a_lost_segment_does_not_make_those_before_it_look_old() {
     for seq in (1..lost.base_seq).chain(lost.last_seq() + 1..=MESSAGES) {
         assert_eq!(store.seq_at_time(seq as i64 * 1_000_000_000).unwrap(), seq);
     }
+}
+
+#[test]
+fn the_recent_chunks_of_all_stores_have_one_limit() {
+    let (budget, bytes) = (
+        buffers::ChunkBudget::new(8 << 20),
+        Bytes::from(vec![0; 1 << 20]),
+    );
+    let mut stores: Vec<Buffers> = (0..100).map(|_| Buffers::default()).collect();
+    for buffers in &mut stores {
+        let chunk = Chunk {
+            block_id: 1,
+            start: 0,
+            bytes: bytes.clone(),
+        };
+        buffers.keep_chunk(chunk, &budget);
+    }
+    assert_eq!(budget.used_bytes(), 8 << 20);
+    drop(stores);
+    assert_eq!(budget.used_bytes(), 0);
 }
