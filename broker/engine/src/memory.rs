@@ -9,13 +9,17 @@ use consensus::NodeId;
 use jetstream::ApiError;
 pub use messages::ReadCache;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 /// Segment reads that wait for the disk at once, each with a buffer and a thread.
 const DISK_READS_MAX: usize = 128;
 /// A larger read counts as several.
 const DISK_READ_BYTES: usize = 256 << 10;
+/// The checkpoints that run at once take at most this part of the pool, unless one alone needs more.
+const POOL_PER_CHECKPOINTS: u64 = 16;
+/// That part is handed out in so many units.
+const CHECKPOINT_UNITS: u32 = 1024;
 /// A peer's report holds for this long, unless another replaces it.
 pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(5);
 
@@ -28,6 +32,7 @@ pub struct Memory {
     pub read_cache: Arc<ReadCache>,
     cache_charge: Holding,
     disk_reads: Arc<Semaphore>,
+    checkpoints: Semaphore,
     /// The accounts that were short of memory here when they were last looked at.
     watched: Mutex<BTreeMap<String, Arc<Share>>>,
     pub(crate) has_watched: Notify,
@@ -43,6 +48,7 @@ impl Memory {
             pool,
             read_cache: Arc::new(read_cache),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
+            checkpoints: Semaphore::new(CHECKPOINT_UNITS as usize),
             watched: Mutex::default(),
             has_watched: Notify::new(),
             reports: RwLock::default(),
@@ -97,6 +103,16 @@ impl Memory {
         match (share.pressure(), reported.max()) {
             (here, Some(elsewhere)) if elsewhere > here => (elsewhere, Reason::ReplicaMemory),
             (here, _) => (here, share.state_limit()),
+        }
+    }
+
+    /// Waits until a checkpoint that needs this much memory may be written or read. A small one never waits.
+    pub(crate) async fn admit_checkpoint(&self, memory_bytes: u64) -> Option<SemaphorePermit<'_>> {
+        let unit_bytes = self.pool.limit() / POOL_PER_CHECKPOINTS / u64::from(CHECKPOINT_UNITS);
+        let units = (memory_bytes / unit_bytes.max(1)).min(CHECKPOINT_UNITS.into());
+        match units {
+            0 => None,
+            _ => self.checkpoints.acquire_many(units as u32).await.ok(),
         }
     }
 
@@ -173,6 +189,17 @@ pub(crate) fn refuse(share: &Share, reason: Reason, count: usize) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_large_checkpoint_runs_alone_and_small_ones_together() {
+        let memory = Memory::new(Pool::new(256 << 20), "", ReadCache::default());
+        let admit = |bytes| futures::FutureExt::now_or_never(memory.admit_checkpoint(bytes));
+        let small = [admit(4 << 20), admit(4 << 20)];
+        assert!(small.iter().all(Option::is_some) && admit(1 << 30).is_none());
+        drop(small);
+        let large = admit(1 << 30);
+        assert!(large.is_some() && admit(4 << 20).is_none() && admit(1000).is_some());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_current_report_of_a_replicas_server_counts() {

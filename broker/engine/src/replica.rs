@@ -62,7 +62,7 @@ use crate::replica::proposals::{Decision, Proposals, Waiter};
 use crate::replica::quota::Share;
 
 pub use crate::replica::proposals::Undecided;
-pub use directory::{groups_with_files, has_files, is_volatile};
+pub use directory::{groups_with_files, has_files, is_volatile, opening_bytes};
 pub use error::OpenError;
 
 use directory::Directory;
@@ -149,7 +149,6 @@ pub struct State {
     is_merging: bool,
     /// No command after this index has erased a message.
     erased_until: u64,
-    new_subjects: checkpoint::NewSubjects,
 }
 
 impl State {
@@ -159,7 +158,6 @@ impl State {
             machine,
             failed: None,
             is_merging: false,
-            new_subjects: checkpoint::NewSubjects::default(),
         }
     }
 }
@@ -655,6 +653,8 @@ impl Replica {
         let Some(group) = self.group() else {
             return false;
         };
+        let memory_bytes = self.checkpoint_memory_bytes();
+        let _admitted = self.env.memory.admit_checkpoint(memory_bytes).await;
         let mut done = group.checkpoint().await;
         let lacks_room = || self.read(|machine| machine.store().is_full());
         if done.is_err() && lacks_room() && self.take_room_of_log().await {

@@ -58,7 +58,7 @@ mod times;
 mod tests;
 
 pub use archive::{Download, Downloaded, SegmentCopy, Upload, Uploaded, Uploading};
-pub use checkpoint::{Checkpoint, Checkpointed};
+pub use checkpoint::{Checkpoint, Checkpointed, PendingIndexes};
 pub(crate) use cold::waiting;
 pub use cold::{ColdRead, Loaded, collect_cold, without_waiting};
 pub use open::Orphans;
@@ -508,8 +508,8 @@ impl Records for FileRecords {
         self.take_over(index, done)
     }
 
-    fn seal(&self) -> Option<Bytes> {
-        self.seal.clone()
+    fn pending_indexes(&self, index: &Index<Segment>) -> PendingIndexes {
+        self.estimate_indexes(index)
     }
 
     fn is_full(&self) -> bool {

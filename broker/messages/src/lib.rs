@@ -29,8 +29,8 @@ pub use archival::Archival;
 pub use error::Error;
 pub use file::{
     Checkpoint, Checkpointed, ColdRead, Download, Downloaded, FileOptions, FileStore, Loaded,
-    Orphans, ReadCache, Repack, Repacked, Rewrite, Rewritten, SegmentCopy, Upload, Uploaded,
-    Uploading, collect_cold, is_repacked, without_waiting,
+    Orphans, PendingIndexes, ReadCache, Repack, Repacked, Rewrite, Rewritten, SegmentCopy, Upload,
+    Uploaded, Uploading, collect_cold, is_repacked, without_waiting,
 };
 pub use filters::Filters;
 pub use index::SeqList;

@@ -17,9 +17,7 @@ const SHRINK_ENTRIES_MIN: usize = 64;
 
 /// The messages of a [`MemoryStore`].
 #[derive(Default)]
-pub struct MemoryRecords {
-    seal: Option<Bytes>,
-}
+pub struct MemoryRecords {}
 
 /// One message: subject, headers and payload in one allocation.
 pub struct Record {
@@ -128,9 +126,9 @@ impl Records for MemoryRecords {
         &mut self,
         _: &mut Index<Self::Data>,
         _: Totals,
-        seal: Bytes,
+        _: Bytes,
     ) -> Result<Checkpoint, Error> {
-        Ok(Checkpoint::in_memory(seal))
+        Ok(Checkpoint::in_memory())
     }
 
     fn end_checkpoint(
@@ -138,12 +136,7 @@ impl Records for MemoryRecords {
         _: &mut Index<Self::Data>,
         done: Checkpointed,
     ) -> Result<(), Error> {
-        self.seal = Some(done.seal);
         done.outcome
-    }
-
-    fn seal(&self) -> Option<Bytes> {
-        self.seal.clone()
     }
 
     fn repair(&mut self, found: Located, _: &StoredMessage) -> Result<(), Error> {

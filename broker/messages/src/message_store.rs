@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use crate::{
     Archival, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, Filters,
-    Journal, Purge, ReadLimits, Repack, Repacked, Rewrite, Rewritten, State, StoredMessage,
+    Journal, PendingIndexes, Purge, ReadLimits, Repack, Repacked, Rewrite, Rewritten, State,
+    StoredMessage,
 };
 
 /// The messages of one stream.
@@ -146,13 +147,13 @@ pub trait MessageStore: Archival + Send + Sync {
 
     /// Makes everything so far durable together with `seal`, a value of the owner (such as the log
     /// index applied last). If it fails, what a crash leaves is this checkpoint or the previous
-    /// one, whole in either case, and [`seal`](Self::seal) tells which. A failed call can be
+    /// one, whole in either case, and [`take_seal`](crate::FileStore::take_seal) tells which. A failed call can be
     /// repeated.
     fn checkpoint(&mut self, seal: &[u8]) -> Result<(), Error> {
         for done in self.plan_rewrites().into_iter().map_while(Rewrite::run) {
             self.rewritten(done);
         }
-        let checkpoint = self.begin_checkpoint(seal)?;
+        let checkpoint = self.begin_checkpoint(Bytes::copy_from_slice(seal))?;
         self.end_checkpoint(checkpoint.run())
     }
 
@@ -165,7 +166,7 @@ pub trait MessageStore: Archival + Send + Sync {
 
     /// Captures a [`checkpoint`](Self::checkpoint). It runs without the store, which may change meanwhile, and its
     /// result is for [`end_checkpoint`](Self::end_checkpoint). Only one may run at a time.
-    fn begin_checkpoint(&mut self, seal: &[u8]) -> Result<Checkpoint, Error>;
+    fn begin_checkpoint(&mut self, seal: Bytes) -> Result<Checkpoint, Error>;
 
     /// The last part of a [`checkpoint`](Self::checkpoint).
     fn end_checkpoint(&mut self, done: Checkpointed) -> Result<(), Error>;
@@ -182,8 +183,8 @@ pub trait MessageStore: Archival + Send + Sync {
     /// the meantime. The next two checkpoints give the former files up.
     fn repacked(&mut self, repacked: Repacked) -> Result<bool, Error>;
 
-    /// The seal of the last successful checkpoint.
-    fn seal(&self) -> Option<Bytes>;
+    /// What the next checkpoint needs for its indexes. [`memory_bytes`](Self::memory_bytes) includes the reserved part.
+    fn pending_indexes(&self) -> PendingIndexes;
 
     /// True while the store cannot write to its device. It recovers by itself when a later write
     /// succeeds.

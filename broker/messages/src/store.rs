@@ -10,8 +10,8 @@ use crate::file::waiting;
 use crate::index::{Block, Index, Located};
 use crate::{
     Checkpoint, Checkpointed, Compression, DamagedMessage, Download, Downloaded, Erase, Error,
-    Filters, Journal, MESSAGE_SIZE_BYTES_MAX, MessageStore, Purge, ReadLimits, Repack, Repacked,
-    Rewrite, Rewritten, SegmentCopy, State, StoredMessage, Upload, Uploaded,
+    Filters, Journal, MESSAGE_SIZE_BYTES_MAX, MessageStore, PendingIndexes, Purge, ReadLimits,
+    Repack, Repacked, Rewrite, Rewritten, SegmentCopy, State, StoredMessage, Upload, Uploaded,
 };
 
 /// Clearing a store with more messages than this overflows its journal rather than listing them.
@@ -141,7 +141,9 @@ pub trait Records: Send + Sync {
         Ok(false)
     }
 
-    fn seal(&self) -> Option<Bytes>;
+    fn pending_indexes(&self, _index: &Index<Self::Data>) -> PendingIndexes {
+        PendingIndexes::default()
+    }
 
     fn is_full(&self) -> bool {
         false
@@ -418,6 +420,7 @@ impl<R: Records> MessageStore for Store<R> {
 
     fn memory_bytes(&self) -> u64 {
         self.index.memory_bytes()
+            + self.pending_indexes().reserved_bytes
             + self
                 .records
                 .memory_bytes(self.index.live.len(), self.totals.bytes)
@@ -693,8 +696,7 @@ impl<R: Records> MessageStore for Store<R> {
         self.records.rewritten(&mut self.index, done);
     }
 
-    fn begin_checkpoint(&mut self, seal: &[u8]) -> Result<Checkpoint, Error> {
-        let seal = Bytes::copy_from_slice(seal);
+    fn begin_checkpoint(&mut self, seal: Bytes) -> Result<Checkpoint, Error> {
         self.records
             .begin_checkpoint(&mut self.index, self.totals, seal)
     }
@@ -715,8 +717,8 @@ impl<R: Records> MessageStore for Store<R> {
         self.records.repacked(&mut self.index, repacked)
     }
 
-    fn seal(&self) -> Option<Bytes> {
-        self.records.seal()
+    fn pending_indexes(&self) -> PendingIndexes {
+        self.records.pending_indexes(&self.index)
     }
 
     fn is_full(&self) -> bool {

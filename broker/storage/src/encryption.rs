@@ -96,13 +96,18 @@ impl Keys {
     /// Appends `content` to `out`, encrypted. It can be read back only with the same `context`,
     /// which says what it is.
     pub fn seal(&self, context: &[u8], content: &[u8], out: &mut Vec<u8>) {
+        self.seal_parts(context, &[content], out);
+    }
+
+    /// The same for a content in several parts.
+    pub fn seal_parts(&self, context: &[u8], parts: &[&[u8]], out: &mut Vec<u8>) {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
-        out.reserve(content.len() + OVERHEAD_BYTES);
+        out.reserve(parts.iter().map(|part| part.len()).sum::<usize>() + OVERHEAD_BYTES);
         out.extend_from_slice(&self.current().to_le_bytes());
         out.extend_from_slice(&self.salt);
         out.extend_from_slice(&count.to_le_bytes());
         let start = out.len();
-        out.extend_from_slice(content);
+        parts.iter().for_each(|part| out.extend_from_slice(part));
         let sealed = self.key.seal_in_place_separate_tag(
             nonce(count),
             Aad::from(context),

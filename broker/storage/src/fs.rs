@@ -19,7 +19,7 @@ pub use blocking::{BlockingHook, blocking, set_blocking_hook};
 pub use disk::DiskFs;
 pub use encrypted::EncryptedFs;
 pub use sim::{SimCounters, SimFs, SimOp, SimOptions};
-pub use twice::{read_either_copy, replace_file_twice, write_file_twice};
+pub use twice::{read_either_copy, replace_file_twice, write_file_twice, write_parts_twice};
 
 /// How [`FileSystem::open`] treats a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -40,10 +40,10 @@ const LOG_PER_STATE: u64 = 8;
 /// entry of an idle group keeps all segments behind it, and a restart reads them.
 const LOCAL_SEGMENTS_BYTES_MAX: u64 = 128 << 20;
 const FEW_GROUPS: usize = 16;
-/// A checkpoint holds its subject index twice, and [`CONCURRENCY`] of them run at once. A group writes one when its
-/// index reaches this part of the free memory, so that together they take at most half.
-const FREE_MEMORY_PER_INDEX: u64 = 4 * CONCURRENCY as u64;
-/// A smaller index fits into the memory that the pool leaves to the rest of the process.
+/// A group writes a checkpoint when the indexes of its finished segments reach this part of the free memory. That
+/// returns the memory which is reserved for them, and bounds what a restart has to read at once.
+const FREE_MEMORY_PER_INDEX: u64 = 32;
+/// A smaller index is not worth a checkpoint.
 const SMALL_INDEX_BYTES: u64 = 1 << 20;
 /// Time between two attempts to write what a full volume did not take.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -151,9 +151,10 @@ fn groups_with_large_index(cluster: &Cluster) -> Vec<GroupId> {
     let limit = SMALL_INDEX_BYTES.max(pool.free() / FREE_MEMORY_PER_INDEX);
     let mut groups = wal.groups_above(limit);
     groups.retain(|group| {
-        let log_bytes = wal.log(*group).size_bytes();
-        serving(&cluster.registry, *group)
-            .is_some_and(|local| local.replica.pending_index_bytes(log_bytes) > limit)
+        serving(&cluster.registry, *group).is_some_and(|local| {
+            let indexes = local.replica.read(|it| it.store().pending_indexes());
+            indexes.finished_bytes > limit
+        })
     });
     groups
 }

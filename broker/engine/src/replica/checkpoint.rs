@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
+use budget::{Holding, Purpose};
 use bytes::Bytes;
 use consensus::MachineError;
-use jetstream::Publish;
-use jetstream::command::{Action, Restore};
 use messages::{Checkpoint, Rewrite};
 use parking_lot::RwLockUpgradableReadGuard;
 
@@ -19,51 +18,20 @@ use crate::level::Level;
 pub(super) struct Captured {
     store: Checkpoint,
     pages: BTreeSet<u64>,
-}
-
-/// The subjects of the messages that were applied since the last checkpoint. The next one has to index them.
-#[derive(Default)]
-pub(super) struct NewSubjects {
-    count: u64,
-    bytes: u64,
-}
-
-impl NewSubjects {
-    pub(super) fn add(&mut self, action: &Action) {
-        let add = |message: &Publish| {
-            self.count += 1;
-            self.bytes += message.subject.len() as u64;
-        };
-        match action {
-            Action::PublishBatch(messages)
-            | Action::FastBatch { messages, .. }
-            | Action::AtomicBatch { messages, .. } => messages.iter().for_each(add),
-            Action::Copy(jetstream::command::Copied { messages, .. })
-            | Action::Restore(Restore::Messages(messages)) => {
-                messages.iter().map(|it| &it.message).for_each(add);
-            }
-            Action::StoreDeadLetters(batch) => batch.letters.iter().map(|it| &it.1).for_each(add),
-            _ => {}
-        }
-    }
-
-    /// The index of a segment names each of its subjects once.
-    fn index_bytes(&self, distinct_subjects: u64, segments: u64) -> u64 {
-        let names = self.count.min(distinct_subjects.saturating_mul(segments));
-        names * (self.bytes / self.count.max(1))
-    }
+    _memory: Holding,
 }
 
 impl Replica {
-    /// Estimates the subject index that the next checkpoint builds in memory, given the size of the stream's log.
-    pub(crate) fn pending_index_bytes(&self, log_bytes: u64) -> u64 {
-        let state = crate::blocking::read(&self.state);
-        let segments = 1 + log_bytes / u64::from(self.env.options.files.segment_size_bytes);
-        match state.machine.config().storage {
-            jetstream::config::Storage::Memory => 0,
-            _ => (state.new_subjects)
-                .index_bytes(state.machine.store().state().num_subjects, segments),
-        }
+    /// Estimates the memory of its next checkpoint.
+    pub(super) fn checkpoint_memory_bytes(&self) -> u64 {
+        self.read(|machine| {
+            let indexes = machine.store().pending_indexes();
+            // The encoded state is copied once. Consumers take about a quarter of their memory there.
+            let encoded_bytes = self
+                .checkpoint_bytes()
+                .max(machine.consumers().state_bytes() / 4);
+            indexes.finished_bytes + indexes.growing_bytes + 2 * encoded_bytes
+        })
     }
 
     /// Rewrites the segments that are mostly dead or have repaired messages.
@@ -101,10 +69,15 @@ impl Replica {
         }
         .encode();
         let mut state = RwLockUpgradableReadGuard::upgrade(state);
-        state.new_subjects = NewSubjects::default();
-        let store = state.machine.store_mut().begin_checkpoint(&blob);
+        let store = state.machine.store_mut();
+        let checkpoint = store.begin_checkpoint(blob).map_err(store_error)?;
+        // This much is charged already, as state.
+        let reserved_bytes = store.pending_indexes().reserved_bytes;
+        let memory = self.memory_share().holding(Purpose::Queues);
+        memory.set(checkpoint.memory_bytes().saturating_sub(reserved_bytes));
         Ok(Captured {
-            store: store.map_err(store_error)?,
+            store: checkpoint,
+            _memory: memory,
             pages: pages.retained,
         })
     }
@@ -119,6 +92,7 @@ impl Replica {
         };
         let ended = self.state.write().machine.store_mut().end_checkpoint(done);
         ended.map_err(store_error)?;
+        self.update_memory();
         directory.pages.checkpointed(fs, captured.pages);
         Ok(())
     }
@@ -129,7 +103,8 @@ mod tests {
     use std::sync::Arc;
 
     use consensus::Machine;
-    use jetstream::{Command, StreamConfig};
+    use jetstream::command::Action;
+    use jetstream::{Command, Publish, StreamConfig};
     use storage::fs::SimFs;
 
     use super::*;
@@ -152,18 +127,6 @@ mod tests {
             }]),
         };
         replica.apply(index, command.encode());
-    }
-
-    #[test]
-    fn only_distinct_subjects_make_an_index_large() {
-        let message = Publish {
-            subject: "0123456789".into(),
-            ..Publish::default()
-        };
-        let mut subjects = NewSubjects::default();
-        subjects.add(&Action::PublishBatch(vec![message; 1000]));
-        assert_eq!(subjects.index_bytes(1, 3), 30);
-        assert_eq!(subjects.index_bytes(5000, 3), 10_000);
     }
 
     #[tokio::test]

@@ -49,6 +49,9 @@ struct Generations {
     are_at_risk: bool,
 }
 
+/// A store, with the seal of its last checkpoint.
+type OpenedStore = (Box<dyn MessageStore>, Option<Bytes>, Orphans);
+
 /// The blob that a checkpoint stores beside the messages.
 pub struct Sealed {
     /// What consensus wants back: the applied position and the members.
@@ -104,8 +107,8 @@ impl Directory {
     ) -> Result<State, OpenError> {
         let generation = self.read_current(fs)?;
         self.generations.lock().in_force = generation;
-        let (store, orphans) = self.open_store(env, assignment, generation)?;
-        let Some(seal) = store.seal() else {
+        let (store, seal, orphans) = self.open_store(env, assignment, generation)?;
+        let Some(seal) = seal else {
             orphans.remove(fs)?;
             let config = match is_volatile(env, assignment) {
                 // It has no log that would bring the changes again.
@@ -121,7 +124,7 @@ impl Directory {
         };
         let sealed = Sealed::decode(seal)?;
         consensus::check_seal(&sealed.consensus)?;
-        *self.seal_at_open.lock() = Some(sealed.consensus);
+        *self.seal_at_open.lock() = Some(Bytes::copy_from_slice(&sealed.consensus));
         self.pages.list(fs)?;
         let machine = StreamMachine::decode_paged_state(
             sealed.machine,
@@ -144,7 +147,7 @@ impl Directory {
         let generation = self.begin_generation(&*env.fs)?;
         match self.open_store(env, assignment, generation) {
             // The directory is new, so it has no orphans.
-            Ok((store, _)) => Ok((generation, store)),
+            Ok((store, ..)) => Ok((generation, store)),
             Err(error) => {
                 self.give_up(&*env.fs, generation);
                 Err(error)
@@ -233,9 +236,9 @@ impl Directory {
         env: &Env,
         assignment: &Assignment,
         generation: u64,
-    ) -> Result<(Box<dyn MessageStore>, Orphans), OpenError> {
+    ) -> Result<OpenedStore, OpenError> {
         if is_volatile(env, assignment) {
-            return Ok((Box::new(MemoryStore::new()), Orphans::default()));
+            return Ok((Box::new(MemoryStore::new()), None, Orphans::default()));
         }
         let dir = self.generation_dir(generation);
         env.fs.create_dir_all(self.streams_dir())?;
@@ -247,10 +250,11 @@ impl Directory {
             store.borrow_from(env.wal.log(assignment.group_id()));
         }
         store.share_cache(env.memory.read_cache.clone());
-        if store.seal().is_none() {
+        let seal = store.take_seal();
+        if seal.is_none() {
             self.generations.lock().are_at_risk = true;
         }
-        Ok((Box::new(store), orphans))
+        Ok((Box::new(store), seal, orphans))
     }
 
     fn streams_dir(&self) -> &Path {
@@ -288,6 +292,13 @@ impl Directory {
 pub fn has_files(env: &Env, group: u64) -> bool {
     let dir = Directory::new(&env.options.store_dir, GroupId(group)).dir;
     env.fs.exists(&dir).unwrap_or(true)
+}
+
+/// Estimates the memory that reading a replica's checkpoint takes.
+pub fn opening_bytes(env: &Env, group: GroupId) -> u64 {
+    let directory = Directory::new(&env.options.store_dir, group);
+    let generation = directory.read_current(&*env.fs).unwrap_or(0);
+    FileStore::opening_bytes(&*env.fs, &directory.generation_dir(generation))
 }
 
 /// The groups of which there are files, open or not.

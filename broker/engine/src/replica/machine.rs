@@ -223,9 +223,16 @@ impl Replica {
             let mut state = crate::blocking::write(&self.state);
             let seq_before = state.machine.store().last_seq();
             let bytes_before = state.machine.store().bytes();
-            let configs =
-                |it: &StreamMachine| (it.assignment_version(), it.consumers().config_bytes());
-            let configs_before = configs(&state.machine);
+            let sizes = |it: &StreamMachine| {
+                let consumers = it.consumers();
+                let state_steps = consumers.state_bytes() / MEMORY_REPORT_BYTES;
+                (
+                    it.assignment_version(),
+                    consumers.config_bytes(),
+                    state_steps,
+                )
+            };
+            let sizes_before = sizes(&state.machine);
             let mut effects = Vec::new();
             while let Some((index, command, logged)) = commands.next_if(|next| {
                 cold = state.cold_reads(next).filter(|_| preload.may_continue());
@@ -253,7 +260,6 @@ impl Replica {
                 {
                     state.erased_until = index;
                 }
-                state.new_subjects.add(&command.action);
                 let is_long = may_visit_many(&command.action, &state.machine);
                 if let Err(error) = crate::blocking::run(is_long, || {
                     let machine = &mut state.machine;
@@ -316,7 +322,7 @@ impl Replica {
                 != seq_before / MEMORY_REPORT_MESSAGES
                 || state.machine.store().bytes() / MEMORY_REPORT_BYTES
                     > bytes_before / MEMORY_REPORT_BYTES
-                || configs(&state.machine) != configs_before
+                || sizes(&state.machine) != sizes_before
             {
                 self.charge_memory(&state.machine);
             }

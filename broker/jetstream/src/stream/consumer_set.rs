@@ -194,7 +194,7 @@ impl ConsumerSet {
     }
 
     /// An estimate of the memory that unacknowledged messages and lanes take.
-    pub(super) fn state_bytes(&self) -> u64 {
+    pub fn state_bytes(&self) -> u64 {
         self.state_bytes
     }
 

@@ -25,14 +25,12 @@ mod files;
 
 /// A checkpoint that is captured, but not durable yet.
 pub struct Checkpoint {
-    seal: Bytes,
     /// `None` for a store in memory.
     files: Option<Files>,
 }
 
 /// The result of a [`Checkpoint`].
 pub struct Checkpointed {
-    pub(crate) seal: Bytes,
     pub(crate) outcome: Result<(), Error>,
     cleanup: Cleanup,
 }
@@ -49,15 +47,21 @@ pub(super) struct Captured {
 }
 
 impl Checkpoint {
-    pub(crate) fn in_memory(seal: Bytes) -> Self {
-        Checkpoint { seal, files: None }
+    pub(crate) fn in_memory() -> Self {
+        Checkpoint { files: None }
+    }
+
+    /// The memory that it takes until it has run. Encryption takes a copy.
+    pub fn memory_bytes(&self) -> u64 {
+        self.files.as_ref().map_or(0, |files| {
+            files.manifest.content_bytes() * if files.fs.keys().is_some() { 2 } else { 1 }
+        })
     }
 
     /// Makes it durable, which takes as long as the device does.
     pub fn run(mut self) -> Checkpointed {
         match self.files.take().map(Files::run).transpose() {
             Ok(cleanup) => Checkpointed {
-                seal: self.seal,
                 outcome: Ok(()),
                 cleanup: cleanup.unwrap_or_default(),
             },
@@ -68,7 +72,6 @@ impl Checkpoint {
     /// Gives it up, because something that its seal refers to could not be stored.
     pub fn fail(self, error: Error) -> Checkpointed {
         Checkpointed {
-            seal: self.seal,
             outcome: Err(error),
             cleanup: Cleanup::default(),
         }
@@ -83,7 +86,36 @@ fn position(index: &Index<Segment>, name: SegmentName) -> Option<usize> {
         .ok()
 }
 
+/// Estimates of the subject indexes that the next checkpoint builds in memory.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub struct PendingIndexes {
+    /// Of the segments that were finished since the last checkpoint. This grows until the next one.
+    pub finished_bytes: u64,
+    /// Of the segment that takes messages, which is part of every checkpoint.
+    pub growing_bytes: u64,
+    /// The part of both that exceeds the size of a segment. It grows steadily, so it can be charged in advance.
+    pub reserved_bytes: u64,
+}
+
 impl FileRecords {
+    pub(super) fn estimate_indexes(&self, index: &Index<Segment>) -> PendingIndexes {
+        let (subjects, mut pending) = (&index.subjects, PendingIndexes::default());
+        let copies = if self.fs.keys().is_some() { 2 } else { 1 };
+        let blocks = index.blocks.iter();
+        for block in blocks.filter(|block| block.data.index == IndexPlace::Manifest) {
+            // The index of a segment names each of its subjects once.
+            let names = u64::from(block.live).min(subjects.len() as u64);
+            let bytes = (names * subjects.mean_name_bytes()).min(block.end_offset.into());
+            match block.data.is_finished {
+                true => pending.finished_bytes += copies * bytes,
+                false => pending.growing_bytes += copies * bytes,
+            }
+        }
+        let total_bytes = pending.finished_bytes + pending.growing_bytes;
+        pending.reserved_bytes = total_bytes.saturating_sub(self.options.segment_size_bytes.into());
+        pending
+    }
+
     pub(super) fn write_for_checkpoint(
         &mut self,
         index: &mut Index<Segment>,
@@ -110,15 +142,12 @@ impl FileRecords {
             unsynced: self.unsynced(index),
             maps: unsynced_maps(index),
             names_changed: std::mem::take(&mut self.names_changed),
-            manifest: self.manifest(index, totals, seal.clone()),
+            manifest: self.manifest(index, totals, seal),
             obsolete: self.obsolete_files(),
             erasures: self.erasures_in_place(index),
         };
         self.captured = Some(self.capture(index));
-        Ok(Checkpoint {
-            seal,
-            files: Some(files),
-        })
+        Ok(Checkpoint { files: Some(files) })
     }
 
     fn capture(&self, index: &mut Index<Segment>) -> Captured {
@@ -184,7 +213,6 @@ impl FileRecords {
             self.doomed_bytes[1] - next,
         ];
         self.release_archived();
-        self.seal = Some(done.seal);
         self.relax();
         Ok(())
     }
@@ -261,7 +289,7 @@ impl FileRecords {
             live_bytes,
             live_runs: live_runs_of(block),
             index: (block.data.index == IndexPlace::Manifest)
-                .then(|| sidecar::encode(block, subjects)),
+                .then(|| sidecar::encode(block, subjects).into()),
         });
         Manifest {
             generation: self.generation,

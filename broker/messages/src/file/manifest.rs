@@ -4,13 +4,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::{BufMut, Bytes};
-use storage::fs::{FileSystem, OpenMode, read_either_copy, write_file_twice};
+use storage::fs::{FileSystem, OpenMode, read_either_copy, write_parts_twice};
 
 use crate::{Compression, Error};
 
 use super::Erasure;
 use super::archive::Object;
-use super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint, refuse_newer};
+use super::codec::{Decoder, checked, put_bytes, put_varint, refuse_newer};
 use super::frames::Form;
 use super::segment::SegmentName;
 
@@ -64,7 +64,7 @@ pub(super) struct ManifestSegment {
     /// See [`super::live_runs`].
     pub(super) live_runs: Vec<u8>,
     /// What its sidecar would say, if there is none yet to be relied on.
-    pub(super) index: Option<Vec<u8>>,
+    pub(super) index: Option<Bytes>,
 }
 
 impl ManifestSegment {
@@ -86,7 +86,7 @@ pub(super) struct Framed {
 pub(super) struct Found {
     /// The newest readable one.
     pub(super) manifest: Option<Manifest>,
-    /// The one before, which may name other files.
+    /// The one before, which may name other files. It lacks its seal and its indexes.
     pub(super) previous: Option<Manifest>,
     /// One of the two files is there but not readable. It may have been the newest.
     pub(super) one_is_damaged: bool,
@@ -96,9 +96,15 @@ impl Manifest {
     /// # Errors
     /// Also if it would be too long to be read back.
     pub(super) fn write(&self, fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
-        let bytes = within(MANIFEST_SIZE_BYTES_MAX, self.encode())?;
+        let encoded = self.encode();
+        let mut parts = encoded.parts();
+        let mut crc = crc32fast::Hasher::new();
+        parts.iter().for_each(|part| crc.update(part));
+        let crc = crc.finalize().to_le_bytes();
+        parts.push(&crc);
+        check_size(MANIFEST_SIZE_BYTES_MAX, &parts)?;
         fs.open(&dir.join(IN_DOUBT), OpenMode::Write)?;
-        write_file_twice(fs, &path(dir, self.generation), &bytes)?;
+        write_parts_twice(fs, &path(dir, self.generation), &parts)?;
         fs.remove_file(&dir.join(IN_DOUBT)).ok();
         Ok(())
     }
@@ -116,7 +122,7 @@ impl Manifest {
         let mut readable = Vec::new();
         let mut damaged = 0;
         for turn in 0..2 {
-            match read_either_copy(fs, &path(dir, turn), MANIFEST_SIZE_BYTES_MAX) {
+            match read_either_copy(fs, &path(dir, turn), MANIFEST_SIZE_BYTES_MAX).map(Bytes::from) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) if error.kind() != io::ErrorKind::InvalidData => {
                     return Err(error.into());
@@ -139,19 +145,34 @@ impl Manifest {
         let manifest = readable.pop();
         Ok(Found {
             manifest,
-            previous: readable.pop(),
+            previous: readable.pop().map(Manifest::without_contents),
             one_is_damaged: damaged > 0,
         })
     }
 
-    fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
+    /// Releases the file that it was read from.
+    fn without_contents(mut self) -> Manifest {
+        self.seal = Bytes::new();
+        self.segments.iter_mut().for_each(|it| it.index = None);
+        self
+    }
+
+    /// The size of its seal and its indexes, which are nearly all of it.
+    pub(super) fn content_bytes(&self) -> u64 {
+        let indexes = self.segments.iter().filter_map(|it| it.index.as_ref());
+        indexes.chain([&self.seal]).map(|it| it.len() as u64).sum()
+    }
+
+    /// Without the checksum.
+    fn encode(&self) -> Encoded<'_> {
+        let (mut out, mut fields) = (Vec::new(), Vec::new());
         out.put_slice(match self.segments.iter().any(|it| it.has_borrowed) {
             true => MAGIC,
             false => MAGIC_WITHOUT_BORROWING,
         });
         out.put_u64_le(self.generation);
-        put_bytes(&mut out, &self.seal);
+        put_varint(&mut out, self.seal.len() as u64);
+        fields.push((out.len(), &*self.seal));
         out.put_u64_le(self.last_seq);
         out.put_u64_le(self.last_time_ns as u64);
         out.put_u64_le(self.bytes);
@@ -176,7 +197,11 @@ impl Manifest {
             }
             put_varint(&mut out, segment.live_bytes);
             put_bytes(&mut out, &segment.live_runs);
-            put_bytes(&mut out, segment.index.as_deref().unwrap_or_default());
+            put_varint(
+                &mut out,
+                segment.index.as_ref().map_or(0, Bytes::len) as u64,
+            );
+            fields.extend(segment.index.as_deref().map(|index| (out.len(), index)));
         }
         put_varint(&mut out, self.damaged.len() as u64);
         self.damaged
@@ -192,11 +217,10 @@ impl Manifest {
         self.given_up
             .iter()
             .for_each(|seq| put_varint(&mut out, *seq));
-        put_checksum(&mut out);
-        out
+        Encoded { own: out, fields }
     }
 
-    fn decode(bytes: &[u8]) -> Option<Manifest> {
+    fn decode(bytes: &Bytes) -> Option<Manifest> {
         let mut from = Decoder {
             rest: checked(bytes)?,
         };
@@ -207,7 +231,7 @@ impl Manifest {
         }
         let mut manifest = Manifest {
             generation: from.u64()?,
-            seal: Bytes::copy_from_slice(from.bytes()?),
+            seal: bytes.slice_ref(from.bytes()?),
             last_seq: from.u64()?,
             last_time_ns: from.u64()? as i64,
             bytes: from.u64()?,
@@ -233,7 +257,7 @@ impl Manifest {
                 live_bytes: from.varint()?,
                 live_runs: from.bytes()?.to_vec(),
                 index: match has_index {
-                    true => Some(from.bytes()?.to_vec()).filter(|index| !index.is_empty()),
+                    true => Some(bytes.slice_ref(from.bytes()?)).filter(|index| !index.is_empty()),
                     false => None,
                 },
             });
@@ -256,11 +280,30 @@ impl Manifest {
     }
 }
 
-/// The same bytes, unless they are too many.
-fn within(limit_bytes: u64, manifest: Vec<u8>) -> Result<Vec<u8>, Error> {
-    let size_bytes = manifest.len() as u64;
+/// An encoded manifest that refers to its large fields instead of copying them.
+struct Encoded<'a> {
+    own: Vec<u8>,
+    /// Each with the offset in `own` at which it belongs.
+    fields: Vec<(usize, &'a [u8])>,
+}
+
+impl Encoded<'_> {
+    fn parts(&self) -> Vec<&[u8]> {
+        let (mut parts, mut start) = (Vec::new(), 0);
+        for &(offset, field) in &self.fields {
+            parts.extend([&self.own[start..offset], field]);
+            start = offset;
+        }
+        parts.push(&self.own[start..]);
+        parts.retain(|part| !part.is_empty());
+        parts
+    }
+}
+
+fn check_size(limit_bytes: u64, parts: &[&[u8]]) -> Result<(), Error> {
+    let size_bytes = parts.iter().map(|part| part.len() as u64).sum();
     match size_bytes <= limit_bytes {
-        true => Ok(manifest),
+        true => Ok(()),
         false => Err(Error::CheckpointTooLarge {
             size_bytes,
             limit_bytes,
@@ -332,8 +375,10 @@ mod tests {
 
     #[test]
     fn what_could_not_be_read_back_is_not_written() {
-        assert_eq!(within(3, vec![1; 3]).expect("not too long"), [1; 3]);
-        let refused = within(3, vec![1; 4]).expect_err("too long").to_string();
+        check_size(3, &[b"1", b"23"]).expect("not too long");
+        let refused = check_size(3, &[b"12", b"34"])
+            .expect_err("too long")
+            .to_string();
         assert!(refused.contains("4 bytes"), "{refused}");
     }
 }

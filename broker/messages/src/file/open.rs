@@ -6,7 +6,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use storage::fs::{FileSystem, read_exact_at};
+use bytes::Bytes;
+use storage::fs::{FileSystem, OpenMode, read_exact_at};
 
 use crate::Error;
 use crate::index::{Block, Index, UNKNOWN_SUBJECT};
@@ -38,6 +39,21 @@ impl Orphans {
 }
 
 impl FileStore {
+    /// Estimates the memory that opening takes besides the index: the size of the manifests and of the newest sidecar.
+    pub fn opening_bytes(fs: &dyn FileSystem, dir: &Path) -> u64 {
+        let entries = fs.read_dir(dir).unwrap_or_default();
+        let names = || entries.iter().map(|entry| &entry.name);
+        let manifests = names().filter(|name| name.starts_with("manifest."));
+        let sidecar = names().filter(|name| name.ends_with(".idx")).max();
+        let size = |name| fs.open(&dir.join(name), OpenMode::Read)?.len();
+        manifests.chain(sidecar).flat_map(size).sum()
+    }
+
+    /// The seal of the checkpoint at which it was opened. It can be large, so the store gives it away.
+    pub fn take_seal(&mut self) -> Option<Bytes> {
+        self.records.seal.take()
+    }
+
     /// Opens the store in a directory, which is created if absent, as of its last successful
     /// checkpoint. Damage to messages does not prevent opening; see
     /// [`MessageStore::damaged`](crate::MessageStore::damaged).
@@ -271,7 +287,10 @@ impl Loader<'_> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => (None, 0),
             Err(error) => return Err(error.into()),
         };
-        let in_manifest = segment.index.clone().map_or(Ok(None), Sidecar::of)?;
+        let in_manifest = segment
+            .index
+            .as_deref()
+            .map_or(Ok(None), |index| Sidecar::of(index.to_vec()))?;
         let place = match in_manifest {
             Some(_) => IndexPlace::Manifest,
             None => IndexPlace::Sidecar,

@@ -33,6 +33,8 @@ const MAGIC_WITHOUT_RUNS: &[u8; 8] = b"weiridx2";
 /// The format before segments had frames.
 const MAGIC_WITHOUT_FRAMES: &[u8; 8] = b"weiridx1";
 pub(super) const SIDECAR_SIZE_BYTES_MAX: u64 = 1 << 30;
+/// The length of a subject takes at most this much.
+const LENGTH_BYTES_MAX: usize = 3;
 
 /// The records of a segment in order.
 pub(super) struct Sidecar {
@@ -128,6 +130,9 @@ pub(super) fn encode(block: &Block<Segment>, subjects: &Subjects) -> Vec<u8> {
     put_frames(&mut out, block.data.frames.as_ref());
     let times = block.data.times.as_ref().map(Times::encode);
     put_bytes(&mut out, &times.unwrap_or_default());
+    // Growing step by step would take twice the memory.
+    let name_bytes: usize = names.iter().map(|name| LENGTH_BYTES_MAX + name.len()).sum();
+    out.reserve_exact(name_bytes + records.len() + 2 * size_of::<u64>());
     put_varint(&mut out, names.len() as u64);
     names.into_iter().for_each(|name| put_bytes(&mut out, name));
     out.extend_from_slice(&records);

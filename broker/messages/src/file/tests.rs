@@ -92,10 +92,10 @@ fn a_damaged_manifest_gives_way_to_the_one_before() {
         fs.flip_bit(&path, offset, 1).expect("flipped");
     };
     damage("manifest.1", 0);
-    assert_eq!(open(&fs).seal().as_deref(), Some(&b"newest"[..]));
+    assert_eq!(open(&fs).take_seal().as_deref(), Some(&b"newest"[..]));
     damage("manifest.1", 1);
-    let store = open(&fs);
-    assert_eq!(store.seal().as_deref(), Some(&b"sealed"[..]));
+    let mut store = open(&fs);
+    assert_eq!(store.take_seal().as_deref(), Some(&b"sealed"[..]));
     assert_eq!(store.state().messages, originals.len() as u64);
     assert!(store.get(21).expect("readable").is_none());
     // The purged segments are deleted already, which shows as damage and never as absence.
@@ -120,9 +120,9 @@ fn a_checkpoint_seen_after_a_restart_survives_a_crash() {
         assert!(store.checkpoint(b"second").is_err());
         drop(store);
         fs.kill();
-        let seal = open(&fs).seal();
+        let seal = open(&fs).take_seal();
         fs.crash();
-        assert_eq!(open(&fs).seal(), seal);
+        assert_eq!(open(&fs).take_seal(), seal);
     }
 }
 
@@ -149,8 +149,8 @@ fn a_full_device_loses_nothing() {
     assert!(!store.is_full());
     drop(store);
     fs.crash();
-    let store = open(&fs);
-    assert_eq!(store.seal().as_deref(), Some(&b"two"[..]));
+    let mut store = open(&fs);
+    assert_eq!(store.take_seal().as_deref(), Some(&b"two"[..]));
     assert_eq!(seqs(&store), (1..=40).collect::<Vec<_>>());
 }
 
@@ -166,8 +166,8 @@ fn a_failed_sync_is_final() {
     assert!(matches!(store.checkpoint(b"two"), Err(Error::SyncFailed)));
     drop(store);
     fs.crash();
-    let store = open(&fs);
-    assert_eq!(store.seal().as_deref(), Some(&b"one"[..]));
+    let mut store = open(&fs);
+    assert_eq!(store.take_seal().as_deref(), Some(&b"one"[..]));
     assert_eq!(store.state().last_seq, 1);
 }
 
@@ -179,13 +179,13 @@ fn a_checkpoint_counts_once_the_device_has_it_and_keeps_nobody_from_reading() {
         put(&mut store, 1, "a");
         store.checkpoint(b"one").expect("durable");
         put(&mut store, 2, "a");
-        let checkpoint = store.begin_checkpoint(b"two").expect("written");
+        let checkpoint = store.begin_checkpoint("two".into()).expect("written");
         assert!(store.get(2).expect("readable").is_some());
         let done = is_run.then(|| checkpoint.run());
         assert!(done.is_none_or(|done| done.outcome.is_ok()));
         drop(store);
         fs.crash();
-        assert_eq!(open(&fs).seal().as_deref(), Some(expected.as_bytes()));
+        assert_eq!(open(&fs).take_seal().as_deref(), Some(expected.as_bytes()));
     }
 }
 
@@ -228,7 +228,7 @@ fn a_message_that_is_erased_during_a_rewrite_is_erased_from_the_copy() {
     store.remove(1, Erase::Yes).expect("removed");
     store.rewritten(done.expect("the first segment is sparse"));
     for _ in 0..2 {
-        let checkpoint = store.begin_checkpoint(b"").expect("captured");
+        let checkpoint = store.begin_checkpoint("".into()).expect("captured");
         store.end_checkpoint(checkpoint.run()).expect("durable");
     }
     for path in paths(&fs, ".seg") {
@@ -248,7 +248,7 @@ fn opening_syncs_only_after_an_interrupted_checkpoint() {
         assert_eq!(open(&fs).checkpoint(b"one").is_err(), is_interrupted);
         fs.kill();
         let before = fs.counters().dir_syncs;
-        assert!(open(&fs).seal().is_some());
+        assert!(open(&fs).take_seal().is_some());
         assert_eq!(fs.counters().dir_syncs - before, u64::from(is_interrupted));
     }
 }

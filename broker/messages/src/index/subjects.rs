@@ -83,6 +83,13 @@ impl Subjects {
         self.len
     }
 
+    /// The mean length of the subjects and of the prefixes at which they diverge.
+    pub(crate) fn mean_name_bytes(&self) -> u64 {
+        let places = (self.pages.len() - 1) * PAGE_NODES + self.pages.last().map_or(0, Vec::len);
+        let nodes = (places - self.free.len() - 1) as u64;
+        (self.memory_bytes - nodes * NODE_BYTES) / nodes.max(1)
+    }
+
     pub(super) fn memory_bytes(&self) -> u64 {
         self.memory_bytes + self.by_token.memory_bytes()
     }

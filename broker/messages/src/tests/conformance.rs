@@ -45,7 +45,6 @@ fn an_untouched_store_has_nothing() {
         assert_eq!(store.state(), State::default());
         assert_eq!(store.deleted().count(), 0);
         assert!(live(store).is_empty());
-        assert!(store.seal().is_none());
         assert_eq!(store.seq_at_time(0).expect("nothing to read"), 1);
     });
 }
@@ -252,11 +251,10 @@ fn finds_messages_by_time() {
 }
 
 #[test]
-fn keeps_the_seal() {
+fn a_checkpoint_keeps_the_messages() {
     for_each_store(|store| {
         put(store, 1, "a");
         store.checkpoint(b"applied 17").expect("durable");
-        assert_eq!(store.seal().as_deref(), Some(&b"applied 17"[..]));
         assert!(!store.is_full() && store.damaged().is_empty());
         let message = store.get(1).expect("readable").expect("there");
         assert!(matches!(

@@ -363,7 +363,7 @@ impl Phase {
             }
             Phase::Copied(all) => {
                 all.into_iter().for_each(|done| store.rewritten(done));
-                let begun = store.begin_checkpoint(&seal);
+                let begun = store.begin_checkpoint(seal.clone());
                 durable.push((Some(seal), model.clone()));
                 begun.map(Box::new).map_or(Phase::Idle, Phase::Captured)
             }
@@ -445,9 +445,10 @@ proptest! {
                     starts = starts.wrapping_add(1).max(1);
                     fs.set_capacity_bytes(None);
                     store = open(starts);
-                    let found = durable.iter().find(|(seal, _)| *seal == store.seal());
+                    let opened_at = store.take_seal();
+                    let found = durable.iter().find(|(seal, _)| *seal == opened_at);
                     model = found.expect("the seal is of a checkpoint").1.clone();
-                    durable = vec![(store.seal(), model.clone())];
+                    durable = vec![(opened_at, model.clone())];
                     // What no manifest names may go at any time, but now at the latest.
                     let needed = store.objects();
                     objects.retain(|name, _| needed.contains(name));

@@ -14,7 +14,8 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::{
-    FileSystem, decrypted, encrypted, encryption_room, parent, read_plain, replace_file, too_long,
+    ENCRYPTED, FileSystem, OpenMode, decrypted, encryption_room, parent, read_exact_at, read_plain,
+    replace_file, too_long,
 };
 use crate::format::Format;
 
@@ -25,17 +26,36 @@ pub(super) const HEAD_BYTES: usize = MAGIC.len() + 4 + 8;
 /// As [`write_file_atomic`](super::write_file_atomic), but with two copies of the content in the file, for
 /// [`read_either_copy`]. It takes no more syncs.
 pub fn write_file_twice(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    replace_file_twice(fs, path, bytes)?;
+    write_parts_twice(fs, path, &[bytes])
+}
+
+/// As [`write_file_twice`], for a content in several parts. They are joined in memory only to be encrypted.
+pub fn write_parts_twice(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
+    replace_with_parts(fs, path, parts)?;
     fs.sync_dir(parent(path))
 }
 
 /// As [`write_file_twice`], but leaves the sync of the directory to a caller that writes several files.
 pub fn replace_file_twice(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let content = encrypted(fs, bytes);
+    replace_with_parts(fs, path, &[bytes])
+}
+
+fn replace_with_parts(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
+    let sealed = fs.keys().map(|keys| {
+        let mut out = ENCRYPTED.to_vec();
+        keys.seal_parts(ENCRYPTED, parts, &mut out);
+        out
+    });
+    let sealed = sealed.as_deref().map(|sealed| [sealed]);
+    let content = sealed.as_ref().map_or(parts, |sealed| sealed);
+    let mut crc = crc32fast::Hasher::new();
+    content.iter().for_each(|part| crc.update(part));
+    let len: usize = content.iter().map(|part| part.len()).sum();
     let mut head = MAGIC.to_vec();
-    head.extend_from_slice(&crc32fast::hash(&content).to_le_bytes());
-    head.extend_from_slice(&(content.len() as u64).to_le_bytes());
-    replace_file(fs, path, &[&head, &content, &head, &content])
+    head.extend_from_slice(&crc.finalize().to_le_bytes());
+    head.extend_from_slice(&(len as u64).to_le_bytes());
+    let head = [head.as_slice()];
+    replace_file(fs, path, &[&head, content, &head, content].concat())
 }
 
 /// As [`read_file`](super::read_file), of a file with two copies of its content: the first one that is sound.
@@ -43,6 +63,9 @@ pub fn replace_file_twice(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io:
 pub fn read_either_copy(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> io::Result<Vec<u8>> {
     let copy_bytes = limit_bytes.saturating_add(encryption_room(fs));
     let room_bytes = copy_bytes.saturating_add(HEAD_BYTES as u64);
+    if let Some(content) = read_first_copy(fs, path, room_bytes)? {
+        return Ok(decrypted(fs, content));
+    }
     let mut bytes = read_plain(fs, path, room_bytes.saturating_mul(2))?;
     if let Some([digit @ b'0'..=b'9', ..]) = bytes.strip_prefix(&MAGIC[..7]) {
         FORMAT.check(u32::from(digit - b'0'))?;
@@ -60,6 +83,26 @@ pub fn read_either_copy(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> i
     }
 }
 
+/// The usual case, which takes half the memory: the first half of the file is a sound copy of at most `room_bytes`.
+fn read_first_copy(
+    fs: &dyn FileSystem,
+    path: &Path,
+    room_bytes: u64,
+) -> io::Result<Option<Vec<u8>>> {
+    let file = fs.open(path, OpenMode::Read)?;
+    let half = file.len()? / 2;
+    if half > room_bytes {
+        return Ok(None);
+    }
+    let mut bytes = vec![0; half as usize];
+    read_exact_at(&*file, &mut bytes, 0)?;
+    Ok(copy_at(&bytes, 0).map(|content| {
+        bytes.truncate(content.end);
+        bytes.drain(..content.start);
+        bytes
+    }))
+}
+
 /// Whether a file that begins with these bytes has its content twice.
 pub(super) fn is_twice(start: &[u8]) -> bool {
     start.starts_with(MAGIC)
@@ -67,13 +110,15 @@ pub(super) fn is_twice(start: &[u8]) -> bool {
 
 /// Where the content of the first sound copy is.
 fn find_copy(bytes: &[u8]) -> Option<Range<usize>> {
-    [0, bytes.len() / 2].into_iter().find_map(|at| {
-        let (magic, rest) = bytes.get(at..)?.split_first_chunk()?;
-        let (crc, rest) = rest.split_first_chunk()?;
-        let (len, rest) = rest.split_first_chunk()?;
-        let content = rest.get(..usize::try_from(u64::from_le_bytes(*len)).ok()?)?;
-        let is_sound = magic == MAGIC && crc32fast::hash(content) == u32::from_le_bytes(*crc);
-        let start = at + HEAD_BYTES;
-        is_sound.then(|| start..start + content.len())
-    })
+    copy_at(bytes, 0).or_else(|| copy_at(bytes, bytes.len() / 2))
+}
+
+fn copy_at(bytes: &[u8], at: usize) -> Option<Range<usize>> {
+    let (magic, rest) = bytes.get(at..)?.split_first_chunk()?;
+    let (crc, rest) = rest.split_first_chunk()?;
+    let (len, rest) = rest.split_first_chunk()?;
+    let content = rest.get(..usize::try_from(u64::from_le_bytes(*len)).ok()?)?;
+    let is_sound = magic == MAGIC && crc32fast::hash(content) == u32::from_le_bytes(*crc);
+    let start = at + HEAD_BYTES;
+    is_sound.then(|| start..start + content.len())
 }

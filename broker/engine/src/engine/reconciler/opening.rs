@@ -10,7 +10,7 @@ use crate::engine::{responses, supervisor};
 use crate::leader::LocalStream;
 use crate::meta::{Assignment, ReplyTo};
 use crate::recovery;
-use crate::replica::{Replica, is_volatile};
+use crate::replica::{Replica, is_volatile, opening_bytes};
 
 /// Registers the replica, or marks it as offline. `creation` is the request that its first leader answers.
 pub(super) async fn open(
@@ -49,7 +49,10 @@ pub(super) fn serve(api: &Arc<Api>, quotas: &Quotas, local: Arc<LocalStream>) {
 async fn register(cluster: &Cluster, stream: &Assignment) -> Result<Arc<LocalStream>, Reason> {
     let (env, group) = (&cluster.env, stream.group_id());
     recovery::replica::convert_group(env, stream).await?;
-    let replica = Replica::open(env.clone(), stream.clone())?;
+    let replica = {
+        let _admitted = env.memory.admit_checkpoint(opening_bytes(env, group)).await;
+        Replica::open(env.clone(), stream.clone())?
+    };
     let local = LocalStream::new(replica.clone());
     cluster.registry.insert(&local);
     if is_volatile(env, stream) {

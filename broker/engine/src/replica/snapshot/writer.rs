@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use budget::{Holding, Purpose};
 use bytes::{Buf, Bytes, BytesMut};
 use consensus::{Machine, MachineError, SnapshotWriter};
 use jetstream::StreamMachine;
@@ -26,6 +27,8 @@ const BATCH: ReadLimits = ReadLimits {
 };
 /// Merged bytes after which their staged copies are deleted.
 const MERGED_BYTES_MAX: u64 = 16 << 20;
+/// The staged store writes a checkpoint when its subject indexes would take this much memory.
+const STAGED_INDEX_BYTES_MAX: u64 = 4 << 20;
 /// With more messages that may have to be erased, the whole store is replaced instead.
 const ERASURES_MAX: u64 = 65_536;
 /// How long a broken transfer can be resumed.
@@ -47,9 +50,27 @@ struct Staged {
     store: Box<dyn MessageStore>,
     after_seq: u64,
     used: Instant,
+    memory: Holding,
+    /// The size of the subject indexes that its checkpoints have written.
+    indexed_bytes: u64,
 }
 
 impl Staged {
+    fn bound_and_charge_memory(&mut self) {
+        let index_bytes = self.store.pending_indexes().finished_bytes;
+        // It only frees memory. What makes it fail also fails the last checkpoint.
+        if index_bytes >= STAGED_INDEX_BYTES_MAX && self.store.checkpoint(b"").is_ok() {
+            self.indexed_bytes += index_bytes;
+        }
+        self.memory.set(self.store.memory_bytes());
+    }
+
+    /// A merge ends with one checkpoint that indexes all of its messages. A full transfer holds the replica's store twice.
+    fn is_too_large_to_merge(&self, own: &dyn MessageStore) -> bool {
+        let free_bytes = self.memory.share().pool().free();
+        self.indexed_bytes > own.memory_bytes().max(free_bytes / 2)
+    }
+
     fn last_seq(&self) -> u64 {
         self.after_seq.max(self.store.last_seq())
     }
@@ -98,6 +119,8 @@ impl Staging {
             store,
             after_seq,
             used: Instant::now(),
+            memory: replica.memory_share().holding(Purpose::State),
+            indexed_bytes: 0,
         });
         Ok(())
     }
@@ -284,6 +307,7 @@ impl Writer {
             || own.last_seq() > end.last_seq
             || total.checked_sub(doomed) != Some(messages)
             || must_erase && doomed > ERASURES_MAX
+            || staged.is_too_large_to_merge(own)
         {
             return mismatch();
         }
@@ -355,6 +379,8 @@ impl Complete {
                 return Err(MachineError::new(reason));
             }
             replica.state.write().is_merging = true;
+            // Its subjects move to the replica's store, whose checkpoint charges them.
+            self.staged.memory.set(0);
             for gap in gaps {
                 while remove_some(replica.state.write().machine.store_mut(), gap, erase)? {}
             }
@@ -480,6 +506,7 @@ impl SnapshotWriter for Writer {
         }
         if let Some(staged) = &mut staging.staged {
             staged.used = Instant::now();
+            staged.bound_and_charge_memory();
             // What cannot be written would pile up in memory.
             if staged.store.is_full() {
                 staging.discard(&replica);
@@ -496,8 +523,11 @@ impl SnapshotWriter for Writer {
             .ok_or_else(|| MachineError::new("snapshot is truncated: stream state is missing"))?;
 
         match complete.merge {
-            Some(erase) => complete.merge(&self.replica, &self.summary.gaps, erase, seal),
-            None => complete.replace(&self.replica, seal),
+            Some(erase) => complete.merge(&self.replica, &self.summary.gaps, erase, seal)?,
+            None => complete.replace(&self.replica, seal)?,
         }
+        complete.staged.memory.set(0);
+        self.replica.update_memory();
+        Ok(())
     }
 }

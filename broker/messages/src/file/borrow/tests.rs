@@ -57,7 +57,7 @@ impl Server {
                 FileStore::open(Arc::new(fs.clone()), format!("/{group}"), OPTIONS).unwrap();
             let (log, sealed) = (
                 server.log(group),
-                store.seal().map_or(0, |seal| number(&seal)),
+                store.take_seal().map_or(0, |seal| number(&seal)),
             );
             store.borrow_from(log.clone());
             server.stores.push(store);
