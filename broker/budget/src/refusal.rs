@@ -67,10 +67,14 @@ reasons! {
         "raise its max_streams";
     MaxConsumers "max_consumers" "a stream has as many consumers as it may"
         "raise max_consumers of the stream or the account";
+    MaxWaiting "max_waiting" "a consumer has as many waiting pull requests as it may"
+        "create the consumer with a higher max_waiting";
     OpenBatches "open_batches" "too many atomic or fast batches are open"
         "raise jetstream.limits.batch";
     RequestQueue "request_queue" "too many requests are waiting"
         "send fewer at once; request_queue_limit sets the limit for the JetStream API";
+    PendingResponses "pending_responses" "too many requests to another account's service are unanswered"
+        "make the service respond, or lower the export's response_threshold";
     Backups "backups" "the broker is sending as many backups as it may"
         "take fewer at once";
     MqttStore "mqtt_store" "the account's MQTT session store is full"

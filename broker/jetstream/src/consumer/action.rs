@@ -33,6 +33,8 @@ pub enum Action {
     },
     /// Send an empty message to `reply` once the progress that is pending now has been committed.
     ConfirmAck { reply: Bytes },
+    /// Count a pull request that was refused because too many wait: `max_waiting`, or fewer for lack of memory.
+    PullRefused { lacks_memory: bool },
     /// Publish an advisory or metric.
     Advisory(Advisory),
 }

@@ -7,6 +7,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use budget::{Holding, Purpose, Reason};
+
 use super::{
     ResponseKind, import_chain::Service, latency::Measurement, remote_latency::RemoteLatency,
 };
@@ -15,6 +17,8 @@ use crate::account::Account;
 /// Limit on one account's pending responses. Each requesting account has an equal share; a request beyond it gets no
 /// responders.
 const PENDING_MAX: usize = 262_144;
+/// Estimated memory of an entry without its reply subject.
+const ENTRY_BYTES: usize = 192;
 /// Limit on the entries that one expiry pass checks.
 const CHECKED_AT_ONCE: usize = 8192;
 
@@ -37,6 +41,10 @@ pub struct PendingResponse {
 }
 
 impl PendingResponse {
+    fn memory_bytes(&self) -> u64 {
+        (ENTRY_BYTES + self.reply.len()) as u64
+    }
+
     fn requester_key(&self) -> usize {
         Arc::as_ptr(&self.account).addr()
     }
@@ -46,8 +54,8 @@ impl PendingResponse {
 #[derive(Default)]
 pub(super) struct PendingTable {
     expected: BTreeMap<Token, (PendingResponse, Instant)>,
-    /// The number of pending responses of each requesting account, by its address.
-    per_requester: HashMap<usize, usize>,
+    /// The number of pending responses of each requesting account and their memory, by its address.
+    per_requester: HashMap<usize, (usize, Holding)>,
     /// The last token that an expiry pass checked.
     checked: Option<Token>,
 }
@@ -60,25 +68,28 @@ pub(super) struct Destination {
 }
 
 impl PendingTable {
-    /// Registers a pending response; `None` if the requesting account has used up its share.
+    /// Registers a pending response, unless the requesting account has used up its share or its memory.
     pub fn insert(&mut self, expected: PendingResponse) -> Option<Token> {
-        let requester_key = expected.requester_key();
-        let count = self.per_requester.get(&requester_key).copied();
+        let (requester_key, share) = (expected.requester_key(), expected.account.share());
+        let count = self.per_requester.get(&requester_key).map(|it| it.0);
         let others = self.per_requester.len() - usize::from(count.is_some());
         if count.unwrap_or(0) >= PENDING_MAX / (others + 1) {
-            let account = expected.account.name();
-            tracing::debug!(
-                account,
-                "service request dropped: too many pending responses"
-            );
+            share.refuse(Reason::PendingResponses, 1);
             return None;
         }
+        if !share.has_room_for_session() {
+            share.refuse(Reason::Memory, 1);
+            return None;
+        }
+        let requester = self.per_requester.entry(requester_key);
+        let (count, memory) = requester.or_insert_with(|| (0, share.holding(Purpose::Sessions)));
+        *count += 1;
+        memory.add(expected.memory_bytes());
         let mut token: Token = rand::random();
         while self.expected.contains_key(&token) {
             token = rand::random();
         }
         self.expected.insert(token, (expected, Instant::now()));
-        *self.per_requester.entry(requester_key).or_default() += 1;
         Some(token)
     }
 
@@ -94,7 +105,8 @@ impl PendingTable {
     pub fn remove(&mut self, token: Token) -> Option<PendingResponse> {
         let (expected, _) = self.expected.remove(&token)?;
         let requester_key = expected.requester_key();
-        if let Some(count) = self.per_requester.get_mut(&requester_key) {
+        if let Some((count, memory)) = self.per_requester.get_mut(&requester_key) {
+            memory.release(expected.memory_bytes());
             *count -= 1;
             if *count == 0 {
                 self.per_requester.remove(&requester_key);
@@ -185,10 +197,12 @@ mod tests {
         let mut table = PendingTable::default();
         let tokens: Vec<Token> = std::iter::from_fn(|| table.insert(expected(&greedy))).collect();
         assert_eq!(tokens.len(), PENDING_MAX);
+        assert!(greedy.share().used(Purpose::Sessions) > (PENDING_MAX * ENTRY_BYTES) as u64);
         assert!(table.insert(expected(&modest)).is_some());
         table.remove(tokens[0]);
         // There is half as much for each of them now.
         assert!(table.insert(expected(&greedy)).is_none());
+        assert_eq!(greedy.share().refusals(), [(Reason::PendingResponses, 2)]);
     }
 
     #[test]
@@ -196,7 +210,7 @@ mod tests {
         let requester = account("A");
         let mut table = PendingTable::default();
         for _ in 0..2 * CHECKED_AT_ONCE + 1 {
-            table.insert(expected(&requester));
+            table.insert(expected(&requester)).unwrap();
         }
         let now = Instant::now();
         let (late, others) = table.check(now);

@@ -130,7 +130,7 @@ impl Account {
 }
 
 impl Responses {
-    /// Registers a pending response; `None` if there are too many already.
+    /// Registers a pending response; `None` if that is refused.
     pub fn expect(&self, expected: PendingResponse) -> Option<Token> {
         let token = self.table.lock().insert(expected);
         self.expiry.set();

@@ -120,10 +120,6 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
             measure,
         });
         let Some(token) = token else {
-            message
-                .account
-                .share()
-                .refuse(budget::Reason::RequestQueue, 1);
             return false;
         };
         let subject = match is_measured {

@@ -71,6 +71,13 @@ pub fn perform(
                 });
             }
             Action::ConfirmAck { reply } => confirmations.push(Outgoing::new(reply, "")),
+            Action::PullRefused { lacks_memory } => {
+                let reason = match lacks_memory {
+                    true => replica.memory_pressure().1,
+                    false => budget::Reason::MaxWaiting,
+                };
+                replica.memory_share().refuse(reason, 1);
+            }
             Action::Advisory(advisory) => {
                 out.push(crate::replica::advisory::of_consumer(
                     replica, name, &advisory,

@@ -225,8 +225,11 @@ impl Pulls {
         }
         if self.len() < most {
             let terms = Terms::of(&request, config);
-            self.add(now_ns, request, terms, reply);
-        } else if request.idle_heartbeat_ns == 0 {
+            return self.add(now_ns, request, terms, reply);
+        }
+        let lacks_memory = most < capacity(config);
+        out.push(Action::PullRefused { lacks_memory });
+        if request.idle_heartbeat_ns == 0 {
             // A client with heartbeats notices that they are missing. Answering it would make it
             // ask again at once.
             send(reply, status::line(status::EXCEEDED_MAX_WAITING), out);

@@ -136,9 +136,12 @@ fn only_so_many_requests_wait() {
     for reply in ["a", "b", "c", "d"] {
         assert!(bench.pull("", reply).is_empty());
     }
-    assert_eq!(bench.pull("", "e"), ["e: 409 Exceeded MaxWaiting"]);
+    assert_eq!(
+        bench.pull("", "e"),
+        ["refused", "e: 409 Exceeded MaxWaiting"]
+    );
     let heartbeat = r#"{"expires":4000000000,"idle_heartbeat":1000000000}"#;
-    assert!(bench.pull(heartbeat, "e").is_empty());
+    assert_eq!(bench.pull(heartbeat, "e"), ["refused"]);
     // A client that is gone makes room.
     bench.stream.deaf.insert("b".into());
     bench.now_ns += 2 * SECOND;
@@ -323,7 +326,10 @@ fn abandoned_requests_never_fill_the_queue() {
         bench.stream.deaf.insert(reply.into());
     }
     assert!(bench.pull("1", "live").is_empty());
-    assert_eq!(bench.pull("1", "r"), ["r: 409 Exceeded MaxWaiting"]);
+    assert_eq!(
+        bench.pull("1", "r"),
+        ["refused", "r: 409 Exceeded MaxWaiting"]
+    );
     bench.stream.deaf.insert("live".into());
     bench.after(MS);
     assert!(bench.pull("1", "r").is_empty());
