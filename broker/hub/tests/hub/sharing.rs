@@ -520,3 +520,21 @@ async fn responses_and_snapshot_chunks_do_not_reach_jetstream_through_an_alias()
         assert_eq!(router.publish(&router.account("A"), &publish), arrives);
     }
 }
+
+#[tokio::test]
+async fn a_request_cannot_pass_for_a_devices_captured_message() {
+    let server = start().await;
+    share(
+        &server,
+        export(ShareKind::Service, "svc"),
+        import(ShareKind::Service, "svc", None),
+    );
+    let (mut a, mut b) = (login(&server, "a").await, login(&server, "b").await);
+    b.send("SUB svc 1\r\n").await;
+    b.sync().await;
+    let block = "NATS/1.0\r\nNats-Request-Info: {}\r\nNmqtt-Captured: 1\r\n\r\n";
+    let (header_len, len) = (block.len(), block.len() + 2);
+    a.send(format!("HPUB svc back {header_len} {len}\r\n{block}hi\r\n"))
+        .await;
+    request(&mut b, "svc", "hi").await;
+}

@@ -222,10 +222,10 @@ fn with_request_info(
             message.reply.as_deref(),
         ),
     };
-    trace::with_block(
-        headers::with_trusted(block, headers::REQUEST_INFO, info),
-        payload,
-    )
+    let block = headers::with_trusted(block, headers::REQUEST_INFO, info);
+    // That can move a client's capture mark to the front, where it would pass for a device's.
+    wire::mqtt::without_capture_mark(&block, payload)
+        .unwrap_or_else(|| trace::with_block(block, payload))
 }
 
 /// The origin that a request is attributed to. A response becomes a request only because the importing account chose a
