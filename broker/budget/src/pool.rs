@@ -271,11 +271,15 @@ impl Share {
 
     pub fn pressure(&self) -> Pressure {
         let (used, quota) = (self.used(Purpose::State), self.state_quota.load(Relaxed));
-        match self.headroom() {
-            0 if self.is_overdrawn() || used > quota.saturating_add(quota / 16) => {
-                Pressure::Overdrawn
-            }
-            0 => Pressure::Exhausted,
+        if self.headroom() == 0 {
+            return match self.is_overdrawn() || used > quota.saturating_add(quota / 16) {
+                true => Pressure::Overdrawn,
+                false => Pressure::Exhausted,
+            };
+        }
+        // Queues and caches will make way, so a passing backlog is no reason to limit anything in advance.
+        let passing = (self.pool.used()).saturating_sub(self.pool.retained.load(Relaxed));
+        match (self.pool_headroom() + passing).min(self.quota_headroom()) {
             left if left < used / 7 => Pressure::Short,
             left if left < used / 3 => Pressure::Tight,
             _ => Pressure::None,

@@ -94,6 +94,15 @@ fn a_quota_limits_state_and_nothing_else() {
 }
 
 #[test]
+fn a_backlog_is_no_pressure_on_state() {
+    let pool = pool();
+    let [state, backlog] = [Purpose::State, Purpose::Queues].map(|it| pool.share("A").holding(it));
+    state.set(pool.limit() / 2);
+    backlog.set(pool.limit() / 3);
+    assert_eq!(state.share().pressure(), Pressure::None);
+}
+
+#[test]
 fn full_queues_of_one_account_leave_room_for_those_of_another() {
     let pool = pool();
     let hog = filled(&pool, "hog", Purpose::Queues);
