@@ -5,7 +5,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 use budget::Ticket;
@@ -88,6 +88,23 @@ fn is_still_urgent() -> bool {
         IS_URGENT.set(feedback.ticket.is_some());
     });
     IS_URGENT.get()
+}
+
+/// Whether a message has to wait before it is published, because it would go to a paused link that has its fill. Other
+/// messages make only their successors wait, so each of many publishers would get one large message past the pause.
+#[cold]
+pub fn must_wait_before(account: &Account, subject: &[u8], bytes: usize) -> bool {
+    if !IS_WATCHED.get() || account.pauses.is_empty() {
+        return false;
+    }
+    let matches = account.matches(subject);
+    let paused = matches.plain().filter(|sub| sub.is_paused.load(Relaxed));
+    let mut tickets = paused.filter_map(|sub| account.pauses.ticket(sub, bytes));
+    if let Some(ticket) = tickets.find(|ticket| ticket.is_urgent) {
+        IS_URGENT.set(true);
+        FEEDBACK.with_borrow_mut(|feedback| feedback.ticket = Some(ticket));
+    }
+    must_stop()
 }
 
 pub(crate) fn note_lag(lag: Lag) {

@@ -31,6 +31,9 @@ use crate::{
     login::{ReauthFailure, kind_of},
     shared::ClientEvent,
 };
+
+/// From this size on, a message waits for a paused link before it is published.
+const LARGE_MESSAGE_BYTES: usize = 64 * 1024;
 use routing::snapshot::{ClosedRecord, snapshot};
 
 /// Buffer space for a short control message.
@@ -50,6 +53,8 @@ pub(crate) struct Session {
     has_sent_connect_info: bool,
     /// A CONNECT was received.
     has_connected: bool,
+    /// The next large message has waited for a paused link already.
+    has_waited_for_link: bool,
     in_messages: u64,
     in_bytes: u64,
 }
@@ -78,6 +83,12 @@ impl Protocol for Session {
             };
             match wire::client::parse(&buf[done..], limits) {
                 Ok(Parsed::Complete { op, consumed }) => {
+                    if let Op::Pub(publish) = &op
+                        && publish.message.len() >= LARGE_MESSAGE_BYTES
+                        && self.waits_for_link(publish)
+                    {
+                        break Next::Backpressure;
+                    }
                     if let (Op::Pub(publish), Some(sender)) = (&op, &mut self.sender)
                         && let Some(pause) = sender
                             .throttle
@@ -172,6 +183,7 @@ impl Session {
             async_info: false,
             has_sent_connect_info: false,
             has_connected: false,
+            has_waited_for_link: false,
             in_messages: 0,
             in_bytes: 0,
         }
@@ -189,6 +201,17 @@ impl Session {
                 false => sender.account().leave(),
             }
         }
+    }
+
+    /// A message waits once, so that it keeps its place among the waiting publishers.
+    #[cold]
+    fn waits_for_link(&mut self, publish: &Publish<'_>) -> bool {
+        let (subject, bytes) = (&*publish.subject, publish.message.len());
+        let must_wait =
+            |account: &Arc<Account>| backpressure::must_wait_before(account, subject, bytes);
+        self.has_waited_for_link =
+            !self.has_waited_for_link && self.account().is_some_and(must_wait);
+        self.has_waited_for_link
     }
 
     /// Publishes the counters, once per buffer.

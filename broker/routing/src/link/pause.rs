@@ -36,7 +36,11 @@ impl Pauses {
         }
     }
 
-    /// Counts a message that was sent to a paused subscription.
+    pub fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
+    /// Counts a message for a paused subscription.
     #[cold]
     pub fn ticket(&self, sub: &Sub, bytes: usize) -> Option<Ticket> {
         let pause = self.0.lock().get(&sub.address())?.clone();
