@@ -20,6 +20,7 @@ use crate::foreign::ForeignStore;
 use crate::level::{ActiveLevel, Level};
 use crate::memory::Memory;
 use crate::random::Random;
+use crate::turns::Contention;
 
 /// Facts about this server that do not change while it runs.
 #[derive(Debug, Clone)]
@@ -148,6 +149,7 @@ pub struct Env {
     pub peers: Arc<dyn PeerCalls>,
     pub batches: Batches,
     pub memory: Memory,
+    pub contention: Contention,
     pub executions: Executions,
     /// Where old segments go, if anywhere.
     pub archive: Option<Arc<Archive>>,

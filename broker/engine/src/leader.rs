@@ -12,6 +12,7 @@ mod copying;
 mod direct;
 pub(crate) mod handover;
 pub(crate) mod inbox;
+mod intake;
 mod interest;
 mod order;
 mod outbox;
@@ -52,6 +53,7 @@ pub use subscriptions::{DIRECT_GROUP, Requests, ack_subjects};
 pub(crate) use updates::Update;
 
 use consumers::Rest;
+use intake::Intake;
 use outbox::Outbox;
 use subscriptions::Subscriptions;
 
@@ -309,10 +311,11 @@ async fn lead(
     outbox: &mut Outbox,
 ) {
     greet_batches(replica);
-    let (mut followed, mut recheck) = (0, RECHECK_MIN);
+    let (mut followed, mut recheck, mut intake) = (0, RECHECK_MIN, Intake::new());
     loop {
         let woken = leadership.inbox.wake.notified();
-        let more = round(replica, leadership, outbox);
+        let applied = replica.applied.notified();
+        let more = round(replica, leadership, &mut intake, outbox);
         let changes = leadership.with_consumers(replica, |consumers| consumers.config_changes());
         let is_changed = changes != followed;
         if is_changed {
@@ -329,10 +332,16 @@ async fn lead(
         }
         if outbox.is_blocked() && !more {
             // The log is busy or full: wait for it, but look at time-driven work now and then.
-            let room = replica.applied.notified();
-            let _ = tokio::time::timeout(Duration::from_millis(10), room).await;
+            let _ = tokio::time::timeout(Duration::from_millis(10), applied).await;
         } else if more {
             tokio::task::yield_now().await;
+        } else if let Some(next_turn) = intake.next_turn() {
+            tokio::select! {
+                biased;
+                () = applied => {}
+                () = woken => {}
+                () = tokio::time::sleep_until(next_turn) => {}
+            }
         } else {
             let outbox_ns = outbox.next_deadline(replica);
             recheck = match sleep(replica, leadership, outbox_ns, recheck, woken).await {
@@ -360,17 +369,21 @@ fn greet_batches(replica: &Replica) {
 }
 
 /// One pass over all work; true if there is more to do at once.
-fn round(replica: &Arc<Replica>, leadership: &Arc<Leadership>, outbox: &mut Outbox) -> bool {
+fn round(
+    replica: &Arc<Replica>,
+    leadership: &Arc<Leadership>,
+    intake: &mut Intake,
+    outbox: &mut Outbox,
+) -> bool {
     outbox.flush(replica);
     outbox.expire_batches(replica);
     for _ in 0..MAX_BATCHES_PER_ROUND {
         if outbox.is_blocked() {
             break;
         }
-        let batch = leadership.inbox.take_batch();
-        if batch.publishes.is_empty() {
+        let Some(batch) = intake.take(replica, &leadership.inbox) else {
             break;
-        }
+        };
         outbox.publish(replica, batch);
     }
     let mut messages = Vec::new();
@@ -393,9 +406,9 @@ fn round(replica: &Arc<Replica>, leadership: &Arc<Leadership>, outbox: &mut Outb
     if rest == Rest::Unconfirmed {
         renew_lease(replica, leadership);
     }
-    let has_input = || match rest {
-        Rest::Suspended => leadership.inbox.waiting().0 > 0,
-        _ => !leadership.inbox.is_empty(),
+    let has_input = || {
+        let (publishes, requests) = leadership.inbox.waiting();
+        publishes > 0 && intake.next_turn().is_none() || requests > 0 && rest != Rest::Suspended
     };
     rest == Rest::More || !outbox.is_blocked() && has_input()
 }

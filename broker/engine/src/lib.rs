@@ -1,4 +1,4 @@
-//! JetStream at run time, in layers that each use only those before them (`broker/server/tests/layers.rs` checks it):
+//! JetStream at run time, in layers that each use only those before them (`broker/server/tests/design/module_layers.rs` checks it):
 //!
 //! 1. what all share: the outside world ([`mod@env`], [`bus`]), the metadata's types ([`meta`]), peer RPCs ([`peer`]);
 //! 2. `replica`: one stream's state, log, checkpoints and snapshots;
@@ -42,6 +42,7 @@ mod router;
 mod tasks;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod turns;
 
 pub use blocking::hand_off;
 pub use cluster::info::MetaCluster;

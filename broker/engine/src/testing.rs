@@ -101,6 +101,7 @@ pub(crate) fn server(
         batches: Batches::default(),
         archive,
         memory: Default::default(),
+        contention: Default::default(),
         executions: Default::default(),
         random: Random::new(1),
         level: Default::default(),

@@ -259,6 +259,7 @@ impl Broker {
             peers: port,
             batches: Batches::default(),
             memory: Default::default(),
+            contention: Default::default(),
             executions: Default::default(),
             random: Random::new(self.dice("names").draw()),
             level: Default::default(),

@@ -4,18 +4,24 @@
 //! The task yields between requests, so that a flood leaves the server time for messages.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::runtime::Handle;
 use tokio::task::yield_now;
+use tokio::time::{Instant, sleep_until};
 
 use super::{Api, serve};
 use crate::replica::advisory;
 use crate::router::Lane;
+use crate::turns::Turns;
 
 /// Requests of one lane that are handled at the same time. They begin in their order.
 const BEGUN_MAX: usize = 64;
+/// The requests of a [turn](crate::turns), for each worker thread, and its longest duration.
+const TURN_REQUESTS: usize = 1;
+const TURN_TIME: Duration = Duration::from_millis(10);
 
 /// Handles requests until JetStream stops.
 pub fn start(api: &Arc<Api>) {
@@ -42,11 +48,18 @@ async fn refuse_overflow(api: Arc<Api>) {
 /// Ends when the lane is idle.
 async fn work(api: Arc<Api>, lane: Lane) {
     let mut begun = FuturesUnordered::new();
+    let mut turns = Turns::new(TURN_REQUESTS, TURN_TIME);
     loop {
-        let mut has_more = false;
+        let (mut has_more, now) = (false, Instant::now());
+        let next_turn = match api.cluster.env.contention.affects(lane.account(), now) {
+            true => turns.allowance(now, begun.is_empty()).err(),
+            false => None,
+        };
         if begun.len() < BEGUN_MAX
+            && next_turn.is_none()
             && let Some((job, more_wait)) = lane.pop()
         {
+            turns.spend(1);
             begun.push(serve(&api, job));
             has_more = more_wait && begun.len() < BEGUN_MAX;
         }
@@ -59,6 +72,11 @@ async fn work(api: Arc<Api>, lane: Lane) {
             _ = begun.next() => {}
             () = std::future::ready(()), if has_more => {}
             () = lane.arrived.notified() => {}
+            () = async { sleep_until(next_turn.unwrap_or(now)).await }, if next_turn.is_some() => {}
+        }
+        if next_turn.is_some() && lane.has_requests() {
+            let share = api.cluster.env.memory.pool.share(lane.account());
+            share.add_paused(now.elapsed());
         }
         if has_more {
             yield_now().await;

@@ -142,6 +142,12 @@ struct Lengths {
     payload: usize,
 }
 
+impl Lengths {
+    fn total(&self) -> usize {
+        self.subject + self.reply.unwrap_or(0) + self.headers + self.payload
+    }
+}
+
 impl Inbox {
     pub fn new(ceilings: &Ceilings, memory: &Arc<Share>) -> Self {
         let window = PUBLISH_WINDOW_BYTES.min(ceilings.max_buffered_bytes).min(
@@ -311,15 +317,27 @@ impl Inbox {
 
     /// Takes the publishes that make one command; empty if none wait.
     pub fn take_batch(&self) -> PublishBatch {
+        self.take_while(|_| true)
+    }
+
+    /// The same, but ends before the first publish whose size `fits` rejects.
+    pub fn take_while(&self, mut fits: impl FnMut(usize) -> bool) -> PublishBatch {
         let mut queues = self.queues.lock();
         if queues.publishes.is_empty() {
             return PublishBatch::default();
         }
-        let (count, mut data) = queues
+        let (available, mut data) = queues
             .full
             .pop_front()
             .unwrap_or_else(|| queues.close_batch());
-        let bytes = data.len();
+        let sizes = queues.publishes.range(..available).map(Lengths::total);
+        let (count, bytes) = sizes
+            .take_while(|size| fits(*size))
+            .fold((0, 0), |(count, bytes), size| (count + 1, bytes + size));
+        if count < available {
+            let rest = data.split_off(bytes);
+            queues.full.push_front((available - count, rest));
+        }
         queues.bytes -= bytes;
         let lengths: Vec<Lengths> = queues.publishes.drain(..count).collect();
         if queues.publishes.is_empty() {
@@ -491,6 +509,22 @@ mod tests {
         assert_eq!(batch.publishes[1].subject, "b");
         assert_eq!(batch.replies[1].as_deref(), Some(&b"r"[..]));
         assert!(inbox.take_batch().publishes.is_empty());
+    }
+
+    #[test]
+    fn the_rest_of_a_divided_batch_precedes_later_publishes() {
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
+        let payloads = |batch: PublishBatch| -> Vec<_> {
+            batch.publishes.into_iter().map(|it| it.payload).collect()
+        };
+        for payload in ["1", "22", "333"] {
+            inbox.publish(&incoming(b"a", payload.as_bytes())).unwrap();
+        }
+        assert_eq!(payloads(inbox.take_while(|size| size < 4)), ["1"]);
+        inbox.publish(&incoming(b"a", b"4")).unwrap();
+        assert_eq!(payloads(inbox.take_batch()), ["22", "333"]);
+        assert_eq!(payloads(inbox.take_batch()), ["4"]);
+        assert_eq!(inbox.settled.queue.bytes(), 0);
     }
 
     #[tokio::test(start_paused = true)]

@@ -75,6 +75,15 @@ impl Lane {
         }
     }
 
+    pub fn account(&self) -> &str {
+        &self.key.0
+    }
+
+    pub fn has_requests(&self) -> bool {
+        let shard = self.shard.lock();
+        shard.get(&self.key).is_some_and(|it| !it.jobs.is_empty())
+    }
+
     /// The oldest request, and whether more wait.
     pub fn pop(&self) -> Option<(Job, bool)> {
         let mut shard = self.shard.lock();

@@ -101,7 +101,7 @@ definitions! {
     ACCOUNT_MEMORY_LIMIT: GAUGE "weir_account_memory_limit_bytes" ["account", "purpose"]
         "The size at which the account's state is refused, or the senders to its queues are paused, as things are now.";
     ACCOUNT_BACKPRESSURE: COUNTER "weir_account_backpressure_seconds_total" ["account"]
-        "Time that the account's connections have waited for full queues, summed over the connections; absent until the account is first paused or refused.";
+        "Time that the account's connections have waited for full queues, and its bulk work for its turn, summed; absent until the account is first paused or refused.";
     QUOTA_USED: GAUGE "weir_account_quota_used" ["account", "tier", "resource"]
         "Use of an account's quota: file_bytes, memory_bytes, streams and connections in the cluster, state_bytes on this server.";
     QUOTA_LIMIT: GAUGE "weir_account_quota_limit" ["account", "tier", "resource"]

@@ -1,6 +1,9 @@
 //! Opens a replica and starts its task.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::api::Api;
 use crate::cluster::Cluster;
@@ -11,6 +14,10 @@ use crate::leader::LocalStream;
 use crate::meta::{Assignment, ReplyTo};
 use crate::recovery;
 use crate::replica::{Replica, is_volatile, opening_bytes};
+
+/// Creating a stream takes a core for about this long. While [another account needs it](crate::turns), the next creation
+/// waits as long again.
+const CREATION_PAUSE: Duration = Duration::from_millis(1);
 
 /// Registers the replica, or marks it as offline. `creation` is the request that its first leader answers.
 pub(super) async fn open(
@@ -26,10 +33,15 @@ pub(super) async fn open(
     }
     match register(cluster, &stream).await {
         Ok(local) => {
+            let (is_new, share) = (creation.is_some(), local.replica.memory_share().clone());
             if let Some(reply) = creation {
                 local.replica.announce(reply);
             }
             serve(&api, &quotas, local);
+            if is_new && (cluster.env.contention).affects(&stream.account, Instant::now()) {
+                share.add_paused(CREATION_PAUSE);
+                tokio::time::sleep(CREATION_PAUSE).await;
+            }
         }
         Err(reason) => {
             responses::failed_to_open(cluster, &stream, creation, &reason.text);
