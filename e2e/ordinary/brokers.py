@@ -65,6 +65,10 @@ class Broker:
     def __init__(self, server: Server, http_port: int, cgroup: MemoryCgroup) -> None:
         self.server, self.http_port, self.cgroup = server, http_port, cgroup
         self.peak_mib = 0.0
+        self.is_up = False
+
+    def is_starting(self) -> bool:
+        return not self.is_up
 
     def is_healthy(self) -> bool:
         self.server.check()
@@ -84,6 +88,7 @@ class Broker:
             return not self.server.running
 
         self.sample_memory()
+        self.is_up = False
         self.server.send(signal.SIGTERM)
         until(f"{self.server.name} has stopped", has_stopped)
         self.server.kill()
@@ -120,3 +125,4 @@ def start(brokers: list[Broker]) -> None:
         broker.server.start()
     for broker in brokers:
         until(f"{broker.server.name} is healthy", broker.is_healthy, (OSError,))
+        broker.is_up = True

@@ -6,6 +6,7 @@ import http.client
 import re
 import socket
 import threading
+from collections.abc import Callable
 from typing import Self
 
 from weirkit import DEADLINE, HOST, free_port
@@ -22,8 +23,8 @@ SAMPLES_IN_A_ROW = 3
 class HeapWatch:
     """Samples one broker on a thread, for as long as it is entered."""
 
-    def __init__(self, http_port: int) -> None:
-        self.http_port, self.heap_port = http_port, free_port()
+    def __init__(self, http_port: int, is_starting: Callable[[], bool]) -> None:
+        self.http_port, self.heap_port, self.is_starting = http_port, free_port(), is_starting
         self.environment = {"WEIR_HEAP_PORT": str(self.heap_port)}
         # The largest difference; None until there are enough samples.
         self.uncharged_mib: float | None = None
@@ -31,6 +32,8 @@ class HeapWatch:
         self._thread = threading.Thread(target=self._watch)
 
     def _charged_bytes(self) -> float:
+        if self.is_starting():
+            raise ValueError("a stream is charged only once it is open")
         with contextlib.closing(http.client.HTTPConnection(HOST, self.http_port, timeout=DEADLINE)) as connection:
             connection.request("GET", "/metrics")
             found = re.search(rb"^weir_memory_used_bytes (\S+)$", connection.getresponse().read(), re.MULTILINE)

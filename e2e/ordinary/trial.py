@@ -87,7 +87,7 @@ def run(workload: Workload, server: str, cell: Cell, timeout_factor: int) -> Res
         cleanup.callback(remove_subdirectories, directory)
         settings = brokers.tls_settings(certificate) if workload.needs_tls else ""
         cluster = brokers.create(cleanup, directory, os.environ[PROGRAM_VARIABLES[server]], server == REFERENCE, cell, settings)
-        watches = [cleanup.enter_context(heap.HeapWatch(broker.http_port)) for broker in cluster if server == COUNTED]
+        watches = [cleanup.enter_context(heap.HeapWatch(broker.http_port, broker.is_starting)) for broker in cluster if server == COUNTED]
         for broker, watch in zip(cluster, watches, strict=False):
             broker.server.environment = watch.environment
         arguments = [

@@ -47,3 +47,22 @@ func replicaCatchUp() {
 	c.moveLeader("S", absent)
 	expectSequence(must(c.js.Stream(ctx, "S")), count, size)
 }
+
+// The broker has the first key, so it could take the others on top of what it has.
+func keysCatchUp() {
+	count, setup := scaled(110_000), connect(0)
+	entry := func(i int) *nats.Msg { return numbered(fmt.Sprintf("$KV.B.%0*d", longNameBytes, i), numberBytes)(i) }
+	setup.createBucket("B")
+	setup.fill(1, entry)
+	setup.awaitReplicas("KV_B")
+	leader := setup.leaderOf("KV_B")
+	setup.Close()
+
+	c, absent := connect(leader), (leader+1)%len(urls)
+	stopBroker(absent)
+	c.fill(count-1, func(i int) *nats.Msg { return entry(i + 1) })
+	startBrokers()
+	c.awaitReplicas("KV_B")
+	c.moveLeader("KV_B", absent)
+	awaitMessages(must(c.js.Stream(ctx, "KV_B")), count)
+}

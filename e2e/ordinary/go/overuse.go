@@ -84,6 +84,18 @@ func overuseKeys() {
 	expectSome("keys", c.storeKeys("B"))
 }
 
+// Each bucket's keys fill about one segment, so all buckets have a large checkpoint at the same time.
+func overuseBuckets() {
+	const buckets = 16
+	c := must(connectOffender(0))
+	for i := range buckets {
+		c.createBucket(fmt.Sprint("B", i))
+	}
+	expectSome("keys", c.storeUntilRefused("keys", excess()/longNameBytes, func(i int) *nats.Msg {
+		return numbered(fmt.Sprintf("$KV.B%d.%0*d", i%buckets, longNameBytes, i), numberBytes)(i)
+	}))
+}
+
 // The offender stores next to nothing. An account that already holds much must still be able to update its keys.
 func overuseMessageIDs() {
 	const idBytes, keptMessages = 256, 100

@@ -113,3 +113,28 @@ func memoryStream() {
 	c.fill(count, numbered("S", size))
 	expectSequence(stream, count, size)
 }
+
+func routedPublishers() {
+	const publishers = 300
+	config := streamConfig("S")
+	config.Replicas, config.Placement = 1, &jetstream.Placement{Tags: []string{"only-0"}}
+	stream, clients := connect(0).createStream(config), make([]client, publishers)
+	for i := range clients {
+		clients[i] = connect(1 + i%2)
+	}
+	parallel(publishers, func(i int) { clients[i].fill(1, func(int) *nats.Msg { return numbered("S", megabyte)(i) }) })
+	expectSet(stream, publishers, megabyte)
+}
+
+func readManyStreams() {
+	c, streams := connect(0), make([]jetstream.Stream, 260)
+	pooled(setupWorkers, len(streams), func(i int) {
+		config := streamConfig(fmt.Sprint("S", i))
+		config.Replicas = 1
+		streams[i] = c.createStream(config)
+		must(c.js.Publish(ctx, config.Name, payload(i, megabyte)))
+	})
+	for i, stream := range streams {
+		expectEqual("the message", numberOf(must(stream.GetMsg(ctx, 1)).Data, megabyte), i)
+	}
+}
