@@ -36,10 +36,13 @@ class HeapWatch:
             raise ValueError("a stream is charged only once it is open")
         with contextlib.closing(http.client.HTTPConnection(HOST, self.http_port, timeout=DEADLINE)) as connection:
             connection.request("GET", "/metrics")
-            found = re.search(rb"^weir_memory_used_bytes (\S+)$", connection.getresponse().read(), re.MULTILINE)
+            page = connection.getresponse().read()
+        found = re.search(rb"^weir_memory_used_bytes (\S+)$", page, re.MULTILINE)
         if not found:
             raise ValueError("the broker does not report its pool")
-        return float(found[1])
+        # The broker charges resident memory that it cannot explain, which would hide an uncharged buffer.
+        unexplained = re.search(rb'^weir_account_memory_bytes{account="\(process\)",purpose="caches"} (\S+)$', page, re.MULTILINE)
+        return float(found[1]) - (float(unexplained[1]) if unexplained else 0)
 
     def _heap_bytes(self) -> int:
         with socket.create_connection((HOST, self.heap_port), DEADLINE) as connection, connection.makefile() as lines:

@@ -32,6 +32,7 @@ mod monitoring;
 mod mqtt;
 mod operators;
 mod reload;
+mod resident;
 mod routes;
 mod server_url;
 mod sharing;

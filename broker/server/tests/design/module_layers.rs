@@ -28,7 +28,7 @@ const LAYERS: [(&str, &str); 4] = [
     (
         "server",
         "archive bootstrap bus callout descriptors fencing files https limits listen logging memory operators server_url sharing \
-         signals sizing system_account transport uplinks varz warnings mqtt websocket token_issuers auth_rules auth domain accounts routes \
+         signals sizing resident system_account transport uplinks varz warnings mqtt websocket token_issuers auth_rules auth domain accounts routes \
          gateways leafnodes client_port links jetstream switch monitoring claims listeners trust reload start check",
     ),
 ];

@@ -1,0 +1,96 @@
+//! Charges the pool for resident memory that its holdings do not explain.
+//!
+//! Holdings count the bytes that were allocated. The allocator's fragmentation comes on top, and can exceed what
+//! [`sizing::pool`](crate::sizing::pool) leaves for it. Growth is then refused earlier, instead of the process being killed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use budget::{Holding, Pool, Purpose};
+
+/// Stands for the process in the metrics of accounts.
+const ACCOUNT: &str = "(process)";
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The same while less than a quarter of the limit is resident.
+const SLOW_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+struct Excess {
+    /// What may be resident besides the pool.
+    slack_bytes: u64,
+    /// The pool's highest use, as far as it is still resident. The allocator can reuse what was freed since.
+    explained_bytes: u64,
+}
+
+impl Excess {
+    fn update(&mut self, resident_bytes: u64, charged_bytes: u64) -> u64 {
+        let bytes = resident_bytes.saturating_sub(self.slack_bytes);
+        self.explained_bytes = self.explained_bytes.min(bytes).max(charged_bytes);
+        bytes.saturating_sub(self.explained_bytes)
+    }
+}
+
+/// Never ends, unless the system does not report resident memory.
+pub async fn charge_excess(pool: Arc<Pool>, limit_bytes: u64) {
+    let mut excess = Excess {
+        // The rest is for the kernel, and for what grows between two checks.
+        slack_bytes: limit_bytes.saturating_sub(pool.limit()) / 8 * 5,
+        explained_bytes: 0,
+    };
+    let mut holding: Option<Holding> = None;
+    while let Some(resident_bytes) = anonymous_bytes() {
+        let charged_bytes =
+            (pool.used()).saturating_sub(holding.as_ref().map_or(0, Holding::amount));
+        match excess.update(resident_bytes, charged_bytes) {
+            0 => holding = None,
+            bytes => {
+                let new = || pool.share(ACCOUNT).holding(Purpose::Caches);
+                holding.get_or_insert_with(new).set(bytes);
+            }
+        }
+        let is_small = resident_bytes < limit_bytes / 4;
+        tokio::time::sleep(if is_small {
+            SLOW_CHECK_INTERVAL
+        } else {
+            CHECK_INTERVAL
+        })
+        .await;
+    }
+}
+
+/// Resident memory without the pages of files, which the kernel can drop.
+fn anonymous_bytes() -> Option<u64> {
+    let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
+    let mut pages = statm
+        .split_ascii_whitespace()
+        .skip(1)
+        .map(str::parse::<u64>);
+    let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
+    Some(resident.saturating_sub(shared) * rustix::param::page_size() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn excess() -> Excess {
+        Excess {
+            slack_bytes: 50,
+            explained_bytes: 0,
+        }
+    }
+
+    #[test]
+    fn only_what_exceeds_the_charges_and_the_slack_counts() {
+        let mut excess = excess();
+        assert_eq!([excess.update(150, 100), excess.update(190, 110)], [0, 30]);
+        assert_eq!(excess.update(140, 110), 0);
+    }
+
+    #[test]
+    fn deleted_state_can_be_replaced_although_its_pages_stay_resident() {
+        let mut excess = excess();
+        assert_eq!([excess.update(200, 140), excess.update(200, 70)], [10, 10]);
+        // Once the allocator has returned those pages, they explain nothing.
+        assert_eq!([excess.update(120, 70), excess.update(200, 70)], [0, 80]);
+    }
+}
