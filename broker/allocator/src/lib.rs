@@ -2,6 +2,9 @@
 //!
 //! Freed memory stays resident until mimalloc purges it, by default a second later. In that time a busy broker frees
 //! more than a small container has to spare.
+//!
+//! `.cargo/config.toml` builds mimalloc without its large pages. Each thread would keep one of 4 MiB for every size of
+//! buffer from 84 to 512 KiB.
 
 use std::ffi::{c_int, c_long};
 
@@ -14,12 +17,14 @@ const DEFAULT_DELAY_MS: u64 = 1000;
 /// Each millisecond of the delay takes this much of the memory limit: 4 ms at 256 MiB.
 const LIMIT_PER_MS_BYTES: u64 = 64 << 20;
 
-// SAFETY: the signatures are those of `mimalloc.h`. Both functions take integers only, and ignore an unknown option.
+// SAFETY: the signatures are those of `mimalloc.h`. The functions take integers only, and ignore an unknown option.
 #[expect(unsafe_code, reason = "the mimalloc crate has no wrapper for options")]
 unsafe extern "C" {
     safe fn mi_option_set_default(option: c_int, value: c_long);
     #[cfg(test)]
     safe fn mi_option_get(option: c_int) -> c_long;
+    #[cfg(test)]
+    safe fn mi_good_size(size: usize) -> usize;
 }
 
 /// Shortens the purge delay for a small limit, unless `MIMALLOC_PURGE_DELAY` sets it. Call it before starting threads.
@@ -38,5 +43,11 @@ mod tests {
         assert_eq!(mi_option_get(PURGE_DELAY) as u64, DEFAULT_DELAY_MS);
         fit_to_limit(256 << 20);
         assert_eq!(mi_option_get(PURGE_DELAY), 4);
+    }
+
+    /// In a large page it would be rounded up to the size class of 448 KiB.
+    #[test]
+    fn a_large_buffer_has_a_page_of_its_own() {
+        assert_eq!(mi_good_size(400 << 10), 400 << 10);
     }
 }
