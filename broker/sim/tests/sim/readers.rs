@@ -8,7 +8,9 @@ use serde_json::json;
 use sim::broker::ACCOUNT;
 use sim::client::{Client, Inbox};
 use sim::cluster::Cluster;
-use sim::scenario::{PATIENCE, ask, client, play, publish, until_newest_level, until_serving};
+use sim::scenario::{
+    PATIENCE, ask, client, play, publish, until, until_newest_level, until_serving,
+};
 use tokio::time::Instant;
 
 /// A pull request that waits for longer than any test.
@@ -160,6 +162,7 @@ fn who_asks_while_nobody_leads_is_served_by_the_next_leader() {
         for _ in 0..3 {
             pull(&mut client, other, &inbox);
             tokio::time::sleep(A_MOMENT).await;
+            let before = leader(cluster);
             // The response would come only once the successor serves.
             client
                 .api("CONSUMER.LEADER.STEPDOWN.S.C", &json!({}), Duration::ZERO)
@@ -168,6 +171,8 @@ fn who_asks_while_nobody_leads_is_served_by_the_next_leader() {
             assert!(told.contains("409 Leadership Change"), "{told}");
             // At once, as clients do.
             pull(&mut client, other, &inbox);
+            let successor = || leader(cluster).filter(|node| Some(*node) != before);
+            until("another broker leads", successor).await;
             until_serving(cluster, "S").await;
             publish(&mut client).await;
             assert_eq!(next(&mut inbox, SOON).await.as_deref(), Some("x"));
