@@ -4,9 +4,7 @@
 //! takes about 40 bytes, most of them the random node id.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 
 use super::record::{
     Seal, decode_entry, encode_entry, put_log_id_option, put_vote, take_log_id_option, take_vote,
@@ -73,6 +71,14 @@ pub(crate) enum Refused {
     Failed,
     #[error("peer has too many pending requests")]
     Busy,
+}
+
+/// A follower's answer to an append. The positions that it refers to are those of the request.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum AppendResponse {
+    Success,
+    Conflict,
+    HigherVote(Vote),
 }
 
 /// How a transfer goes on.
@@ -229,18 +235,19 @@ fn encode_vote(kind: u8, group: GroupId, request: &VoteRequest<Types>) -> Bytes 
     let mut to = start(kind, group, 0);
     put_vote(&mut to, &request.vote);
     put_log_id_option(&mut to, request.last_log_id.as_ref());
-    to.put_u8(u8::from(request.leadership_transfer));
+    to.put_u8(u8::from(request.leadership_transfer_from.is_some()));
     to.freeze()
 }
 
 fn take_vote_request(from: &mut Bytes) -> Result<VoteRequest<Types>, Malformed> {
     let vote = take_vote(from)?;
     let last_log_id = take_log_id_option(from)?;
-    let leadership_transfer = take_u8(from)? != 0;
+    // The frame does not name the previous leader. The voter puts in the one that it follows.
+    let leadership_transfer_from = (take_u8(from)? != 0).then_some(vote);
     Ok(VoteRequest {
         vote,
         last_log_id,
-        leadership_transfer,
+        leadership_transfer_from,
     })
 }
 
@@ -322,29 +329,22 @@ pub(crate) fn read_idle_answer(from: Bytes) -> Answer<Vec<bool>> {
     })
 }
 
-pub(crate) fn append_answer(response: &AppendEntriesResponse<Types>) -> Bytes {
+pub(crate) fn append_answer(response: &AppendResponse) -> Bytes {
     answer(|to| match response {
-        AppendEntriesResponse::Success => to.put_u8(0),
-        AppendEntriesResponse::Conflict => to.put_u8(1),
-        AppendEntriesResponse::HigherVote(vote) => {
+        AppendResponse::Success => to.put_u8(0),
+        AppendResponse::Conflict => to.put_u8(1),
+        AppendResponse::HigherVote(vote) => {
             to.put_u8(2);
             put_vote(to, vote);
-        }
-        AppendEntriesResponse::PartialSuccess(matching) => {
-            to.put_u8(3);
-            put_log_id_option(to, matching.as_ref());
         }
     })
 }
 
-pub(crate) fn read_append_answer(from: Bytes) -> Answer<AppendEntriesResponse<Types>> {
+pub(crate) fn read_append_answer(from: Bytes) -> Answer<AppendResponse> {
     read(from, |from| match take_u8(from)? {
-        0 => Ok(AppendEntriesResponse::Success),
-        1 => Ok(AppendEntriesResponse::Conflict),
-        2 => Ok(AppendEntriesResponse::HigherVote(take_vote(from)?)),
-        3 => Ok(AppendEntriesResponse::PartialSuccess(take_log_id_option(
-            from,
-        )?)),
+        0 => Ok(AppendResponse::Success),
+        1 => Ok(AppendResponse::Conflict),
+        2 => Ok(AppendResponse::HigherVote(take_vote(from)?)),
         _ => Err(Malformed("append response")),
     })
 }
@@ -519,10 +519,9 @@ mod tests {
     #[test]
     fn answers_survive() {
         for response in [
-            AppendEntriesResponse::Success,
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(vote()),
-            AppendEntriesResponse::PartialSuccess(Some(at(1))),
+            AppendResponse::Success,
+            AppendResponse::Conflict,
+            AppendResponse::HigherVote(vote()),
         ] {
             assert_eq!(
                 read_append_answer(append_answer(&response)),

@@ -18,12 +18,13 @@ use openraft::errors::{
 };
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use super::frame::{
-    Answer, Refused, Request, read_append_answer, read_transfer_answer, read_vote_answer,
+    Answer, AppendResponse, Refused, Request, read_append_answer, read_transfer_answer,
+    read_vote_answer,
 };
 
 use super::state::{SnapshotData, SnapshotOf};
@@ -165,15 +166,11 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let timeout = self.append_timeout();
-        self.call(
-            self.lane,
-            &Request::Append(rpc),
-            timeout,
-            read_append_answer,
-        )
-        .await
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let (timeout, (prev, last)) = (self.append_timeout(), range(&rpc));
+        let request = Request::Append(rpc);
+        let response = self.call(self.lane, &request, timeout, read_append_answer);
+        append_result(response.await?, prev, last)
     }
 
     /// Keeps several appends on their way. Answers come out in the order of the requests, and the
@@ -208,7 +205,7 @@ impl RaftNetworkV2<Types> for Peer {
                 );
                 async move {
                     let answer = answer.await?;
-                    if let Some(index) = last_index.filter(|_| answer.is_success()) {
+                    if let Some(index) = last_index.filter(|_| answer == AppendResponse::Success) {
                         unanswered.acknowledged(this.to, index);
                     }
                     Ok::<_, RPCError<Types>>((answer, prev, last))
@@ -223,13 +220,13 @@ impl RaftNetworkV2<Types> for Peer {
             };
             // A conflict names the position that the request built on. If the peer has that by now,
             // the request overtook another on the way: no conflict, but to be sent again.
-            if answer.is_conflict() && prev <= acked {
+            if answer == AppendResponse::Conflict && prev <= acked {
                 let error =
                     NetworkError::from_string("AppendEntries requests arrived out of order");
                 return Some((Err(RPCError::Network(error)), None));
             }
-            let rest = answer.is_success().then_some((answers, last));
-            Some((Ok(answer.into_stream_result(prev, last)), rest))
+            let rest = (answer == AppendResponse::Success).then_some((answers, last));
+            Some((append_result(answer, prev, last), rest))
         });
         let results: Results<'s> = Box::pin(results);
         Box::pin(async move { Ok(results) })
@@ -301,12 +298,30 @@ impl RaftNetworkV2<Types> for Peer {
     }
 }
 
-type Results<'s> = openraft::rt::BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+type Results<'s> = openraft::rt::BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>;
 
 /// The positions before and at the end of a request.
 fn range(rpc: &AppendEntriesRequest<Types>) -> (Option<LogId>, Option<LogId>) {
     let last = rpc.entries.last().map(|entry| entry.log_id);
     (rpc.prev_log_id, last.or(rpc.prev_log_id))
+}
+
+fn append_result(
+    response: AppendResponse,
+    prev: Option<LogId>,
+    last: Option<LogId>,
+) -> Result<AppendResult<Types>, RPCError<Types>> {
+    Ok(match (response, prev) {
+        (AppendResponse::Success, _) => Ok(last),
+        (AppendResponse::HigherVote(vote), _) => Err(AppendError::HigherVote(vote)),
+        (AppendResponse::Conflict, Some(log_id)) => {
+            Err(AppendError::Conflict { log_id, hint: None })
+        }
+        (AppendResponse::Conflict, None) => {
+            let error = NetworkError::from_string("conflict reported at the start of the log");
+            return Err(RPCError::Network(error));
+        }
+    })
 }
 
 fn action(request: &Request) -> RPCTypes {

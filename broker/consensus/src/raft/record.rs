@@ -244,7 +244,7 @@ mod tests {
 
     use super::*;
 
-    fn check(payload: EntryPayload<Command, NodeId, ()>) {
+    fn check(payload: EntryPayload<Command, Membership>) {
         let entry = Entry {
             log_id: LogId::new_term_index(7, 1 << 40),
             payload,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
+use openraft::raft::AppendError;
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::{Raft, ServerState};
 use storage::wal::Log;
@@ -18,7 +19,8 @@ use tokio::time::{Instant, timeout};
 use super::continuity::{Continuity, Proposal};
 use super::follower_lease::FollowerLease;
 use super::frame::{
-    IdleGroup, Refused, Request, append_answer, refuse, transfer_answer, vote_answer,
+    AppendResponse, IdleGroup, Refused, Request, append_answer, refuse, transfer_answer,
+    vote_answer,
 };
 use super::network::Unanswered;
 use super::receive::Receiver;
@@ -197,7 +199,7 @@ impl Replica {
         let raft = &self.raft;
         let stopped = || refuse(Refused::Stopped);
         if matches!(request, Request::Vote(_) | Request::Transfer(_)) {
-            self.resume_ticks();
+            self.resume_election_timer();
         }
         match request {
             Request::Append(rpc) if !self.follower_lease.grant(rpc.vote.leader_id.term) => {
@@ -208,11 +210,17 @@ impl Replica {
                 self.taken
                     .fetch_add(rpc.entries.len() as u64, Ordering::AcqRel);
                 match raft.append_entries(rpc).await {
-                    Ok(response) => {
-                        if response.is_success() && !self.is_led.swap(true, Ordering::Relaxed) {
-                            self.set_ticks(false);
+                    Ok(Ok(_)) => {
+                        if !self.is_led.swap(true, Ordering::Relaxed) {
+                            self.set_election_timer(false);
                         }
-                        append_answer(&response)
+                        append_answer(&AppendResponse::Success)
+                    }
+                    Ok(Err(AppendError::Conflict { .. })) => {
+                        append_answer(&AppendResponse::Conflict)
+                    }
+                    Ok(Err(AppendError::HigherVote(vote))) => {
+                        append_answer(&AppendResponse::HigherVote(vote))
                     }
                     Err(_) => stopped(),
                 }
@@ -288,7 +296,7 @@ impl Replica {
         let membership = metrics.membership_config.membership();
         Members {
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
         }
     }
 

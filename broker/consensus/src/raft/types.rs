@@ -25,7 +25,7 @@ pub(crate) type Runtime = DeterministicRng<MeasuredTokio>;
 pub(crate) type LeaderId = openraft::vote::leader_id_std::LeaderId<u64, NodeId>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type LogId = openraft::type_config::alias::LogIdOf<Types>;
-pub(crate) type Payload = EntryPayload<Command, NodeId, ()>;
+pub(crate) type Payload = EntryPayload<Command, Membership>;
 pub(crate) type Membership = openraft::Membership<NodeId, ()>;
 pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
@@ -39,6 +39,8 @@ impl RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, ()>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = Runtime;
@@ -130,18 +132,12 @@ impl RaftEntry for Entry {
         (&self.log_id.leader_id, self.log_id.index)
     }
 
-    fn set_log_id(&mut self, new: LogId) {
-        self.log_id = new;
-        self.record = None;
-    }
-
     fn get_membership(&self) -> Option<Membership> {
         self.payload.get_membership()
     }
 }
 
-/// Travels with a proposal and hears what became of it. Only a pointer, because openraft keeps a ring
-/// of 8192 slots for them in each group.
+/// Travels with a proposal and hears what became of it.
 pub(crate) struct Ticket<T> {
     proposal: Arc<Proposal>,
     answer: PhantomData<fn(T)>,

@@ -46,7 +46,6 @@ const RETIRED_IN_NAMES: [(&str, &str); 6] = [
 const EXCEPTIONS: List<'_> = &[
     ("api", "nobody=3 say=1 somebody=2 wanted=1"),
     ("backups", "say=1 wanted=13"),
-    ("base2histogram", "nobody=1"),
     ("bridge", "answer=2 ask=1 nobody=4 tell=1 wanted=2"),
     ("budget", "nobody=3 room=1"),
     ("client", "answer=1 say=1"),

@@ -42,11 +42,13 @@ pub(super) fn of(options: &Options) -> Result<Config, String> {
         api_channel_size: Some(messages as u64),
         notification_channel_size: Some(messages as u64),
         removed_leader_step_down: StepDownPolicy::After(STEP_DOWN_AFTER_MS),
-        // `pacing` sends heartbeats, and withholds them after the loss of a quorum.
+        // `pacing` sends heartbeats, withholds them after the loss of a quorum, and starts the election timer.
+        enable_tick: false,
+        enable_elect: false,
         enable_heartbeat: false,
         quorum_loss_probe_interval: None,
         enable_pre_vote: Some(true),
-        backoff: BACKOFF.to_owned(),
+        backoff: Some(BACKOFF.to_owned()),
         // A follower with a sync interval loses acknowledged entries in a power failure; it is then sent
         // them again. This cannot depend on our own sync policy, because the follower's may differ. Turning
         // it off would restore nothing: the leader, which still has the entries, would fail instead.

@@ -66,10 +66,10 @@ impl Replica {
     /// Answers a candidate once the lease that this replica granted has expired.
     pub(super) async fn vote_for(
         &self,
-        request: VoteRequest<Types>,
+        mut request: VoteRequest<Types>,
     ) -> Result<VoteResponse<Types>, RaftError<Types>> {
-        if !request.leadership_transfer {
-            // openraft respects a longer lease, but forgets it when a server starts.
+        if request.leadership_transfer_from.is_none() {
+            // openraft respects a longer lease, except after a start.
             tokio::time::sleep_until(self.votes_from).await;
             return self.raft.vote(request).await;
         }
@@ -78,6 +78,8 @@ impl Replica {
         if request.vote.leader_id.term > followed.term {
             self.expire_lease(followed).await;
         }
+        // That leader's lease is over, so openraft's longer one need not be respected.
+        request.leadership_transfer_from = Some(self.vote());
         self.raft.vote(request).await
     }
 

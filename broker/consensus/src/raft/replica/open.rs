@@ -1,5 +1,7 @@
 //! Puts a replica together out of what is stored, and has it take part.
 
+use openraft::raft::TransferLeaderRequest;
+
 use super::super::invariants::Invariants;
 use super::super::log_store::LogStore;
 use super::super::network::Network;
@@ -122,8 +124,6 @@ impl Replica {
         self.stop.spawn(self.clone().watch_roles());
         self.stop.spawn(self.clone().resolve_split_votes());
         if !self.may_campaign() {
-            self.raft.runtime_config().elect(false);
-            self.stop.spawn(self.clone().campaign_once_caught_up());
             return;
         }
         let voters = self.members().voters;
@@ -185,7 +185,15 @@ async fn run_raft(
         raft.run();
         // Once openraft answers, what it tells about itself is what was stored.
         raft.is_initialized().await?;
-        Ok::<_, openraft::errors::Fatal<Types>>(raft)
+        // openraft now grants the last leader a whole election timeout. Only the shorter lease of `restore_lease` is
+        // relied on, so this ends openraft's, as a transfer does.
+        let vote = raft.server_metrics().borrow_watched().vote;
+        let leader = vote.leader_id.voted_for;
+        if vote.committed && leader != options.node {
+            let transfer = TransferLeaderRequest::new(vote, leader, None);
+            raft.handle_transfer_leader(transfer).await?.ok();
+        }
+        Ok::<_, openraft::errors::RaftError<Types, openraft::ConfigError>>(raft)
     });
     let raft = started.await.map_err(|error| StorageError::Inconsistent {
         group,

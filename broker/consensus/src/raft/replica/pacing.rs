@@ -1,7 +1,7 @@
-//! Replaces openraft's ticks while a group has a stable leader.
+//! Replaces openraft's timers while a group has a stable leader.
 //!
-//! openraft would wake each replica five times per heartbeat. Here the server's pacer sends a leader's heartbeats, and a
-//! follower has ticks only once its leader has fallen silent.
+//! The server's pacer sends a leader's heartbeats, and a follower's election timer runs only once its leader has fallen
+//! silent.
 
 use super::*;
 
@@ -14,14 +14,14 @@ impl Replica {
         let state = self.raft.server_metrics().borrow_watched().state;
         let is_led = self.is_led.swap(false, Ordering::Relaxed);
         if state != ServerState::Leader {
-            // openraft knows nothing of coalesced heartbeats, and would campaign at its first tick.
+            // openraft knows nothing of coalesced heartbeats, and would campaign as soon as its timer runs.
             let timing = &self.options.timing;
             let timeout = timing.election_max() + Duration::from_millis(timing.election_min_ms);
             let is_led = is_led || self.confirmed_at().is_some_and(|at| at.elapsed() < timeout);
-            self.set_ticks(!(is_led && state == ServerState::Follower));
+            self.set_election_timer(!(is_led && state == ServerState::Follower));
             return None;
         }
-        self.set_ticks(false);
+        self.set_election_timer(false);
         let followers = self.followers();
         if followers.is_empty() || self.withholds_heartbeats() {
             return None;
@@ -63,14 +63,18 @@ impl Replica {
     }
 
     /// After a start, the election timeout must not bypass the bound on simultaneous elections.
-    pub(super) fn set_ticks(&self, are_needed: bool) {
-        let is_on = are_needed && !self.is_waking.load(Ordering::Relaxed);
-        self.raft.runtime_config().tick(is_on);
+    pub(super) fn set_election_timer(&self, is_needed: bool) {
+        let is_on = is_needed && !self.is_waking.load(Ordering::Relaxed) && self.may_campaign();
+        let config = self.raft.runtime_config();
+        // Setting it wakes the group's task, even if nothing changes.
+        if config.is_elect_enabled() != is_on {
+            config.elect(is_on);
+        }
     }
 
     /// An election has begun, and may have to be repeated before the leader's silence shows.
-    pub(super) fn resume_ticks(&self) {
+    pub(super) fn resume_election_timer(&self) {
         self.is_led.store(false, Ordering::Relaxed);
-        self.set_ticks(true);
+        self.set_election_timer(true);
     }
 }

@@ -84,7 +84,7 @@ impl Replica {
             return false;
         }
         contact.confirmed_at = Some(Instant::now());
-        self.set_ticks(false);
+        self.set_election_timer(false);
         self.heard.notify_one();
         true
     }

@@ -88,7 +88,7 @@ impl Replica {
     /// for the end of a lease. The others are asked first whether they have a leader.
     pub(super) async fn wake(self: Arc<Self>) {
         self.is_waking.store(true, Ordering::Relaxed);
-        self.set_ticks(false);
+        self.set_election_timer(false);
         let attempts = async {
             for _ in 0..WAKE_ATTEMPTS {
                 self.campaign_in_turn().await;
@@ -135,18 +135,7 @@ impl Replica {
             || self.raft.data_metrics().borrow_watched().last_log >= self.former_end
     }
 
-    pub(super) async fn campaign_once_caught_up(self: Arc<Self>) {
-        let mut metrics = self.raft.data_metrics();
-        let caught_up = metrics.wait_until(|metrics| metrics.last_log >= self.former_end);
-        tokio::select! {
-            biased;
-            () = self.stop.stopped() => {}
-            caught_up = caught_up => self.raft.runtime_config().elect(caught_up.is_ok()),
-        }
-    }
-
-    /// Campaigns again soon after a split vote. Election timeouts are checked at ticks, so two replicas whose ticks
-    /// coincide would otherwise split one vote in four, for seconds each time.
+    /// Campaigns again soon after a split vote, which would otherwise last for a whole election timeout.
     pub(super) async fn resolve_split_votes(self: Arc<Self>) {
         loop {
             let split = async {
@@ -288,7 +277,7 @@ impl Replica {
             let role = role_of(&metrics.borrow_and_update());
             if last.replace(role) != Some(role) {
                 if matches!(role, Role::Leader { .. }) {
-                    self.set_ticks(false);
+                    self.set_election_timer(false);
                 }
                 let told = self.raft.external_state_machine_request(move |state| {
                     async move { state.want_role(role) }.boxed()
