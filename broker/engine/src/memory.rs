@@ -154,14 +154,6 @@ pub(crate) fn idle_stream_bytes(is_clustered: bool) -> u64 {
     }
 }
 
-/// What a Raft group takes beyond that after so many commands. openraft reserves ring buffers for it, which become
-/// resident page by page as the group uses them.
-pub(crate) fn raft_ring_bytes(commands: u64) -> u64 {
-    const BYTES_PER_COMMAND: u64 = 1 << 10;
-    const RING_BYTES: u64 = 1152 << 10;
-    RING_BYTES.min(commands.saturating_mul(BYTES_PER_COMMAND))
-}
-
 /// Records that a limit has refused `count` operations of an account, and returns the error for their senders.
 #[cold]
 pub(crate) fn refuse(share: &Share, reason: Reason, count: usize) -> ApiError {

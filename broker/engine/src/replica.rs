@@ -103,8 +103,6 @@ pub struct Replica {
     staging: Mutex<snapshot::Staging>,
     /// Its part of the server's memory for state.
     memory: Holding,
-    /// The last applied index when it was opened.
-    opened_index: u64,
     /// Size of the machine's state in the last checkpoint.
     checkpoint_bytes: AtomicU64,
     /// The damaged message without which a rule could not be applied here, so that this replica stopped.
@@ -201,7 +199,6 @@ impl Replica {
             acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
             proposals: Mutex::new(Proposals::new(node.0 ^ env.options.start_id)),
             memory,
-            opened_index: state.machine.applied_index(),
             assignment: RwLock::new(assignment),
             assigned_at: Mutex::new(Instant::now()),
             state: RwLock::new(Tracked::new(state, activity.clone())),

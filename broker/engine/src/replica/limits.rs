@@ -20,11 +20,7 @@ impl Replica {
     }
 
     pub(super) fn charge_memory(&self, machine: &StreamMachine) {
-        let mut bytes = memory::idle_stream_bytes(self.env.is_clustered());
-        if self.env.is_clustered() {
-            bytes +=
-                memory::raft_ring_bytes(machine.applied_index().saturating_sub(self.opened_index));
-        }
+        let bytes = memory::idle_stream_bytes(self.env.is_clustered());
         self.memory.set(bytes + machine.memory_bytes());
         self.env.memory.watch(self.memory_share());
     }
