@@ -14,6 +14,7 @@ mod epoch;
 mod error;
 pub(crate) mod events;
 mod limits;
+mod log_gate;
 mod machine;
 mod pages;
 pub(crate) mod promotion;
@@ -46,6 +47,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
+use self::log_gate::LogGate;
 use crate::activity::{Activity, Tracked};
 use crate::batches::OpenBatches;
 use crate::blocking;
@@ -103,6 +105,7 @@ pub struct Replica {
     staging: Mutex<snapshot::Staging>,
     /// Its part of the server's memory for state.
     memory: Holding,
+    log_gate: Mutex<LogGate>,
     /// Size of the machine's state in the last checkpoint.
     checkpoint_bytes: AtomicU64,
     /// The damaged message without which a rule could not be applied here, so that this replica stopped.
@@ -199,6 +202,7 @@ impl Replica {
             acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
             proposals: Mutex::new(Proposals::new(node.0 ^ env.options.start_id)),
             memory,
+            log_gate: Mutex::default(),
             assignment: RwLock::new(assignment),
             assigned_at: Mutex::new(Instant::now()),
             state: RwLock::new(Tracked::new(state, activity.clone())),
@@ -537,6 +541,12 @@ impl Replica {
         action: Action,
         waiter: Option<Waiter>,
     ) -> Result<(), ProposeError> {
+        let is_gated = self.group().is_some() && LogGate::applies_to(&action);
+        let is_log_ahead = self.env.wal.is_ahead_of_checkpoints();
+        if is_gated && let Some(waited) = self.log_gate.lock().hold(is_log_ahead) {
+            self.memory_share().add_paused(waited);
+            return Err(ProposeError::Busy);
+        }
         let proposal = waiter.map(|waiter| self.proposals.lock().register(waiter));
         let command = Command {
             time_ns,
@@ -544,7 +554,15 @@ impl Replica {
             action,
         };
         let outcome = match self.log.get() {
-            Some(Log::Group(group)) => propose(group, command.encode()),
+            Some(Log::Group(group)) => {
+                let bytes = command.encode();
+                let spent = if is_gated && is_log_ahead {
+                    bytes.len()
+                } else {
+                    0
+                };
+                propose(group, bytes).inspect(|()| self.log_gate.lock().spend(spent))
+            }
             Some(Log::Volatile(index)) => {
                 self.apply_here(index, command);
                 Ok(())

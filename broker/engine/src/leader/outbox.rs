@@ -310,9 +310,6 @@ impl Outbox {
 
     fn propose(&mut self, replica: &Replica) {
         while let Some(mut proposal) = self.publishes.pop_front() {
-            if replica.group().is_some() && replica.env.wal.is_ahead_of_checkpoints() {
-                return self.publishes.push_front(proposal);
-            }
             if !proposal.admit(replica) {
                 continue;
             }

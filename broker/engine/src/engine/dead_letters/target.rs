@@ -47,9 +47,5 @@ fn admit(replica: &Replica, batch: &DeadLetterBatch) -> Result<(), ApiError> {
         )
     });
     let checked = replica.check_growth(bytes, || needs_memory);
-    checked.map_err(|reason| replica.refusal(reason, batch.letters.len()))?;
-    match replica.group().is_some() && replica.env.wal.is_ahead_of_checkpoints() {
-        true => Err(ApiError::STREAM_TOO_MANY_REQUESTS),
-        false => Ok(()),
-    }
+    checked.map_err(|reason| replica.refusal(reason, batch.letters.len()))
 }

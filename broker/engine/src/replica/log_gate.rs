@@ -1,0 +1,65 @@
+//! Holds back a stream's messages while the write-ahead log grows faster than checkpoints can free it.
+//!
+//! All streams share the log. Each may still append a little meanwhile, so only those that fill it have to wait.
+
+use std::time::Duration;
+
+use jetstream::command::Action;
+use tokio::time::Instant;
+
+/// What a stream may append while the log is ahead of the checkpoints. The last command may overshoot.
+const QUOTA_BYTES: usize = 1 << 20;
+
+#[derive(Default)]
+pub(super) struct LogGate {
+    /// Appended since the log got ahead.
+    spent_bytes: usize,
+    /// When a command was last held back, unless one has passed since.
+    held_at: Option<Instant>,
+}
+
+impl LogGate {
+    /// Only commands that store messages are large. The others must pass, because they free space.
+    pub(super) fn applies_to(action: &Action) -> bool {
+        matches!(
+            action,
+            Action::PublishBatch(_)
+                | Action::FastBatch { .. }
+                | Action::AtomicBatch { .. }
+                | Action::Copy(_)
+                | Action::StoreDeadLetters(_)
+        )
+    }
+
+    /// If a command has to wait: the time that has passed since the previous attempt.
+    pub(super) fn hold(&mut self, is_log_ahead: bool) -> Option<Duration> {
+        if !is_log_ahead {
+            *self = LogGate::default();
+        }
+        (self.spent_bytes >= QUOTA_BYTES).then(|| {
+            let now = Instant::now();
+            now - self.held_at.replace(now).unwrap_or(now)
+        })
+    }
+
+    pub(super) fn spend(&mut self, bytes: usize) {
+        self.spent_bytes += bytes;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_stream_that_has_spent_its_quota_waits_for_checkpoints() {
+        let (mut gate, second) = (LogGate::default(), Duration::from_secs(1));
+        gate.spend(QUOTA_BYTES - 1);
+        assert_eq!(gate.hold(true), None);
+        gate.spend(1);
+        assert_eq!(gate.hold(true), Some(Duration::ZERO));
+        tokio::time::advance(second).await;
+        assert_eq!(gate.hold(true), Some(second));
+        assert_eq!([gate.hold(false), gate.hold(true)], [None; 2]);
+    }
+}
