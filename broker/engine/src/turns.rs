@@ -15,6 +15,12 @@ const CONTENTION_TIME: Duration = Duration::from_millis(5);
 /// latency then, and small batches would only cost throughput.
 const SLOW_TURN_FACTOR: usize = 16;
 
+/// The size of a stream's turn in small messages, for each worker thread, and its longest duration.
+pub(crate) const TURN_MESSAGES: usize = 6;
+const TURN_TIME: Duration = Duration::from_millis(2);
+/// A message counts once more for this much of its size.
+pub(crate) const BYTES_PER_MESSAGE: usize = 4096;
+
 /// The last two accounts that have published interactively, and when.
 #[derive(Default)]
 pub struct Contention(Mutex<[(String, Option<Instant>); 2]>);
@@ -54,6 +60,11 @@ impl Turns {
             duration,
             current: None,
         }
+    }
+
+    /// For the messages that one stream stores.
+    pub(crate) fn of_stream() -> Turns {
+        Turns::new(TURN_MESSAGES, TURN_TIME)
     }
 
     /// The work that may begin now, or else the time until which to wait, unless the earlier work finishes first.

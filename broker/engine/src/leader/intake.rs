@@ -1,19 +1,12 @@
 //! Takes a stream's publishes from its inbox: in full batches, or in [turns](crate::turns) while another account needs them.
 
-use std::time::Duration;
-
 use tokio::time::Instant;
 
 use super::inbox::Inbox;
 use crate::replica::Replica;
 use crate::replica::batch::PublishBatch;
-use crate::turns::Turns;
+use crate::turns::{BYTES_PER_MESSAGE, Turns};
 
-/// The size of a turn in small messages, for each worker thread, and its longest duration.
-const TURN_MESSAGES: usize = 6;
-const TURN_TIME: Duration = Duration::from_millis(2);
-/// A message counts once more for this much of its size.
-const BYTES_PER_MESSAGE: usize = 4096;
 /// A stream that had nothing to store and gets no more publishes than this has publishers that wait for each.
 const INTERACTIVE_MESSAGES_MAX: usize = 4;
 
@@ -26,7 +19,7 @@ pub(super) struct Intake {
 impl Intake {
     pub(super) fn new() -> Intake {
         Intake {
-            turns: Turns::new(TURN_MESSAGES, TURN_TIME),
+            turns: Turns::of_stream(),
             wait: None,
         }
     }
@@ -72,12 +65,15 @@ impl Intake {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use jetstream::StreamConfig;
 
     use super::*;
     use crate::bus::Incoming;
     use crate::env::Ceilings;
     use crate::testing;
+    use crate::turns::TURN_MESSAGES;
 
     #[tokio::test(start_paused = true)]
     async fn batches_are_short_only_beside_another_accounts_single_publishes() {

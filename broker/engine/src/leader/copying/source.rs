@@ -10,6 +10,7 @@ use jetstream::command::{Action, Copied, OriginNote};
 use jetstream::config::source::short_hash;
 use jetstream::copier::{Copier, Delivered, Send, Setup};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::external::Reachability;
 use super::schedule::Waker;
@@ -17,6 +18,7 @@ use super::without_domain;
 use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId};
 use crate::level::Level;
 use crate::replica::Replica;
+use crate::turns::{BYTES_PER_MESSAGE, Turns};
 
 /// Batches of one source that the log has not applied.
 const MAX_IN_FLIGHT: usize = 16;
@@ -43,6 +45,7 @@ pub(super) struct Source {
     in_flight: VecDeque<usize>,
     /// The messages from their arrival until they are applied.
     queue: Arc<Queue>,
+    turns: Turns,
     /// The limit that stops the copying, if one does.
     limit: Option<Reason>,
     /// Present for an external origin.
@@ -95,6 +98,7 @@ impl Source {
             held: None,
             in_flight: VecDeque::new(),
             queue: Queue::new(replica.memory_share(), WINDOW_BYTES),
+            turns: Turns::of_stream(),
             limit: None,
             reachability: None,
             logged: None,
@@ -335,8 +339,18 @@ impl Source {
 
     fn propose(&mut self, replica: &Replica) {
         // What the log adds to the messages must have room as well.
-        let max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
+        let mut max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
+        let (share, now) = (replica.memory_share(), Instant::now());
+        let takes_turns = replica.env.contention.affects(share.account(), now);
         while self.in_flight.len() < MAX_IN_FLIGHT && self.may_store(replica) {
+            if takes_turns {
+                // The source runs again when a batch in flight has been applied.
+                let Ok(allowance) = self.turns.allowance(now, self.in_flight.is_empty()) else {
+                    return;
+                };
+                max_bytes = max_bytes.min(allowance * BYTES_PER_MESSAGE);
+                self.turns.spend(allowance);
+            }
             let held = self.held.take();
             let Some(mut copied) = held.or_else(|| self.take_stretch(replica, max_bytes)) else {
                 return;
