@@ -106,14 +106,22 @@ impl Memory {
         }
     }
 
-    /// Waits until a checkpoint that needs this much memory may be written or read. A small one never waits.
-    pub(crate) async fn admit_checkpoint(&self, memory_bytes: u64) -> Option<SemaphorePermit<'_>> {
+    /// Waits until a checkpoint that needs this much memory may be written or read. A small one never waits. The wait
+    /// counts as the account's backpressure.
+    pub(crate) async fn admit_checkpoint(
+        &self,
+        share: &Share,
+        memory_bytes: u64,
+    ) -> Option<SemaphorePermit<'_>> {
         let unit_bytes = self.pool.limit() / POOL_PER_CHECKPOINTS / u64::from(CHECKPOINT_UNITS);
         let units = (memory_bytes / unit_bytes.max(1)).min(CHECKPOINT_UNITS.into());
-        match units {
-            0 => None,
-            _ => self.checkpoints.acquire_many(units as u32).await.ok(),
+        if units == 0 {
+            return None;
         }
+        let since = Instant::now();
+        let permit = self.checkpoints.acquire_many(units as u32).await;
+        share.add_paused(since.elapsed());
+        permit.ok()
     }
 
     /// Waits until a disk read of this size may begin.
@@ -185,7 +193,9 @@ mod tests {
     #[tokio::test]
     async fn a_large_checkpoint_runs_alone_and_small_ones_together() {
         let memory = Memory::new(Pool::new(256 << 20), "", ReadCache::default());
-        let admit = |bytes| futures::FutureExt::now_or_never(memory.admit_checkpoint(bytes));
+        let share = memory.pool.share("A");
+        let admit =
+            |bytes| futures::FutureExt::now_or_never(memory.admit_checkpoint(&share, bytes));
         let small = [admit(4 << 20), admit(4 << 20)];
         assert!(small.iter().all(Option::is_some) && admit(1 << 30).is_none());
         drop(small);

@@ -669,7 +669,11 @@ impl Replica {
             return false;
         };
         let memory_bytes = self.checkpoint_memory_bytes();
-        let _admitted = self.env.memory.admit_checkpoint(memory_bytes).await;
+        let _admitted = self
+            .env
+            .memory
+            .admit_checkpoint(self.memory_share(), memory_bytes)
+            .await;
         let mut done = group.checkpoint().await;
         let lacks_room = || self.read(|machine| machine.store().is_full());
         if done.is_err() && lacks_room() && self.take_room_of_log().await {

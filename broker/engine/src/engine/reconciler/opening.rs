@@ -62,7 +62,11 @@ async fn register(cluster: &Cluster, stream: &Assignment) -> Result<Arc<LocalStr
     let (env, group) = (&cluster.env, stream.group_id());
     recovery::replica::convert_group(env, stream).await?;
     let replica = {
-        let _admitted = env.memory.admit_checkpoint(opening_bytes(env, group)).await;
+        let share = env.memory.pool.share(&stream.account);
+        let _admitted = env
+            .memory
+            .admit_checkpoint(&share, opening_bytes(env, group))
+            .await;
         Replica::open(env.clone(), stream.clone())?
     };
     let local = LocalStream::new(replica.clone());
