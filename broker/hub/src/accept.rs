@@ -140,7 +140,12 @@ impl Shared {
         cid: u64,
         peer: SocketAddr,
     ) -> Option<Io> {
-        match timeout(tls.timeout, Encrypted::accept(stream, &tls.config)).await {
+        match timeout(
+            tls.timeout,
+            Encrypted::accept(stream, &tls.config, &self.server_share),
+        )
+        .await
+        {
             Ok(Ok(stream)) => return Some(Io::Tls(Box::new(stream))),
             // A port probe is not an error.
             Ok(Err(error))

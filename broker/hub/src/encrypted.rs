@@ -13,6 +13,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use budget::{Purpose, Share};
 use routing::connection::PeerTls;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -43,6 +44,8 @@ const RECORD_BYTES: usize = 16 * 1024;
 
 /// The keys, certificates and record buffer of a session.
 const SESSION_BYTES: usize = 6 * 1024;
+/// The same during the handshake, with the task that performs it.
+const HANDSHAKE_BYTES: u64 = 8 * 1024;
 
 thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
@@ -59,8 +62,14 @@ pub(crate) struct Encrypted {
 }
 
 impl Encrypted {
-    /// Performs the server side of the handshake.
-    pub async fn accept(socket: TcpStream, config: &Arc<ServerConfig>) -> io::Result<Encrypted> {
+    /// Performs the server side of the handshake, whose memory is charged to `share`.
+    pub async fn accept(
+        socket: TcpStream,
+        config: &Arc<ServerConfig>,
+        share: &Arc<Share>,
+    ) -> io::Result<Encrypted> {
+        let memory = share.holding(Purpose::Sessions);
+        memory.set(HANDSHAKE_BYTES);
         let hello = LazyConfigAcceptor::new(Acceptor::default(), socket).await?;
         let config = config_for_client(config, hello.client_hello().cipher_suites());
         match hello.into_stream(config).into_fallible().await {

@@ -162,7 +162,8 @@ async fn perform_handshake(
                 write_and_close(&mut stream, upgrade::refuse(Refusal::NotTls).as_bytes()).await;
                 return Err(Refusal::NotTls.into());
             }
-            let stream = Encrypted::accept(stream, &tls.config).await?;
+            let stream =
+                Encrypted::accept(stream, &tls.config, &websockets.shared.server_share).await?;
             let peer_tls = Box::new(stream.peer());
             (Box::new(stream), Some(peer_tls))
         }

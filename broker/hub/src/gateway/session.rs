@@ -78,7 +78,9 @@ async fn greet(
     mut handshake: Handshake,
 ) -> io::Result<Handshake> {
     if let Some(tls) = &options.tls {
-        handshake = handshake.accept_tls(&tls.server, tls.timeout).await?;
+        handshake = handshake
+            .accept_tls(&gateways.shared, &tls.server, tls.timeout)
+            .await?;
     }
     handshake.write_info(&gateways.info(options)).await?;
     Ok(handshake)

@@ -93,7 +93,9 @@ impl Leaves {
             handshake.write_info(&info).await?;
         }
         if let Some(tls) = tls {
-            handshake = handshake.accept_tls(&tls.config, tls.timeout).await?;
+            handshake = handshake
+                .accept_tls(&self.shared, &tls.config, tls.timeout)
+                .await?;
         }
         if is_tls_first {
             handshake.write_info(&info).await?;

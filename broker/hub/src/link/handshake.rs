@@ -200,14 +200,19 @@ impl Handshake {
 
     pub async fn accept_tls(
         self,
+        shared: &Shared,
         config: &Arc<ServerConfig>,
         limit: Duration,
     ) -> io::Result<Handshake> {
         let Stream::Plain(socket) = self.stream else {
             return Ok(self);
         };
-        let encrypted =
-            with_timeout(limit, "TLS handshake", Encrypted::accept(socket, config)).await;
+        let encrypted = with_timeout(
+            limit,
+            "TLS handshake",
+            Encrypted::accept(socket, config, &shared.server_share),
+        )
+        .await;
         let encrypted = encrypted.map_err(tls_failed)?;
         Ok(Handshake {
             tls: Some(Box::new(encrypted.peer())),

@@ -365,7 +365,9 @@ async fn greet(routes: &Routes, mut stream: TcpStream) -> io::Result<Io> {
     stream.write_all(&line).await?;
     let tls = routes.options().and_then(|cluster| cluster.tls.clone());
     Ok(match tls {
-        Some(tls) => Io::Tls(Box::new(Encrypted::accept(stream, &tls.server).await?)),
+        Some(tls) => Io::Tls(Box::new(
+            Encrypted::accept(stream, &tls.server, &routes.shared.server_share).await?,
+        )),
         None => Io::Plain(stream),
     })
 }
