@@ -115,7 +115,7 @@ pub struct Outbound {
 pub struct Chunk {
     bytes: Vec<u8>,
     /// The body of the last message, if other queues have it too.
-    payload: Option<Arc<Payload>>,
+    payload: Option<Payload>,
     /// The bytes of both that are written already.
     start: usize,
 }
@@ -130,7 +130,7 @@ impl Chunk {
     }
 
     fn payload(&self) -> &[u8] {
-        self.payload.as_ref().map_or(&[], |it| &it.bytes)
+        self.payload.as_ref().map_or(&[], Payload::bytes)
     }
 
     /// The next unwritten bytes that are contiguous. Empty once all are written.
@@ -253,10 +253,7 @@ impl Outbound {
         line: impl FnOnce(&mut Vec<u8>),
         body: &[u8],
     ) {
-        let shared = match body.len() >= payload::SHARED_BYTES_MIN {
-            true => payload::shared(body, self.share()),
-            false => None,
-        };
+        let shared = payload::shared(body, self.share());
         let copied = if shared.is_some() { 0 } else { body.len() + 2 };
         self.append(line_size + copied, |buf| {
             line(buf);
@@ -270,9 +267,27 @@ impl Outbound {
         }
     }
 
+    /// Appends a packet's head of about `head_size` bytes, and the payload that ends it.
+    pub fn append_packet(
+        &mut self,
+        head_size: usize,
+        head: impl FnOnce(&mut Vec<u8>),
+        body: &[u8],
+    ) {
+        let shared = payload::shared(body, self.share());
+        let copied = if shared.is_some() { &[] } else { body };
+        self.append(head_size + copied.len(), |buf| {
+            head(buf);
+            buf.extend_from_slice(copied);
+        });
+        if let Some(payload) = shared {
+            self.close_tail_with(payload.without_line_end());
+        }
+    }
+
     #[cold]
-    fn close_tail_with(&mut self, payload: Arc<Payload>) {
-        self.pending += payload.bytes.len();
+    fn close_tail_with(&mut self, payload: Payload) {
+        self.pending += payload.bytes().len();
         self.next_check = 0;
         // A reused buffer would stay nearly empty for as long as the backlog lasts.
         let line = (self.tail.capacity() > 4 * self.tail.len()).then(|| self.tail.clone());
@@ -342,7 +357,8 @@ impl Outbound {
     }
 
     pub(crate) fn charge(&self) {
-        self.memory.set(self.capacity as u64);
+        let chunks = self.full.len() * size_of::<Chunk>();
+        self.memory.set((self.capacity + chunks) as u64);
     }
 
     fn free(&mut self, bytes: Vec<u8>) {
@@ -515,6 +531,36 @@ mod tests {
         let expected = [b"line\r\n", &body[..], b"\r\nnext"].concat();
         for out in &mut queues {
             assert!(out.pending() == expected.len() && drain(out, 100_000) == expected);
+        }
+        assert_eq!(pool.used(), 0);
+    }
+
+    #[test]
+    fn recipients_of_different_parts_share_one_copy() {
+        let (pool, body) = (
+            budget::Pool::unlimited(),
+            [b"head", &[7; 1 << 20][..]].concat(),
+        );
+        let mut queues = [(); 30].map(|()| Outbound::new(&pool.share("A")));
+        let sharing = SharedBody::of(&body);
+        for three in queues.chunks_mut(3) {
+            three[0].append_message(1, |buf| buf.push(b'H'), &body);
+            three[1].append_message(1, |buf| buf.push(b'M'), &body[4..]);
+            three[2].append_packet(1, |buf| buf.push(b'P'), &body[4..]);
+        }
+        drop(sharing);
+        assert_eq!(
+            pool.used() >> 20,
+            3,
+            "the first recipient has its own, and a shorter copy was made first"
+        );
+        let expected = [
+            [b"H", &body[..], b"\r\n"].concat(),
+            [b"M", &body[4..], b"\r\n"].concat(),
+            [b"P", &body[4..]].concat(),
+        ];
+        for (out, expected) in queues.iter_mut().zip(expected.iter().cycle()) {
+            assert!(drain(out, 100_000) == *expected);
         }
         assert_eq!(pool.used(), 0);
     }

@@ -27,6 +27,20 @@ func largeBroadcast() {
 	}
 }
 
+// The messages are on the route before the subscribers' broker can pause their publisher.
+func routedBroadcast() {
+	const count, size = 4400, kib
+	var link network
+	var received counter
+	subscribers := scaled(50)
+	pooled(setupWorkers, subscribers, func(int) { connect(1, link.option()).listen("S", sequence(size, &received)) })
+	awaitInterest("app")
+	publisher := connect(0)
+	link.pauseFor(briefPause)
+	withoutReplies(publisher, count, size)
+	received.await("deliveries", subscribers*count)
+}
+
 func smallBroadcast() {
 	const subscribers, count, size = 500, 1000, 256
 	var received counter

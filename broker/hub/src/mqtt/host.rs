@@ -14,6 +14,7 @@ use routing::{
     deliver::{Encoded, Encoder, Message},
     delivery::OriginKind,
     ingress::Sender,
+    outbound::Outbound,
     subscription::{NewSub, Sub, Target},
 };
 use wire::{Error, Field, client::Publish};
@@ -322,14 +323,18 @@ impl Encoder for FeedEncoder {
             && (Feed::is_plain(&message.body[..message.header_len]) || message.is_from_consumer())
     }
 
-    fn encode(&self, message: &Message<'_>, out: &mut Vec<u8>) -> bool {
+    fn encode(&self, message: &Message<'_>, out: &mut Outbound) -> bool {
         let routed = Routed {
             subject: message.shown.unwrap_or(message.subject).as_bytes(),
             reply: message.reply.map_or(b"", Field::as_bytes),
             header_len: message.header_len,
             body: message.body,
         };
-        self.feed.encode(&routed, out)
+        self.feed.render(&routed, |publish, version| {
+            let head_size = publish.size(version) - publish.payload.len();
+            let head = |buf: &mut Vec<u8>| publish.encode_head(buf, version);
+            out.append_packet(head_size, head, publish.payload);
+        })
     }
 }
 

@@ -146,8 +146,8 @@ impl Feed {
         !has_properties(headers) || !Marks::read(headers).is_stored()
     }
 
-    /// Appends a PUBLISH. False if the device cannot take this message.
-    pub fn encode(&self, message: &Routed<'_>, out: &mut Vec<u8>) -> bool {
+    /// Passes the message to `write` as a PUBLISH. False if the device cannot take it.
+    pub fn render(&self, message: &Routed<'_>, write: impl FnOnce(&Publish<'_>, Version)) -> bool {
         let (headers, payload) = message.body.split_at(message.header_len);
         let has_marks = self.format.version == Version::V5 && has_properties(headers);
         let publish = Publish {
@@ -158,7 +158,7 @@ impl Feed {
             payload,
             ..Publish::default()
         };
-        let write = |publish: &Publish<'_>| publish.encode(out, self.format.version);
+        let write = |publish: &Publish<'_>| write(publish, self.format.version);
         self.format
             .render(message.subject, message.reply, headers, publish, write)
     }

@@ -489,9 +489,9 @@ fn a_feed_takes_plain_messages_only() {
         header_len: 0,
         body: b"x",
     };
-    assert!(!feed.encode(&message, &mut out));
+    assert!(!feed.render(&message, |it, version| it.encode(&mut out, version)));
     message.subject = b"a.b";
-    assert!(feed.encode(&message, &mut out));
+    assert!(feed.render(&message, |it, version| it.encode(&mut out, version)));
     assert_eq!(out, device.publish_packet(0, "a/b", 0));
 }
 

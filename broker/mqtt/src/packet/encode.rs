@@ -105,11 +105,17 @@ impl Publish<'_> {
     }
 
     pub fn encode(&self, out: &mut Vec<u8>, version: Version) {
+        out.reserve(self.size(version));
+        self.encode_head(out, version);
+        out.extend_from_slice(self.payload);
+    }
+
+    /// Everything before the payload.
+    pub fn encode_head(&self, out: &mut Vec<u8>, version: Version) {
         use property::*;
         let (length, list_length) = self.lengths(version);
         let has_id = self.qos != QoS::AtMostOnce;
         let duplicate = u8::from(self.duplicate && has_id);
-        out.reserve(packet_size(length));
         out.push(0x30 | (duplicate << 3) | ((self.qos as u8) << 1) | u8::from(self.retain));
         put_varint(out, length);
         put_binary(out, self.topic);
@@ -131,7 +137,6 @@ impl Publish<'_> {
             }
             out.extend_from_slice(self.properties);
         }
-        out.extend_from_slice(self.payload);
     }
 
     fn identifiers(&self) -> impl Iterator<Item = usize> {

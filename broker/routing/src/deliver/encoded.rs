@@ -2,15 +2,18 @@
 
 use std::sync::Arc;
 
-use super::{LINE_OVERHEAD_BYTES, MaybeTrace, Message, accepts_when_behind, miss_reason};
-use crate::{backlog::settle, batch, connection::Connection, subscription::Sub, trace::Missed};
+use super::{MaybeTrace, Message, accepts_when_behind, miss_reason};
+use crate::{
+    backlog::settle, batch, connection::Connection, outbound::Outbound, subscription::Sub,
+    trace::Missed,
+};
 
 /// Writes the messages of one subscription in its client's protocol. Called on the publisher's task.
 pub trait Encoder: Send + Sync {
     /// Whether the subscription wants this message at all.
     fn accepts(&self, message: &Message<'_>) -> bool;
     /// Appends the message, or nothing if the client cannot take it. Returns whether it did. The connection's outbound lock is held.
-    fn encode(&self, message: &Message<'_>, out: &mut Vec<u8>) -> bool;
+    fn encode(&self, message: &Message<'_>, out: &mut Outbound) -> bool;
 }
 
 /// A client, and how one of its subscriptions writes to it.
@@ -53,12 +56,7 @@ fn append(message: &Message<'_>, sub: &Sub, encoded: &Encoded) -> bool {
     if sub.is_closed() || target.is_closed() {
         return false;
     }
-    let size = LINE_OVERHEAD_BYTES + message.subject.len() + message.body.len();
-    let mut is_written = false;
-    out.append(size, |buf| {
-        is_written = encoded.encoder.encode(message, buf)
-    });
-    if !is_written {
+    if !encoded.encoder.encode(message, &mut out) {
         return false;
     }
     sub.count_delivery();

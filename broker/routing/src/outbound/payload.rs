@@ -1,4 +1,4 @@
-//! One copy of a large message for all of its recipients in an account.
+//! One copy of a message for all of its recipients in an account.
 
 use std::{cell::RefCell, ops::Range, sync::Arc};
 
@@ -6,22 +6,40 @@ use budget::{Holding, Purpose, Share};
 
 use crate::protocol_log;
 
-/// Smaller bodies are always copied: a chunk of many messages is written faster.
-pub(super) const SHARED_BYTES_MIN: usize = 4 * 1024;
-/// Larger ones are always shared. Those in between are shared while the account's queues are congested.
+/// Smaller bodies are always copied, because a reference to one takes nearly as much.
+const SHARED_BYTES_MIN: usize = 512;
+/// Larger ones are always shared. Those in between are shared only while the account's queues are congested, because a
+/// chunk of many messages is written faster.
 const LARGE_BYTES: usize = 64 * 1024;
 
 /// A message's body with its line end.
-pub(super) struct Payload {
-    pub bytes: Box<[u8]>,
+struct SharedCopy {
+    bytes: Box<[u8]>,
     memory: Holding,
+}
+
+/// What one recipient gets of that: with or without the headers, and with or without the line end.
+pub(super) struct Payload {
+    copy: Arc<SharedCopy>,
+    range: Range<usize>,
+}
+
+impl Payload {
+    pub fn bytes(&self) -> &[u8] {
+        &self.copy.bytes[self.range.clone()]
+    }
+
+    pub fn without_line_end(mut self) -> Payload {
+        self.range.end -= 2;
+        self
+    }
 }
 
 /// The message that this thread is delivering. Its body stays borrowed meanwhile, so an address in it identifies the bytes.
 struct FanOut {
     addresses: Range<usize>,
     has_recipient: bool,
-    latest: Option<Arc<Payload>>,
+    latest: Option<Arc<SharedCopy>>,
 }
 
 thread_local! {
@@ -61,7 +79,12 @@ impl Drop for SharedBody<'_> {
 
 /// The shared copy of the current message's body, with or without its headers. `None` if the caller should copy it, as
 /// the first recipient does, which is usually the only one.
-pub(super) fn shared(body: &[u8], share: &Arc<Share>) -> Option<Arc<Payload>> {
+#[inline]
+pub(super) fn shared(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
+    (body.len() >= SHARED_BYTES_MIN).then(|| share_current(body, share))?
+}
+
+fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
     CURRENT.with_borrow_mut(|current| {
         let fan_out = current.as_mut()?;
         let (own, whole) = (addresses(body), &fan_out.addresses);
@@ -77,13 +100,15 @@ pub(super) fn shared(body: &[u8], share: &Arc<Share>) -> Option<Arc<Payload>> {
         let size = body.len() + 2;
         fan_out
             .latest
-            .take_if(|it| it.bytes.len() != size || !Arc::ptr_eq(it.memory.share(), share));
-        let payload = fan_out.latest.get_or_insert_with(|| {
+            .take_if(|it| it.bytes.len() < size || !Arc::ptr_eq(it.memory.share(), share));
+        let copy = fan_out.latest.get_or_insert_with(|| {
             let memory = share.holding(Purpose::Queues);
             memory.set(size as u64);
             let bytes = [body, b"\r\n"].concat().into_boxed_slice();
-            Arc::new(Payload { bytes, memory })
+            Arc::new(SharedCopy { bytes, memory })
         });
-        Some(payload.clone())
+        let range = copy.bytes.len() - size..copy.bytes.len();
+        let copy = copy.clone();
+        Some(Payload { copy, range })
     })
 }
