@@ -19,6 +19,7 @@ mod machine;
 mod pages;
 pub(crate) mod promotion;
 pub(crate) mod proposals;
+mod propose;
 pub(crate) mod quota;
 mod reads;
 mod repack;
@@ -31,36 +32,31 @@ mod unproposed;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{Group, GroupId, Lease, Machine, MachineError, NodeId, ProposeError, Role};
 use jetstream::api::publish::PubAckWriter;
-use jetstream::command::Action;
 use jetstream::config::Storage;
-use jetstream::consumer::scheduling::LEVEL_TOO_LOW;
-use jetstream::dead_letter::refusal;
-use jetstream::stream::{Answer, Restoration};
-use jetstream::{ApiError, Command, StreamConfig, StreamMachine};
+use jetstream::stream::Restoration;
+use jetstream::{StreamConfig, StreamMachine};
 use messages::StoredMessage;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use self::log_gate::LogGate;
 use crate::activity::{Activity, Tracked};
 use crate::batches::OpenBatches;
 use crate::blocking;
 use crate::clock::StreamClock;
 use crate::env::Env;
-use crate::executions::{Recorder, RequestId};
+use crate::executions::Recorder;
 use crate::level::Level;
 use crate::meta::allowance::{TierUsage, replicas_of};
 use budget::{Holding, Purpose};
 
 use crate::meta::allowance::Usage;
 use crate::meta::{Assignment, ReplyTo, StreamKey};
-use crate::replica::proposals::{Decision, Proposals, Waiter};
+use crate::replica::proposals::Proposals;
 use crate::replica::quota::Share;
 
 pub use crate::replica::proposals::Undecided;
@@ -69,10 +65,8 @@ pub use error::OpenError;
 
 use directory::Directory;
 use events::Mailbox;
+use log_gate::LogGate;
 use unproposed::Unproposed;
-
-/// How long a request waits for its outcome when the leadership that took it has ended.
-const AFTERMATH: Duration = Duration::from_secs(1);
 
 /// Messages from which a stream counts as large; a consumer counts as sixteen.
 const LARGE_MESSAGES: u64 = 20_000;
@@ -451,47 +445,6 @@ impl Replica {
         std::mem::take(&mut self.announcements.lock())
     }
 
-    /// Proposes an action and waits until it is applied; `None` if that will not be known.
-    pub async fn request(&self, action: Action) -> Option<Result<Answer, ApiError>> {
-        self.decide(None, action).await.ok()
-    }
-
-    /// The same for a client's request, which every replica then knows as executed. Says why there is no outcome.
-    pub(crate) async fn execute(&self, request: RequestId, action: Action) -> Decision {
-        self.decide(Some(request), action).await
-    }
-
-    async fn decide(&self, request: Option<RequestId>, action: Action) -> Decision {
-        if !action.is_readable() {
-            return Ok(Err(ApiError::BAD_REQUEST));
-        }
-        if action.schedules_consumer() && !self.env.level.allows(Level::V3).await {
-            return Ok(Err(refusal(LEVEL_TOO_LOW)));
-        }
-        let mut roles = self.role_changes();
-        let (sender, outcome) = oneshot::channel();
-        match self.propose(action, Some(Waiter::Request(request, sender))) {
-            Ok(()) => {}
-            Err(ProposeError::NotLeader { .. } | ProposeError::Closed) => {
-                return Err(Undecided::Refused);
-            }
-            Err(ProposeError::Full) => return Ok(Err(ApiError::STORAGE_RESOURCES_EXCEEDED)),
-            Err(ProposeError::TooLarge { .. }) => return Ok(Err(ApiError::BAD_REQUEST)),
-            Err(ProposeError::Busy) => return Ok(Err(ApiError::CLUSTER_NOT_AVAIL)),
-        }
-        let is_over = async {
-            let leads = |role: &Role| matches!(role, Role::Leader { .. });
-            roles.wait_for(|role| !leads(role)).await.ok();
-            // The next leader may have it in its log.
-            tokio::time::sleep(AFTERMATH).await;
-        };
-        tokio::select! {
-            biased;
-            outcome = outcome => outcome.unwrap_or(Err(Undecided::Unknown)),
-            () = is_over => Err(Undecided::Unknown),
-        }
-    }
-
     /// When this replica stopped to lead last; `None` if it never has.
     pub fn leadership_ended(&self) -> Option<Instant> {
         *self.leadership_ended.lock()
@@ -505,101 +458,6 @@ impl Replica {
     /// Whether nobody waits here for what this replica has proposed or deferred.
     pub fn is_settled(&self) -> bool {
         self.unproposed.is_empty() && self.proposals.lock().is_empty()
-    }
-
-    /// Hands a command to the log. The waiter learns the outcome when it is applied here.
-    pub fn propose(&self, action: Action, waiter: Option<Waiter>) -> Result<(), ProposeError> {
-        self.propose_by(Group::propose, action, waiter)
-    }
-
-    /// The same, the given way.
-    fn propose_by(
-        &self,
-        propose: Propose,
-        action: Action,
-        waiter: Option<Waiter>,
-    ) -> Result<(), ProposeError> {
-        let time_ns = self.correct_clock(propose, &action)?;
-        self.propose_at(time_ns, propose, action, waiter)
-    }
-
-    fn propose_at(
-        &self,
-        time_ns: i64,
-        propose: Propose,
-        action: Action,
-        waiter: Option<Waiter>,
-    ) -> Result<(), ProposeError> {
-        self.begin_epoch(time_ns)?;
-        self.append(time_ns, propose, action, waiter)
-    }
-
-    fn append(
-        &self,
-        time_ns: i64,
-        propose: Propose,
-        action: Action,
-        waiter: Option<Waiter>,
-    ) -> Result<(), ProposeError> {
-        let is_gated = self.group().is_some() && LogGate::applies_to(&action);
-        let is_log_ahead = self.env.wal.is_ahead_of_checkpoints();
-        if is_gated && let Some(waited) = self.log_gate.lock().hold(is_log_ahead) {
-            self.memory_share().add_paused(waited);
-            return Err(ProposeError::Busy);
-        }
-        let proposal = waiter.map(|waiter| self.proposals.lock().register(waiter));
-        let command = Command {
-            time_ns,
-            proposal,
-            action,
-        };
-        let outcome = match self.log.get() {
-            Some(Log::Group(group)) => {
-                let bytes = command.encode();
-                let spent = if is_gated && is_log_ahead {
-                    bytes.len()
-                } else {
-                    0
-                };
-                propose(group, bytes).inspect(|()| self.log_gate.lock().spend(spent))
-            }
-            Some(Log::Volatile(index)) => {
-                self.apply_here(index, command);
-                Ok(())
-            }
-            None => Err(ProposeError::Closed),
-        };
-        if let (Err(_), Some(id)) = (&outcome, proposal) {
-            self.proposals.lock().take(id);
-        }
-        outcome
-    }
-
-    /// The role's number, for [`Replica::propose_as`]; to be read before the role.
-    pub(crate) fn role_count(&self) -> u64 {
-        self.role_count.load(Ordering::Acquire)
-    }
-
-    /// Proposes what was made of the state as of a leadership, unless that has ended: under another
-    /// one it would not follow what it was made of.
-    pub(crate) fn propose_as(
-        &self,
-        role_count: u64,
-        propose: Propose,
-        action: Action,
-        waiter: Option<Waiter>,
-    ) -> Result<(), ProposeError> {
-        match self.role_count() == role_count {
-            true => self.propose_by(propose, action, waiter),
-            false => Err(ProposeError::NotLeader { leader: None }),
-        }
-    }
-
-    fn apply_here(&self, index: &Mutex<u64>, command: Command) {
-        // The lock also orders concurrent proposals.
-        let mut index = blocking::lock(index);
-        *index += 1;
-        self.apply_commands([(*index, Ok(command), None)].into_iter());
     }
 
     /// What the stream uses, with all its replicas, and what its consumers do.

@@ -1,0 +1,161 @@
+//! Hands commands to a stream's log. Every command of a leader passes through here.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use consensus::{Group, ProposeError, Role};
+use jetstream::command::Action;
+use jetstream::consumer::scheduling::LEVEL_TOO_LOW;
+use jetstream::dead_letter::refusal;
+use jetstream::stream::Answer;
+use jetstream::{ApiError, Command};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::log_gate::LogGate;
+use super::proposals::{Decision, Undecided, Waiter};
+use super::{Log, Propose, Replica};
+use crate::blocking;
+use crate::executions::RequestId;
+use crate::level::Level;
+
+/// How long a request waits for its outcome when the leadership that took it has ended.
+const AFTERMATH: Duration = Duration::from_secs(1);
+
+impl Replica {
+    /// Proposes an action and waits until it is applied; `None` if that will not be known.
+    pub async fn request(&self, action: Action) -> Option<Result<Answer, ApiError>> {
+        self.decide(None, action).await.ok()
+    }
+
+    /// The same for a client's request, which every replica then knows as executed. Says why there is no outcome.
+    pub(crate) async fn execute(&self, request: RequestId, action: Action) -> Decision {
+        self.decide(Some(request), action).await
+    }
+
+    pub(super) async fn decide(&self, request: Option<RequestId>, action: Action) -> Decision {
+        if !action.is_readable() {
+            return Ok(Err(ApiError::BAD_REQUEST));
+        }
+        if action.schedules_consumer() && !self.env.level.allows(Level::V3).await {
+            return Ok(Err(refusal(LEVEL_TOO_LOW)));
+        }
+        let mut roles = self.role_changes();
+        let (sender, outcome) = oneshot::channel();
+        match self.propose(action, Some(Waiter::Request(request, sender))) {
+            Ok(()) => {}
+            Err(ProposeError::NotLeader { .. } | ProposeError::Closed) => {
+                return Err(Undecided::Refused);
+            }
+            Err(ProposeError::Full) => return Ok(Err(ApiError::STORAGE_RESOURCES_EXCEEDED)),
+            Err(ProposeError::TooLarge { .. }) => return Ok(Err(ApiError::BAD_REQUEST)),
+            Err(ProposeError::Busy) => return Ok(Err(ApiError::CLUSTER_NOT_AVAIL)),
+        }
+        let is_over = async {
+            let leads = |role: &Role| matches!(role, Role::Leader { .. });
+            roles.wait_for(|role| !leads(role)).await.ok();
+            // The next leader may have it in its log.
+            tokio::time::sleep(AFTERMATH).await;
+        };
+        tokio::select! {
+            biased;
+            outcome = outcome => outcome.unwrap_or(Err(Undecided::Unknown)),
+            () = is_over => Err(Undecided::Unknown),
+        }
+    }
+
+    /// Hands a command to the log. The waiter learns the outcome when it is applied here.
+    pub fn propose(&self, action: Action, waiter: Option<Waiter>) -> Result<(), ProposeError> {
+        self.propose_by(Group::propose, action, waiter)
+    }
+
+    /// The same, the given way.
+    fn propose_by(
+        &self,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
+        let time_ns = self.correct_clock(propose, &action)?;
+        self.propose_at(time_ns, propose, action, waiter)
+    }
+
+    pub(super) fn propose_at(
+        &self,
+        time_ns: i64,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
+        self.begin_epoch(time_ns)?;
+        self.append(time_ns, propose, action, waiter)
+    }
+
+    pub(super) fn append(
+        &self,
+        time_ns: i64,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
+        let is_gated = self.group().is_some() && LogGate::applies_to(&action);
+        let is_log_ahead = self.env.wal.is_ahead_of_checkpoints();
+        if is_gated && let Some(waited) = self.log_gate.lock().hold(is_log_ahead) {
+            self.memory_share().add_paused(waited);
+            return Err(ProposeError::Busy);
+        }
+        let proposal = waiter.map(|waiter| self.proposals.lock().register(waiter));
+        let command = Command {
+            time_ns,
+            proposal,
+            action,
+        };
+        let outcome = match self.log.get() {
+            Some(Log::Group(group)) => {
+                let bytes = command.encode();
+                let spent = if is_gated && is_log_ahead {
+                    bytes.len()
+                } else {
+                    0
+                };
+                propose(group, bytes).inspect(|()| self.log_gate.lock().spend(spent))
+            }
+            Some(Log::Volatile(index)) => {
+                self.apply_here(index, command);
+                Ok(())
+            }
+            None => Err(ProposeError::Closed),
+        };
+        if let (Err(_), Some(id)) = (&outcome, proposal) {
+            self.proposals.lock().take(id);
+        }
+        outcome
+    }
+
+    /// The role's number, for [`Replica::propose_as`]; to be read before the role.
+    pub(crate) fn role_count(&self) -> u64 {
+        self.role_count.load(Ordering::Acquire)
+    }
+
+    /// Proposes what was made of the state as of a leadership, unless that has ended: under another
+    /// one it would not follow what it was made of.
+    pub(crate) fn propose_as(
+        &self,
+        role_count: u64,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
+        match self.role_count() == role_count {
+            true => self.propose_by(propose, action, waiter),
+            false => Err(ProposeError::NotLeader { leader: None }),
+        }
+    }
+
+    fn apply_here(&self, index: &Mutex<u64>, command: Command) {
+        // The lock also orders concurrent proposals.
+        let mut index = blocking::lock(index);
+        *index += 1;
+        self.apply_commands([(*index, Ok(command), None)].into_iter());
+    }
+}
