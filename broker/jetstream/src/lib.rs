@@ -29,9 +29,9 @@ pub mod snapshot;
 pub mod spread;
 pub mod staging;
 pub mod stream;
-pub mod timestamp;
 
 pub use primitives::duration;
+pub use primitives::timestamp;
 
 pub use command::{Command, ProposalId, Publish};
 pub use config::StreamConfig;

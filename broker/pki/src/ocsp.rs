@@ -34,6 +34,7 @@ use tokio::task::JoinHandle;
 use crate::http_client::{Body, HttpClient};
 use crate::now_s;
 use crate::tls;
+pub use cache::CacheStats;
 use message::{ChainLink, SingleResponse, Status};
 
 /// Responder timeout for staple fetches, which no handshake waits for.

@@ -155,8 +155,11 @@ pub fn to_hub(tls: &Tls, registry: &Arc<Registry>) -> anyhow::Result<Arc<ClientC
     Ok(Arc::new(config))
 }
 
+/// Whether a peer with this chain of DER certificates is accepted.
+pub type PinCheck = Arc<dyn Fn(&[Vec<u8>]) -> bool + Send + Sync>;
+
 /// Checks the certificates of a connected server against `pinned_certs`.
-pub fn pin_check(tls: &Tls) -> hub::Admission {
+pub fn pin_check(tls: &Tls) -> PinCheck {
     let tls = tls.clone();
     Arc::new(move |certificates| is_pinned(&tls, certificates))
 }

@@ -92,8 +92,20 @@ impl Trust {
         let issuers = self.token_issuers.clone();
         sources.show_trust(move || TrustStats {
             pinned_account_fails: resolver.pinned_account_fails.load(Ordering::Relaxed),
-            ocsp_peer_cache: ocsp_registry.stats(),
+            ocsp_peer_cache: ocsp_registry.stats().map(ocsp_cache_stats),
             token_issuers: issuers.load().stats(),
         });
+    }
+}
+
+fn ocsp_cache_stats(stats: pki::ocsp::CacheStats) -> monitor::OcspCacheStats {
+    monitor::OcspCacheStats {
+        cache_type: "local",
+        cache_hits: stats.hits,
+        cache_misses: stats.misses,
+        cached_responses: stats.responses,
+        cached_revoked_responses: stats.revoked,
+        cached_good_responses: stats.good,
+        cached_unknown_responses: stats.unknown,
     }
 }

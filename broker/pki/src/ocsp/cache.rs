@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use jetstream::timestamp::Timestamp;
-use monitor::OcspCacheStats;
+use primitives::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 use settings::options::OcspCache;
 use storage::fs::{DiskFs, FileSystem, write_file_atomic};
@@ -43,6 +42,17 @@ pub struct CachedResponse {
     pub status: Status,
     pub expires: Timestamp,
     pub response: Vec<u8>,
+}
+
+/// Lookups in the cache, and the responses that it holds by status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CacheStats {
+    pub hits: i64,
+    pub misses: i64,
+    pub responses: i64,
+    pub revoked: i64,
+    pub good: i64,
+    pub unknown: i64,
 }
 
 /// The file format of a [`CachedResponse`].
@@ -119,7 +129,7 @@ impl Cache {
     }
 
     /// `None` if the cache is disabled.
-    pub fn stats(&self) -> Option<OcspCacheStats> {
+    pub fn stats(&self) -> Option<CacheStats> {
         self.config.store.as_ref()?;
         let count = |status| {
             let of_status = self
@@ -128,14 +138,13 @@ impl Cache {
                 .filter(|cached| cached.status == status);
             of_status.count() as i64
         };
-        Some(OcspCacheStats {
-            cache_type: "local",
-            cache_hits: self.hits,
-            cache_misses: self.misses,
-            cached_responses: self.responses.len() as i64,
-            cached_revoked_responses: count(Status::Revoked),
-            cached_good_responses: count(Status::Good),
-            cached_unknown_responses: count(Status::Unknown),
+        Some(CacheStats {
+            hits: self.hits,
+            misses: self.misses,
+            responses: self.responses.len() as i64,
+            revoked: count(Status::Revoked),
+            good: count(Status::Good),
+            unknown: count(Status::Unknown),
         })
     }
 
@@ -231,12 +240,12 @@ mod tests {
     fn counts(cache: &Cache) -> [i64; 6] {
         let stats = cache.stats().unwrap();
         [
-            stats.cache_hits,
-            stats.cache_misses,
-            stats.cached_responses,
-            stats.cached_revoked_responses,
-            stats.cached_good_responses,
-            stats.cached_unknown_responses,
+            stats.hits,
+            stats.misses,
+            stats.responses,
+            stats.revoked,
+            stats.good,
+            stats.unknown,
         ]
     }
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use jetstream::timestamp::Timestamp;
 use parking_lot::Mutex;
+use primitives::timestamp::Timestamp;
 use rustls::Error;
 use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs};
 use rustls::pki_types::CertificateDer;
@@ -16,6 +16,7 @@ use settings::Options;
 use settings::options::{OcspCache, OcspPeer, Tls};
 use tokio::runtime::Handle;
 
+use super::CacheStats;
 use super::cache::{self, Cache, CachedResponse};
 use super::message::{self, ChainLink, SingleResponse, Status};
 use super::{fingerprint, get};
@@ -72,7 +73,7 @@ impl Registry {
         *self.listener.lock() = Some(listener);
     }
 
-    pub fn stats(&self) -> Option<monitor::OcspCacheStats> {
+    pub fn stats(&self) -> Option<CacheStats> {
         self.cache.lock().stats()
     }
 

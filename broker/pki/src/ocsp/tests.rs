@@ -233,5 +233,5 @@ async fn clients_with_a_revoked_certificate_are_refused() {
     let next = new_registry(store);
     assert!(!accepts(&config, &next));
     let stats = next.stats().unwrap();
-    assert_eq!((stats.cache_hits, stats.cached_revoked_responses), (1, 1));
+    assert_eq!((stats.hits, stats.revoked), (1, 1));
 }

@@ -39,7 +39,7 @@ const LAYERS: [(&str, &str, &str); 9] = [
 ];
 
 /// The dependencies that still point upwards. Add none.
-const EXCEPTIONS: List<'_> = &[("pki", "hub jetstream monitor")];
+const EXCEPTIONS: List<'_> = &[];
 
 /// The keys of the manifest's tables of dependencies, except those of tests.
 fn dependencies(manifest: &str) -> Vec<&str> {
