@@ -1,13 +1,8 @@
 //! The body of `CONNECT`.
 
-use std::collections::BTreeMap;
-
-use serde::de::DeserializeOwned;
-use serde::de::value::MapDeserializer;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
-use crate::info::{is_false, is_zero};
+use crate::json::{is_false, is_zero, parse_lenient};
 
 /// The body of `CONNECT`, of clients, routes and leaf nodes. Keys that are absent keep the values of
 /// [`ConnectOptions::default`].
@@ -181,19 +176,6 @@ impl std::fmt::Debug for ConnectOptions {
             .field("no_responders", &self.no_responders)
             .finish_non_exhaustive()
     }
-}
-
-/// Parses a JSON object the way peers expect it: keys in any case, unknown keys and nulls ignored.
-pub(crate) fn parse_lenient<T: DeserializeOwned>(json: &[u8]) -> Result<T, serde_json::Error> {
-    // Values are read by who knows their keys: others may be numbers that fit nowhere.
-    let object: Option<BTreeMap<String, &RawValue>> = serde_json::from_slice(json)?;
-    let known: BTreeMap<String, &RawValue> = object
-        .unwrap_or_default()
-        .into_iter()
-        .filter(|(_, value)| value.get() != "null")
-        .map(|(key, value)| (key.to_ascii_lowercase(), value))
-        .collect();
-    T::deserialize(MapDeserializer::new(known.into_iter()))
 }
 
 /// Halves of a UTF-16 pair that are escaped alone (`\ud800`) stand for no letter. They become U+FFFD, which says so.

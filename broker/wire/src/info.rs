@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::connect::SubjectPermission;
+use crate::json::{is_false, is_zero, is_zero_i64, parse_lenient};
 
 /// The body of `INFO`. The first group is always sent, the others when they say something.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,7 +120,7 @@ pub struct ServerInfo {
 impl ServerInfo {
     /// Parses the JSON of an `INFO` line.
     pub fn parse(json: &[u8]) -> Result<ServerInfo, serde_json::Error> {
-        crate::connect::parse_lenient(json)
+        parse_lenient(json)
     }
 
     /// The JSON text.
@@ -127,16 +128,4 @@ impl ServerInfo {
         // Strings, numbers and lists of strings always serialise.
         serde_json::to_vec(self).unwrap_or_default()
     }
-}
-
-pub(crate) fn is_false(value: &bool) -> bool {
-    !*value
-}
-
-pub(crate) fn is_zero(value: &u64) -> bool {
-    *value == 0
-}
-
-fn is_zero_i64(value: &i64) -> bool {
-    *value == 0
 }

@@ -32,6 +32,7 @@ mod field;
 pub mod gateway;
 pub mod headers;
 mod info;
+mod json;
 pub mod leaf;
 mod lexer;
 pub mod lost_pull;

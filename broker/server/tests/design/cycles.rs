@@ -43,7 +43,6 @@ const EXCEPTIONS: List<'_> = &[
     ("stream-snapshot", "archive legacy"),
     ("tools", "bin/mqtt-bench/devices bin/mqtt-bench/server"),
     ("weir", "brokers cluster logins manifests"),
-    ("wire", "connect info"),
 ];
 
 fn is_in_cycle(graph: &Graph<'_>, module: &str) -> bool {
