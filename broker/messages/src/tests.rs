@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::encryption;
 use storage::fs::{EncryptedFs, SimFs};
+use storage::key_file;
 
 use crate::{Compression, FileOptions, FileStore, Filters, MemoryStore, MessageStore};
 
@@ -30,13 +31,13 @@ pub(crate) fn open_encrypted(
     previous: Option<&str>,
     start: u8,
 ) -> FileStore {
-    let secrets = encryption::Secrets {
+    let secrets = key_file::Secrets {
         key: key.into(),
         previous: previous.map(str::to_owned),
         cipher: encryption::Cipher::default(),
         rounds: std::num::NonZeroU32::MIN,
     };
-    let keys = encryption::open(fs, Path::new("/"), Some(&secrets), [start; 32]);
+    let keys = key_file::open(fs, Path::new("/"), Some(&secrets), [start; 32]);
     let keys = keys.expect("the key is right").expect("there is one");
     let fs = Arc::new(EncryptedFs::new(Arc::new(fs.clone()), keys));
     FileStore::open(fs, "/store", TINY).expect("the store opens")

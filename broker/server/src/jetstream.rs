@@ -20,8 +20,9 @@ use parking_lot::RwLock;
 use peers::Peers;
 use settings::Options;
 use settings::options::{self, SyncInterval};
-use storage::encryption::{self, Cipher, STRETCHING_ROUNDS, Secrets};
+use storage::encryption::Cipher;
 use storage::fs::{DiskFs, EncryptedFs, FileSystem};
+use storage::key_file::{self, STRETCHING_ROUNDS, Secrets};
 use storage::wal::{self, SyncPolicy, Wal};
 
 use crate::archive;
@@ -270,7 +271,7 @@ fn disk(options: &options::JetStream, store_dir: &Path) -> anyhow::Result<Arc<dy
         },
         rounds: STRETCHING_ROUNDS,
     });
-    let keys = encryption::open(&DiskFs, store_dir, secrets.as_ref(), rand::random())?;
+    let keys = key_file::open(&DiskFs, store_dir, secrets.as_ref(), rand::random())?;
     Ok(match keys {
         Some(keys) => Arc::new(EncryptedFs::new(Arc::new(DiskFs), keys)),
         None => Arc::new(DiskFs),

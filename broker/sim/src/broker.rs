@@ -20,8 +20,9 @@ use engine::{Engine, Founding, Start};
 use jetstream::api::account::AccountLimits;
 use messages::FileOptions;
 use parking_lot::RwLock;
-use storage::encryption::{self, Cipher, Secrets};
+use storage::encryption::Cipher;
 use storage::fs::{EncryptedFs, FileSystem, SimFs, SimOptions, write_file_atomic};
+use storage::key_file::{self, Secrets};
 use storage::wal::{self, SyncPolicy, Wal};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -343,7 +344,7 @@ impl Broker {
         };
         let mut entropy = [0; 32];
         entropy[..8].copy_from_slice(&self.dice("keys").draw().to_le_bytes());
-        let keys = encryption::open(&self.fs, Path::new(STORE), Some(&secrets), entropy);
+        let keys = key_file::open(&self.fs, Path::new(STORE), Some(&secrets), entropy);
         let keys = keys.map_err(std::io::Error::other)?;
         self.keys += 1;
         Ok(match keys {

@@ -15,8 +15,9 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use storage::encryption::{self, Cipher, Secrets};
+use storage::encryption::Cipher;
 use storage::fs::{DiskFs, EncryptedFs, FileSystem};
+use storage::key_file::{self, Secrets};
 use storage::wal::{GroupId, Options, Stats, Wal, monotonic_clock};
 
 const GROUPS: u64 = 1000;
@@ -78,7 +79,7 @@ fn encrypted(dir: &Path) -> Arc<dyn FileSystem> {
     DiskFs
         .create_dir_all(&dir)
         .expect("the directory can be made");
-    let keys = encryption::open(&DiskFs, &dir, Some(&secrets), [7; 32]);
+    let keys = key_file::open(&DiskFs, &dir, Some(&secrets), [7; 32]);
     let keys = keys.expect("the key is right").expect("there is one");
     Arc::new(EncryptedFs::new(Arc::new(DiskFs), keys))
 }

@@ -1,6 +1,6 @@
 //! Encryption of what is stored.
 //!
-//! The key that a person configures encrypts nothing but a small file, the [key file](key_file), in
+//! The key that a person configures encrypts nothing but a small file, the [key file](crate::key_file), in
 //! which the server keeps data keys of its own making. So another key is in force as soon as that
 //! file is replaced. With it comes a new data key, and what older ones encrypted is written anew in
 //! the background.
@@ -22,13 +22,10 @@ use aws_lc_rs::aead::{
 };
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 
-mod key_file;
+pub(crate) const KEY_FILE_MAGIC: &[u8; 8] = b"weirkey1";
 
-pub(crate) use key_file::is_key_file;
-pub use key_file::{Error, STRETCHING_ROUNDS, Secrets, open};
-
-const KEY_SIZE_BYTES: usize = 32;
-const SALT_SIZE_BYTES: usize = 16;
+pub(crate) const KEY_SIZE_BYTES: usize = 32;
+pub(crate) const SALT_SIZE_BYTES: usize = 16;
 const HEAD_SIZE_BYTES: usize = 4 + SALT_SIZE_BYTES + 8;
 const TAG_SIZE_BYTES: usize = 16;
 
@@ -45,9 +42,9 @@ pub enum Cipher {
 
 /// A key made by the server, and what it is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct DataKey {
-    cipher: Cipher,
-    bytes: [u8; KEY_SIZE_BYTES],
+pub(crate) struct DataKey {
+    pub cipher: Cipher,
+    pub bytes: [u8; KEY_SIZE_BYTES],
 }
 
 /// The data keys of a store, and what this start of the server encrypts with.
@@ -72,7 +69,11 @@ impl Cipher {
 
 impl Keys {
     /// `salt` must be random, and another one at every start.
-    fn new(store: u64, data: BTreeMap<u32, DataKey>, salt: [u8; SALT_SIZE_BYTES]) -> Keys {
+    pub(crate) fn new(
+        store: u64,
+        data: BTreeMap<u32, DataKey>,
+        salt: [u8; SALT_SIZE_BYTES],
+    ) -> Keys {
         let newest = data.values().next_back().expect("a store has a data key");
         Keys {
             store,
@@ -152,10 +153,15 @@ impl DataKey {
     }
 }
 
-fn nonce(count: u64) -> Nonce {
+pub(crate) fn nonce(count: u64) -> Nonce {
     let mut bytes = [0; 12];
     bytes[..8].copy_from_slice(&count.to_le_bytes());
     Nonce::assume_unique_for_key(bytes)
+}
+
+/// Whether a file that begins like this holds keys. It is not encrypted with any of them.
+pub(crate) fn is_key_file(start: &[u8]) -> bool {
+    start.starts_with(KEY_FILE_MAGIC)
 }
 
 #[cfg(test)]

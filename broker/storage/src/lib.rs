@@ -6,7 +6,7 @@
 //! log per server through which every durable fact passes, so that a thousand busy groups cost
 //! one `fdatasync` per batch and not a thousand.
 //!
-//! [`encryption`] keeps others from reading any of it.
+//! [`encryption`] keeps others from reading any of it, with the keys from the [`key_file`].
 //!
 //! This crate must not know what a stream, a vote or a message is: it stores bytes for numbered
 //! groups. Only [`wal::Wal::run_writer`] starts threads, and only the real disk reads a clock that the
@@ -17,4 +17,5 @@
 pub mod encryption;
 pub mod format;
 pub mod fs;
+pub mod key_file;
 pub mod wal;

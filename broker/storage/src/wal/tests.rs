@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use super::*;
 use crate::encryption;
 use crate::fs::{EncryptedFs, SimFs, SimOp, read_file};
+use crate::key_file;
 
 mod disk;
 mod faults;
@@ -46,13 +47,13 @@ fn small_options() -> Options {
 
 /// The same disk with encrypted content. Each start of a server must have its own number.
 fn encrypted(fs: &SimFs, start: u8) -> Arc<dyn FileSystem> {
-    let secrets = encryption::Secrets {
+    let secrets = key_file::Secrets {
         key: "secret".into(),
         previous: None,
         cipher: encryption::Cipher::default(),
         rounds: std::num::NonZeroU32::MIN,
     };
-    let open = || encryption::open(fs, Path::new("/"), Some(&secrets), [start; 32]);
+    let open = || key_file::open(fs, Path::new("/"), Some(&secrets), [start; 32]);
     // Failures that a test asked for are meant for the log; there is one of each kind at most.
     let keys = std::iter::repeat_with(open).take(10).find_map(Result::ok);
     let keys = keys.expect("the key is right").expect("there is one");

@@ -18,12 +18,13 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, UnboundKey};
 use aws_lc_rs::{hmac, pbkdf2};
 
-use super::{Cipher, DataKey, KEY_SIZE_BYTES, Keys, SALT_SIZE_BYTES, nonce};
+use crate::encryption::{
+    Cipher, DataKey, KEY_FILE_MAGIC, KEY_SIZE_BYTES, Keys, SALT_SIZE_BYTES, nonce,
+};
 use crate::format::check_magic;
 use crate::fs::{FileSystem, read_plain, write_plain_atomic};
 
 const NAMES: [&str; 2] = ["keys.0", "keys.1"];
-const MAGIC: &[u8; 8] = b"weirkey1";
 const FILE_SIZE_BYTES_MAX: u64 = 1 << 20;
 const ENTRY_SIZE_BYTES: usize = 4 + 1 + KEY_SIZE_BYTES;
 const CHACHA: u8 = 0;
@@ -128,11 +129,6 @@ pub fn open(
     Ok(Some(Keys::new(file.store, file.data, salt)))
 }
 
-/// Whether a file that begins like this holds keys. It is not encrypted with any of them.
-pub(crate) fn is_key_file(start: &[u8]) -> bool {
-    start.starts_with(MAGIC)
-}
-
 fn find(fs: &dyn FileSystem, path: &Path) -> io::Result<Found> {
     let mut bytes = match read_plain(fs, path, FILE_SIZE_BYTES_MAX) {
         Ok(bytes) => bytes,
@@ -149,7 +145,7 @@ fn find(fs: &dyn FileSystem, path: &Path) -> io::Result<Found> {
     };
     let is_whole = crc32fast::hash(content) == u32::from_le_bytes(*crc);
     if is_whole {
-        check_magic("key file", MAGIC, content)?;
+        check_magic("key file", KEY_FILE_MAGIC, content)?;
     }
     bytes.truncate(content.len());
     Ok(match is_whole {
@@ -196,7 +192,7 @@ impl KeyFile {
 
     fn encode(&self, secrets: &Secrets, random: &[u8; 32]) -> Vec<u8> {
         let salt: [u8; SALT_SIZE_BYTES] = first_bytes(random);
-        let mut out = MAGIC.to_vec();
+        let mut out = KEY_FILE_MAGIC.to_vec();
         out.extend_from_slice(&secrets.rounds.get().to_le_bytes());
         out.extend_from_slice(&salt);
         let start = out.len();
@@ -210,7 +206,8 @@ impl KeyFile {
             out.extend_from_slice(&data.bytes);
         }
         let key = stretch(&secrets.key, &salt, secrets.rounds);
-        let tag = key.seal_in_place_separate_tag(nonce(0), Aad::from(MAGIC), &mut out[start..]);
+        let tag =
+            key.seal_in_place_separate_tag(nonce(0), Aad::from(KEY_FILE_MAGIC), &mut out[start..]);
         out.extend_from_slice(tag.expect("a small file").as_ref());
         let crc = crc32fast::hash(&out);
         out.extend_from_slice(&crc.to_le_bytes());
@@ -219,13 +216,13 @@ impl KeyFile {
 
     /// `None` if it was encrypted with another key.
     fn decode(bytes: &[u8], key: &str) -> Option<KeyFile> {
-        let rest = bytes.strip_prefix(MAGIC)?;
+        let rest = bytes.strip_prefix(KEY_FILE_MAGIC)?;
         let (rounds, rest) = rest.split_first_chunk()?;
         let (salt, rest) = rest.split_first_chunk()?;
         let rounds = NonZeroU32::new(u32::from_le_bytes(*rounds).min(ROUNDS_MAX))?;
         let mut content = rest.to_vec();
         let key = stretch(key, salt, rounds);
-        let content = key.open_in_place(nonce(0), Aad::from(MAGIC), &mut content);
+        let content = key.open_in_place(nonce(0), Aad::from(KEY_FILE_MAGIC), &mut content);
         let (store, entries) = content.ok()?.split_first_chunk()?;
         let mut file = KeyFile {
             store: u64::from_le_bytes(*store),
