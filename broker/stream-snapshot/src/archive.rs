@@ -9,27 +9,16 @@ use std::collections::VecDeque;
 use bytes::{Buf, Bytes, BytesMut};
 use primitives::varint;
 
+use crate::entry::Entry;
 use crate::error::Error;
 use crate::legacy::{self, LegacyReader};
 use crate::s2::{Block, Compressor, Decompressor};
+use crate::zigzag::{unzigzag, zigzag};
 
 /// What every archive begins with.
 const MARK: &[u8] = b"NATSARC1";
 /// Longest name of an entry, in bytes; longer than any subject.
 const NAME_BYTES_MAX: u64 = 64 * 1024;
-
-/// One part of a backup: a message, or a file that describes the stream or a consumer.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Entry {
-    /// A message's subject, or a path.
-    pub name: Bytes,
-    /// Nanoseconds since 1970.
-    pub time_ns: i64,
-    /// A message's sequence; 0 for what is no message.
-    pub seq: u64,
-    pub headers: Bytes,
-    pub payload: Bytes,
-}
 
 /// What is read from a backup. All items of one backup are of the same kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -337,15 +326,6 @@ impl Head {
             }),
         }
     }
-}
-
-/// Small numbers of either sign become small ones without a sign.
-fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)).cast_unsigned()
-}
-
-pub(crate) fn unzigzag(value: u64) -> i64 {
-    (value >> 1).cast_signed() ^ -(value & 1).cast_signed()
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use primitives::varint;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::archive::Entry;
+use crate::entry::Entry;
 use crate::error::Error;
 use block::{Block, Record};
 pub use consumer::{ConsumerState, Delivery, Sequences};

@@ -9,12 +9,15 @@
 //! nats-server compresses the same way.
 
 mod archive;
+mod entry;
 mod error;
 pub mod legacy;
 mod s2;
 mod sequences;
+mod zigzag;
 
-pub use archive::{BackupReader, BackupWriter, Entry, Item};
+pub use archive::{BackupReader, BackupWriter, Item};
+pub use entry::Entry;
 pub use error::Error;
 pub use s2::{compress, decompress};
 pub use sequences::{RETAINED_ENTRY, SequenceSet};

@@ -39,7 +39,6 @@ const EXCEPTIONS: List<'_> = &[
         "sim",
         "administration backup broker bus client cluster history invariants nemesis observer run scenario workload",
     ),
-    ("stream-snapshot", "archive legacy"),
     ("tools", "bin/mqtt-bench/devices bin/mqtt-bench/server"),
     ("weir", "brokers cluster logins manifests"),
 ];

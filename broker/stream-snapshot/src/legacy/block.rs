@@ -6,7 +6,7 @@
 use bytes::{Buf, Bytes};
 
 use super::{CHECKSUM_BYTES, Checksum, FILE_BYTES_MAX, number};
-use crate::archive::Entry;
+use crate::entry::Entry;
 
 const HEAD_BYTES: usize = 22;
 const HAS_HEADERS: u32 = 1 << 31;

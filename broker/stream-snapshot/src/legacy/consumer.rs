@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::number;
-use crate::archive::unzigzag;
+use crate::zigzag::unzigzag;
 
 const STATE_MARK: &[u8] = &[22, 2];
 
