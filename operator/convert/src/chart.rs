@@ -8,7 +8,8 @@ mod pods;
 use api::Quantity;
 use serde_json::{Value, json};
 
-use crate::source::{Source, is_blank, object, same, set};
+use crate::output::set;
+use crate::source::{Source, is_blank, object, same};
 use crate::{Conversion, Severity};
 
 /// For what was in the global account.

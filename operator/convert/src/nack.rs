@@ -6,7 +6,8 @@ mod specs;
 use serde_json::Value;
 
 use crate::chart::Capacity;
-use crate::source::{Source, is_blank, same, set};
+use crate::output::set;
+use crate::source::{Source, is_blank, same};
 use crate::{Conversion, Severity, Target};
 use placement::Placement;
 

@@ -5,8 +5,6 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
-use crate::source::set;
-
 /// Leaves room for suffixes within the 63 characters of a label.
 const NAME_LENGTH_MAX: usize = 48;
 
@@ -128,5 +126,15 @@ impl Conversion {
     pub(crate) fn find(&mut self, kind: &str, name: &str) -> Option<&mut Value> {
         let mut documents = self.documents.iter_mut();
         documents.find(|document| document["kind"] == kind && document["metadata"]["name"] == name)
+    }
+}
+
+/// Sets a field, creating the objects above it. Null sets nothing.
+pub fn set(target: &mut Value, path: &str, value: impl Into<Value>) {
+    let value = value.into();
+    if !value.is_null() {
+        *path
+            .split('.')
+            .fold(target, |target, name| &mut target[name]) = value;
     }
 }

@@ -3,6 +3,7 @@
 use api::Quantity;
 use serde_json::{Map, Value};
 
+use crate::output::set;
 use crate::{Conversion, Severity};
 
 pub struct Source {
@@ -156,16 +157,6 @@ pub fn is_blank(value: &Value) -> bool {
         Value::Array(items) => items.is_empty(),
         Value::Object(fields) => fields.values().all(is_blank),
         Value::Bool(_) | Value::Number(_) => false,
-    }
-}
-
-/// Sets a field, creating the objects above it. Null sets nothing.
-pub fn set(target: &mut Value, path: &str, value: impl Into<Value>) {
-    let value = value.into();
-    if !value.is_null() {
-        *path
-            .split('.')
-            .fold(target, |target, name| &mut target[name]) = value;
     }
 }
 

@@ -12,7 +12,6 @@ const EXCEPTIONS: List<'_> = &[
     ("backups", "replay repository"),
     ("consensus", "consensus group local options raft transport"),
     ("controller", "backup cluster free misread secrets topology"),
-    ("convert", "output source"),
     (
         "jetstream",
         "api command config consumer dead_letter level rate_limit read staging stream",

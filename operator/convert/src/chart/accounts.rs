@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use super::config::{number, quantity, string, strings, unquoted};
 use super::{Capacity, DEFAULT_ACCOUNT, permissions};
-use crate::source::{Source, is_blank, object, same, set};
+use crate::output::set;
+use crate::source::{Source, is_blank, object, same};
 use crate::{Conversion, Severity};
 
 type Limit = (

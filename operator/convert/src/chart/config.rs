@@ -4,7 +4,8 @@ use api::Quantity;
 use serde_json::Value;
 
 use super::{drop_default, is_enabled};
-use crate::source::{Source, object, set};
+use crate::output::set;
+use crate::source::{Source, object};
 use crate::{Conversion, Severity};
 
 /// Reads an option in nats-server's syntax. `None` leaves it to be reported.

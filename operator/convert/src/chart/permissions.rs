@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use super::config::{duration, number, strings};
-use crate::source::{object, set};
+use crate::output::set;
+use crate::source::object;
 
 /// `None` if any part is not understood.
 pub fn convert(permissions: &Value) -> Option<Value> {

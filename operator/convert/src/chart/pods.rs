@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use super::{drop_default, is_enabled};
-use crate::source::{Field, Source, same, set};
+use crate::output::set;
+use crate::source::{Field, Source, same};
 use crate::{Conversion, Severity};
 
 const FIELDS: &[Field] = &[

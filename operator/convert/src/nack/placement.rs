@@ -6,7 +6,8 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use crate::chart::{Capacity, DEFAULT_ACCOUNT};
-use crate::source::{Source, is_blank, object, set};
+use crate::output::set;
+use crate::source::{Source, is_blank, object};
 use crate::{Conversion, Severity, Target};
 
 /// How a resource or a NACK Account reaches its servers.

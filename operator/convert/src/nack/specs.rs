@@ -3,7 +3,8 @@
 use api::consumer::Scheduling;
 use serde_json::{Value, json};
 
-use crate::source::{Field, Source, duration, flag, limit, object, same, set, size};
+use crate::output::set;
+use crate::source::{Field, Source, duration, flag, limit, object, same, size};
 use crate::{Conversion, Severity};
 
 const PLACEMENT: &[Field] = &[
