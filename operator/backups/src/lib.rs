@@ -26,6 +26,7 @@ mod replay;
 mod repository;
 mod restore;
 mod safety;
+mod segment;
 mod selection;
 mod storage;
 

@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use client::progress::Progress;
 use client::snapshot::Upload;
 use futures::TryStreamExt as _;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use stream_snapshot::{BackupReader, BackupWriter, Entry, Item, SequenceSet};
+use stream_snapshot::{BackupWriter, Entry, SequenceSet};
 
-use crate::format::{
-    CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, LINEAGE_FIELD, POSITIONS_FIELD, STATE_ENTRY, Stream,
-};
+use crate::format::{CONSUMER_ENTRIES, Index, LINEAGE_FIELD, POSITIONS_FIELD, STATE_ENTRY, Stream};
+use crate::segment::Messages;
 use crate::{Account, Repository};
 
 const CHUNK_BYTES: usize = 512 * 1024;
@@ -22,25 +21,6 @@ pub(crate) const CHUNK_BYTES_MAX: usize = 2 * CHUNK_BYTES;
 /// segments whose messages were deleted.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
 const KEEPALIVE: &[u8] = b"\xfe\x00\x00\x00";
-
-/// The messages of a segment.
-pub(crate) struct Messages(BackupReader);
-
-impl Messages {
-    pub fn of(segment: &[u8]) -> Messages {
-        let mut reader = BackupReader::new(ENTRY_BYTES_MAX);
-        reader.push(segment);
-        Messages(reader)
-    }
-
-    pub fn read(&mut self) -> Result<Option<Entry>> {
-        match self.0.next_item().context("invalid segment")? {
-            Some(Item::Entry(entry)) => Ok(Some(entry)),
-            None if self.0.is_complete() => Ok(None),
-            _ => bail!("invalid segment"),
-        }
-    }
-}
 
 pub(crate) fn count_through(set: &SequenceSet, last_seq: u64) -> u64 {
     let runs = set.runs().take_while(|run| *run.start() <= last_seq);

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use crate::format::{Index, Manifest, Object, Segment, Stream, checksum};
 use crate::interruption::Interruption;
 use crate::lock::Lock;
-use crate::replay::Messages;
+use crate::segment::Messages;
 use crate::storage::Storage;
 
 const MANIFESTS: &str = "backups";

@@ -7,7 +7,8 @@ use stream_snapshot::SequenceSet;
 use super::Until;
 use crate::Repository;
 use crate::format::{Index, Manifest, Stream, now_ns};
-use crate::replay::{Messages, count_through};
+use crate::replay::count_through;
+use crate::segment::Messages;
 
 pub(super) async fn last_seq(
     repository: &Repository,
