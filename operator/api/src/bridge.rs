@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::cluster::{PullPolicy, Resources};
+use crate::container::{PullPolicy, Resources};
 use crate::user::{ConnectionType, Permissions, SubjectRules, UserLimits};
 use crate::{API_VERSION, AccountRef, DEFAULT_NAMESPACE, DeletionPolicy, User, UserSpec};
 

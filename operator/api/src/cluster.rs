@@ -18,6 +18,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use crate::Duration;
+use crate::container::{PullPolicy, Resources};
 
 pub use expose::{Expose, IpFamilyPolicy, ServiceType, TrafficPolicy, host_of};
 pub use links::{
@@ -27,8 +28,7 @@ pub use links::{
 pub use logins::{LOGINS_RESOLVED, Login, UserRef};
 pub use mqtt::{MQTT_STREAM, MQTT_STREAM_PREFIX, MqttLimits, MqttListener};
 pub use pods::{
-    Amount, NetworkPolicy, PodDisruptionBudget, PodTemplate, Pool, PullPolicy, Resources,
-    Retention, Storage, VolumeRetention,
+    NetworkPolicy, PodDisruptionBudget, PodTemplate, Pool, Retention, Storage, VolumeRetention,
 };
 pub use quota::NamespaceQuota;
 pub use recovery::{RecoveryPhase, RecoveryStatus, RecoveryStream, StreamRecoveryStatus};

@@ -21,6 +21,7 @@ pub mod backup;
 pub mod bridge;
 pub mod cluster;
 pub mod consumer;
+pub mod container;
 pub mod crds;
 mod documents;
 mod duration;

@@ -8,7 +8,6 @@ use crate::workspace::{CRATES, Crate};
 
 /// The modules that are still part of a cycle, by their paths below `src`. Add none.
 const EXCEPTIONS: List<'_> = &[
-    ("api", "backup bridge cluster"),
     ("consensus", "consensus group local options raft transport"),
     ("controller", "backup cluster free misread secrets topology"),
     (

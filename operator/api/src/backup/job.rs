@@ -7,7 +7,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::Resources;
+use crate::container::Resources;
 use crate::pod::PodExtensions;
 use crate::{Duration, SecretKeyRef};
 

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::cluster::{Amount, Cluster, ClusterSpec, Endpoints, Resources, Storage};
+use api::cluster::{Cluster, ClusterSpec, Endpoints, Storage};
+use api::container::{Amount, Resources};
 use jetstream::spread::{Location, NODE_TAG, ZONE_TAG};
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use api::cluster::{PodTemplate, PullPolicy};
+use api::cluster::PodTemplate;
+use api::container::PullPolicy;
 use k8s_openapi::api::apps::v1::{
     StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,
     StatefulSetUpdateStrategy,

@@ -338,7 +338,7 @@ fn what_is_missing_is_named() {
     assert!(closed.to_string().contains("accessKeyId"), "{closed}");
     let amount = refused(&|cluster, _| {
         let resources = cluster.spec.resources.get_or_insert_default();
-        let wrong = api::cluster::Amount::Text("much".into());
+        let wrong = api::container::Amount::Text("much".into());
         resources.limits.insert("memory".to_owned(), wrong);
     });
     assert!(

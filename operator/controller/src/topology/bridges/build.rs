@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::bridge::{LABEL, MONITOR_PORT};
-use api::cluster::Amount;
+use api::container::Amount;
 use api::{Bridge, User};
 use k8s_openapi::api::apps::v1::{
     Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment,
