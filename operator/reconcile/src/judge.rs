@@ -14,7 +14,8 @@ use crate::plan::History;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
 use crate::status::{
-    Verdict, dead_letter_condition, mqtt_condition, replication, scheduling, sync_status,
+    MqttUnavailable, Verdict, dead_letter_condition, mqtt_condition, replication, scheduling,
+    sync_status,
 };
 use crate::validate::{Approval, Validated, ValidatedAccount, ValidatedAsset, validate};
 
@@ -46,7 +47,7 @@ struct Judged {
     diff: Vec<FieldDiff>,
     status: Status,
     /// Of an Account whose cluster stores MQTT sessions.
-    mqtt: Option<Result<(), mqtt::Unavailable>>,
+    mqtt: Option<Result<(), MqttUnavailable>>,
 }
 
 impl Judged {

@@ -13,7 +13,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::broker::RequestError;
-use crate::identities::mqtt::Unavailable;
 use crate::plan::Blocked;
 use crate::report::Action;
 
@@ -148,9 +147,16 @@ impl Say {
     }
 }
 
+/// Why MQTT clients of an account are refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct MqttUnavailable {
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
+}
+
 /// It does not affect `Ready`: most accounts of a cluster may have no use for MQTT.
 pub(crate) fn mqtt_condition(
-    checked: Result<(), Unavailable>,
+    checked: Result<(), MqttUnavailable>,
     generation: Option<i64>,
     before: Option<&SyncStatus>,
     now: Timestamp,
@@ -161,7 +167,7 @@ pub(crate) fn mqtt_condition(
             "LimitsSufficient",
             "the account's JetStream limits allow MQTT sessions".to_owned(),
         ),
-        Err(Unavailable { reason, message }) => ("False", reason, message),
+        Err(MqttUnavailable { reason, message }) => ("False", reason, message),
     };
     let say = Say {
         type_: MQTT_AVAILABLE,

@@ -24,7 +24,6 @@ const EXCEPTIONS: List<'_> = &[
     ("mqtt", "capture packet session topic"),
     ("objects", "client connect options proxy"),
     ("pki", "ocsp tls"),
-    ("reconcile", "identities status"),
     ("resolver", "backend service source"),
     (
         "routing",

@@ -6,14 +6,8 @@ use serde_json::Value;
 
 use super::{Registry, accounts};
 use crate::broker::{Caller, call};
+use crate::status::MqttUnavailable;
 use crate::validate::ValidatedAccount;
-
-/// Why MQTT clients of an account are refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Unavailable {
-    pub(crate) reason: &'static str,
-    pub(crate) message: String,
-}
 
 /// What the brokers have, as far as they told.
 #[derive(Clone, Copy, Default)]
@@ -36,7 +30,7 @@ pub(crate) async fn check(
     wanted: &ValidatedAccount,
     limits: &OperatorLimits,
     replicas: u16,
-) -> Result<(), Unavailable> {
+) -> Result<(), MqttUnavailable> {
     let mut found = Found::default();
     if has_jetstream(limits)
         && let Ok(Some(key)) = accounts::key(registry, &wanted.place).await
@@ -69,10 +63,10 @@ fn tier_name(found: Found, replicas: u16) -> String {
     format!("R{}", found.replicas.unwrap_or(replicas.into()))
 }
 
-fn judge(limits: &OperatorLimits, replicas: u16, found: Found) -> Result<(), Unavailable> {
+fn judge(limits: &OperatorLimits, replicas: u16, found: Found) -> Result<(), MqttUnavailable> {
     let refuse = |reason, problem: &str| {
         let message = format!("MQTT needs the stream {MQTT_STREAM}, but {problem}");
-        Err(Unavailable { reason, message })
+        Err(MqttUnavailable { reason, message })
     };
     if !has_jetstream(limits) {
         return refuse(
