@@ -35,7 +35,6 @@ const EXCEPTIONS: List<'_> = &[
         "sim",
         "administration backup broker bus client cluster history invariants nemesis observer run scenario workload",
     ),
-    ("tools", "bin/mqtt-bench/devices bin/mqtt-bench/server"),
     ("weir", "brokers cluster logins manifests"),
 ];
 

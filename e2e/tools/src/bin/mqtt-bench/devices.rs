@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use crate::Outcome;
-use crate::server::Server;
+use crate::server::{Server, runtime};
 
 pub const COUNT: usize = 10_000;
 pub const FIGURES: [&str; 4] = [
@@ -59,12 +59,6 @@ pub fn measure(server: &Server) -> Outcome<[f64; 4]> {
         let cpu = (server.process.cpu_seconds() - cpu) * 1e6 / COUNT as f64;
         Ok([memory, resumed as f64, started.elapsed().as_secs_f64(), cpu])
     })
-}
-
-pub fn runtime() -> Outcome<tokio::runtime::Runtime> {
-    Ok(tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?)
 }
 
 async fn arrive(

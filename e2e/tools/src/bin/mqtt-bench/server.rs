@@ -6,7 +6,6 @@ use e2e::Process;
 use tempfile::TempDir;
 
 use crate::Outcome;
-use crate::devices::runtime;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
@@ -87,4 +86,10 @@ impl Server {
             _dir: dir,
         })
     }
+}
+
+pub fn runtime() -> Outcome<tokio::runtime::Runtime> {
+    Ok(tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?)
 }
