@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::certificate::PeerCertificate;
 use crate::interest::LeafInterest;
+use crate::json::is_zero;
 use crate::options::{ConnectionState, ConnzOptions, Sort, window};
 use crate::query::BadRequest;
 use crate::subsz::SubDetail;
@@ -317,10 +318,6 @@ fn info(
         authorized_user,
         account,
     }
-}
-
-fn is_zero(value: &u64) -> bool {
-    *value == 0
 }
 
 fn since(earlier: SystemTime, later: SystemTime) -> Duration {

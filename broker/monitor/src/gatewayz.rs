@@ -7,6 +7,7 @@ use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 
 use crate::connz::{self, ConnInfo};
+use crate::json::is_zero;
 use crate::options::GatewayzOptions;
 use crate::subsz::SubDetail;
 use crate::{Sources, text};
@@ -193,8 +194,4 @@ fn interest(
         interest.subscriptions_list = subscriptions.map(|sub| sub.subject).collect();
     }
     interest
-}
-
-fn is_zero(value: &usize) -> bool {
-    *value == 0
 }

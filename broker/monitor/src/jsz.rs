@@ -11,9 +11,10 @@ use jetstream::level::API_LEVEL;
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 
+use crate::json::is_zero;
 use crate::options::{JszOptions, window};
 use crate::query::BadRequest;
-use crate::sources::JetStreamFacts;
+use crate::sources::{JetStreamFacts, JetStreamLimits};
 use crate::{Sources, text};
 
 pub use account::{AccountDetail, RaftGroupDetail, StreamDetail};
@@ -76,7 +77,7 @@ pub struct JetStreamConfig {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub store_dir: String,
     /// Nanoseconds.
-    #[serde(skip_serializing_if = "is_zero_i64")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub sync_interval: i64,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sync_always: bool,
@@ -86,30 +87,6 @@ pub struct JetStreamConfig {
     pub unique_tag: String,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub strict: bool,
-}
-
-/// The configured ceilings; what is not set is not shown. Durations are nanoseconds.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct JetStreamLimits {
-    #[serde(skip_serializing_if = "is_zero_i64")]
-    pub max_request_batch: i64,
-    #[serde(skip_serializing_if = "is_zero_i64")]
-    pub max_ack_pending: i64,
-    #[serde(skip_serializing_if = "is_zero_i64")]
-    pub max_ha_assets: i64,
-    #[serde(skip_serializing_if = "is_zero_i64")]
-    pub max_duplicate_window: i64,
-    #[serde(skip_serializing_if = "is_zero_i64")]
-    pub max_batch_inflight_per_stream: i64,
-    #[serde(skip_serializing_if = "is_zero_i64")]
-    pub max_batch_inflight_total: i64,
-    #[serde(skip_serializing_if = "is_zero_i64")]
-    pub max_batch_size: i64,
-    #[serde(skip_serializing_if = "is_zero_i64")]
-    pub max_batch_timeout: i64,
-    /// -1 = no limit.
-    #[serde(skip_serializing_if = "is_zero_i64")]
-    pub default_max_consumers: i64,
 }
 
 /// The meta group.
@@ -151,14 +128,6 @@ pub struct JetStreamVarz {
     pub meta: Option<MetaClusterInfo>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<JetStreamLimits>,
-}
-
-fn is_zero(value: &usize) -> bool {
-    *value == 0
-}
-
-fn is_zero_i64(value: &i64) -> bool {
-    *value == 0
 }
 
 /// Whether this server is one of those the request is for.

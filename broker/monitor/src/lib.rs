@@ -30,6 +30,7 @@ mod http;
 mod index;
 mod interest;
 pub mod ipqueuesz;
+mod json;
 pub mod jsz;
 pub mod leafz;
 mod limits;
@@ -48,6 +49,7 @@ pub mod statsz;
 pub mod subsz;
 mod text;
 mod threads;
+mod trust;
 pub mod varz;
 
 pub use axum::serve::Listener;
@@ -57,6 +59,8 @@ pub use http::{router, serve};
 pub use profiling::serve_profiles;
 pub use query::BadRequest;
 pub use servers::KnownServers;
-pub use sources::{AccountToken, CertificateEnds, JetStreamFacts, ServerFacts, Sources, Unready};
+pub use sources::{
+    AccountToken, CertificateEnds, JetStreamFacts, JetStreamLimits, ServerFacts, Sources, Unready,
+};
 pub use text::now;
-pub use varz::{OcspCacheStats, TokenIssuerStats, TrustStats};
+pub use trust::{OcspCacheStats, TokenIssuerStats, TrustStats};

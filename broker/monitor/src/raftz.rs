@@ -11,6 +11,7 @@ use engine::{Engine, RaftGroup};
 use jetstream::api::stream::StreamState;
 use serde::Serialize;
 
+use crate::json::is_zero;
 use crate::options::RaftzOptions;
 use crate::{Sources, text};
 
@@ -60,10 +61,6 @@ pub struct Peer {
     pub last_replicated_index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<String>,
-}
-
-fn is_zero(value: &u64) -> bool {
-    *value == 0
 }
 
 /// The groups of one account, of the system account unless the request says another. `None` on a

@@ -7,6 +7,7 @@ use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 
 use crate::accountz::DataStats;
+use crate::json::is_zero;
 use crate::jsz::{self, JetStreamVarz};
 use crate::varz::{ByKind, ClientTraffic};
 use crate::{FeatureFlags, Sources, process, text};
@@ -140,10 +141,6 @@ fn gateway(cluster: GatewaySnapshot) -> Option<GatewayStat> {
         inbound_connections: cluster.inbound.len(),
         name: cluster.name,
     })
-}
-
-fn is_zero(value: &u64) -> bool {
-    *value == 0
 }
 
 /// How many accounts have clients, leafnodes or streams here. The system account always counts.

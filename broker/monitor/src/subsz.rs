@@ -5,6 +5,7 @@ use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 use std::sync::Arc;
 
+use crate::json::is_zero;
 use crate::options::{SubszOptions, window};
 use crate::query::BadRequest;
 use crate::{Sources, text};
@@ -101,10 +102,6 @@ impl SubDetail {
             cid: sub.cid,
         }
     }
-}
-
-fn is_zero(value: &u64) -> bool {
-    *value == 0
 }
 
 pub fn subsz(sources: &Sources, options: &SubszOptions) -> Result<Subsz, BadRequest> {

@@ -10,7 +10,9 @@ use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use crate::json::is_zero;
 use crate::jsz::{self, JetStreamVarz};
+use crate::trust::TrustStats;
 use crate::{FeatureFlags, Sources, process, text};
 pub use links::{GatewayVarz, LeafVarz};
 
@@ -88,7 +90,7 @@ pub struct Varz {
     pub slow_consumers: u64,
     pub stale_connections: u64,
     /// Panics that were survived.
-    #[serde(skip_serializing_if = "is_none_u64")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub panics: u64,
     pub stalled_clients: u64,
     pub subscriptions: usize,
@@ -115,46 +117,6 @@ pub struct Varz {
     pub proxies: Option<Proxies>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_cert_not_after: Option<Timestamp>,
-}
-
-/// What came of checks of those who log in.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct TrustStats {
-    /// Clients refused because their account is not among the pinned ones.
-    #[serde(skip_serializing_if = "is_none_u64")]
-    pub pinned_account_fails: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ocsp_peer_cache: Option<OcspCacheStats>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub token_issuers: Vec<TokenIssuerStats>,
-}
-
-/// The keys of a trusted token issuer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct TokenIssuerStats {
-    pub name: String,
-    pub keys: usize,
-    /// Why the last refresh failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
-}
-
-/// What is known of certificates that clients show.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct OcspCacheStats {
-    pub cache_type: &'static str,
-    #[serde(skip_serializing_if = "is_none_i64")]
-    pub cache_hits: i64,
-    #[serde(skip_serializing_if = "is_none_i64")]
-    pub cache_misses: i64,
-    #[serde(skip_serializing_if = "is_none_i64")]
-    pub cached_responses: i64,
-    #[serde(skip_serializing_if = "is_none_i64")]
-    pub cached_revoked_responses: i64,
-    #[serde(skip_serializing_if = "is_none_i64")]
-    pub cached_good_responses: i64,
-    #[serde(skip_serializing_if = "is_none_i64")]
-    pub cached_unknown_responses: i64,
 }
 
 /// Proxies that are trusted to say whose connections they pass on.
@@ -189,9 +151,9 @@ pub struct ClusterVarz {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_verify: bool,
     /// Connections to each server; -1 = one for everything.
-    #[serde(skip_serializing_if = "is_none_i64")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub pool_size: i64,
-    #[serde(skip_serializing_if = "is_none_i64")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub write_deadline: i64,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub write_timeout: &'static str,
@@ -233,18 +195,6 @@ pub struct DiskIoWaitStats {
     pub waits: u64,
     pub wait_time: u64,
     pub max_wait_time: u64,
-}
-
-fn is_zero(value: &usize) -> bool {
-    *value == 0
-}
-
-fn is_none_i64(value: &i64) -> bool {
-    *value == 0
-}
-
-fn is_none_u64(value: &u64) -> bool {
-    *value == 0
 }
 
 fn is_none_f64(value: &f64) -> bool {

@@ -12,8 +12,10 @@ use engine::Engine;
 use hub::{Hub, Phase, host_and_port};
 use identity::creds::token_in;
 use jetstream::ApiError;
-use monitor::jsz::JetStreamLimits;
-use monitor::{CertificateEnds, JetStreamFacts, Listener, ServerFacts, Sources, Unready, claims};
+use monitor::{
+    CertificateEnds, JetStreamFacts, JetStreamLimits, Listener, ServerFacts, Sources, Unready,
+    claims,
+};
 use pki::ocsp;
 use pki::tls;
 use settings::Options;

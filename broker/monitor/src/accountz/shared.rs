@@ -6,6 +6,8 @@ use hub::{Access, Account, Export, Hub, Import, Latency, ResponseKind, Sampling,
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::json::is_zero;
+
 #[derive(Debug, Serialize)]
 pub struct MappedTo {
     pub subject: String,
@@ -158,8 +160,4 @@ pub(super) fn kind_name(kind: ShareKind) -> &'static str {
         ShareKind::Stream => "stream",
         ShareKind::Service => "service",
     }
-}
-
-fn is_zero(number: &u32) -> bool {
-    *number == 0
 }

@@ -6,7 +6,8 @@ use hub::{ClientTls, GatewayRemote, GatewaySnapshot, LeafRemote, host_and_port};
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 
-use super::{is_none_f64, is_none_i64, is_none_u64};
+use super::is_none_f64;
+use crate::json::is_zero;
 use crate::{Sources, text};
 
 /// Reported for a listener without TLS.
@@ -35,7 +36,7 @@ pub struct LeafVarz {
     pub remotes: Vec<LeafRemoteVarz>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_ocsp_peer_verify: bool,
-    #[serde(skip_serializing_if = "is_none_i64")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub write_deadline: i64,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub write_timeout: &'static str,
@@ -67,13 +68,13 @@ pub struct GatewayVarz {
     pub listener: Option<ListenerVarz>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<String>,
-    #[serde(skip_serializing_if = "is_none_u64")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub connect_retries: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gateways: Vec<GatewayRemoteVarz>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub reject_unknown: bool,
-    #[serde(skip_serializing_if = "is_none_i64")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub write_deadline: i64,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub write_timeout: &'static str,

@@ -146,7 +146,7 @@ fn jetstream_facts() -> JetStreamFacts {
         strict: true,
         domain: String::new(),
         unique_tag: String::new(),
-        limits: monitor::jsz::JetStreamLimits {
+        limits: monitor::JetStreamLimits {
             default_max_consumers: 1000,
             ..Default::default()
         },

@@ -20,7 +20,6 @@ const EXCEPTIONS: List<'_> = &[
         "archival error file filters index message_store store",
     ),
     ("migrate", "backup consumers cutover plan survey"),
-    ("monitor", "jsz sources varz"),
     ("mqtt", "capture packet session topic"),
     ("objects", "client connect options proxy"),
     ("pki", "ocsp tls"),
