@@ -17,11 +17,9 @@ use serde::Serialize;
 use settings::placeholders::{self, Scope};
 use tokio::sync::{Notify, mpsc};
 
-use super::source::Source;
+use super::source::{JWTS_SUBJECT, Source};
 use super::{Backend, JwtHash, Replace, Resolver};
 
-/// Subject on which servers send each other JWTs.
-pub const JWTS_SUBJECT: &str = "$SYS._CLAIMS.TOKENS";
 /// Subject on which a server announces the hash of its JWTs. Servers with a different hash reply
 /// with their JWTs.
 const SYNC_SUBJECT: &str = "$SYS._CLAIMS.STATE";

@@ -14,6 +14,8 @@ use pki::tls;
 use settings::options::{DirectoryKind, Resolver};
 use tokio::sync::mpsc;
 
+/// Subject on which servers send each other JWTs.
+pub const JWTS_SUBJECT: &str = "$SYS._CLAIMS.TOKENS";
 /// Default fetch timeout, shorter than a client's authentication timeout.
 const TIMEOUT: Duration = Duration::from_millis(1900);
 /// Capacity of the queue of responses from other servers.
@@ -125,7 +127,7 @@ impl Source {
         let account = hub.router.account(system_account);
         for pack in packs {
             let publish = Publish {
-                subject: super::service::JWTS_SUBJECT.as_bytes(),
+                subject: JWTS_SUBJECT.as_bytes(),
                 payload: pack.as_bytes(),
                 ..Publish::default()
             };

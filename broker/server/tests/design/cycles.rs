@@ -23,7 +23,6 @@ const EXCEPTIONS: List<'_> = &[
     ("mqtt", "capture packet session topic"),
     ("objects", "client connect options proxy"),
     ("pki", "ocsp tls"),
-    ("resolver", "backend service source"),
     (
         "routing",
         "account backlog backpressure batch connection deliver delivery ingress interest link mappings mesh outbound \
