@@ -2,9 +2,11 @@
 
 mod client;
 mod connect;
+mod environment;
 mod options;
 mod proxy;
 mod store;
 
-pub use options::{Environment, Keys, Options};
+pub use environment::Environment;
+pub use options::{Keys, Options};
 pub use store::{Object, Store};

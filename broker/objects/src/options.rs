@@ -1,6 +1,5 @@
 //! Where a store is, and how to reach it.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
@@ -9,6 +8,7 @@ use std::time::Duration;
 use object_store::RetryConfig;
 use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 
+use crate::Environment;
 use crate::client::Connector;
 
 /// How long one operation, or one page of a listing, may take, with all its retries and the content.
@@ -39,10 +39,6 @@ pub struct Keys {
     pub secret: String,
 }
 
-/// The source of `AWS_*` and proxy variables.
-#[derive(Clone, Default)]
-pub struct Environment(BTreeMap<String, String>);
-
 impl Options {
     pub fn new(url: impl Into<String>) -> Options {
         Options {
@@ -67,7 +63,7 @@ impl Options {
                     .with_secret_access_key(&keys.secret);
             }
             None => {
-                let variables = self.environment.0.iter();
+                let variables = self.environment.iter();
                 for (name, value) in variables.filter(|(name, _)| name.starts_with("AWS_")) {
                     if let Ok(key) = name.to_ascii_lowercase().parse() {
                         s3 = s3.with_config(key, value);
@@ -108,33 +104,6 @@ impl Options {
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         connector.sign_redirects_with(s3.credentials());
         Ok(s3)
-    }
-}
-
-impl Environment {
-    pub fn of_process() -> Environment {
-        std::env::vars_os()
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-            .collect()
-    }
-
-    /// An empty variable counts as unset.
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
-        let value = self.0.get(name).map(String::as_str);
-        value.filter(|value| !value.is_empty())
-    }
-}
-
-impl<N: Into<String>, V: Into<String>> FromIterator<(N, V)> for Environment {
-    fn from_iter<I: IntoIterator<Item = (N, V)>>(variables: I) -> Environment {
-        let variables = variables.into_iter();
-        Environment(variables.map(|(n, v)| (n.into(), v.into())).collect())
-    }
-}
-
-impl fmt::Debug for Environment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
     }
 }
 

@@ -21,7 +21,6 @@ const EXCEPTIONS: List<'_> = &[
     ),
     ("migrate", "backup consumers cutover plan survey"),
     ("mqtt", "capture packet session topic"),
-    ("objects", "client connect options proxy"),
     ("pki", "ocsp tls"),
     (
         "routing",
