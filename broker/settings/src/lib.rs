@@ -24,11 +24,13 @@
 
 mod digest;
 pub mod flags;
+mod nkey;
 pub mod options;
 pub mod placeholders;
 mod print;
 mod problem;
 mod read;
+mod redact;
 pub mod reload;
 mod syntax;
 pub mod unserved;

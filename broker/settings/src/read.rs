@@ -17,7 +17,6 @@ mod leafnodes;
 mod logins;
 mod mappings;
 mod mqtt;
-mod nkey;
 mod ocsp;
 mod recovery;
 mod resolver;
@@ -42,8 +41,7 @@ use crate::value::{Entry, Map, Node, Value};
 use crate::{Position, Problem, Problems, Source};
 
 pub(crate) use scalars::parse_port;
-pub(crate) use subject::is_valid as is_valid_subject;
-pub(crate) use url::{cluster_url, is_url, redacted_url};
+pub(crate) use url::{cluster_url, is_url};
 
 impl Options {
     /// Reads a configuration file, without flags.
@@ -164,10 +162,6 @@ impl<'a> Reader<'a> {
             );
         }
     }
-}
-
-pub(crate) fn is_account_key(text: &str) -> bool {
-    nkey::is_public(text, nkey::Kind::Account)
 }
 
 /// Fills a field if its value could be read.

@@ -27,7 +27,6 @@ const EXCEPTIONS: List<'_> = &[
         "account backlog backpressure batch connection deliver delivery ingress interest link mappings mesh outbound \
          protocol_log publisher router sharing snapshot subs subscription trace",
     ),
-    ("settings", "options read unserved"),
     (
         "sim",
         "administration backup broker bus client cluster history invariants nemesis observer run scenario workload",

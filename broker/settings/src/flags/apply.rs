@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use super::Flags;
 use crate::options::{Options, Port, Tls};
-use crate::read::{cluster_url, is_url, parse_port, redacted_url};
+use crate::read::{cluster_url, is_url, parse_port};
+use crate::redact::redacted_url;
 use crate::{Problem, Problems, Source};
 
 impl Options {

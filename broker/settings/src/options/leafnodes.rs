@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{Compression, LinkTimeouts, Port, Tls};
-use crate::read::redacted_url;
+use crate::redact::redacted_url;
 
 /// The account of remotes and users that name none.
 pub(crate) const GLOBAL_ACCOUNT: &str = "$G";

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::leafnodes::GLOBAL_ACCOUNT;
 use super::{Options, scheme_of};
-use crate::read::{is_account_key, is_valid_subject};
+use crate::nkey::is_account_key;
 
 const SYSTEM_ACCOUNT: &str = "$SYS";
 
@@ -133,7 +133,7 @@ impl Options {
                     "default_js_domain contains account name {name:?} with enabled JetStream"
                 ));
             }
-            if !is_valid_subject(&format!("$JS.{domain}.API.>")) {
+            if !subject::is_valid_subscribe(format!("$JS.{domain}.API.>").as_bytes()) {
                 return Err(format!(
                     "default_js_domain contains account {name:?} with invalid domain name {domain:?}"
                 ));

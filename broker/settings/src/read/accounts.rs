@@ -1,6 +1,7 @@
 //! `accounts`.
 
-use super::{Reader, mappings, nkey, set, top, users};
+use super::{Reader, mappings, set, top, users};
+use crate::nkey;
 use crate::options::{
     Account, AccountJetStream, AccountLimits, ClusterTraffic, MessageTrace, Options,
 };

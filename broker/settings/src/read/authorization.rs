@@ -1,6 +1,7 @@
 //! `authorization` blocks and permissions.
 
-use super::{Reader, nkey, set, subject, users};
+use super::{Reader, set, subject, users};
+use crate::nkey;
 use crate::options::{
     AuthCallout, Authorization, ListenerAuthorization, Permissions, ResponsePermission,
     SubjectPermission,

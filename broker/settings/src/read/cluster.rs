@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::tls::Side;
-use super::{Reader, duration, is_url, redacted_url, set};
+use super::{Reader, duration, is_url, set};
 use crate::options::{Cluster, ClusterAuthorization, Compression, Permissions, RoutePool};
+use crate::redact::redacted_url;
 use crate::value::{Entry, Node, Value};
 
 /// Routes are pinged at least this often, whatever the file says.

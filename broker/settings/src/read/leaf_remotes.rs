@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use super::cluster::Linked;
 use super::tls::Side;
-use super::{Reader, is_url, redacted_url, set};
+use super::{Reader, is_url, set};
 use crate::options::{HttpProxy, LeafRemote, RemoteCredentials, Tls, scheme_of};
 use crate::placeholders::Scope;
+use crate::redact::redacted_url;
 use crate::value::{Entry, Node, Value};
 
 const SEED_LENGTH: usize = 58;

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::cluster::Linked;
 use super::tls::Side;
-use super::{Reader, nkey, set};
+use super::{Reader, set};
+use crate::nkey;
 use crate::options::{LeafAuthorization, LeafUser, Leafnodes};
 use crate::value::{Entry, Node};
 

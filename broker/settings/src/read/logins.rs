@@ -1,6 +1,7 @@
 //! `logins`: usernames, tokens and keys that stand for users of accounts in operator mode.
 
-use super::{Reader, nkey};
+use super::Reader;
+use crate::nkey;
 use crate::options::{Login, LoginProof};
 use crate::value::{Entry, Node};
 

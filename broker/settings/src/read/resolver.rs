@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::{Reader, is_url, nkey, redacted_url, set};
+use super::{Reader, is_url, set};
+use crate::nkey;
 use crate::options::{DirectoryKind, OperatorSource, Resolver};
+use crate::redact::redacted_url;
 use crate::value::{Entry, Map, Value};
 
 /// What every JWT starts with: the encoding of `{"`.

@@ -358,7 +358,7 @@ impl Reader<'_> {
 
     fn public_key(&mut self, entry: &Entry) -> Option<String> {
         let key = self.string(entry)?;
-        if !super::nkey::is_any_public(&key) {
+        if !crate::nkey::is_any_public(&key) {
             self.problem(&entry.value.position, format!("invalid proxy key {key:?}"));
             return None;
         }

@@ -1,15 +1,7 @@
 //! URLs of routes and listeners.
 
 use crate::options::Port;
-
-/// A URL, valid or not, without its credentials.
-pub fn redacted_url(url: &str) -> String {
-    let Some((before, host)) = url.rsplit_once('@') else {
-        return url.to_owned();
-    };
-    let scheme = before.find("://").map_or("", |at| &before[..at + 3]);
-    format!("{scheme}[REDACTED]@{host}")
-}
+use crate::redact::redacted_url;
 
 /// Whether a text can be taken as a URL. Servers connect to `scheme://[user[:password]@]host:port`,
 /// and old files leave the scheme out.

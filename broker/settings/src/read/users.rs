@@ -1,6 +1,7 @@
 //! Users, and what must be true of all of them together.
 
-use super::{Reader, nkey, set};
+use super::{Reader, set};
+use crate::nkey;
 use crate::options::{ConnectionType, Credentials, Options, User};
 use crate::value::{Entry, Map, Node, Value};
 

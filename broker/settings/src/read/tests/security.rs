@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
+use crate::nkey;
 use crate::options::*;
-use crate::read::nkey;
 
 use super::{check_errors, ok};
 

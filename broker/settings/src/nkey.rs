@@ -61,3 +61,7 @@ fn public_prefix(text: &str) -> Option<u8> {
     let (body, checksum) = bytes.split_last_chunk()?;
     (*checksum == CHECKSUM.checksum(body).to_le_bytes()).then(|| body.first().copied())?
 }
+
+pub fn is_account_key(text: &str) -> bool {
+    is_public(text, Kind::Account)
+}
