@@ -1,7 +1,5 @@
 //! The broker processes: this very program, started again with a configuration file.
 
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -12,16 +10,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::sync::Notify;
 
-use crate::cluster::Settings;
+use crate::cluster::{BROKERS, BROKERS_MAX, Settings};
+use crate::private_file::write_private;
 
 /// The hidden first argument that makes this program a broker.
 pub const SUBCOMMAND: &str = "broker";
-
-/// Brokers of a new cluster, and of the largest.
-const BROKERS: u16 = 3;
-const BROKERS_MAX: u16 = 5;
-/// The sizes of a local cluster.
-pub const SIZES: [u16; 3] = [1, BROKERS, BROKERS_MAX];
 
 /// Between the client port and the cluster port of one broker, and the monitoring port.
 const CLUSTER_PORT_OFFSET: u16 = 2000;
@@ -309,19 +302,6 @@ impl Broker {
         self.started = Instant::now();
         Ok(())
     }
-}
-
-/// Replaces a file with one that only its owner can read.
-pub fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
-    if path.exists() {
-        std::fs::remove_file(path)?;
-    }
-    let mut file = std::fs::File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
-    file.write_all(text.as_bytes())
 }
 
 /// Starts one broker process.

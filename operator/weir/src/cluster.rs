@@ -6,7 +6,11 @@ use api::cluster::{JetStream, LogLevel, MqttListener};
 use api::{ClusterSpec, Duration, Quantity};
 use serde_json::{Value, json};
 
-use crate::brokers::SIZES;
+/// Brokers of a new cluster, and of the largest.
+pub const BROKERS: u16 = 3;
+pub const BROKERS_MAX: u16 = 5;
+/// The sizes of a local cluster.
+pub const SIZES: [u16; 3] = [1, BROKERS, BROKERS_MAX];
 
 /// Fields of which only some parts may apply, so that the ignored parts are named.
 const MIXED: [&str; 7] = [

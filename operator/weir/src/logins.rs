@@ -4,23 +4,15 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
-use api::cluster::Login;
 use api::{ResourceId, SecretKeyRef};
 use reconcile::logins::{Logins, Stored};
 use reconcile::{Directory, Entry, KeyStore as _, Secret};
 
-use crate::brokers::write_private;
 use crate::manifests::{Manifests, Name};
+use crate::private_file::write_private;
 
 /// In the data directory.
 pub const FILE: &str = "logins.conf";
-
-#[derive(Debug, Default)]
-pub struct Wanted {
-    /// The Cluster's.
-    pub namespace: String,
-    pub logins: Vec<Login>,
-}
 
 pub struct LoginsFile {
     path: PathBuf,

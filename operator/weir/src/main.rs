@@ -24,6 +24,7 @@ mod migrate;
 mod notice;
 mod operations;
 mod output;
+mod private_file;
 mod redrive;
 mod release;
 mod status;

@@ -5,6 +5,7 @@ use std::fmt;
 
 use anyhow::bail;
 use api::bridge::BridgePolicy;
+use api::cluster::Login;
 use api::{Bridge, DEFAULT_NAMESPACE, Kind, Located, Manifest, Resource, ResourceId};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -27,7 +28,7 @@ pub struct Manifests {
     pub bridge_policy: BridgePolicy,
     pub secrets: BTreeMap<Name, Entries>,
     /// The Cluster's. Unlike its other fields, they change without a restart.
-    pub logins: crate::logins::Wanted,
+    pub logins: ClusterLogins,
     /// What is skipped or ignored, each with its place.
     pub notes: Vec<String>,
 }
@@ -39,6 +40,13 @@ pub type Entries = BTreeMap<String, Vec<u8>>;
 pub struct Name {
     pub namespace: String,
     pub name: String,
+}
+
+#[derive(Debug, Default)]
+pub struct ClusterLogins {
+    /// The Cluster's.
+    pub namespace: String,
+    pub logins: Vec<Login>,
 }
 
 impl Name {
@@ -130,7 +138,7 @@ impl Loader {
                 continue;
             }
             self.manifests.bridge_policy = value.spec.bridges.take().unwrap_or_default();
-            self.manifests.logins = crate::logins::Wanted {
+            self.manifests.logins = ClusterLogins {
                 namespace: value
                     .metadata
                     .namespace

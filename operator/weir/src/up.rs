@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::bridges::{Bridges, Desired};
 use crate::brokers::{self, Brokers, Layout};
-use crate::cluster::LocalCluster;
+use crate::cluster::{LocalCluster, SIZES};
 use crate::console::local::Local;
 use crate::files::Files;
 use crate::logins::{self, LoginsFile};
@@ -79,7 +79,7 @@ fn parse_replicas(text: &str) -> Result<u16, String> {
     let replicas = text
         .parse()
         .ok()
-        .filter(|replicas| brokers::SIZES.contains(replicas));
+        .filter(|replicas| SIZES.contains(replicas));
     replicas.ok_or_else(|| "a local cluster has 1, 3 or 5 brokers".to_owned())
 }
 

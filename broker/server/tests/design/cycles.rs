@@ -31,7 +31,6 @@ const EXCEPTIONS: List<'_> = &[
         "sim",
         "administration backup broker bus client cluster history invariants nemesis observer run scenario workload",
     ),
-    ("weir", "brokers cluster logins manifests"),
 ];
 
 fn is_in_cycle(graph: &Graph<'_>, module: &str) -> bool {
