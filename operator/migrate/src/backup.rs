@@ -7,7 +7,7 @@ use client::{StreamInfo, StreamState};
 use serde_json::{Value, json};
 
 use crate::Migration;
-use crate::cutover::unknown_unless_refused;
+use crate::outcome::unknown_unless_refused;
 
 /// Returns the state of the source before the backup, and that of the restored stream.
 pub async fn transfer(

@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 
 use crate::Migration;
 use crate::config::remove;
-use crate::plan::PAUSE_VERSION;
+
+/// The first version that can pause consumers.
+pub const PAUSE_VERSION: (u32, u32) = (2, 11);
 
 /// Times in nanoseconds end in 2262.
 const PAUSED_UNTIL: &str = "2222-02-22T22:22:22Z";

@@ -12,6 +12,7 @@ use client::progress::say;
 use serde_json::Value;
 
 use crate::config::{self, Phase};
+use crate::outcome::{OutcomeUnknown, outcome_unknown, unknown_unless_refused};
 use crate::plan::{Method, Step, is_cut_over};
 use crate::{Migration, backup, consumers, derived, live, verify};
 
@@ -19,24 +20,6 @@ use crate::{Migration, backup, consumers, derived, live, verify};
 const QUIET: Duration = Duration::from_millis(100);
 const QUIET_ATTEMPTS_MAX: usize = 100;
 const UNFINISHED: &str = "the target takes the publishes; run again with --cut-over to finish";
-
-/// Marks a failure after which the target may have been promoted, so the source must stay fenced.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the source stays stopped, as the target may have taken over; run again with --cut-over or --undo"
-)]
-struct OutcomeUnknown;
-
-pub fn unknown_unless_refused(error: anyhow::Error) -> anyhow::Error {
-    match client::code(&error) {
-        Some(_) => error,
-        None => outcome_unknown(error),
-    }
-}
-
-fn outcome_unknown(error: anyhow::Error) -> anyhow::Error {
-    error.context(OutcomeUnknown)
-}
 
 /// Moves the subjects and consumers; [`finish`] must follow. Returns the gaps of a stream that copies others.
 pub async fn run(migration: &Migration, step: &Step, chunk_bytes: usize) -> Result<Vec<String>> {

@@ -13,6 +13,7 @@ mod consumers;
 mod cutover;
 mod derived;
 mod live;
+mod outcome;
 mod payload;
 mod plan;
 mod reader;

@@ -7,12 +7,11 @@ use client::{ConsumerInfo, StreamInfo, StreamState, is_local};
 use serde_json::Value;
 
 use crate::config::{self, Phase};
+use crate::consumers::PAUSE_VERSION;
 use crate::survey::{Link, Survey};
 
 /// The first version with stream metadata, where the state of a migration is kept.
 const SOURCE_VERSION_MIN: (u32, u32) = (2, 10);
-/// The first version that can pause consumers.
-pub const PAUSE_VERSION: (u32, u32) = (2, 11);
 /// The longest inactive threshold that a mirror asks for, on a slow link.
 const MIRROR_INACTIVE_NS: u64 = 120_000_000_000;
 /// The first version that feeds a mirror from an interest stream without losing messages.

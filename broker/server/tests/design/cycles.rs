@@ -19,7 +19,6 @@ const EXCEPTIONS: List<'_> = &[
         "messages",
         "archival error file filters index message_store store",
     ),
-    ("migrate", "backup consumers cutover plan survey"),
     ("mqtt", "capture packet session topic"),
     ("pki", "ocsp tls"),
     (
