@@ -111,7 +111,7 @@ async fn show_all(options: &Options, world: &mut World) -> Result<usize, &'stati
             Outcome::Failed(why) => {
                 failed += 1;
                 println!("FAIL  {}: {why}", scenario.name);
-                world.leave_evidence(scenario.name).await;
+                evidence::leave(&options.evidence.join(scenario.name.replace(' ', "-"))).await;
                 if scenario.is_needed {
                     break;
                 }

@@ -40,7 +40,6 @@ mod topology;
 mod uninstall;
 mod zones;
 
-pub use credentials::Issued;
 use futures::future::LocalBoxFuture;
 
 use crate::world::World;

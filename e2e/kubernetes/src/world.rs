@@ -9,12 +9,10 @@ use kube::api::ListParams;
 use kube::{Api, Client};
 
 use crate::Options;
-use crate::evidence;
 use crate::machine::Machine;
 use crate::objects::{self, Kind, Objects, SOON};
 use crate::programs::{kubectl, run};
 use crate::publishing::{self, Pause, Publishing};
-use crate::scenarios::Issued;
 
 /// Where the operator is installed, and under which name.
 pub const SYSTEM: &str = "weir-system";
@@ -34,11 +32,17 @@ pub struct World {
     /// The image of a release, and the directory with its chart and examples.
     pub released: Option<(String, String)>,
     nodes: Option<PathBuf>,
-    evidence: PathBuf,
     pub machine: Machine,
     publishing: Option<Publishing>,
     /// Credentials that a scenario issued, for the one that sees their end.
     issued: Option<Issued>,
+}
+
+/// Credentials as they were first issued.
+pub struct Issued {
+    pub credentials: String,
+    /// The public key that signed it.
+    pub signing_key: String,
 }
 
 impl World {
@@ -59,7 +63,6 @@ impl World {
                 .zip(options.released_source.clone()),
             nodes: options.nodes.clone(),
             machine: Machine::watched(&options.evidence)?,
-            evidence: options.evidence.clone(),
             publishing: None,
             issued: None,
         })
@@ -183,11 +186,6 @@ impl World {
 
     pub fn can_switch_nodes(&self) -> bool {
         self.nodes.is_some()
-    }
-
-    /// Leaves what explains a failure where a person finds it.
-    pub async fn leave_evidence(&self, scenario: &str) {
-        evidence::leave(&self.evidence.join(scenario.replace(' ', "-"))).await;
     }
 }
 

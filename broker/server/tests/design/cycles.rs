@@ -14,7 +14,6 @@ const EXCEPTIONS: List<'_> = &[
         "jetstream",
         "api command config consumer dead_letter level rate_limit read staging stream",
     ),
-    ("kubernetes", "evidence lab place s3 scenarios tenant world"),
     (
         "messages",
         "archival error file filters index message_store store",

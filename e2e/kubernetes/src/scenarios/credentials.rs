@@ -7,17 +7,10 @@ use super::Outcome;
 use crate::objects::{ACCOUNT, SOON, USER, wait};
 use crate::programs::kubectl;
 use crate::publishing;
-use crate::world::{BROKERS, NAMESPACE, World};
+use crate::world::{BROKERS, Issued, NAMESPACE, World};
 
 const NAME: &str = "courier";
 const ACCOUNT_NAME: &str = "depot";
-
-/// What was issued first.
-pub struct Issued {
-    credentials: String,
-    /// The public key that signed it.
-    signing_key: String,
-}
 
 /// Begins early: what is issued first has to end before the outcome is known.
 pub async fn issued(world: &mut World) -> anyhow::Result<Outcome> {
