@@ -2,7 +2,11 @@
 //! and account resolvers.
 
 pub mod http_client;
+mod names;
 pub mod ocsp;
+mod peer;
+mod pem;
+mod roots;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod tls;

@@ -32,8 +32,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use crate::http_client::{Body, HttpClient};
-use crate::now_s;
-use crate::tls;
+use crate::{now_s, pem, roots};
 pub use cache::CacheStats;
 use message::{ChainLink, SingleResponse, Status};
 
@@ -232,7 +231,7 @@ impl Responders {
     fn new(options: &Options) -> Responders {
         let store_dir = options.jetstream.store_dir.as_ref();
         Responders {
-            client: HttpClient::new(tls::with_system_roots(), RESPONDER_TIMEOUT),
+            client: HttpClient::new(roots::with_system_roots(), RESPONDER_TIMEOUT),
             urls: options.ocsp.urls.clone(),
             directory: store_dir.map(|store_dir| store_dir.join(STAPLE_DIR)),
             algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
@@ -368,8 +367,8 @@ fn staple_targets(options: &Options) -> anyhow::Result<Vec<StapleTarget>> {
     let mut targets = Vec::new();
     for (kind, block, tls) in blocks {
         let Some(tls) = tls else { continue };
-        for file in tls::certificate_files(tls) {
-            let chain = tls::certificates(file).context(block)?;
+        for file in pem::certificate_files(tls) {
+            let chain = pem::certificates(file).context(block)?;
             let must_staple = message::must_staple(&chain[0]);
             let stops_server = match (options.ocsp.mode, must_staple) {
                 (OcspMode::Never, true) => {
@@ -397,7 +396,7 @@ fn staple_targets(options: &Options) -> anyhow::Result<Vec<StapleTarget>> {
 
 /// The issuer of the leaf certificate, from the rest of the chain or from the trusted CAs.
 fn issuer(tls: &Tls, chain: &[rustls::pki_types::CertificateDer<'_>]) -> anyhow::Result<Vec<u8>> {
-    let trusted = tls::authorities(tls)?;
+    let trusted = pem::authorities(tls)?;
     let candidates = chain[1..].iter().chain(&trusted).map(|der| &**der);
     let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
     let issuer = message::issuer(&chain[0], candidates, &algorithms);

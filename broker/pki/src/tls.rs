@@ -4,7 +4,6 @@ mod any_purpose;
 mod certificates;
 mod client_chain;
 mod expiry;
-mod names;
 mod pins;
 mod reasons;
 mod self_signed_ca;
@@ -26,16 +25,18 @@ use rustls::{
 use settings::Options;
 use settings::options::{Tls, TlsVersion};
 
+pub use crate::names::{is_for_host, names, subject, subject_and_issuer};
 use crate::ocsp::{self, clients::Registry};
+pub use crate::peer::{CertificateCheck, PeerCertificate};
+use crate::pem::configured_authorities;
+pub use crate::pem::{authorities, certificate_files, certificates, has_certificate};
+pub use crate::roots::{with_roots, with_system_roots};
 
 use certificates::{CertificateResolver, identity};
-pub use certificates::{certificate_files, certificates, has_certificate};
 pub use client_chain::ClientAuthorities;
 pub use expiry::not_after;
-pub use names::{is_for_host, names, subject, subject_and_issuer};
 pub use pins::is_pinned;
 use verifiers::VerifyHook;
-pub use verifiers::{CertificateCheck, PeerCertificate};
 
 /// Server configuration for client connections, with optional OCSP checks of their certificates.
 /// Without a server certificate no handshake succeeds: a proxy is expected to terminate TLS.
@@ -323,18 +324,6 @@ fn versions(tls: &Tls) -> &'static [&'static SupportedProtocolVersion] {
     }
 }
 
-/// The trusted CAs: those in `ca_file`, or else the system's.
-pub fn authorities(tls: &Tls) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-    match tls.ca_file {
-        Some(_) => configured_authorities(tls),
-        None => Ok(rustls_native_certs::load_native_certs().certs),
-    }
-}
-
-fn configured_authorities(tls: &Tls) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-    tls.ca_file.as_deref().map_or(Ok(Vec::new()), certificates)
-}
-
 fn roots(tls: &Tls) -> anyhow::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     if tls.ca_file.is_some() {
@@ -349,34 +338,6 @@ fn roots(tls: &Tls) -> anyhow::Result<RootCertStore> {
         0 => bail!("no trusted CA certificates found on this system; set ca_file"),
         _ => Ok(roots),
     }
-}
-
-/// Client configuration for HTTPS requests, using the system's trusted CAs.
-pub fn with_system_roots() -> ClientConfig {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    trusting(roots)
-}
-
-/// Client configuration that trusts only the certificate authorities in this PEM text.
-pub fn with_roots(pem: &str) -> anyhow::Result<ClientConfig> {
-    use rustls::pki_types::pem::PemObject as _;
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        roots.add(certificate?)?;
-    }
-    anyhow::ensure!(!roots.is_empty(), "no PEM certificate found");
-    Ok(trusting(roots))
-}
-
-fn trusting(roots: RootCertStore) -> ClientConfig {
-    let provider = Arc::new(aws_lc_rs::default_provider());
-    let config =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    config
-        .expect("the provider has what its own versions need")
-        .with_root_certificates(roots)
-        .with_no_client_auth()
 }
 
 /// The verifier for `insecure: true`: the connection is encrypted, but the peer is not

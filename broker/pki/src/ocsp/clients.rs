@@ -22,7 +22,8 @@ use super::message::{self, ChainLink, SingleResponse, Status};
 use super::{fingerprint, get};
 use crate::http_client::HttpClient;
 use crate::now_s;
-use crate::tls::{self, CertificateCheck, PeerCertificate};
+use crate::peer::{CertificateCheck, PeerCertificate};
+use crate::{names, roots};
 
 /// Maximum length of a certificate chain.
 const MAX_CHAIN_LENGTH: usize = 10;
@@ -145,7 +146,7 @@ pub fn not_revoked(
     authorities: Vec<CertificateDer<'static>>,
 ) -> CertificateCheck {
     let checker = Arc::new(Checker {
-        http: HttpClient::new(tls::with_system_roots(), config.ca_timeout),
+        http: HttpClient::new(roots::with_system_roots(), config.ca_timeout),
         config: config.clone(),
         authorities,
         algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
@@ -213,7 +214,7 @@ impl Checker {
         if responders.is_empty() {
             return Ok(());
         }
-        let subject = tls::subject_and_issuer(link.certificate).0;
+        let subject = names::subject_and_issuer(link.certificate).0;
         let (current, was_revoked) = self.cached_response(link);
         let parsed = match current {
             Some(parsed) => Ok(parsed),

@@ -6,7 +6,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::message::{self, ChainLink, Status};
 use crate::now_s;
-use crate::tls::{CertificateCheck, PeerCertificate};
+use crate::peer::{CertificateCheck, PeerCertificate};
 
 /// Allowed clock skew between this server and a responder.
 pub const CLOCK_SKEW_S: i64 = 30;

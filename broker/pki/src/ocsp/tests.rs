@@ -176,7 +176,7 @@ async fn clients_with_a_revoked_certificate_are_refused() {
     let accepts = |config: &OcspPeer, registry: &Arc<clients::Registry>| {
         let ca = fixture.ca.der().to_vec().into();
         let check = clients::not_revoked(config, registry, vec![ca]);
-        let accepted = check(&tls::PeerCertificate {
+        let accepted = check(&crate::peer::PeerCertificate {
             certificate: &fixture.issued.der.as_slice().into(),
             intermediates: &[],
             staple: &[],

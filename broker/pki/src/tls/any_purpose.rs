@@ -11,7 +11,8 @@ use webpki::{
     RequiredEkuNotFoundContext,
 };
 
-use super::verifiers::{PeerCertificate, VerifyHook, matches_name};
+use super::verifiers::{VerifyHook, matches_name};
+use crate::peer::PeerCertificate;
 
 /// 2.5.29.37.0
 const ANY: KeyPurposeId<'static> = KeyPurposeId::new(&[0x55, 0x1d, 0x25, 0x00]);

@@ -1,9 +1,9 @@
 //! Loads this server's certificates and selects one by SNI.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -13,6 +13,7 @@ use rustls::sign::CertifiedKey;
 use settings::options::Tls;
 
 use crate::ocsp;
+use crate::pem::certificates;
 
 /// A certificate with its chain, and its key.
 pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
@@ -32,30 +33,6 @@ fn read(cert_file: &Path, key_file: &Path) -> anyhow::Result<Identity> {
     let key = PrivateKeyDer::from_pem_file(key_file)
         .with_context(|| format!("cannot read TLS key {}", key_file.display()))?;
     Ok((certificates(cert_file)?, key))
-}
-
-/// The files of the certificates that this server presents.
-pub fn certificate_files(tls: &Tls) -> impl Iterator<Item = &Path> {
-    let pairs = tls.certificates.iter().map(|pair| &pair.cert_file);
-    let files = tls.cert_file.iter().chain(pairs);
-    files.map(PathBuf::as_path)
-}
-
-pub fn has_certificate(tls: &Tls) -> bool {
-    certificate_files(tls).next().is_some()
-}
-
-/// The certificates in a file, at least one.
-pub fn certificates(file: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-    let unreadable = || format!("cannot read TLS certificate {}", file.display());
-    let found: Result<Vec<_>, _> = CertificateDer::pem_file_iter(file)
-        .with_context(unreadable)?
-        .collect();
-    let found = found.with_context(unreadable)?;
-    if found.is_empty() {
-        bail!("{} contains no certificate", file.display());
-    }
-    Ok(found)
 }
 
 /// This server's certificates, if any. Selects the first that matches the SNI name, or else the

@@ -6,7 +6,7 @@ use settings::options::Tls;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
-use super::certificates::{certificate_files, certificates};
+use crate::pem::{certificate_files, certificates};
 
 /// The earliest expiry among the configured certificates, or `None` if there are none.
 pub fn not_after(tls: &Tls) -> Option<SystemTime> {

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
-use super::verifiers::CertificateCheck;
+use crate::peer::CertificateCheck;
 
 /// SHA-256 of the public keys that are accepted, in lower case hex.
 type Pins = BTreeSet<String>;

@@ -6,7 +6,8 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
-use super::verifiers::{PeerCertificate, VerifyHook, matches_name};
+use super::verifiers::{VerifyHook, matches_name};
+use crate::peer::PeerCertificate;
 
 /// A hook that also accepts a peer that presents one of the `trusted` certificates.
 pub fn accept(trusted: Vec<CertificateDer<'static>>) -> VerifyHook {

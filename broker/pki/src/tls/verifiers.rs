@@ -11,19 +11,7 @@ use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-/// The certificate chain that a peer presents in a handshake.
-#[derive(Clone, Copy)]
-pub struct PeerCertificate<'a> {
-    pub certificate: &'a CertificateDer<'a>,
-    pub intermediates: &'a [CertificateDer<'a>],
-    /// The stapled OCSP response, or empty if there is none.
-    pub staple: &'a [u8],
-    /// The name that was dialled, if the peer is a server.
-    pub server: Option<&'a ServerName<'a>>,
-}
-
-/// An additional check of a certificate that passed verification.
-pub type CertificateCheck = Box<dyn Fn(&PeerCertificate<'_>) -> Result<(), Error> + Send + Sync>;
+use crate::peer::{CertificateCheck, PeerCertificate};
 
 /// Maps the inner verifier's result to the final result.
 pub type VerifyHook =

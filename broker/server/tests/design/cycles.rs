@@ -19,7 +19,6 @@ const EXCEPTIONS: List<'_> = &[
         "archival error file filters index message_store store",
     ),
     ("mqtt", "capture packet session topic"),
-    ("pki", "ocsp tls"),
     (
         "routing",
         "account backlog backpressure batch connection deliver delivery ingress interest link mappings mesh outbound \
