@@ -8,6 +8,7 @@ use wire::headers::{self, Builder};
 use wire::mqtt::CAPTURED;
 
 use crate::session::Message;
+pub use crate::session::Verdict;
 
 /// What [`Stream::mark`] adds to a header block, at most.
 const MARK_BYTES: usize = 40;
@@ -59,14 +60,6 @@ impl Stream {
         (self.created_ns as u64).wrapping_add(self.group)
             ^ u64::from(wire::mqtt::subject_hash(subject)) << 32
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    Committed,
-    Refused,
-    /// The stream has had no leader for too long, or is gone. It may have the message.
-    Unknown,
 }
 
 /// Called once for each [`Write`], with its number and [size](Write::size).

@@ -11,4 +11,5 @@ pub mod properties;
 pub mod session;
 pub mod sparkplug;
 pub mod store;
+mod text;
 pub mod topic;

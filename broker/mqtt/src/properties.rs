@@ -6,9 +6,10 @@
 use wire::headers;
 use wire::mqtt::{EXPIRY, HEADER_PREFIX, QOS, RETAIN};
 
-use crate::packet::field::{self, put_binary};
+use crate::packet::field::put_binary;
 use crate::packet::{MessageProperties, property};
 use crate::session::QoS;
+use crate::text;
 
 /// `0` or `1`.
 pub const PAYLOAD_FORMAT: &str = "Nmqtt-Payload-Format";
@@ -94,15 +95,15 @@ fn put_value(list: &mut Vec<u8>, id: u8, name: &[u8], value: &[u8]) -> Option<()
         (property::PAYLOAD_FORMAT, [digit @ (b'0' | b'1')]) => list.push(digit - b'0'),
         (property::PAYLOAD_FORMAT, _) => return None,
         (property::CORRELATION_DATA, _) => _ = put_unescaped(list, value)?,
-        (property::CONTENT_TYPE, _) => _ = field::string(put_unescaped(list, value)?)?,
+        (property::CONTENT_TYPE, _) => _ = text::string(put_unescaped(list, value)?)?,
         _ if name == USER_PROPERTY.as_bytes() => {
             let colon = memchr::memchr(b':', value)?;
-            field::string(put_unescaped(list, &value[..colon])?)?;
-            field::string(put_unescaped(list, &value[colon + 1..])?)?;
+            text::string(put_unescaped(list, &value[..colon])?)?;
+            text::string(put_unescaped(list, &value[colon + 1..])?)?;
         }
         _ => {
-            put_binary(list, field::string(name)?.as_bytes());
-            put_binary(list, field::string(value)?.as_bytes());
+            put_binary(list, text::string(name)?.as_bytes());
+            put_binary(list, text::string(value)?.as_bytes());
         }
     }
     Some(())

@@ -240,7 +240,16 @@ pub enum Event {
     /// Send PUBREL again, after a reconnection or a timeout.
     Release(u16),
     /// From a stream, not from the store: the end of the write with this number.
-    Written(u64, crate::capture::Verdict),
+    Written(u64, Verdict),
     /// The last event.
     Closed(Closure),
+}
+
+/// How a write to a stream that captures a publish ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Committed,
+    Refused,
+    /// The stream has had no leader for too long, or is gone. It may have the message.
+    Unknown,
 }

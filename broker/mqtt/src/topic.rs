@@ -3,8 +3,8 @@
 //! As in nats-server, an empty level becomes `/` and a `.` becomes `//`. What a subject cannot hold as data (white space, DEL, and
 //! a level that is just `*` or `>`) becomes `/` and two hex digits, which nats-server's mapping never produces.
 
-use crate::packet::field;
 use crate::session::Filter;
+use crate::text;
 
 pub const SHARE_PREFIX: &str = "$share/";
 
@@ -35,7 +35,7 @@ pub fn from_subject(subject: &[u8], topic: &mut Vec<u8>) -> bool {
         topic.push(b'/');
     }
     topic.pop();
-    is_name(topic) && field::string(topic).is_some()
+    is_name(topic) && text::string(topic).is_some()
 }
 
 /// `None` if the filter is not valid. The share name is escaped like a level, so it is fit for the name of a queue group.

@@ -232,7 +232,7 @@ fn put_explained(
 ) {
     let length = |list_length| head.len() + varint_size(list_length) + list_length;
     let text = reason_string.as_bytes();
-    if super::field::string(text).is_some()
+    if crate::text::string(text).is_some()
         && packet_size(length(list.len() + text_size(text))) <= max_size
     {
         put_text(&mut list, property::REASON_STRING, text);

@@ -1,11 +1,9 @@
 //! The data types that packets are made of.
 
 use super::Error;
+use crate::text::{MAX_LENGTH, string};
 
 pub const MAX_VARINT: u32 = (1 << 28) - 1;
-/// Of a string or of binary data.
-pub const MAX_LENGTH: usize = u16::MAX as usize;
-
 const TRUNCATED: Error = Error::malformed("a field extends past the end of the packet");
 pub const NOT_MINIMAL: Error = Error::malformed("a variable byte integer is not minimal");
 
@@ -71,12 +69,6 @@ impl<'a> Reader<'a> {
             _ => Err(Error::malformed("bytes follow the last field")),
         }
     }
-}
-
-/// `bytes`, if a packet may carry them as a string.
-pub fn string(bytes: &[u8]) -> Option<&str> {
-    let is_allowed = bytes.len() <= MAX_LENGTH && !bytes.contains(&0);
-    std::str::from_utf8(bytes).ok().filter(|_| is_allowed)
 }
 
 /// The value and size of the variable byte integer that `input` begins with; `None` if it is incomplete.

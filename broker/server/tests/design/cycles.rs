@@ -18,7 +18,6 @@ const EXCEPTIONS: List<'_> = &[
         "messages",
         "archival error file filters index message_store store",
     ),
-    ("mqtt", "capture packet session topic"),
     (
         "routing",
         "account backlog backpressure batch connection deliver delivery ingress interest link mappings mesh outbound \
