@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use subject::FilterIndex;
 
-use crate::index::Cursor;
+use crate::lookahead::Cursor;
 
 /// More patterns than this are indexed rather than tried one by one.
 const UNINDEXED_MAX: usize = 4;

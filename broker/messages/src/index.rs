@@ -22,7 +22,6 @@ mod tokens;
 mod walk;
 
 pub(crate) use block::{Block, Entry};
-pub(crate) use cursor::Cursor;
 pub use seq_list::SeqList;
 use seq_set::SeqSet;
 pub(crate) use subjects::{Subjects, UNKNOWN_SUBJECT};
@@ -36,7 +35,7 @@ pub struct Index<D> {
     /// Highest sequence ever used.
     pub(crate) last_seq: u64,
     pub(crate) next_block_id: u64,
-    /// Unique in the process; changes whenever a [`Cursor`] could miss a message.
+    /// Unique in the process; changes whenever a [`Cursor`](crate::lookahead::Cursor) could miss a message.
     epoch: u64,
 }
 

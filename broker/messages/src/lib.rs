@@ -17,6 +17,7 @@ mod file;
 mod filters;
 mod index;
 mod journal;
+mod lookahead;
 mod memory;
 mod message;
 mod message_store;

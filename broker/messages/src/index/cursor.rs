@@ -5,35 +5,18 @@
 //! it took steps, so either way a sequential reader pays a constant per match on average.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::BinaryHeap;
 
 use subject::work;
 
 use super::Index;
 use crate::Filters;
+use crate::lookahead::Cursor;
 
 /// Mismatches before the trie is tried first.
 pub(super) const FIRST_BUDGET: usize = 16;
 /// Least and most matches that one search buffers.
 const LOOKAHEAD: (usize, usize) = (16, 16 * 1024);
-
-/// What a reader knows of the sequences in `from..=to`: all that match are in `matches`.
-#[derive(Default)]
-pub struct Cursor {
-    /// Of the index that this is about.
-    epoch: u64,
-    from: u64,
-    to: u64,
-    matches: VecDeque<u64>,
-    /// Messages scanned in vain since the last complete search.
-    mismatches: usize,
-}
-
-impl Cursor {
-    pub(crate) fn memory_bytes(&self) -> usize {
-        self.matches.capacity() * size_of::<u64>()
-    }
-}
 
 impl<D> Index<D> {
     pub(super) fn advance(&self, filters: &Filters, from_seq: u64) -> Option<u64> {

@@ -14,10 +14,7 @@ const EXCEPTIONS: List<'_> = &[
         "jetstream",
         "api command config consumer dead_letter level rate_limit read staging stream",
     ),
-    (
-        "messages",
-        "archival error file filters index message_store store",
-    ),
+    ("messages", "archival error file message_store store"),
     (
         "routing",
         "account backlog backpressure batch connection deliver delivery ingress interest link mappings mesh outbound \
