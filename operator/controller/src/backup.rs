@@ -37,9 +37,6 @@ use crate::misread;
 use crate::secrets::MANAGED_BY;
 use crate::stop::Stop;
 
-pub(crate) use restoring::{Progress, progress_for};
-pub(crate) use target::{host_of, seed_place};
-
 pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
     let mut all = Vec::new();
     for scope in context.scopes() {

@@ -23,7 +23,6 @@ mod catching_up;
 pub(crate) mod certificates;
 mod claim_settings;
 mod client_ca;
-pub(crate) mod conditions;
 mod config_sync;
 mod dereference;
 mod diagnosis;
@@ -33,11 +32,9 @@ mod issue;
 mod links;
 mod logins;
 mod maintenance;
-pub(crate) mod names;
 mod nodes;
 mod observe;
 mod overrides;
-mod quantity;
 mod rebalance;
 mod recovery;
 mod roll;
@@ -77,6 +74,7 @@ use crate::drive::drive;
 use crate::explain::chain;
 use crate::misread;
 use crate::stop::Stop;
+use crate::{conditions, difference, names};
 
 use act::Acts;
 use catching_up::CatchingUp;
@@ -538,7 +536,7 @@ fn is_counted(server: &str, observed: &Observed, found: &Found) -> bool {
 
 /// One hash for the configurations of all servers.
 fn config_hash(hashes: &BTreeMap<String, String>) -> Option<String> {
-    (!hashes.is_empty()).then(|| apply::hash(hashes))
+    (!hashes.is_empty()).then(|| difference::hash(hashes))
 }
 
 async fn report(cluster: &Cluster, context: &Context, status: ClusterStatus) -> Result<(), Error> {

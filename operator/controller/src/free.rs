@@ -6,21 +6,18 @@
 use anyhow::{Context as _, bail};
 use api::Kind;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
 use kube::{Api, Client, ResourceExt};
-use serde_json::json;
 use tokio::time::sleep;
 
-use crate::context::{Context, MANAGER};
+use crate::context::Context;
 use crate::election::{Election, RENEW_DEADLINE};
+use crate::finalizer::{FINALIZER, let_go};
 use crate::metrics::Metrics;
 use crate::options::FreeOptions;
-use crate::topology::FINALIZER;
 
 /// How many objects are asked for at once.
 const PAGE: u32 = 500;
-/// How often an object is tried that others change at the same time.
-const ATTEMPTS: u32 = 10;
 /// The chart sets this to the name of its uninstall hook, unless `uninstall.force` is set.
 const HOOK_VARIABLE: &str = "WEIR_UNINSTALL_HOOK";
 /// Prefixes of the field managers that apply rendered manifests, and so run Helm hooks at the wrong time.
@@ -145,43 +142,10 @@ async fn all(context: &Context, resource: &ApiResource) -> kube::Result<Vec<Dyna
     Ok(all)
 }
 
-/// Removes one finalizer from an object, if it has that, and leaves others.
-///
-/// # Errors
-/// Those of the API server.
-pub async fn let_go(
-    api: &Api<DynamicObject>,
-    mut object: DynamicObject,
-    finalizer: &str,
-) -> kube::Result<()> {
-    let name = object.name_any();
-    let params = PatchParams {
-        field_manager: Some(MANAGER.to_owned()),
-        ..PatchParams::default()
-    };
-    let mut attempts = 0..ATTEMPTS;
-    while object.finalizers().iter().any(|name| name == finalizer) {
-        let others = object.finalizers().iter().filter(|name| *name != finalizer);
-        let patch = json!({ "metadata": {
-            "finalizers": others.collect::<Vec<_>>(),
-            "resourceVersion": object.metadata.resource_version,
-        } });
-        object = match api.patch(&name, &params, &Patch::Merge(patch)).await {
-            Err(kube::Error::Api(status)) if status.is_not_found() => return Ok(()),
-            Err(kube::Error::Api(status)) if status.is_conflict() && attempts.next().is_some() => {
-                match api.get_opt(&name).await? {
-                    Some(object) => object,
-                    None => return Ok(()),
-                }
-            }
-            outcome => outcome?,
-        };
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::kubernetes::Kubernetes;
 

@@ -15,13 +15,17 @@
 //!
 //! Start at [`manager::run`].
 
+mod account;
 pub mod backoff;
 pub mod backup;
 pub mod cluster;
+mod conditions;
 pub mod context;
+mod difference;
 pub mod drive;
 pub mod election;
 pub mod explain;
+mod finalizer;
 pub mod free;
 pub mod http;
 #[cfg(test)]
@@ -29,8 +33,10 @@ mod kubernetes;
 pub mod manager;
 pub mod metrics;
 pub mod misread;
+mod names;
 pub mod options;
 pub mod pod;
+mod quantity;
 pub mod secrets;
 pub mod stop;
 pub mod topology;

@@ -9,11 +9,10 @@ use kube::runtime::events::EventType;
 use kube::{Api, Resource, ResourceExt};
 use serde_json::{Value, json};
 
-use crate::cluster::conditions::{self, Claim};
+use crate::conditions::{self, Claim};
 use crate::context::{Context, MANAGER};
-use crate::free::let_go;
+use crate::finalizer::{self, let_go};
 use crate::secrets::is_missing;
-use crate::topology;
 
 const REASON: &str = "NotUnderstood";
 
@@ -39,7 +38,7 @@ where
     let is_protected = object.data["spec"]["deletionProtection"] == true;
     if object.metadata.deletion_timestamp.is_some() && !is_protected {
         let is_held = object.finalizers().iter().any(|name| name == finalizer);
-        if is_held && finalizer == topology::FINALIZER {
+        if is_held && finalizer == finalizer::FINALIZER {
             let about = object.object_ref(&resource);
             let note = "the resource cannot be parsed, so its finalizer is removed without cleanup; what it manages \
              remains on the servers";

@@ -17,9 +17,9 @@ use parking_lot::Mutex;
 use reconcile::{Entry, KeyStore, KeyStoreError, Secret};
 use serde_json::{Value, json};
 
-use crate::cluster::names;
 use crate::context::MANAGER;
 use crate::explain::chain;
+use crate::names;
 
 use ownership::{SIGNING_KEYS, TOKEN_KEY, entries, is_key_entry, is_key_store};
 

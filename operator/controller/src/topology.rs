@@ -50,8 +50,6 @@ use sites::Sites;
 use triggers::Interest;
 use world::{Guarded, World};
 
-pub use writing::FINALIZER;
-
 /// Changes of Clusters that wait to be noticed. Who misses some looks at everything anyway.
 const CLUSTER_CHANGES: usize = 16;
 /// The same of Accounts, and of Streams: many come at once when the operator starts.

@@ -15,9 +15,10 @@ use serde_json::{Value, json};
 
 use super::Kind;
 use super::run::Halt;
-use super::target::{Target, clusters, list, seed_place};
-use crate::cluster::names;
+use super::target::{Target, clusters, list};
+use crate::account::seed_place;
 use crate::context::{Context, MANAGER};
+use crate::names;
 use crate::secrets::{LEDGER_KEY, MANAGED_BY, OPERATOR_KEY, SHARED_WITH};
 
 const INDEX: &str = "index.json";

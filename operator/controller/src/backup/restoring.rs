@@ -3,20 +3,18 @@
 use std::sync::Arc;
 
 use api::backup::{Phase, RESTORED_ANNOTATION, RunStatus};
-use api::cluster::Cluster;
 use api::{APPROVE_ANNOTATION, Restore};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
-use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use serde_json::json;
 
 use super::job::{self, Files, Stage};
 use super::keys;
 use super::plan::{self, Plan, Report, Work};
-use super::run::{self, Halt, beside};
+use super::run::{self, Halt};
 use super::target::{Target, clusters, not_found};
 use crate::context::Context;
 use crate::topology::clusters::ClusterView;
@@ -282,37 +280,6 @@ async fn release_cluster(restore: &Restore, context: &Context) -> kube::Result<(
     Ok(())
 }
 
-/// How far the Restore is that a Cluster is bootstrapped from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Progress {
-    /// It is still to end, does not exist, or is another Cluster's.
-    Awaited,
-    Completed,
-    Failed,
-}
-
-/// A Restore that has ended does nothing more, so a Cluster that was created again must look for itself.
-pub async fn progress_for(
-    cluster: &Cluster,
-    name: &str,
-    context: &Context,
-) -> kube::Result<Progress> {
-    let restores = beside::<DeserializeGuard<Restore>>(context, cluster);
-    let restore = restores.get_opt(name).await?.and_then(|found| found.0.ok());
-    Ok(restore.map_or(Progress::Awaited, |it| progress(&it, &cluster.name_any())))
-}
-
-fn progress(restore: &Restore, cluster: &str) -> Progress {
-    let points = restore.spec.job.cluster_ref.as_ref();
-    let status = restore.status.as_ref();
-    let status = status.filter(|_| points.is_some_and(|points| points.name == cluster));
-    match status.map(|status| status.phase) {
-        Some(Phase::Completed) => Progress::Completed,
-        Some(Phase::Failed) => Progress::Failed,
-        _ => Progress::Awaited,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -324,22 +291,6 @@ mod tests {
             "status": {"phase": phase},
         }))
         .unwrap()
-    }
-
-    #[test]
-    fn only_its_own_completed_restore_releases_a_cluster() {
-        assert_eq!(
-            progress(&restore(&[], "Completed"), "main"),
-            Progress::Completed
-        );
-        assert_eq!(
-            progress(&restore(&[], "Completed"), "other"),
-            Progress::Awaited
-        );
-        assert_eq!(
-            progress(&restore(&[], "Running"), "main"),
-            Progress::Awaited
-        );
     }
 
     #[test]

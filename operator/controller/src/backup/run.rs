@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::Kind;
 use super::plan::Report;
-use crate::cluster::conditions::{self, Claim};
+use crate::conditions::{self, Claim};
 use crate::context::{Context, MANAGER};
 
 /// Pods, Accounts, Users and Secrets are not watched.

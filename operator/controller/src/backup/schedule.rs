@@ -20,7 +20,7 @@ use kube::{Resource as _, ResourceExt as _};
 use super::job::child_name;
 use super::run::{self, Halt, beside};
 use super::taking;
-use crate::cluster::conditions::{self, Claim};
+use crate::conditions::{self, Claim};
 use crate::context::{Context, MANAGER};
 use crate::explain::chain;
 use crate::secrets::{MANAGED_BY, is_missing};

@@ -17,10 +17,10 @@ use super::Kind;
 use super::job::{Files, timeout};
 use super::plan::{self, Plan, Work};
 use super::run::{Halt, beside};
+use crate::account::{host_of, seed_place};
 use crate::cluster::certificates::{Certificates, Listener};
-use crate::cluster::names;
 use crate::context::Context;
-use crate::secrets::ACCOUNT_KEY;
+use crate::names;
 use crate::topology::clusters::ClusterView;
 
 /// Credentials outlast their Job by this much, for clock skew.
@@ -48,32 +48,11 @@ pub fn clusters(context: &Context, namespace: &str) -> Api<DynamicObject> {
     Api::namespaced_with(context.client.clone(), namespace, &ClusterView::resource())
 }
 
-/// The Secret and entry with an account's seed.
-pub fn seed_place(account: &Account) -> (String, String) {
-    match &account.spec.key_secret_ref {
-        Some(points) => (points.name.clone(), points.key.clone()),
-        None => (
-            format!("{}-account", account.name_any()),
-            ACCOUNT_KEY.to_owned(),
-        ),
-    }
-}
-
 pub fn not_found(what: String) -> Halt {
     Halt::pending(
         "ReferenceNotUsable",
         format!("{what} does not exist; create it or correct the reference"),
     )
-}
-
-/// The namespace and name of the Cluster that an Account names, or that it has been on since it was created.
-pub fn host_of(account: &Account) -> Option<(String, String)> {
-    if let Some(points) = &account.spec.cluster_ref {
-        let namespace = points.namespace.clone().or(account.namespace())?;
-        return Some((namespace, points.name.clone()));
-    }
-    let (namespace, name) = account.status.as_ref()?.cluster.as_ref()?.split_once('/')?;
-    Some((namespace.to_owned(), name.to_owned()))
 }
 
 /// Unless the operator sets the account's limits, the spec does not tell.

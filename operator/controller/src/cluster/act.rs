@@ -20,7 +20,6 @@ use serde_json::{Value, json};
 use super::certificates::Listener;
 use super::claim_settings::Obsolete;
 use super::fleet::Server;
-use super::names;
 use super::rebalance::Move;
 use super::recovery;
 use super::scale::{Next, Plan};
@@ -28,6 +27,7 @@ use super::trouble;
 use super::validate::ValidCluster;
 use super::volumes::Growth;
 use crate::context::{Context, MANAGER};
+use crate::names;
 
 const TOO_MANY_REQUESTS: u16 = 429;
 /// How often a StatefulSet whose pods are rejected tries again.

@@ -3,8 +3,6 @@
 //! Server-side apply under one name. What is there already, and was applied as it is now, is not
 //! written again.
 
-mod difference;
-
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Secret, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -17,11 +15,10 @@ use serde::de::DeserializeOwned;
 
 use super::build::Objects;
 use super::issue::{Certificate, Issuance};
-use super::names;
 use super::validate::ValidCluster;
 use crate::context::MANAGER;
-
-pub use difference::{APPLIED_ANNOTATION, hash, is_missing_something};
+use crate::difference::{APPLIED_ANNOTATION, hash, is_missing_something};
+use crate::names;
 
 /// What the API server answered about objects that others act on.
 pub struct Applied {

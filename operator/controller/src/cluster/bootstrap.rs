@@ -1,16 +1,18 @@
 //! A Cluster that starts from a backup. It must not generate keys of its own.
 
-use api::backup::RESTORED_ANNOTATION;
+use api::Restore;
+use api::backup::{Phase, RESTORED_ANNOTATION};
 use api::cluster::{Cluster, ClusterStatus};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
+use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
-use super::{names, status};
-use crate::backup::{Progress, progress_for};
+use super::status;
 use crate::context::Context;
+use crate::names;
 
 const AWAITING: &str = "AwaitingRestore";
 
@@ -51,4 +53,54 @@ pub async fn await_keys(
             Some(status::stalled(cluster, AWAITING, &message, now))
         }
     })
+}
+
+/// How far the Restore is that a Cluster is bootstrapped from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Progress {
+    /// It is still to end, does not exist, or is another Cluster's.
+    Awaited,
+    Completed,
+    Failed,
+}
+
+/// A Restore that has ended does nothing more, so a Cluster that was created again must look for itself.
+async fn progress_for(cluster: &Cluster, name: &str, context: &Context) -> kube::Result<Progress> {
+    let namespace = cluster.namespace().unwrap_or_default();
+    let restores: Api<DeserializeGuard<Restore>> =
+        Api::namespaced(context.client.clone(), &namespace);
+    let restore = restores.get_opt(name).await?.and_then(|found| found.0.ok());
+    Ok(restore.map_or(Progress::Awaited, |it| progress(&it, &cluster.name_any())))
+}
+
+fn progress(restore: &Restore, cluster: &str) -> Progress {
+    let points = restore.spec.job.cluster_ref.as_ref();
+    let status = restore.status.as_ref();
+    let status = status.filter(|_| points.is_some_and(|points| points.name == cluster));
+    match status.map(|status| status.phase) {
+        Some(Phase::Completed) => Progress::Completed,
+        Some(Phase::Failed) => Progress::Failed,
+        _ => Progress::Awaited,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn restore(phase: &str) -> Restore {
+        serde_json::from_value(json!({
+            "metadata": {"name": "r", "namespace": "own"},
+            "spec": {"clusterRef": {"name": "main"}, "repository": {}},
+            "status": {"phase": phase},
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn only_its_own_completed_restore_releases_a_cluster() {
+        assert_eq!(progress(&restore("Completed"), "main"), Progress::Completed);
+        assert_eq!(progress(&restore("Completed"), "other"), Progress::Awaited);
+        assert_eq!(progress(&restore("Running"), "main"), Progress::Awaited);
+    }
 }

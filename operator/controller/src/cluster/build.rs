@@ -19,9 +19,9 @@ use k8s_openapi::api::core::v1::{Secret, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
-use super::names;
 use super::route_tls::RouteTls;
 use super::validate::{ValidCluster, ValidPool};
+use crate::names;
 
 pub use config::sample as sample_config;
 pub use issued::{certificates as issued, hosts};

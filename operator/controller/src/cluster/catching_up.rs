@@ -12,8 +12,8 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::names;
 use super::observe::Observed;
+use crate::names;
 
 /// How far servers have got since they started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -22,9 +22,9 @@ use x509_parser::prelude::FromDer;
 
 use super::authority::Authority;
 use super::issue::Issuance;
-use super::names;
 use super::validate::Invalid;
 use super::x509;
+use crate::names;
 
 /// As the chart's alert has it.
 const NOTICE_MAX: SignedDuration = SignedDuration::from_hours(14 * 24);

@@ -9,8 +9,8 @@ use kube::ResourceExt;
 use serde_json::{Map, Value};
 
 use super::dereference::Found;
-use super::names;
 use super::validate::ValidPool;
+use crate::names;
 
 /// On claims: the keys that came from `storage.annotations`, so that they can be removed again.
 const KEYS_ANNOTATION: &str = "weir.dev/claim-annotations";

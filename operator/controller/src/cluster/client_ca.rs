@@ -15,7 +15,8 @@ use super::authority::{Authority, Purpose};
 use super::certificates::{Listener, TlsSecret};
 use super::dereference::Found;
 use super::validate::ValidCluster;
-use super::{build, names, x509};
+use super::{build, x509};
+use crate::names;
 
 const PEM_END: &str = "-----END CERTIFICATE-----";
 

@@ -15,10 +15,10 @@ use super::archive_keys::ArchiveKeys;
 use super::certificates::{self, Certificates, Listener, TlsSecret};
 use super::issue::{Certificate, Issuance};
 use super::links::{self, References};
-use super::names;
 use super::scale::SERVERS_ANNOTATION;
 use super::storage_keys::StorageKeys;
 use crate::context::Context;
+use crate::names;
 use crate::pod::PodDefaults;
 use crate::secrets::{OPERATOR_KEY, SYSTEM_KEY, Secrets};
 

@@ -9,12 +9,13 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::ListParams;
 use kube::{Api, Client};
 
+use super::claim_settings;
 use super::dereference::Found;
 use super::fleet::{PodState, Server};
 use super::trouble::{Trouble, reason};
 use super::validate::ValidCluster;
-use super::{claim_settings, names};
 use crate::explain::chain;
+use crate::names;
 
 /// Objects whose Events are read in one reconciliation. Conditions name only the first broker that is not ready.
 const MAX_OBJECTS: usize = 3;

@@ -9,10 +9,10 @@ use kube::ResourceExt;
 
 use super::build::{self, Sizes};
 use super::dereference::Found;
-use super::names;
 use super::observe::{Observed, StopSafety};
 use super::trouble::Trouble;
 use super::validate::ValidCluster;
+use crate::names;
 
 const REVISION_LABEL: &str = "controller-revision-hash";
 

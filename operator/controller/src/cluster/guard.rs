@@ -11,8 +11,8 @@ use kube::core::{DeserializeGuard, NamespaceResourceScope};
 use kube::runtime::events::EventType;
 use kube::{Api, Resource, ResourceExt};
 
-use super::names;
 use crate::context::{Context, MANAGER};
+use crate::names;
 
 pub const FINALIZER: &str = "weir.dev/deletion-protection";
 

@@ -16,11 +16,11 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use reconcile::Caller;
 
-use super::apply::hash;
 use super::certificates::{self, TlsSecret, text};
 use super::dereference::Found;
-use super::names;
 use super::validate::Invalid;
+use crate::difference::hash;
+use crate::names;
 
 pub const CREDS: &str = "user.creds";
 pub const USERNAME: &str = "username";

@@ -10,8 +10,8 @@ use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use reconcile::logins::{Logins, Stored};
 
-use super::conditions::Claim;
 use super::validate::ValidCluster;
+use crate::conditions::Claim;
 
 const CREDS_KEY: &str = "user.creds";
 /// Problems that the condition spells out.

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::{Api, Client};
 
 use super::dereference::Error;
-use super::names;
+use crate::names;
 
 /// By the node's name.
 #[derive(Debug, Default)]

@@ -10,9 +10,10 @@ use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
 
 use super::certificates::Listener;
+use super::pages;
 use super::recovery::{LISTED_STREAMS_MAX, Reports};
 use super::token_login::IssuerReport;
-use super::{names, pages};
+use crate::names;
 
 /// What was heard.
 #[derive(Clone, Debug, Default)]

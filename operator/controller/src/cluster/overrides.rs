@@ -16,7 +16,8 @@ use settings::{Problems, Source, unserved};
 
 use super::certificates::Listener;
 use super::validate::{Invalid, ValidCluster};
-use super::{build, names, route_tls};
+use super::{build, route_tls};
+use crate::names;
 
 /// Where the configuration seems to be while it is checked.
 const FILE: &str = "weir.conf";

@@ -17,7 +17,8 @@ use super::act::Acts;
 use super::dereference::Found;
 use super::fleet::Server;
 use super::validate::ValidCluster;
-use super::{names, observe, pages};
+use super::{observe, pages};
+use crate::names;
 
 /// Moves that may be refused in one reconciliation before the rebalance ends.
 const MAX_REFUSALS: usize = 16;

@@ -17,9 +17,9 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Deserialize;
 
-use super::apply::hash;
-use super::conditions::whole_seconds;
 use super::fleet::{ConfigState, Server};
+use crate::conditions::whole_seconds;
+use crate::difference::hash;
 
 /// Streams of each kind that the status lists.
 pub const LISTED_STREAMS_MAX: usize = 100;

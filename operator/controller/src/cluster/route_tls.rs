@@ -19,12 +19,12 @@ use kube::ResourceExt;
 
 use super::authority::{Authority, Purpose};
 use super::certificates::{Listener, TlsSecret};
-use super::conditions::Claim;
 use super::dereference::Found;
-use super::names;
 use super::observe::Observed;
 use super::validate::ValidCluster;
 use super::x509;
+use crate::conditions::Claim;
+use crate::names;
 
 pub use rollout::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, Rollout};
 

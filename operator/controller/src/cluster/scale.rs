@@ -13,9 +13,9 @@ use kube::ResourceExt;
 
 use super::build::{self, Sizes};
 use super::dereference::Found;
-use super::names;
 use super::observe::Observed;
 use super::validate::{ValidCluster, ValidPool};
+use crate::names;
 
 #[cfg(test)]
 mod tests;

@@ -14,10 +14,11 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use serde::{Deserialize, Serialize};
 
-use super::apply::hash;
 use super::dereference::Found;
 use super::fleet::Server;
-use super::{names, roll};
+use super::roll;
+use crate::difference::hash;
+use crate::names;
 
 pub const ATTEMPT_ANNOTATION: &str = "weir.dev/respread";
 /// After an attempt that failed, other free nodes lead to another one no sooner than this.

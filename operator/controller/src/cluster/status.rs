@@ -14,10 +14,8 @@ use kube::{Api, Resource, ResourceExt};
 use super::apply::Applied;
 use super::catching_up::CatchingUp;
 use super::certificates::{Listener, TlsSecret};
-use super::conditions::{self, Claim};
 use super::fleet::{PodState, Server};
 use super::links::state;
-use super::names;
 use super::observe::Observed;
 use super::recovery::streams;
 use super::roll::Decision;
@@ -25,7 +23,9 @@ use super::route_tls::RouteTls;
 use super::scale::{Next, Plan};
 use super::validate::{Invalid, ValidCluster};
 use super::zones;
+use crate::conditions::{self, Claim};
 use crate::context::{Context, MANAGER};
+use crate::names;
 
 /// The reason while something goes wrong that may heal.
 const FAILED: &str = "Failed";

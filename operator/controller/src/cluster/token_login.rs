@@ -10,9 +10,9 @@ use kube::{Client, ResourceExt};
 use reconcile::token_login::{Config, Issuers, ServiceAccountKeys};
 use serde::Deserialize;
 
-use super::conditions::Claim;
-use super::names;
+use crate::conditions::Claim;
 use crate::explain::chain;
+use crate::names;
 
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 /// The `jwks_uri` in the discovery document may be an address outside the cluster.

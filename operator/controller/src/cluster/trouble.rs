@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::names;
+use crate::names;
 
 /// Registries may answer with whole pages.
 const MAX_REASON_CHARACTERS: usize = 512;

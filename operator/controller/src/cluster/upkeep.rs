@@ -11,8 +11,9 @@ use super::fleet::{ConfigState, PodState, Server};
 use super::scale::{Next, Plan};
 use super::spread::{self, ATTEMPT_ANNOTATION, Attempt};
 use super::trouble::Trouble;
-use super::{Error, Pass, diagnosis, maintenance, names, rebalance};
+use super::{Error, Pass, diagnosis, maintenance, rebalance};
 use crate::explain::chain;
+use crate::names;
 
 impl Pass<'_> {
     /// Completes the troubles of brokers, and marks those to restart as outdated. Returns the progress of a rebalance.

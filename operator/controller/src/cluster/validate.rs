@@ -18,8 +18,10 @@ use super::links::{self, Login, Remote};
 use super::maintenance::Window;
 use super::storage_keys::StorageKeys;
 use super::trouble::Trouble;
-use super::{build, claim_settings, names, quantity, volumes};
+use super::{build, claim_settings, volumes};
+use crate::names;
 use crate::pod::{Extensions, PodDefaults};
+use crate::quantity;
 
 /// More replicas than this in one cluster are a mistake.
 const MAX_SERVERS: u16 = 64;

@@ -9,7 +9,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
 use super::build::Sizes;
 use super::validate::ValidCluster;
-use super::{names, quantity};
+use crate::names;
+use crate::quantity;
 
 /// What to do about claims.
 #[derive(Clone, Debug, Default, PartialEq)]

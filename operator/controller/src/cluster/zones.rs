@@ -3,8 +3,8 @@
 use api::cluster::{ZONE_TOLERANT, ZoneDependentStream};
 use serde::Deserialize;
 
-use super::conditions::Claim;
 use super::recovery::Reports;
+use crate::conditions::Claim;
 
 pub const STREAMS_DEPEND_ON_ZONE: &str = "StreamsDependOnZone";
 /// Streams that the condition's message names.

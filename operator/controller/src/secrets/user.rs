@@ -20,8 +20,8 @@ use serde_json::json;
 
 use super::ownership::{entries, is_key_entry};
 use super::{MANAGED_BY, Secrets, fail, remove_entries};
-use crate::cluster::apply::{APPLIED_ANNOTATION, hash, is_missing_something};
 use crate::context::MANAGER;
+use crate::difference::{APPLIED_ANNOTATION, hash, is_missing_something};
 use crate::explain::chain;
 
 const CREDS_KEY: &str = "user.creds";

@@ -34,10 +34,11 @@ use serde_json::json;
 
 use super::clusters::ClusterView;
 use super::sites::ClusterSite;
-use super::{FINALIZER, Run, Topology, triggers};
+use super::{Run, Topology, triggers};
 use crate::context::{Context, MANAGER, Scope};
 use crate::drive::drive;
 use crate::explain::chain;
+use crate::finalizer::FINALIZER;
 use crate::misread;
 use crate::secrets::is_missing;
 use owned::Owned;

@@ -9,7 +9,7 @@ use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use reconcile::token_login::Issuers;
 use serde_json::Value;
 
-use crate::cluster::names;
+use crate::names;
 
 /// A Cluster, read only as far as it matters here.
 pub type ClusterObject = DynamicObject;

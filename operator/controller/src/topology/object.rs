@@ -17,9 +17,10 @@ use super::kinds::Topological;
 use super::sites::{ClusterSite, ExternalSite};
 use super::tenancy::Tenancy;
 use super::world::{NoCluster, is_known};
-use super::writing::{self, FINALIZER};
+use super::writing;
 use super::{Topology, users};
 use crate::context::MANAGER;
+use crate::finalizer::FINALIZER;
 use crate::misread;
 use crate::secrets::{Secrets, Surroundings, is_missing};
 

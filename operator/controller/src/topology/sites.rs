@@ -17,8 +17,8 @@ use reconcile::{
 use super::clusters::ClusterView;
 use super::lending;
 use crate::cluster::certificates::{Certificates, Listener, TlsSecret};
-use crate::cluster::names;
 use crate::explain::chain;
+use crate::names;
 use crate::secrets::{Secrets, Surroundings};
 
 /// How old a list of streams may be when resources are compared with it.

@@ -10,8 +10,9 @@ use kube::runtime::watcher::Event;
 use serde_json::{Value, json};
 
 use super::object::{self, Error};
-use super::writing::{self, FINALIZER};
+use super::writing;
 use super::*;
+use crate::finalizer::FINALIZER;
 use crate::kubernetes::Kubernetes;
 use reconcile::account_id;
 

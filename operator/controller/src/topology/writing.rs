@@ -8,8 +8,8 @@ use kube::runtime::events::EventType;
 use reconcile::Outcome;
 use serde_json::{Map, Value};
 
-/// Holds a resource until what it stands for is cleaned up.
-pub const FINALIZER: &str = "weir.dev/cleanup";
+use crate::finalizer::FINALIZER;
+
 /// Numbers that change all the time, and the news of a change, are written this rarely.
 const QUIET_FOR: Duration = Duration::from_secs(50);
 

@@ -16,11 +16,11 @@ use sha2::{Digest, Sha256};
 
 use super::super::authority::Authority;
 use super::super::certificates::Listener;
-use super::super::names;
 use super::super::overrides::Overrides;
 use super::super::route_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, Rollout};
 use super::super::validate::{ValidCluster, ValidPool};
 use super::{Sizes, metadata, servers};
+use crate::names;
 
 /// Hashes are compared by people too, so they are short. 64 bits tell all versions apart.
 const HASH_BYTES: usize = 8;

@@ -4,9 +4,9 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::super::names;
 use super::super::validate::ValidCluster;
 use super::{Objects, metadata};
+use crate::names;
 
 impl Objects {
     /// Lets nobody stop a server that is ready.

@@ -7,9 +7,9 @@ use api::cluster::{Expose, KeyType, host_of};
 
 use super::super::certificates::Listener;
 use super::super::issue::{Certificate, CertificateSpec, PrivateKey};
-use super::super::names;
 use super::super::validate::ValidCluster;
 use super::metadata;
+use crate::names;
 
 /// The usual domain of Kubernetes clusters. Names in others have to be said in `dnsNames`.
 const DOMAIN: &str = "cluster.local";

@@ -2,8 +2,8 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::super::names;
 use super::super::validate::ValidCluster;
+use crate::names;
 
 /// The metadata of an object that is deleted with its cluster.
 pub fn owned(cluster: &ValidCluster, name: &str) -> ObjectMeta {

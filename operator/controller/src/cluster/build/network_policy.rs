@@ -9,9 +9,9 @@ use k8s_openapi::api::networking::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::super::names;
 use super::super::validate::ValidCluster;
 use super::metadata;
+use crate::names;
 
 /// Istio's ambient mode tunnels all traffic to this port.
 const AMBIENT_TUNNEL_PORT: i32 = 15008;

@@ -5,9 +5,9 @@ use api::cluster::{Expose, ServiceType, TrafficPolicy};
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::super::names;
 use super::super::validate::ValidCluster;
 use super::{Objects, metadata};
+use crate::names;
 
 impl Objects {
     /// Without a meta leader no broker is ready, but all of them still serve core NATS.

@@ -19,11 +19,11 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 
 use super::super::certificates::Listener;
-use super::super::names;
 use super::super::scale::SERVERS_ANNOTATION;
 use super::super::validate::{ValidCluster, ValidPool};
 use super::metadata;
-use crate::cluster::apply::hash;
+use crate::difference::hash;
+use crate::names;
 use crate::pod::{self, port, probe};
 
 /// On pods: a hash of the ServiceAccount's annotations. Workload identity webhooks read those only when a pod is created.

@@ -22,12 +22,12 @@ use super::super::archive_keys::ArchiveKeys;
 use super::super::certificates::TlsSecret;
 use super::super::dereference::Found;
 use super::super::issue::{Certificate, Issuance};
-use super::super::names;
 use super::super::overrides::read;
 use super::super::route_tls::{Inputs, RouteTls, plan};
 use super::super::storage_keys::StorageKeys;
 use super::super::validate::{Invalid, ValidCluster, validate};
 use super::{Built, Sizes, issued};
+use crate::names;
 
 const IMAGE: &str = "weir:test";
 /// The certificate that cert-manager makes for a fixture.

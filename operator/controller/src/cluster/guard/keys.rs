@@ -8,9 +8,9 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use kube::core::PartialObjectMeta;
 
-use super::super::names::{self, PROTECTED_BY_LABEL, PROTECTED_LABEL};
-use crate::backup::{host_of, seed_place};
+use crate::account::{host_of, seed_place};
 use crate::context::MANAGER;
+use crate::names::{self, PROTECTED_BY_LABEL, PROTECTED_LABEL};
 use crate::secrets::MANAGED_BY;
 
 const ACCOUNT_ENDINGS: [&str; 2] = ["-account", "-account-state"];

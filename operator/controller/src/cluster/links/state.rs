@@ -2,10 +2,10 @@
 
 use api::cluster::{LINKS_CONNECTED, LinkStatus, LinkType};
 
-use super::super::conditions::Claim;
 use super::super::observe::{Answers, Observed, RemoteReport};
 use super::super::validate::ValidCluster;
 use super::Problem;
+use crate::conditions::Claim;
 
 /// An error may quote the other end, which is not trusted to be brief.
 const MAX_ERROR_CHARS: usize = 300;

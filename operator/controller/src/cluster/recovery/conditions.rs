@@ -7,7 +7,7 @@ use api::cluster::{
 use api::status::{READY, RECONCILING, STALLED};
 
 use super::State;
-use crate::cluster::conditions::Claim;
+use crate::conditions::Claim;
 
 const QUORUM_LOST: &str = "QuorumLost";
 const RECOVERING: &str = "Recovering";

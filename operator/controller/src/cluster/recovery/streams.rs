@@ -9,8 +9,8 @@ use serde::Deserialize;
 
 use super::conditions::names;
 use super::{APPROVAL_DIGITS, Reports, Stream, listed};
-use crate::cluster::apply::hash;
-use crate::cluster::conditions::Claim;
+use crate::conditions::Claim;
+use crate::difference::hash;
 
 const STREAM_QUORUM_LOST: &str = "StreamQuorumLost";
 

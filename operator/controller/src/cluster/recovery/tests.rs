@@ -1,5 +1,5 @@
 use super::*;
-use crate::cluster::conditions::Claim;
+use crate::conditions::Claim;
 
 const OLD: &str = "00000000000000aa";
 const NEW: &str = "00000000000000bb";

@@ -8,9 +8,9 @@ use super::*;
 use crate::cluster::build::tests::{fixture, found, options};
 use crate::cluster::build::{Sizes, build};
 use crate::cluster::certificates::Certificates;
-use crate::cluster::conditions;
 use crate::cluster::observe::StopSafety;
 use crate::cluster::validate::validate;
+use crate::conditions;
 
 const BROKERS: [&str; 3] = ["shop-0", "shop-1", "shop-2"];
 const IMAGE: &str = "weir:new";

@@ -10,12 +10,12 @@ use api::status::{READY, RECONCILING, STALLED};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::super::certificates::Listener;
-use super::super::conditions::Claim;
 use super::super::fleet::{self, ConfigState, PodState, Server};
 use super::super::roll::{self, Decision};
 use super::super::scale::Next;
 use super::super::trouble::Trouble;
 use super::{Situation, certificate_end};
+use crate::conditions::Claim;
 
 #[cfg(test)]
 mod tests;

@@ -6,8 +6,8 @@ use kube::ResourceExt;
 
 use super::super::apply::Applied;
 use super::super::certificates::Listener;
-use super::super::names;
 use super::super::validate::ValidCluster;
+use crate::names;
 
 pub fn endpoints(valid: &ValidCluster, applied: &Applied) -> Endpoints {
     let websocket = valid.websocket_url();

@@ -18,8 +18,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Resource as _;
 
-use crate::cluster::apply::hash;
 use crate::context::MANAGER;
+use crate::difference::hash;
 use crate::pod::{PodDefaults, container_security_context, port, probe};
 use crate::secrets::MANAGED_BY;
 
@@ -54,7 +54,7 @@ pub struct Inputs<'a> {
 }
 
 pub fn selector(bridge: &Bridge) -> BTreeMap<String, String> {
-    let mut labels = crate::cluster::names::bridges();
+    let mut labels = crate::names::bridges();
     labels.insert(LABEL.to_owned(), bridge.name_or_empty().to_owned());
     labels
 }

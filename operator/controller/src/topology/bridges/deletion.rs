@@ -6,7 +6,8 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use reconcile::bridge::{Health, account_of};
 
-use super::{FINALIZER, Reconciliation};
+use super::Reconciliation;
+use crate::finalizer::FINALIZER;
 use crate::topology::world::is_known;
 
 impl Reconciliation<'_> {

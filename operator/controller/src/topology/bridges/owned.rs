@@ -15,8 +15,8 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::{Halt, build};
-use crate::cluster::apply::{APPLIED_ANNOTATION, hash, is_missing_something};
 use crate::context::MANAGER;
+use crate::difference::{APPLIED_ANNOTATION, hash, is_missing_something};
 use crate::secrets::{MANAGED_BY, is_missing};
 
 /// No object has this resource version, so applying it creates one or fails with a conflict.

@@ -8,7 +8,7 @@ use reconcile::bridge::{Health, Reading, State, admit, restrict};
 
 use super::build::{self, Inputs};
 use super::{Halt, Reconciliation, observe};
-use crate::cluster::apply::hash;
+use crate::difference::hash;
 use crate::topology::clusters::ClusterView;
 use crate::topology::world::NoCluster;
 

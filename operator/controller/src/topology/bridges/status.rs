@@ -9,7 +9,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::runtime::events::EventType;
 use reconcile::bridge::{Health, Reading, State};
 
-use crate::cluster::conditions::{self, Claim};
+use crate::conditions::{self, Claim};
 
 /// Between two writes for one generation. Each write causes a reconciliation, and a pod may say something new each time.
 pub const MIN_GAP: Duration = Duration::from_secs(2);

@@ -8,9 +8,9 @@ use serde_json::json;
 
 use super::{certificate, client_certificates, quoted, write_more, write_tls};
 use crate::cluster::links::{CA, CERTIFICATE, CREDS, KEY, PASSWORD, Resolved, USERNAME};
-use crate::cluster::names;
 use crate::cluster::overrides::Overrides;
 use crate::cluster::validate::ValidCluster;
+use crate::names;
 
 pub fn write_leafnodes(
     out: &mut String,

@@ -9,9 +9,9 @@ use serde::Deserialize;
 use settings::options::{Cipher, Port, Resolver};
 
 use super::{IMAGE, built, certificate, fixture, found, options, valid};
-use crate::cluster::names;
 use crate::cluster::overrides::checked;
 use crate::cluster::validate::validate;
+use crate::names;
 
 #[test]
 fn the_broker_reads_what_is_meant() {

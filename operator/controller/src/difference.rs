@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::super::quantity;
+use crate::quantity;
 
 /// The hash of what was applied last.
 pub const APPLIED_ANNOTATION: &str = "weir.dev/applied";

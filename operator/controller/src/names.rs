@@ -1,4 +1,4 @@
-//! Names, labels, ports and paths that belong together.
+//! The names, labels, ports and paths of a Cluster's objects.
 
 use std::collections::BTreeMap;
 

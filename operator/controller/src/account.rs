@@ -1,0 +1,27 @@
+//! Where an Account's seed is kept, and which Cluster it is on.
+
+use api::Account;
+use kube::ResourceExt as _;
+
+use crate::secrets::ACCOUNT_KEY;
+
+/// The Secret and entry with an account's seed.
+pub fn seed_place(account: &Account) -> (String, String) {
+    match &account.spec.key_secret_ref {
+        Some(points) => (points.name.clone(), points.key.clone()),
+        None => (
+            format!("{}-account", account.name_any()),
+            ACCOUNT_KEY.to_owned(),
+        ),
+    }
+}
+
+/// The namespace and name of the Cluster that an Account names, or that it has been on since it was created.
+pub fn host_of(account: &Account) -> Option<(String, String)> {
+    if let Some(points) = &account.spec.cluster_ref {
+        let namespace = points.namespace.clone().or(account.namespace())?;
+        return Some((namespace, points.name.clone()));
+    }
+    let (namespace, name) = account.status.as_ref()?.cluster.as_ref()?.split_once('/')?;
+    Some((namespace.to_owned(), name.to_owned()))
+}

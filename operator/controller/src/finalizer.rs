@@ -1,0 +1,47 @@
+//! The finalizer of the resources that live on servers, and the removal of any finalizer.
+
+use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::{Api, ResourceExt};
+use serde_json::json;
+
+use crate::context::MANAGER;
+
+/// Holds a resource until what it stands for is cleaned up.
+pub const FINALIZER: &str = "weir.dev/cleanup";
+/// How often an object is tried that others change at the same time.
+const ATTEMPTS: u32 = 10;
+
+/// Removes one finalizer from an object, if it has that, and leaves others.
+///
+/// # Errors
+/// Those of the API server.
+pub async fn let_go(
+    api: &Api<DynamicObject>,
+    mut object: DynamicObject,
+    finalizer: &str,
+) -> kube::Result<()> {
+    let name = object.name_any();
+    let params = PatchParams {
+        field_manager: Some(MANAGER.to_owned()),
+        ..PatchParams::default()
+    };
+    let mut attempts = 0..ATTEMPTS;
+    while object.finalizers().iter().any(|name| name == finalizer) {
+        let others = object.finalizers().iter().filter(|name| *name != finalizer);
+        let patch = json!({ "metadata": {
+            "finalizers": others.collect::<Vec<_>>(),
+            "resourceVersion": object.metadata.resource_version,
+        } });
+        object = match api.patch(&name, &params, &Patch::Merge(patch)).await {
+            Err(kube::Error::Api(status)) if status.is_not_found() => return Ok(()),
+            Err(kube::Error::Api(status)) if status.is_conflict() && attempts.next().is_some() => {
+                match api.get_opt(&name).await? {
+                    Some(object) => object,
+                    None => return Ok(()),
+                }
+            }
+            outcome => outcome?,
+        };
+    }
+    Ok(())
+}
