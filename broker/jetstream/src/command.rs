@@ -21,6 +21,9 @@ pub const MAX_BATCH_BYTES: usize = 512 * 1024;
 /// Most messages in one atomic batch, whatever a server allows.
 pub const MAX_ATOMIC_MESSAGES: usize = 100_000;
 
+/// Largest header block of a stored message, bytes.
+pub const MAX_HEADER_BYTES: usize = u16::MAX as usize;
+
 /// Most message ids in one command.
 pub const MAX_BATCH_IDS: usize = 16_384;
 

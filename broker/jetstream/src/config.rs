@@ -1,6 +1,7 @@
 //! A stream's configuration: its JSON form and the rules it must satisfy.
 
 mod level;
+pub mod rate_limit;
 pub mod source;
 pub mod stored;
 mod validate;
@@ -11,9 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::timestamp::Timestamp;
 
-pub use validate::{
-    Context, Limits, Origin, StreamSubjects, check_consumers, validate_create, validate_update,
-};
+pub use validate::{Context, Limits, Origin, StreamSubjects, validate_create, validate_update};
 
 /// How long messages are kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -233,4 +232,24 @@ impl StreamConfig {
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// Whether `asked` repeats a stored configuration, which has no required level if it comes from an old backup.
+pub fn is_same_config(stored: &StreamConfig, asked: &StreamConfig) -> bool {
+    let mut asked = asked.clone();
+    if !crate::level::is_stamped(&stored.metadata) {
+        crate::level::forget_base_level(&mut asked.metadata);
+    }
+    *stored == asked
+}
+
+/// With `true` for this metadata key, replicas answer direct gets without asking the leader.
+pub const STALE_READS_KEY: &str = "weir.dev/stale-reads";
+
+impl StreamConfig {
+    pub fn allows_stale_reads(&self) -> bool {
+        self.metadata
+            .get(STALE_READS_KEY)
+            .is_some_and(|value| value == "true")
+    }
 }

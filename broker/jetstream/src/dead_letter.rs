@@ -6,53 +6,19 @@ use bytes::Bytes;
 use messages::StoredMessage;
 use wire::headers::Builder;
 
-use crate::command::Publish;
+use crate::command::{MAX_HEADER_BYTES, Publish};
 use crate::config::StreamConfig;
-use crate::consumer::{AckPolicy, ConsumerConfig};
+pub use crate::consumer::config::dead_letter::{MAX_DETAIL_BYTES, TARGET_KEY, detail, refusal};
 use crate::error::ApiError;
-use crate::stream::MAX_HEADER_BYTES;
 use crate::timestamp::Timestamp;
 
-/// Consumer metadata: the stream that gets the consumer's dead letters.
-pub const TARGET_KEY: &str = "weir.dev/dead-letter-stream";
 /// Stream metadata: the streams whose dead letters it accepts, separated by commas, or [`ANY_STREAM`].
 pub const ORIGINS_KEY: &str = "weir.dev/dead-letters-from";
 pub const ANY_STREAM: &str = "*";
 
-/// Longest termination reason that is kept, bytes.
-pub const MAX_DETAIL_BYTES: usize = 1024;
-/// Longest name of a stream, bytes.
-const MAX_NAME_BYTES: usize = 255;
-
 /// Headers of the original that start like this are renamed: they would act on the target, or pass for ours.
 const RESERVED_PREFIXES: [&str; 2] = ["Nats-", "Weir-Dead-Letter-"];
 const ORIGINAL_PREFIX: &str = "Weir-Dead-Letter-Original-";
-
-impl ConsumerConfig {
-    /// The stream that gets its dead letters. An older release may have stored the key with any ack policy.
-    pub fn dead_letter_stream(&self) -> Option<&str> {
-        let target = self.metadata.get(TARGET_KEY)?;
-        (self.ack_policy == AckPolicy::Explicit).then_some(target)
-    }
-
-    pub(crate) fn check_dead_letter_stream(&self, origin: &str) -> Result<(), ApiError> {
-        let Some(target) = self.metadata.get(TARGET_KEY) else {
-            return Ok(());
-        };
-        let is_illegal = |c: char| c.is_whitespace() || c.is_control() || ".*>/\\".contains(c);
-        let problem =
-            if target.is_empty() || target.len() > MAX_NAME_BYTES || target.contains(is_illegal) {
-                "must be a stream name"
-            } else if target == origin {
-                "must not be the consumer's own stream"
-            } else if self.ack_policy != AckPolicy::Explicit {
-                "requires the ack policy explicit"
-            } else {
-                return Ok(());
-            };
-        Err(refusal(format!("metadata {TARGET_KEY} {problem}")))
-    }
-}
 
 impl StreamConfig {
     /// The streams whose dead letters it accepts; may include [`ANY_STREAM`].
@@ -75,24 +41,6 @@ impl StreamConfig {
             _ => Ok(()),
         }
     }
-}
-
-/// An error about dead letters, for which the protocol has no code of its own.
-pub fn refusal(why: impl std::fmt::Display) -> ApiError {
-    ApiError {
-        code: 400,
-        ..ApiError::stream_general_error(why)
-    }
-}
-
-/// A client's termination reason as a header value: one line of UTF-8, at most [`MAX_DETAIL_BYTES`] long.
-pub fn detail(reason: &[u8]) -> String {
-    let head = &reason[..reason.len().min(MAX_DETAIL_BYTES)];
-    let mut text = String::from_utf8_lossy(head).replace(char::is_control, " ");
-    while text.len() > MAX_DETAIL_BYTES {
-        text.pop();
-    }
-    text.trim().to_owned()
 }
 
 /// Why and where a message failed.

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::StreamConfig;
-
 /// The JetStream API level this server implements.
 pub const API_LEVEL: u32 = 5;
 /// The nats-server version whose API this server speaks.
@@ -35,15 +33,6 @@ pub fn is_stamped(metadata: &BTreeMap<String, String>) -> bool {
 /// Removes the required level if it is 0, which means the same as none.
 pub fn forget_base_level(metadata: &mut BTreeMap<String, String>) {
     metadata.retain(|key, level| key != REQUIRED || level != "0");
-}
-
-/// Whether `asked` repeats a stored configuration, which has no required level if it comes from an old backup.
-pub fn is_same_config(stored: &StreamConfig, asked: &StreamConfig) -> bool {
-    let mut asked = asked.clone();
-    if !is_stamped(&stored.metadata) {
-        forget_base_level(&mut asked.metadata);
-    }
-    *stored == asked
 }
 
 /// Adds what responses tell about this server.

@@ -21,7 +21,6 @@ pub mod invariant;
 pub mod json;
 pub mod level;
 pub mod lineage;
-pub mod rate_limit;
 pub mod read;
 pub mod registry;
 pub mod schedule;
@@ -29,6 +28,7 @@ pub mod snapshot;
 pub mod spread;
 pub mod staging;
 pub mod stream;
+mod timeline;
 
 pub use primitives::duration;
 pub use primitives::timestamp;

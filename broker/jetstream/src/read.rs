@@ -13,7 +13,6 @@ use messages::{Filters, MessageStore, StoredMessage};
 
 use crate::api::stream::{InfoRequest, MsgGetRequest, StoredMsg, StreamState};
 use crate::api::{Paged, SUBJECTS_PAGE};
-use crate::config::StreamConfig;
 use crate::error::ApiError;
 use crate::stream::{StreamMachine, Timeline};
 use crate::timestamp::Timestamp;
@@ -22,17 +21,6 @@ pub use direct::{DirectGet, DirectReply, MULTI_LAST_MAX, Malformed, parse_reques
 
 /// Most deleted sequences a stream info response lists.
 pub const MAX_DELETED_DETAILS: usize = 1_000_000;
-
-/// With `true` for this metadata key, replicas answer direct gets without asking the leader.
-pub const STALE_READS_KEY: &str = "weir.dev/stale-reads";
-
-impl StreamConfig {
-    pub fn allows_stale_reads(&self) -> bool {
-        self.metadata
-            .get(STALE_READS_KEY)
-            .is_some_and(|value| value == "true")
-    }
-}
 
 /// Why a read gave nothing.
 #[derive(Debug, thiserror::Error)]

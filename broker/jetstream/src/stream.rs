@@ -7,7 +7,7 @@
 //! - `publish.rs` judges one message (`rehearse.rs` without storing it), `batch.rs` an atomic batch, `fast.rs` follows fast ones, `counter.rs` counts, `copy.rs`
 //!   takes what mirrors and sources bring, `restore.rs` what a backup brings, `limits.rs` and `expiry.rs` remove what is too much or too
 //!   old, `manage.rs` changes the stream, `consumers.rs` its consumers.
-//! - `timeline.rs` relates the time of commands to timestamps.
+//! - [`Timeline`] relates the time of commands to timestamps.
 //! - `encoding.rs` is the state outside the message store as bytes, for checkpoints and snapshots.
 
 mod ahead;
@@ -37,7 +37,6 @@ mod restore;
 mod schedules;
 #[cfg(test)]
 mod tests;
-mod timeline;
 mod transfer;
 
 use std::collections::BTreeMap;
@@ -49,13 +48,13 @@ use crate::command::{Action, Command};
 use crate::config::StreamConfig;
 use crate::invariant::Violation;
 
+pub use crate::api::publish::{BatchReply, PubAck, StoredBatch};
+pub use crate::timeline::{CLOCK_PROBATION_NS, CLOCK_TOLERANCE_NS, Timeline};
 pub use consumer_set::{Consumer, ConsumerSet};
 pub use copy::Position;
 pub use dedupe::{PageStore, message_id};
-pub use effect::{Answer, BatchReply, Effect, PubAck, StoredBatch};
-pub use publish::MAX_HEADER_BYTES;
+pub use effect::{Answer, Effect};
 pub use restore::Restoration;
-pub use timeline::{CLOCK_PROBATION_NS, CLOCK_TOLERANCE_NS, Timeline};
 
 use dedupe::Dedupe;
 use effect::Changes;

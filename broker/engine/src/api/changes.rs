@@ -8,8 +8,9 @@ use consensus::{NodeId, ProposeError};
 use jetstream::api::stream::ConfigRequest;
 use jetstream::api::{ApiRequest, Verb};
 use jetstream::config::{
-    ConsumerLimits, Context, check_consumers, validate_create, validate_update,
+    ConsumerLimits, Context, is_same_config, validate_create, validate_update,
 };
+use jetstream::consumer::config::check_consumers;
 use jetstream::level;
 use jetstream::{ApiError, StreamConfig};
 
@@ -118,7 +119,7 @@ fn propose_new(
     let config = validated?;
     if let Some(existing) = plan.stream(&job.account, &config.name) {
         let created_ns = existing.created_ns;
-        return match level::is_same_config(&existing.config, &config) {
+        return match is_same_config(&existing.config, &config) {
             true => Ok(New::Exists { created_ns }),
             false => Err(ApiError::STREAM_NAME_EXIST),
         };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jetstream::api::Verb;
+use jetstream::config::is_same_config;
 use jetstream::{ApiError, StreamConfig, level};
 
 use super::federated::no_such_place;
@@ -23,7 +24,7 @@ pub(super) async fn update(
 ) -> Outcome {
     let begun = match (old.departure(), target) {
         (None, Some(target)) => begin(cluster, federation, old, &config, target).await,
-        (Some(_), None) if level::is_same_config(&old.config, &config) => {
+        (Some(_), None) if is_same_config(&old.config, &config) => {
             return cancel(cluster, federation, old, Verb::StreamUpdate).await;
         }
         (Some(moving), _) if moving.config == config && moving.phase != Phase::Cancelled => Ok(()),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use budget::{Cost, Limiter, Rates};
-use jetstream::rate_limit::{BYTES_KEY, MESSAGES_KEY};
+use jetstream::config::rate_limit::{BYTES_KEY, MESSAGES_KEY};
 use jetstream::staging::{BATCH_ID, BATCH_SEQUENCE};
 use jetstream::{PubAck, StreamConfig, fast};
 use tokio::time::Instant;

@@ -1,8 +1,10 @@
 //! A consumer's configuration: its JSON form and the rules it must satisfy.
 
 mod copying;
+pub(crate) mod dead_letter;
 mod defaults;
 mod metadata;
+mod stream_limits;
 mod validate;
 
 use std::collections::BTreeMap;
@@ -17,6 +19,7 @@ pub use defaults::{
     DEFAULT_ACK_WAIT_NS, DEFAULT_INACTIVE_THRESHOLD_NS, DEFAULT_MAX_ACK_PENDING,
     DEFAULT_MAX_WAITING,
 };
+pub use stream_limits::check_consumers;
 pub use validate::{
     CreateLimits, StreamFacts, check_group, checked, validate_create, validate_update,
 };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::codec::{Damaged, Reader, Writer};
-use crate::dead_letter::MAX_DETAIL_BYTES;
+use crate::consumer::config::dead_letter::MAX_DETAIL_BYTES;
 
 /// Most messages one fact may cover, so that no input makes a reader work without end.
 pub const MAX_RUN: u64 = 4096;

@@ -2,7 +2,7 @@
 
 use messages::{Error, Filters, MessageStore, StoredMessage};
 
-use crate::stream::Timeline;
+use crate::timeline::Timeline;
 
 /// The stream as one consumer sees it: an implementation is bound to the consumer's filters.
 pub trait MessageSource {

@@ -246,7 +246,7 @@ impl Restoring {
         let size = entry.headers.len() + entry.payload.len();
         let limit = usize::try_from(self.config.max_msg_size).ok();
         let is_too_large = limit.is_some_and(|limit| limit > 0 && size > limit)
-            || entry.headers.len() > crate::stream::MAX_HEADER_BYTES;
+            || entry.headers.len() > crate::command::MAX_HEADER_BYTES;
         if is_too_large {
             return Err(RestoreError::TooLarge(seq));
         }

@@ -2,8 +2,9 @@
 
 use super::StreamMachine;
 use super::ahead::Ahead;
-use super::effect::{Changes, Effect, PubAck, StoredBatch};
+use super::effect::{Changes, Effect};
 use super::publish::{Accepted, Origin, Refusal};
+use crate::api::publish::{PubAck, StoredBatch};
 use crate::command::Publish;
 use crate::error::ApiError;
 

@@ -3,8 +3,8 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use serde::Serialize;
 
+use crate::api::publish::{BatchReply, PubAck};
 use crate::error::ApiError;
 
 /// One consequence of a command.
@@ -93,43 +93,6 @@ pub enum Answer {
     },
     /// The part of the backup is in the stream.
     Restored,
-}
-
-/// Confirms that a message, or all messages of an atomic batch, are stored.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PubAck {
-    /// Sequence of the stored message, of the last one of a batch, or of the earlier copy.
-    pub seq: u64,
-    /// The message id was seen within the duplicate window.
-    pub duplicate: bool,
-    /// The counter after the message, on a stream of counters; empty if damage took what was before it.
-    pub value: Option<Box<str>>,
-    /// The batch that was stored.
-    pub batch: Option<Box<StoredBatch>>,
-}
-
-/// A word to the publisher of a fast batch. The first three have this form as JSON.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(tag = "type", rename_all = "lowercase")]
-pub enum BatchReply {
-    /// The messages up to `seq` were dealt with; the next word comes `msgs` messages later.
-    Ack { seq: u64, msgs: u16 },
-    /// Message `last_seq` was to come next, but it was `seq`.
-    Gap { last_seq: u64, seq: u64 },
-    /// Message `seq` was refused.
-    Err { seq: u64, error: ApiError },
-    /// The batch is over, or was never begun.
-    #[serde(skip)]
-    End(Result<PubAck, ApiError>),
-}
-
-/// A batch of messages that is stored.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StoredBatch {
-    /// The id its publisher chose.
-    pub id: String,
-    /// How many messages it had.
-    pub count: u64,
 }
 
 /// What a command did to the messages, collected over the whole command.

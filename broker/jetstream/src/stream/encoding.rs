@@ -12,10 +12,10 @@ use super::expiry::Ttls;
 use super::fast::Batches;
 use super::restore::Restoration;
 use super::schedules::Schedules;
-use super::timeline::Timeline;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::encoding::{read_consumer, read_json, write_json};
 use crate::consumer::State;
+use crate::timeline::Timeline;
 
 /// First byte of an encoded state.
 const VERSION: u8 = 6;

@@ -9,8 +9,9 @@ mod batches;
 use std::borrow::Cow;
 
 use super::StreamMachine;
-use super::effect::{BatchReply, Changes, Effect, PubAck};
+use super::effect::{Changes, Effect};
 use super::publish::Origin;
+use crate::api::publish::{BatchReply, PubAck};
 use crate::api::{demands_higher_level, without_demand};
 use crate::command::{BatchBounds, Publish};
 use crate::error::ApiError;

@@ -9,16 +9,14 @@ use wire::headers::REQUEST_INFO;
 use super::StreamMachine;
 use super::ahead::Ahead;
 use super::counter::{self, Counter};
-use super::effect::{Changes, Effect, PubAck};
+use super::effect::{Changes, Effect};
 use super::headers::{self, PublishHeaders, Ttl};
 use super::republish::Place;
 use super::schedules::{self, Scheduling};
-use crate::command::Publish;
+use crate::api::publish::PubAck;
+use crate::command::{MAX_HEADER_BYTES, Publish};
 use crate::config::Retention;
 use crate::error::ApiError;
-
-/// Largest header block of a stored message, bytes.
-pub const MAX_HEADER_BYTES: usize = u16::MAX as usize;
 
 /// Why a message is not stored.
 pub(super) enum Refusal {

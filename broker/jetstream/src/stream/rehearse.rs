@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::StreamMachine;
 use super::ahead::Ahead;
-use super::effect::PubAck;
 use super::publish::{Origin, Refusal, Seen};
+use crate::api::publish::PubAck;
 use crate::command::Publish;
 use crate::error::ApiError;
 use crate::staging;

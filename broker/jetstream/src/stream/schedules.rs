@@ -15,12 +15,12 @@ use super::StreamMachine;
 use super::effect::{Changes, Effect};
 use super::headers::{self, PublishHeaders};
 use super::publish::{Origin, Refusal};
-use super::timeline::CLOCK_PROBATION_NS;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::{Action, Publish};
 use crate::config::StreamConfig;
 use crate::error::ApiError;
 use crate::schedule::{Invalid, Schedule};
+use crate::timeline::CLOCK_PROBATION_NS;
 use crate::timestamp::Timestamp;
 
 /// Most schedules in an encoded state.

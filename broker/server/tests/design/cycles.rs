@@ -9,10 +9,6 @@ use crate::workspace::{CRATES, Crate};
 /// The modules that are still part of a cycle, by their paths below `src`. Add none.
 const EXCEPTIONS: List<'_> = &[
     ("consensus", "consensus group local options raft transport"),
-    (
-        "jetstream",
-        "api command config consumer dead_letter level rate_limit read staging stream",
-    ),
     ("messages", "archival error file message_store store"),
     (
         "routing",

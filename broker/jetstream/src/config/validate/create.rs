@@ -68,8 +68,8 @@ fn check_texts(config: &StreamConfig) -> Result<(), ApiError> {
         ));
     }
     for key in [
-        crate::rate_limit::MESSAGES_KEY,
-        crate::rate_limit::BYTES_KEY,
+        crate::config::rate_limit::MESSAGES_KEY,
+        crate::config::rate_limit::BYTES_KEY,
     ] {
         if config.rate_limit(key).is_none() {
             return refuse(format_args!(
@@ -77,7 +77,7 @@ fn check_texts(config: &StreamConfig) -> Result<(), ApiError> {
             ));
         }
     }
-    let key = crate::read::STALE_READS_KEY;
+    let key = crate::config::STALE_READS_KEY;
     if config
         .metadata
         .get(key)

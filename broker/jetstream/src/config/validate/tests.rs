@@ -3,6 +3,7 @@ mod sources;
 use super::*;
 use crate::config::{ConsumerLimits, Discard, PersistMode, Retention, Storage};
 use crate::consumer::ConsumerConfig;
+use crate::consumer::config::check_consumers;
 
 fn parsed(fields: &str) -> StreamConfig {
     serde_json::from_str(&format!("{{\"name\":\"Z\",{fields}}}")).unwrap()

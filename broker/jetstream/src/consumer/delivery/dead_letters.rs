@@ -1,7 +1,7 @@
 //! When a message becomes a dead letter, and when it is done. The engine copies it in between.
 
+use crate::consumer::config::dead_letter;
 use crate::consumer::progress::Fact;
-use crate::dead_letter;
 
 use super::Delivery;
 

@@ -1,9 +1,9 @@
 //! What becomes of a message that has reached `max_deliver`, and the release of the keys that such messages block.
 
 use crate::consumer::action::{Action, Advisory};
+use crate::consumer::config::dead_letter::refusal;
 use crate::consumer::progress::{Fact, Hold};
 use crate::consumer::source::MessageSource;
-use crate::dead_letter::refusal;
 use crate::error::ApiError;
 
 use super::Delivery;

@@ -6,8 +6,8 @@ use std::fmt::Display;
 use subject::pattern::tokens;
 
 use super::{OrderBy, Priority, Scheduling};
+use crate::consumer::config::dead_letter::{self, refusal};
 use crate::consumer::config::{AckPolicy, ConsumerConfig, DeliverPolicy, ReplayPolicy};
-use crate::dead_letter::{self, refusal};
 use crate::error::ApiError;
 
 const PREFIX: &str = "weir.dev/";

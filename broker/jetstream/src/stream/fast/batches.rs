@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::api::publish::{BatchReply, PubAck, StoredBatch};
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::BatchBounds;
 use crate::error::ApiError;
 use crate::fast::{Operation, Place};
-use crate::stream::effect::{BatchReply, PubAck, StoredBatch};
 
 /// Messages that all batches of a stream together may have on the way to it, about.
 const PACE_OF_ALL: u16 = 500;

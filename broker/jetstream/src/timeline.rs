@@ -54,7 +54,7 @@ struct Run {
 }
 
 impl Timeline {
-    pub(super) fn starting_at(now_ns: i64) -> Timeline {
+    pub(crate) fn starting_at(now_ns: i64) -> Timeline {
         let steps = None;
         Timeline { now_ns, steps }
     }
@@ -91,7 +91,7 @@ impl Timeline {
     }
 
     /// The offset without a forward step that is in doubt.
-    pub(super) fn trusted_offset_ns(&self) -> i64 {
+    pub(crate) fn trusted_offset_ns(&self) -> i64 {
         match &self.steps {
             Some(steps) if steps.doubted_until_ns.is_some() => steps.former_offset_ns,
             _ => self.offset_ns(),
@@ -99,12 +99,12 @@ impl Timeline {
     }
 
     /// The time that has certainly been reached, nanoseconds since 1970. Schedules fire by it.
-    pub(super) fn trusted_ns(&self) -> i64 {
+    pub(crate) fn trusted_ns(&self) -> i64 {
         self.now_ns.saturating_add(self.trusted_offset_ns())
     }
 
     /// Moves on to the time of a command. Returns whether that ended a doubt.
-    pub(super) fn advance(&mut self, time_ns: i64) -> bool {
+    pub(crate) fn advance(&mut self, time_ns: i64) -> bool {
         self.now_ns = self.now_ns.max(time_ns);
         let (now_ns, steps) = (self.now_ns, self.steps.as_mut());
         let ended = steps.and_then(|it| it.doubted_until_ns.take_if(|until| *until <= now_ns));
@@ -112,7 +112,7 @@ impl Timeline {
     }
 
     /// Applies [`Action::SetClock`](crate::command::Action::SetClock).
-    pub(super) fn set_clock(&mut self, offset_ns: i64, doubt_ns: i64) {
+    pub(crate) fn set_clock(&mut self, offset_ns: i64, doubt_ns: i64) {
         let trusted_ns = self.trusted_offset_ns();
         let steps = self.steps.get_or_insert(Steps {
             offset_ns: 0,
@@ -137,19 +137,19 @@ impl Timeline {
     }
 
     /// Records a message that is stored now, and returns its timestamp.
-    pub(super) fn stamp(&mut self, seq: u64) -> i64 {
+    pub(crate) fn stamp(&mut self, seq: u64) -> i64 {
         let timestamp_ns = self.wall_ns();
         self.record(seq, timestamp_ns, self.offset_ns());
         timestamp_ns
     }
 
     /// Records a message that keeps the timestamp of another stream.
-    pub(super) fn record_copy(&mut self, seq: u64, timestamp_ns: i64) {
+    pub(crate) fn record_copy(&mut self, seq: u64, timestamp_ns: i64) {
         self.record(seq, timestamp_ns, self.trusted_offset_ns());
     }
 
     /// The stream time of another stream's timestamp.
-    pub(super) fn time_of_copy(&self, timestamp_ns: i64) -> i64 {
+    pub(crate) fn time_of_copy(&self, timestamp_ns: i64) -> i64 {
         let time_ns = timestamp_ns.saturating_sub(self.trusted_offset_ns());
         match self.is_set() {
             true => time_ns.min(self.now_ns),
@@ -171,7 +171,7 @@ impl Timeline {
     }
 
     /// Forgets the runs whose messages are all gone.
-    pub(super) fn forget_runs(&mut self, store: &dyn MessageStore) {
+    pub(crate) fn forget_runs(&mut self, store: &dyn MessageStore) {
         let Some(steps) = &mut self.steps else { return };
         while (steps.closed.front()).is_some_and(|run| run.end_seq <= store.state().first_seq) {
             steps.closed.pop_front();
@@ -179,7 +179,7 @@ impl Timeline {
     }
 
     /// The stream time at which a message was stored.
-    pub(super) fn stored_at(&self, seq: u64, timestamp_ns: i64) -> i64 {
+    pub(crate) fn stored_at(&self, seq: u64, timestamp_ns: i64) -> i64 {
         let Some(steps) = &self.steps else {
             return timestamp_ns;
         };
@@ -227,7 +227,7 @@ impl Timeline {
     }
 
     /// What there is beside stream time; `None` before the first `SetClock`.
-    pub(super) fn encode_steps(&self) -> Option<bytes::Bytes> {
+    pub(crate) fn encode_steps(&self) -> Option<bytes::Bytes> {
         let (steps, mut out) = (self.steps.as_ref()?, Writer::default());
         out.i64(steps.offset_ns);
         out.i64(steps.former_offset_ns);
@@ -244,7 +244,7 @@ impl Timeline {
         Some(out.finish())
     }
 
-    pub(super) fn decode_steps(&mut self, input: &mut Reader) -> Result<(), Damaged> {
+    pub(crate) fn decode_steps(&mut self, input: &mut Reader) -> Result<(), Damaged> {
         let steps = self.steps.insert(Steps {
             offset_ns: input.i64("clock offset")?,
             former_offset_ns: input.i64("former clock offset")?,
