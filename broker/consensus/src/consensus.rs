@@ -1,25 +1,18 @@
 //! All groups of one server.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Once};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use parking_lot::RwLock;
-use serde::{Deserialize, Serialize};
-use storage::wal::Loss;
-use tokio::sync::Semaphore;
 
-use crate::group::Driver;
 use crate::kind::Kind;
 use crate::local::Local;
-use crate::raft::{self, Replica, Request, pacer};
-use crate::reachable::Reachable;
-use crate::stop::Stop;
+use crate::raft::{self, Replica, Request};
+use crate::registry::{Driver, Shared};
 use crate::{
-    BoxFuture, Group, GroupId, Limits, Machine, MachineError, NodeId, OpenError, Options,
-    StorageError, blocking,
+    BoxFuture, Group, GroupId, Limits, Machine, MachineError, NodeId, OpenError, Options, Start,
+    StorageError, blocking, pacer,
 };
 
 /// The groups of one server: cheap to clone. Must be used inside a tokio runtime.
@@ -28,66 +21,11 @@ pub struct Consensus {
     shared: Arc<Shared>,
 }
 
-/// Elections that a server runs at once after a start or a failover.
-const ELECTIONS_MAX: usize = 32;
-
-pub(crate) struct Shared {
-    pub(crate) options: Options,
-    groups: RwLock<BTreeMap<GroupId, Slot>>,
-    pub(crate) reachable: Reachable,
-    pub(crate) snapshot_window: Arc<Semaphore>,
-    pub(crate) election_slots: Arc<Semaphore>,
-    pub(crate) coalesces_heartbeats: AtomicBool,
-    /// Started with the first replicated group.
-    pacer: Once,
-}
-
-enum Slot {
-    Opening,
-    Open(Group),
-}
-
-/// How a replica of a replicated group begins. `Founding` and `Join` matter only if its log is empty.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Start {
-    /// As one of these first members. Every member must be given the same set.
-    Founding(BTreeSet<NodeId>),
-    /// As a replica that the leader of an existing group adds by
-    /// [`Group::change_members`](crate::Group::change_members).
-    Join,
-    /// As a replica whose log is damaged, once the leader has released it by
-    /// [`Group::release`](crate::Group::release), which must have been asked for after this server
-    /// started. Its log is dropped, the machine goes on from its checkpoint, and the leader adds it
-    /// as with `Join`.
-    Rejoin(Release),
-    /// As the only voter, if these are still its [voter sets](crate::Group::voter_sets); else as with
-    /// `Join`. Entries that only the other replicas have are lost, and those must never form a quorum again.
-    Alone(Vec<BTreeSet<NodeId>>),
-}
-
-/// A leader's word that a replica is no member any more, nor needed for anything.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Release {
-    /// The term in which this was committed.
-    pub term: u64,
-    /// The leader of that term.
-    pub leader: NodeId,
-}
-
 impl Consensus {
     /// No groups yet.
     pub fn new(options: Options) -> Self {
-        let groups = RwLock::new(BTreeMap::new());
         Self {
-            shared: Arc::new(Shared {
-                snapshot_window: Arc::new(Semaphore::new(options.limits.snapshot_window)),
-                options,
-                groups,
-                reachable: Reachable::default(),
-                election_slots: Arc::new(Semaphore::new(ELECTIONS_MAX)),
-                coalesces_heartbeats: AtomicBool::new(false),
-                pacer: Once::new(),
-            }),
+            shared: Arc::new(Shared::new(options)),
         }
     }
 
@@ -128,7 +66,9 @@ impl Consensus {
         self.shared.check_loss(group)?;
         let local = Local::open(&self.shared.options, group, machine, opening.stop.clone());
         let local = opening.run(local).await??;
-        Ok(opening.finish(Driver::Local(local)))
+        let driver = Driver::Local(local);
+        opening.finish(driver.clone());
+        Ok(self.handle_of(group, driver))
     }
 
     /// Whether what is stored of a group is a replica that others may count on.
@@ -205,13 +145,23 @@ impl Consensus {
         let shared = &self.shared;
         Box::pin(async move {
             let opening = shared.begin(group)?;
-            let replica = Replica::open(shared, group, start, machine, opening.stop.clone());
+            let (options, resources) = (&shared.options, &shared.resources);
+            let replica = Replica::open(
+                options,
+                resources,
+                group,
+                start,
+                machine,
+                opening.stop.clone(),
+            );
             let replica = opening.run(replica).await??;
             shared.pacer.call_once(|| {
                 let heartbeat = shared.options.timing.heartbeat();
                 task_cpu::spawn("raft", pacer::run(Arc::downgrade(shared), heartbeat));
             });
-            Ok(opening.finish(Driver::Replicated(replica)))
+            let driver = Driver::Replicated(replica);
+            opening.finish(driver.clone());
+            Ok(self.handle_of(group, driver))
         })
     }
 
@@ -225,7 +175,7 @@ impl Consensus {
     /// Says whether a server is worth handing leaderships to: not when it is gone, nor when it said
     /// that it is about to stop. All are until told otherwise.
     pub fn set_reachable(&self, node: NodeId, is_reachable: bool) {
-        self.shared.reachable.set(node, is_reachable);
+        self.shared.resources.reachable.set(node, is_reachable);
         if is_reachable {
             for replica in self.shared.led_by(self.node()) {
                 replica.stop().spawn(replica.clone().retry_now(node));
@@ -236,25 +186,25 @@ impl Consensus {
     /// Says that the process of a server has ended: what it led is led by nobody, whatever leases it had.
     /// Holds until the server is reachable again.
     pub fn set_ended(&self, node: NodeId) {
-        self.shared.reachable.end(node);
+        self.shared.resources.reachable.end(node);
     }
 
     /// The open group of this id.
     pub fn group(&self, group: GroupId) -> Option<Group> {
-        match self.shared.groups.read().get(&group) {
-            Some(Slot::Open(group)) => Some(group.clone()),
-            _ => None,
-        }
+        Some(self.handle_of(group, self.shared.driver(group)?))
     }
 
     /// All open groups, in the order of their ids.
     pub fn groups(&self) -> Vec<Group> {
-        let groups = self.shared.groups.read();
-        let open = groups.values().filter_map(|slot| match slot {
-            Slot::Open(group) => Some(group.clone()),
-            Slot::Opening => None,
-        });
-        open.collect()
+        let drivers = self.shared.drivers().into_iter();
+        drivers
+            .map(|(id, driver)| self.handle_of(id, driver))
+            .collect()
+    }
+
+    fn handle_of(&self, id: GroupId, driver: Driver) -> Group {
+        let home = Arc::downgrade(&self.shared);
+        Group { id, driver, home }
     }
 
     /// Answers a request that another server sent with [`Transport::call`](crate::Transport::call).
@@ -288,7 +238,7 @@ impl Consensus {
 
     /// Deletes the log of a group that is not open here.
     pub fn remove(&self, group: GroupId) -> Result<(), OpenError> {
-        if self.shared.groups.read().contains_key(&group) {
+        if self.shared.contains(group) {
             return Err(OpenError::AlreadyOpen(group));
         }
         Ok(self.shared.remove(group)?)
@@ -313,119 +263,5 @@ impl Consensus {
     pub async fn halt(&self) {
         let groups = self.groups();
         join_all(groups.iter().map(Group::halt)).await;
-    }
-}
-
-impl Slot {
-    fn replica(&self) -> Option<Arc<Replica>> {
-        match self {
-            Slot::Open(Group {
-                driver: Driver::Replicated(replica),
-                ..
-            }) => Some(replica.clone()),
-            _ => None,
-        }
-    }
-}
-
-impl Shared {
-    pub(crate) fn replica(&self, group: GroupId) -> Option<Arc<Replica>> {
-        self.groups.read().get(&group)?.replica()
-    }
-
-    /// The open replicas of the selected groups.
-    pub(crate) fn replicas(&self, is_selected: impl Fn(GroupId) -> bool) -> Vec<Arc<Replica>> {
-        let groups = self.groups.read();
-        let selected = groups.iter().filter(|(group, _)| is_selected(**group));
-        selected.filter_map(|(_, slot)| slot.replica()).collect()
-    }
-
-    fn led_by(&self, leader: NodeId) -> Vec<Arc<Replica>> {
-        let mut replicas = self.replicas(|_| true);
-        replicas.retain(|replica| replica.leader() == Some(leader));
-        replicas
-    }
-
-    /// Reserves the id of a group; given back unless the opening succeeds.
-    fn begin(self: &Arc<Self>, group: GroupId) -> Result<Opening, OpenError> {
-        let mut groups = self.groups.write();
-        if groups.contains_key(&group) {
-            return Err(OpenError::AlreadyOpen(group));
-        }
-        groups.insert(group, Slot::Opening);
-        Ok(Opening {
-            home: self.clone(),
-            group,
-            stop: Stop::new(group),
-            open: false,
-        })
-    }
-
-    /// Refuses a log that surely lost entries of which there is no other copy.
-    fn check_loss(&self, group: GroupId) -> Result<(), OpenError> {
-        match self.options.wal.loss(group) {
-            Loss::Nothing => {}
-            Loss::Possible => tracing::error!(
-                %group,
-                "WAL corruption may have destroyed the latest entries of this Raft group"
-            ),
-            Loss::Certain => return Err(OpenError::Damaged(group)),
-        }
-        Ok(())
-    }
-
-    pub(crate) fn close(&self, group: GroupId) {
-        self.groups.write().remove(&group);
-    }
-
-    pub(crate) fn remove(&self, group: GroupId) -> Result<(), StorageError> {
-        self.options
-            .wal
-            .remove(group)
-            .map_err(|error| StorageError::Log {
-                group,
-                reason: error.to_string(),
-            })
-    }
-}
-
-/// A group on the way to be open.
-struct Opening {
-    home: Arc<Shared>,
-    group: GroupId,
-    stop: Stop,
-    open: bool,
-}
-
-impl Opening {
-    /// Opening replays the log on the caller's task, which a panic of the machine must not end.
-    async fn run<T>(&self, step: impl Future<Output = T>) -> Result<T, StorageError> {
-        let outcome = self.stop.contain_task(step).await;
-        outcome.map_err(|error| StorageError::Machine {
-            group: self.group,
-            reason: error.to_string(),
-        })
-    }
-
-    fn finish(mut self, driver: Driver) -> Group {
-        let group = Group {
-            id: self.group,
-            driver,
-            home: Arc::downgrade(&self.home),
-        };
-        self.home
-            .groups
-            .write()
-            .insert(self.group, Slot::Open(group.clone()));
-        self.open = true;
-        group
-    }
-}
-
-impl Drop for Opening {
-    fn drop(&mut self) {
-        if !self.open {
-            self.home.close(self.group);
-        }
     }
 }

@@ -41,22 +41,30 @@ mod kind;
 mod lease;
 mod local;
 mod machine;
+mod node;
 mod options;
+mod pacer;
 mod raft;
 mod reachable;
+mod registry;
+mod start;
+mod status;
 mod stop;
 mod transport;
 
-pub use consensus::{Consensus, Release, Start};
+pub use consensus::Consensus;
 pub use error::{ChangeError, OpenError, ProposeError, StorageError};
-pub use group::{Changing, Group, Members, Progress, ReplicaStatus, Support};
+pub use group::{Changing, Group};
 pub use kind::check_seal;
 pub use lease::Lease;
 pub use machine::{
     Machine, MachineError, Role, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader, SnapshotWriter,
     WriteCheckpoint,
 };
-pub use options::{Blocking, Limits, NodeId, Options, Timing};
+pub use node::NodeId;
+pub use options::{Blocking, Limits, Options, Timing};
 pub use raft::reencode_frame;
+pub use start::{Release, Start};
+pub use status::{Members, Progress, ReplicaStatus, Support};
 pub use storage::wal::GroupId;
 pub use transport::{BoxFuture, Lane, Transport, TransportError};

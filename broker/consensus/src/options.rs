@@ -1,27 +1,11 @@
 //! What a server decides once for all its groups.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use storage::wal::Wal;
 
-use crate::Transport;
-
-/// A server of the cluster, as the groups know it. Never reused: a server that lost its store
-/// comes back under a new id.
-#[derive(
-    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
-#[serde(transparent)]
-pub struct NodeId(pub u64);
-
-impl fmt::Display for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
+use crate::{NodeId, Transport};
 
 /// Everything [`Consensus`](crate::Consensus) needs from outside.
 #[derive(Clone)]

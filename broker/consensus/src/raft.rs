@@ -14,11 +14,11 @@ mod frame;
 mod invariants;
 mod log_store;
 mod network;
-pub(crate) mod pacer;
 mod receive;
 mod record;
 mod rejoin;
 mod replica;
+mod resources;
 mod runtime;
 mod sole_voter;
 mod state;
@@ -30,8 +30,9 @@ mod types;
 #[cfg(test)]
 mod suite;
 
-pub(crate) use frame::Request;
 pub use frame::reencode_frame;
+pub(crate) use frame::{IDLE_GROUPS_MAX, IdleGroup, Request, idle_answer, read_idle_answer};
 pub(crate) use replica::{Replica, refuse_unknown, request_group};
+pub(crate) use resources::Resources;
 pub(crate) use to_local::convert_to_local;
 pub(crate) use to_replicated::convert_to_replicated;

@@ -8,7 +8,6 @@ use crate::workspace::{CRATES, Crate};
 
 /// The modules that are still part of a cycle, by their paths below `src`. Add none.
 const EXCEPTIONS: List<'_> = &[
-    ("consensus", "consensus group local options raft transport"),
     ("messages", "archival error file message_store store"),
     (
         "routing",

@@ -10,20 +10,20 @@ use super::super::sole_voter;
 use super::super::tombstone;
 use super::super::types::Runtime;
 use super::*;
-use crate::consensus::Shared;
 use crate::kind::Kind;
+use crate::raft::Resources;
 use crate::{OpenError, Start};
 
 impl Replica {
     /// Opens what is stored and takes part.
     pub(crate) async fn open(
-        shared: &Shared,
+        options: &Options,
+        resources: &Resources,
         group: GroupId,
         start: Start,
         machine: Arc<dyn Machine>,
         stop: Stop,
     ) -> Result<Arc<Self>, OpenError> {
-        let options = &shared.options;
         let invariants = Invariants::new(stop.clone());
         let mut state = State::open(group, machine.clone(), options.blocking, invariants.clone())
             .map_err(|error| StorageError::Machine {
@@ -73,11 +73,11 @@ impl Replica {
             limits: options.limits.clone(),
             blocking: options.blocking,
             stop: stop.clone(),
-            reachable: shared.reachable.clone(),
+            reachable: resources.reachable.clone(),
             unanswered: unanswered.clone(),
             announced_commit: announced_commit.clone(),
             coalesces_commits: state.may_lag_on_followers(),
-            snapshot_window: shared.snapshot_window.clone(),
+            snapshot_window: resources.snapshot_window.clone(),
             transfers: Arc::new(AtomicU64::new(0)),
         };
         let raft = run_raft(options, network, store, state).await?;
@@ -95,8 +95,8 @@ impl Replica {
             requests: InFlight::new(config::REQUESTS_MAX, config::REQUEST_BYTES_MAX),
             former_end,
             log,
-            reachable: shared.reachable.clone(),
-            election_slots: shared.election_slots.clone(),
+            reachable: resources.reachable.clone(),
+            election_slots: resources.election_slots.clone(),
             follower_lease,
             unanswered,
             announced_commit,

@@ -7,7 +7,7 @@ use super::*;
 
 impl Replica {
     /// Called once in each heartbeat interval. An idle leader returns its heartbeat and its followers instead of sending.
-    pub(in crate::raft) fn beat(&self, may_coalesce: bool) -> Option<(IdleGroup, Vec<NodeId>)> {
+    pub(crate) fn beat(&self, may_coalesce: bool) -> Option<(IdleGroup, Vec<NodeId>)> {
         if self.stop.is_raised() {
             return None;
         }
@@ -43,7 +43,7 @@ impl Replica {
             .collect()
     }
 
-    pub(in crate::raft) fn send_heartbeats(&self) {
+    pub(crate) fn send_heartbeats(&self) {
         if !self.withholds_heartbeats() {
             // This fails only if the group stops or hangs.
             tokio::task::unconstrained(self.raft.trigger().heartbeat()).now_or_never();

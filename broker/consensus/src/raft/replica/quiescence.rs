@@ -75,7 +75,7 @@ impl Replica {
     }
 
     /// Whether this replica follows that leader, and has applied as much.
-    pub(in crate::raft) fn confirm(&self, idle: &IdleGroup) -> bool {
+    pub(crate) fn confirm(&self, idle: &IdleGroup) -> bool {
         if self.stop.is_raised() || self.applied.index() < Some(idle.applied) {
             return false;
         }
@@ -89,12 +89,7 @@ impl Replica {
         true
     }
 
-    pub(in crate::raft) fn confirmed_by(
-        &self,
-        follower: NodeId,
-        idle: &IdleGroup,
-        sent_at: Instant,
-    ) {
+    pub(crate) fn confirmed_by(&self, follower: NodeId, idle: &IdleGroup, sent_at: Instant) {
         let mut contact = self.contact();
         if contact.vote != Some(idle.vote) {
             return;

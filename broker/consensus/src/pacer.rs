@@ -8,9 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::Replica;
-use super::frame::{IDLE_GROUPS_MAX, IdleGroup, Request, idle_answer, read_idle_answer};
-use crate::consensus::Shared;
+use crate::raft::{IDLE_GROUPS_MAX, IdleGroup, Replica, Request, idle_answer, read_idle_answer};
+use crate::registry::Shared;
 use crate::{GroupId, Lane, NodeId};
 
 /// The groups are spread over this many moments of the heartbeat interval, which keeps each burst short.

@@ -1,0 +1,27 @@
+//! What all replicas of a server share.
+
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+use crate::Limits;
+use crate::reachable::Reachable;
+
+/// Elections that a server runs at once after a start or a failover.
+const ELECTIONS_MAX: usize = 32;
+
+pub(crate) struct Resources {
+    pub(crate) reachable: Reachable,
+    pub(super) snapshot_window: Arc<Semaphore>,
+    pub(super) election_slots: Arc<Semaphore>,
+}
+
+impl Resources {
+    pub(crate) fn new(limits: &Limits) -> Self {
+        Self {
+            reachable: Reachable::default(),
+            snapshot_window: Arc::new(Semaphore::new(limits.snapshot_window)),
+            election_slots: Arc::new(Semaphore::new(ELECTIONS_MAX)),
+        }
+    }
+}
