@@ -6,7 +6,8 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 
 use sim::mix;
-use sim::run::{Plan, Report};
+use sim::plan::Plan;
+use sim::report::Report;
 use tokio::time::Instant;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;

@@ -23,7 +23,8 @@ use crate::backup::Backup;
 use crate::broker::World;
 use crate::client::Client;
 use crate::cluster::Cluster;
-use crate::run::{Plan, Report};
+use crate::plan::Plan;
+use crate::report::Report;
 use crate::scenario;
 use crate::workload::ordering::Ordering;
 

@@ -20,10 +20,10 @@ use tokio::time::Instant;
 pub use self::socket::Socket;
 use self::subscriptions::{Subscription, Subscriptions};
 use crate::key_order::KeyOrder;
+use crate::names::CONSUMER;
 use crate::network::{Kind, Network, Way, digest_of};
 use crate::topology;
 use crate::trace::Trace;
-use crate::workload::CONSUMER;
 
 /// Events of JetStream carry ids that are not drawn from the seed; clients here ignore them.
 const EVENTS: &[u8] = b"$JS.EVENT.";

@@ -13,12 +13,12 @@ use tokio::task::JoinSet;
 use crate::broker::{ACCOUNT, Broker, Setup, World};
 use crate::bus::Switch;
 use crate::disk;
+use crate::names;
 use crate::network::Network;
 use crate::observer::Observer;
-use crate::run::{Plan, Workload};
+use crate::plan::{Plan, Workload};
 use crate::topology;
 use crate::trace::Trace;
-use crate::workload;
 
 /// How often connections between brokers are looked at, and brokers whose log failed.
 const LOOK: Duration = Duration::from_millis(50);
@@ -69,7 +69,7 @@ impl Cluster {
         let mut cluster = Cluster {
             brokers: nodes.iter().map(broker).collect(),
             observer: Observer::default(),
-            streams: workload::streams(plan.is_copying),
+            streams: names::streams(plan.is_copying),
             running: Arc::default(),
             tasks: JoinSet::new(),
             world,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::workload::EVENTS;
+use crate::names::EVENTS;
 
 /// A publish of the events stream or a put of the keys stream, by its unique payload.
 #[derive(Debug, Clone)]

@@ -6,7 +6,7 @@
 //! [`disk`] writes when it pleases and forgets in a crash what was not synced, [`clock`] jumps,
 //! [`archive`] is moody.
 //!
-//! [`run::run`] plays one [`run::Plan`]: clients work ([`workload`]) while things break
+//! [`run::run`] plays one [`plan::Plan`]: clients work ([`workload`]) while things break
 //! ([`nemesis`]), then everything is healed, must make progress, and is compared with what the
 //! clients were promised ([`invariants`]).
 //!
@@ -27,14 +27,18 @@ pub mod clock;
 pub mod cluster;
 pub mod dice;
 pub mod disk;
+pub mod fault;
 pub mod history;
 pub mod invariants;
 pub mod key_order;
 pub mod mix;
+pub mod names;
 pub mod nemesis;
 pub mod network;
 pub mod observer;
 mod panics;
+pub mod plan;
+pub mod report;
 pub mod rot;
 pub mod run;
 pub mod scenario;

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::run::{Plan, Report, run};
+use crate::plan::Plan;
+use crate::report::Report;
+use crate::run::run;
 use crate::trace::Counts;
 
 /// The plan of a seed. Most are administration in one cluster, which costs the least.

@@ -14,9 +14,8 @@ use parking_lot::Mutex;
 use storage::fs::read_either_copy;
 
 use crate::broker::ACCOUNT;
+use crate::names::{CONSUMER, COPYING_STREAMS, EVENTS, LETTERS, ORDERS, STREAMS};
 use crate::trace::Trace;
-use crate::workload::ordering::ORDERS;
-use crate::workload::{CONSUMER, EVENTS, STREAMS, copying};
 
 const IDENTITY_BYTES_MAX: u64 = 1 << 20;
 const EVERYTHING: ReadLimits = ReadLimits {
@@ -75,7 +74,7 @@ impl Observer {
     pub fn look(&self, engine: &Engine, trace: &Trace) {
         let seen = &mut *self.0.lock();
         let (node, life) = (engine.env().node(), engine.env().options.start_id);
-        for stream in STREAMS.into_iter().chain(copying::STREAMS).chain([ORDERS]) {
+        for stream in STREAMS.into_iter().chain(COPYING_STREAMS).chain([ORDERS]) {
             let Some(asset) = engine.replica(ACCOUNT, stream) else {
                 continue;
             };
@@ -200,7 +199,7 @@ pub fn is_copied(engine: &Engine) -> bool {
             state(&origin.name).is_some_and(|state| state.last_seq == copied.seq)
         })
     };
-    state(copying::LETTERS).is_none_or(|letters| letters.messages == 0)
+    state(LETTERS).is_none_or(|letters| letters.messages == 0)
         && engine.replicas().iter().all(is_complete)
 }
 

@@ -13,7 +13,7 @@ use crate::broker::{ACCOUNT, SYSTEM_ACCOUNT};
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::network;
-use crate::run::Plan;
+use crate::plan::Plan;
 
 /// How long an answer may take.
 pub const PATIENCE: Duration = Duration::from_secs(5);

@@ -21,17 +21,8 @@ use tokio::task::JoinSet;
 use crate::broker::World;
 use crate::client::Client;
 use crate::history::Recorder;
+use crate::names::{CONSUMER, EVENTS, JOBS, KEYS, LETTERS, NEWS};
 
-pub const EVENTS: &str = "EVENTS";
-pub const KEYS: &str = "KEYS";
-/// A work queue.
-pub const JOBS: &str = "JOBS";
-/// A stream of what a push consumer is interested in.
-pub const NEWS: &str = "NEWS";
-/// The streams of every run.
-pub const STREAMS: [&str; 4] = [EVENTS, KEYS, JOBS, NEWS];
-/// The consumer of each stream that has one.
-pub const CONSUMER: &str = "reader";
 /// Where news are delivered.
 pub const PUSHED_TO: &str = "pushed.news";
 
@@ -45,12 +36,6 @@ const PUBLISHERS: usize = 3;
 const KEEPERS: usize = 2;
 /// Longer than any run with all its clock jumps, so that no id is ever forgotten.
 const DUPLICATE_WINDOW_NS: i64 = 3_600_000_000_000;
-
-/// The streams of a run.
-pub fn streams(is_copying: bool) -> Vec<&'static str> {
-    let copying = copying::STREAMS.into_iter().filter(|_| is_copying);
-    STREAMS.into_iter().chain(copying).collect()
-}
 
 /// Creates the streams and the consumers, however long that takes.
 pub async fn prepare(world: &World, seed: u64, is_copying: bool) {
@@ -119,7 +104,7 @@ pub fn start(world: &World, history: &Recorder, seed: u64, is_copying: bool) -> 
         clients.spawn(publisher::run(publisher, history.clone(), EVENTS));
     }
     clients.spawn(batcher::run(client("batcher"), history.clone()));
-    let letters = Some(copying::LETTERS).filter(|_| is_copying);
+    let letters = Some(LETTERS).filter(|_| is_copying);
     for stream in [JOBS, NEWS].into_iter().chain(letters) {
         let publisher = client(&format!("publisher-{stream}"));
         clients.spawn(publisher::run(publisher, history.clone(), stream));

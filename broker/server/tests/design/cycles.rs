@@ -14,10 +14,6 @@ const EXCEPTIONS: List<'_> = &[
         "account backlog backpressure batch connection deliver delivery ingress interest link mappings mesh outbound \
          protocol_log publisher router sharing snapshot subs subscription trace",
     ),
-    (
-        "sim",
-        "administration backup broker bus client cluster history invariants nemesis observer run scenario workload",
-    ),
 ];
 
 fn is_in_cycle(graph: &Graph<'_>, module: &str) -> bool {

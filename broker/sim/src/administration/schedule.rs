@@ -10,7 +10,7 @@ use super::{Administrator, Change, Operation, steps, stores, traffic};
 use crate::broker::{ACCOUNT, Broker};
 use crate::cluster::Cluster;
 use crate::dice::Dice;
-use crate::run::Plan;
+use crate::plan::Plan;
 use crate::{nemesis, topology};
 
 /// The stream that is mirrored, and its mirror.

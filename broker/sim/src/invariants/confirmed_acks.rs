@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use crate::workload::EVENTS;
-use crate::workload::ordering::ORDERS;
+use crate::names::{EVENTS, ORDERS};
 
 pub fn check(evidence: &Evidence) -> Vec<String> {
     let mut violations = Vec::new();

@@ -5,9 +5,8 @@ use consensus::NodeId;
 
 use super::{Evidence, one_order};
 use crate::history::History;
+use crate::names::{ALBUM, COPIES, EVENTS, LETTERS, TWIN};
 use crate::observer::StreamView;
-use crate::workload::EVENTS;
-use crate::workload::copying::{ALBUM, COPIES, LETTERS, TWIN};
 
 /// Payloads with their sequences at the origin, in the order in which they are stored.
 type Payloads<'a> = Vec<(u64, &'a Bytes)>;
@@ -98,7 +97,7 @@ mod tests {
 
     use super::*;
     use crate::history::Sent;
-    use crate::workload::KEYS;
+    use crate::names::KEYS;
 
     const NODE: NodeId = NodeId(1);
 

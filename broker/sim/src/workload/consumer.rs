@@ -8,9 +8,10 @@ use jetstream::consumer::ack::AckSubject;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{CONSUMER, PATIENCE, PUSHED_TO};
+use super::{PATIENCE, PUSHED_TO};
 use crate::client::{Client, Received};
 use crate::history::Recorder;
+use crate::names::CONSUMER;
 
 const BATCH: u64 = 20;
 const PULL_EXPIRES: Duration = Duration::from_secs(1);

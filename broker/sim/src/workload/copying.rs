@@ -4,18 +4,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{DUPLICATE_WINDOW_NS, EVENTS, KEYS, PATIENCE, insist};
+use super::{DUPLICATE_WINDOW_NS, PATIENCE, insist};
 use crate::client::Client;
-
-/// A stream of what only those that copy it are interested in.
-pub const LETTERS: &str = "LETTERS";
-/// Its mirror.
-pub const COPIES: &str = "COPIES";
-/// The mirror of the keys, whose messages go when newer ones come.
-pub const TWIN: &str = "TWIN";
-/// A stream whose sources are events and letters.
-pub const ALBUM: &str = "ALBUM";
-pub const STREAMS: [&str; 4] = [LETTERS, COPIES, TWIN, ALBUM];
+use crate::names::{ALBUM, COPIES, EVENTS, KEYS, LETTERS, TWIN};
 
 /// As short as a duplicate window may be: message ids must not hide what is copied twice.
 const SHORT_NS: i64 = 100_000_000;

@@ -11,15 +11,14 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::settings::Settings;
-use super::{CONSUMER, insist};
+use super::insist;
 use crate::broker::World;
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::dice::Dice;
 use crate::history::Recorder;
+use crate::names::CONSUMER;
 
-/// The stream that the messaging workload has for it.
-pub const ORDERS: &str = "ORDERS";
 const WORKERS: usize = 3;
 /// How long a healed cluster may take to complete every key.
 const COMPLETION_MAX: Duration = Duration::from_secs(60);

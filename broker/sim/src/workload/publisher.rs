@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{EVENTS, Outcome, PATIENCE, pause, payload, publish};
+use super::{Outcome, PATIENCE, pause, payload, publish};
 use crate::client::Client;
 use crate::history::{Recorder, Sent};
+use crate::names::EVENTS;
 
 /// How often a publisher tries to get one message acknowledged before it gives up; whether the
 /// message is stored then is unknown to it.

@@ -5,9 +5,10 @@ use std::time::Duration;
 use engine::bus::Outgoing;
 use serde_json::json;
 
-use super::{KEYS, PATIENCE, rest};
+use super::{PATIENCE, rest};
 use crate::client::Client;
 use crate::history::Recorder;
+use crate::names::KEYS;
 
 const PAUSE: Duration = Duration::from_millis(50);
 /// In percent: how often it goes on at another broker, which may still take another one for the leader.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use sim::broker::ACCOUNT;
 use sim::client::Client;
 use sim::cluster::Cluster;
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{PATIENCE, ask, client, perform, play, play_plan, until_ready};
 
 const LOOK: Duration = Duration::from_millis(500);

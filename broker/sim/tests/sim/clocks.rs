@@ -13,7 +13,7 @@ use sim::broker::ACCOUNT;
 use sim::client::Client;
 use sim::clock::SimClock;
 use sim::cluster::Cluster;
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{PATIENCE, client, play_plan, until};
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -10,10 +10,11 @@ use serde_json::{Value, json};
 use sim::broker::ACCOUNT;
 use sim::client::{Client, Received};
 use sim::cluster::Cluster;
+use sim::fault;
+use sim::names::EVENTS;
 use sim::nemesis;
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{ask, client, perform, play, play_plan, until_ready, until_serving};
-use sim::workload::EVENTS;
 use tokio::time::{Instant, sleep};
 
 const DEAD: &str = "DEAD";
@@ -212,7 +213,7 @@ async fn run(cluster: &mut Cluster, seed: u64) {
         insist(&mut admin, "STREAM.UPDATE.DEAD", &target(-1)).await;
     };
     let rage = async {
-        nemesis::rage(cluster, nemesis::ALL, seed, RAGING).await;
+        nemesis::rage(cluster, fault::ALL, seed, RAGING).await;
         until_origin_is_empty(cluster, MESSAGES).await;
     };
     tokio::select! {

@@ -8,7 +8,7 @@ use engine::peer::Exclusion;
 use serde_json::json;
 use sim::broker::ACCOUNT;
 use sim::cluster::Cluster;
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{
     client, perform, play_plan, publish, system_client, until, until_ready, until_serving,
 };

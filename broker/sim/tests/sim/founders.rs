@@ -6,7 +6,7 @@ use std::time::Duration;
 use consensus::NodeId;
 use serde_json::json;
 use sim::cluster::Cluster;
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{client, perform, play_plan, system_client, until, until_ready};
 
 /// How long a removed server is not admitted.

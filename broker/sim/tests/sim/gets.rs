@@ -8,7 +8,7 @@ use engine::level::Level;
 use serde_json::{Value, json};
 use sim::client::Client;
 use sim::cluster::Cluster;
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{
     PATIENCE, ask, client, perform, play, play_plan, store, until, until_ready, until_serving,
 };

@@ -5,7 +5,7 @@ use serde_json::json;
 use sim::broker::ACCOUNT;
 use sim::cluster::Cluster;
 use sim::network;
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{client, perform, play_plan, publish, until_ready};
 
 const SEEDS: u64 = 5;

@@ -9,7 +9,7 @@ use sim::administration::{Administrator, Change, Operation, steps};
 use sim::broker::ACCOUNT;
 use sim::cluster::Cluster;
 use sim::network::{Kind, Way};
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{play_plan, until, until_ready};
 use sim::topology;
 use tokio::task::JoinHandle;

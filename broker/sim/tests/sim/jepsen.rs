@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use sim::nemesis;
-use sim::run::{Plan, run};
+use sim::fault;
+use sim::plan::Plan;
+use sim::run::run;
 
 const SEEDS: u64 = 4;
 
-fn play(seed: u64, faults: &'static [(nemesis::Fault, u64)]) {
+fn play(seed: u64, faults: &'static [(fault::Fault, u64)]) {
     let plan = Plan {
         faults,
         raging: Duration::from_secs(20),
@@ -20,7 +21,7 @@ fn play(seed: u64, faults: &'static [(nemesis::Fault, u64)]) {
 #[ignore = "needs optimisation: .ci/full test-sim"]
 fn acknowledged_writes_survive_a_power_failure_of_all_brokers() {
     for seed in 1..=SEEDS {
-        play(seed, nemesis::POWER);
+        play(seed, fault::POWER);
     }
 }
 
@@ -30,6 +31,6 @@ fn acknowledged_writes_survive_a_power_failure_of_all_brokers() {
 #[ignore = "needs optimisation: .ci/full test-sim"]
 fn single_bits_that_flip_on_one_broker_lose_no_write_and_no_stream_and_split_nobody() {
     for seed in 1..=2 * SEEDS {
-        play(seed, nemesis::BITS);
+        play(seed, fault::BITS);
     }
 }

@@ -4,7 +4,7 @@ use engine::bus::Outgoing;
 use serde_json::{Value, json};
 use sim::cluster::Cluster;
 use sim::network::{Kind, Way};
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{
     PATIENCE, client, perform, play, play_plan, publish, system_client, until_ready, until_serving,
 };

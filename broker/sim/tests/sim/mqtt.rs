@@ -19,8 +19,9 @@ use serde_json::json;
 use sim::broker::ACCOUNT;
 use sim::client::Client;
 use sim::cluster::Engines;
+use sim::fault;
 use sim::nemesis;
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{client, perform, play_plan, until_ready, until_serving};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -349,9 +350,9 @@ fn no_publish_counts_as_uncaptured_while_jetstream_is_off_or_starting() {
 }
 
 /// A store without disk space refuses connections and publishes, and these devices do not expect that.
-fn faults() -> Vec<(nemesis::Fault, u64)> {
-    let all = nemesis::ALL.iter().copied();
-    all.filter(|(it, _)| *it != nemesis::Fault::DiskFull)
+fn faults() -> Vec<(fault::Fault, u64)> {
+    let all = fault::ALL.iter().copied();
+    all.filter(|(it, _)| *it != fault::Fault::DiskFull)
         .collect()
 }
 

@@ -15,11 +15,11 @@ use sim::broker::ACCOUNT;
 use sim::client::{Client, Inbox};
 use sim::cluster::Cluster;
 use sim::key_order::{Key, KeyOrder};
-use sim::run::Plan;
+use sim::names::CONSUMER;
+use sim::plan::Plan;
 use sim::scenario::{
     PATIENCE, ask, client, perform, play, play_plan, store, until, until_ready, until_serving,
 };
-use sim::workload::CONSUMER;
 use sim::{network, topology};
 use tokio::time::{Instant, sleep};
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use sim::client::Client;
 use sim::cluster::Cluster;
 use sim::network::PROPAGATION;
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{
     PATIENCE, ask, client, perform, play, play_plan, publish, system_client, until,
 };

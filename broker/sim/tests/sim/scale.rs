@@ -9,7 +9,7 @@ use sim::broker::ACCOUNT;
 use sim::client::Client;
 use sim::cluster::Cluster;
 use sim::dice::Dice;
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{PATIENCE, ask, client, perform, play, play_plan, until_ready};
 use subject::work;
 use tokio::time::{Instant, sleep};

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use serde_json::json;
 use sim::broker::Broker;
 use sim::mix::{self, Summary};
-use sim::run::{Plan, Report, run};
+use sim::plan::Plan;
+use sim::report::Report;
+use sim::run::run;
 use sim::scenario;
 use storage::wal::SyncPolicy;
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 use sim::backup::Backup;
 use sim::broker::ACCOUNT;
-use sim::run::Plan;
+use sim::plan::Plan;
 use sim::scenario::{
     PATIENCE, ask, client, perform, play_plan, publish, until, until_ready, until_serving,
 };

@@ -12,7 +12,8 @@ use super::settings::CLASSES;
 use crate::client::{Client, Received};
 use crate::history::{Recorder, Sent};
 use crate::key_order::KeyOrder;
-use crate::workload::{CONSUMER, Outcome, PATIENCE, consumer, publish, rest};
+use crate::names::CONSUMER;
+use crate::workload::{Outcome, PATIENCE, consumer, publish, rest};
 
 /// Few, so that most messages wait behind their key.
 const TENANTS: u64 = 2;

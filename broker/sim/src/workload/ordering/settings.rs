@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::dice::Dice;
 use crate::key_order::Key;
-use crate::workload::CONSUMER;
+use crate::names::CONSUMER;
 
 /// Subjects are `STREAM.CLASS.TENANT.ID`.
 pub const CLASSES: [&str; 3] = ["high", "low", "other"];
