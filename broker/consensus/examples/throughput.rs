@@ -2,6 +2,8 @@
 //!
 //! `cargo run --release -p consensus --example throughput`
 
+#![expect(clippy::disallowed_methods, reason = "a benchmark")]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;

@@ -38,6 +38,7 @@ struct SystemClock {
     started: Instant,
 }
 
+#[expect(clippy::disallowed_methods, reason = "the real clock")]
 impl Clock for SystemClock {
     fn wall_ns(&self) -> i64 {
         let since = SystemTime::now()
@@ -197,6 +198,7 @@ impl SteadyClock {
     }
 
     /// Follows the machine's clock.
+    #[expect(clippy::disallowed_methods, reason = "the real clock")]
     pub fn of_system() -> Self {
         let started = Instant::now();
         SteadyClock::new(SystemClock { started })

@@ -2,6 +2,8 @@
 //!
 //! `cargo run --release -p messages --example store_bench -- DIR [MESSAGES] [SUBJECTS]`
 
+#![expect(clippy::disallowed_methods, reason = "a benchmark")]
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;

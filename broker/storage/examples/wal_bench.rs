@@ -8,6 +8,8 @@
 //! unanswered appends from two threads over a thousand groups: what the group commit saves. Both once more with a
 //! log that is encrypted.
 
+#![expect(clippy::disallowed_methods, reason = "a benchmark")]
+
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

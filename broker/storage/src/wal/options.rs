@@ -12,6 +12,7 @@ pub type Now = Arc<dyn Fn() -> Duration + Send + Sync>;
 pub type OnFatal = Arc<dyn Fn(&Error) + Send + Sync>;
 
 /// The monotonic clock of the machine, for [`Options::new`].
+#[expect(clippy::disallowed_methods, reason = "the real clock")]
 pub fn monotonic_clock() -> Now {
     let start = Instant::now();
     Arc::new(move || start.elapsed())

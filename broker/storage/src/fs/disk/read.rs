@@ -65,6 +65,7 @@ impl Reads {
         })
     }
 
+    #[expect(clippy::disallowed_methods, reason = "times the real disk")]
     fn timed<T>(&self, len: usize, read: impl FnOnce() -> T) -> T {
         let start = Instant::now();
         let result = read();

@@ -88,6 +88,7 @@ fn concurrent_appenders_share_syncs_and_lose_nothing() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "waits for a real thread")]
 fn an_interval_answers_before_it_syncs_and_still_syncs() {
     let interval = Duration::from_millis(5);
     concurrent_appenders(SyncPolicy::Interval(interval));

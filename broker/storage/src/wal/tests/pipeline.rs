@@ -62,6 +62,7 @@ impl Rig {
         self.syncs.recv_timeout(WAIT).unwrap()
     }
 
+    #[expect(clippy::disallowed_methods, reason = "waits for a real thread")]
     fn until(&self, holds: impl Fn(Stats) -> bool) {
         let deadline = std::time::Instant::now() + WAIT;
         while !holds(self.wal.stats()) {
