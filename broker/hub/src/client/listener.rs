@@ -205,10 +205,8 @@ pub(crate) async fn negotiate_tls(
     };
     if !speaks_tls {
         if tls.allow_non_tls && !handshake_first {
-            clients
-                .start(Io::Plain(stream), greeting, false)
-                .run()
-                .await;
+            let driver = clients.start(Io::Plain(stream), greeting, false);
+            task_cpu::spawn("client", driver.run());
         } else {
             clients
                 .shared
@@ -233,7 +231,11 @@ pub(crate) async fn negotiate_tls(
         .accept_tls(stream, &tls, greeting.cid, greeting.peer)
         .await
     {
-        Some(io) => Box::pin(clients.start(io, greeting, handshake_first).run()).await,
+        // In a task of its own, so that the connection does not keep the handshake's much larger one.
+        Some(io) => drop(task_cpu::spawn(
+            "client",
+            clients.start(io, greeting, handshake_first).run(),
+        )),
         None => clients
             .shared
             .record_rejected(greeting.cid, greeting.peer, failed),
