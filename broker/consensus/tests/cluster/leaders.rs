@@ -136,6 +136,48 @@ async fn a_leader_stays_when_all_others_are_started_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restarted_follower_keeps_respecting_its_leaders_lease() {
+    let mut cluster = Cluster::start(3, 3).await;
+    let leader = cluster.leader().await;
+    cluster.commit(leader, 10).await;
+    let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
+    cluster.crash(others[0]).await;
+    cluster.boot(others[0]).await;
+    cluster.agree().await;
+    let term = cluster.server(leader).group().term();
+
+    cluster.network.cut_way(node(leader), node(others[1]));
+    cluster.network.cut_way(node(others[1]), node(leader));
+    for _ in 0..300 {
+        cluster.commit(leader, 1).await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        assert_eq!(cluster.server(others[1]).group().term(), term);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_restart_of_all_the_last_leader_leads_again_or_else_another() {
+    let mut cluster = Cluster::start(3, 3).await;
+    let leader = cluster.leader().await;
+    cluster.commit(leader, 10).await;
+    let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
+    let lease = Duration::from_millis(timing(consensus::Blocking::Inline).election_max_ms);
+    for (booted, limit) in [(vec![1, 2, 3], lease), (others, lease * 3 / 2)] {
+        for id in 1..=3 {
+            cluster.crash(id).await;
+        }
+        let start = Instant::now();
+        for id in &booted {
+            cluster.boot(*id).await;
+        }
+        let next = cluster.leader_among(&booted).await;
+        assert_eq!(next == leader, booted.contains(&leader));
+        assert!(start.elapsed() < limit, "{:?}", start.elapsed());
+        cluster.commit(next, 1).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn another_leader_takes_over_within_three_seconds() {
     for seed in 0..10 {
         let mut cluster = Cluster::start(3, seed).await;

@@ -69,7 +69,7 @@ impl Replica {
         mut request: VoteRequest<Types>,
     ) -> Result<VoteResponse<Types>, RaftError<Types>> {
         if request.leadership_transfer_from.is_none() {
-            // openraft respects a longer lease, except after a start.
+            // openraft respects a longer lease, unless it has not stored that it follows a leader.
             tokio::time::sleep_until(self.votes_from).await;
             return self.raft.vote(request).await;
         }

@@ -1,7 +1,5 @@
 //! Puts a replica together out of what is stored, and has it take part.
 
-use openraft::raft::TransferLeaderRequest;
-
 use super::super::invariants::Invariants;
 use super::super::log_store::LogStore;
 use super::super::network::Network;
@@ -185,14 +183,6 @@ async fn run_raft(
         raft.run();
         // Once openraft answers, what it tells about itself is what was stored.
         raft.is_initialized().await?;
-        // openraft now grants the last leader a whole election timeout. Only the shorter lease of `restore_lease` is
-        // relied on, so this ends openraft's, as a transfer does.
-        let vote = raft.server_metrics().borrow_watched().vote;
-        let leader = vote.leader_id.voted_for;
-        if vote.committed && leader != options.node {
-            let transfer = TransferLeaderRequest::new(vote, leader, None);
-            raft.handle_transfer_leader(transfer).await?.ok();
-        }
         Ok::<_, openraft::errors::RaftError<Types, openraft::ConfigError>>(raft)
     });
     let raft = started.await.map_err(|error| StorageError::Inconsistent {

@@ -47,16 +47,26 @@ impl Replica {
             if self.leader().is_some() {
                 return;
             }
-            self.campaign_after_start().await;
+            self.campaign_after_start(true).await;
         }
     }
 
     /// A replica that is handing over knows no leader either, but must not run against its successor.
-    async fn campaign_after_start(&self) {
+    async fn campaign_after_start(&self, with_pre_vote: bool) {
         if self.handed_over.load(std::sync::atomic::Ordering::Acquire) == 0 {
             // An error means that the group stops, which is noticed elsewhere.
-            self.raft.trigger().elect(true).await.ok();
+            self.raft.trigger().elect(with_pre_vote).await.ok();
         }
+    }
+
+    /// Whether this replica led in its current term. It needs no pre-vote then: any other leader has a later term, which
+    /// one election cannot exceed.
+    fn led_last(&self) -> bool {
+        let leader = self.vote().leader_id;
+        let last = self.raft.data_metrics().borrow_watched().last_log;
+        leader.voted_for == self.options.node
+            && last.is_some_and(|it| it.leader_id.term == leader.term)
+            && leader.term > 0
     }
 
     /// Returns when it is this member's turn to found the group: after those before it that can be reached.
@@ -84,12 +94,22 @@ impl Replica {
         }
     }
 
-    /// After a start: if no leader is heard of, all servers may have been off, and nobody has to wait
-    /// for the end of a lease. The others are asked first whether they have a leader.
+    /// After a start: if no leader is heard of, all servers may have been off, so this does not wait for the election
+    /// timeout. The last leader campaigns first, because the others hold their votes for it until its lease has ended.
     pub(super) async fn wake(self: Arc<Self>) {
         self.is_waking.store(true, Ordering::Relaxed);
         self.set_election_timer(false);
         let attempts = async {
+            if self.vote().committed && !self.led_last() {
+                // openraft has renewed that lease at the start. The wait of the first turn covers the rest of it.
+                let timing = &self.options.timing;
+                tokio::time::sleep(
+                    timing
+                        .election_max()
+                        .saturating_sub(timing.heartbeat() * 3 / 4),
+                )
+                .await;
+            }
             for _ in 0..WAKE_ATTEMPTS {
                 self.campaign_in_turn().await;
             }
@@ -111,6 +131,8 @@ impl Replica {
             return;
         };
         let (term, timing) = (self.term(), &self.options.timing);
+        let led_last = self.led_last();
+        let turn = if led_last { 0 } else { turn };
         tokio::time::sleep(timing.heartbeat() * 3 / 4 + TAKE_OVER_TURN * turn as u32).await;
         // Others that were just started, too, would vote for this one. A leader that is there shows itself when it is
         // asked. A replica that cannot win would only occupy a slot.
@@ -122,7 +144,7 @@ impl Replica {
             // Another member may have begun an election meanwhile.
             let is_needed = self.term() == term;
             if is_needed {
-                self.campaign_after_start().await;
+                self.campaign_after_start(!led_last).await;
             }
             is_needed
         };
