@@ -272,6 +272,7 @@ impl RaftNetworkV2<Types> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        self.network.unanswered.sends_snapshot(self.to);
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),

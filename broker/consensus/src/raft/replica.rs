@@ -91,6 +91,8 @@ pub(crate) struct Replica {
     election_slots: Arc<tokio::sync::Semaphore>,
     /// Told when a rival candidate of the same term should yield to this one.
     split_vote: Notify,
+    /// Told at each heartbeat while the disk is full.
+    disk_full: Notify,
     /// Counts what leaders have sent to be stored here.
     taken: AtomicU64,
     stop: Stop,
@@ -179,7 +181,6 @@ impl Replica {
         request: Request,
         size: usize,
     ) -> BoxFuture<'static, Bytes> {
-        // While the disk is full nothing is answered, and the leader asks again and again.
         let Some(permit) = self.requests.enter(size) else {
             return Box::pin(std::future::ready(refuse(Refused::Busy)));
         };
@@ -205,11 +206,20 @@ impl Replica {
             Request::Append(rpc) if !self.follower_lease.grant(rpc.vote.leader_id.term) => {
                 refuse(Refused::Busy)
             }
+            Request::Append(rpc) if !rpc.entries.is_empty() && self.options.wal.is_full() => {
+                refuse(Refused::Busy)
+            }
             Request::Append(rpc) => {
                 self.heard.notify_one();
                 self.taken
                     .fetch_add(rpc.entries.len() as u64, Ordering::AcqRel);
-                match raft.append_entries(rpc).await {
+                let outcome = tokio::select! {
+                    biased;
+                    outcome = raft.append_entries(rpc) => outcome,
+                    // The leader cannot purge its log while it waits for an answer.
+                    () = self.disk_full.notified() => return refuse(Refused::Busy),
+                };
+                match outcome {
                     Ok(Ok(_)) => {
                         if !self.is_led.swap(true, Ordering::Relaxed) {
                             self.set_election_timer(false);
@@ -392,13 +402,16 @@ impl Replica {
         support.is_some_and(|support| support.holds())
     }
 
-    /// The other replicas that answered within an election's time, if this one leads.
+    /// The other replicas that answered within an election's time, if this one leads. One whose disk hangs still
+    /// answers heartbeats, so it must not have left entries unacknowledged for that long either.
     fn heard_lately(&self) -> Vec<ReplicaStatus> {
-        let lease_ns = self.options.timing.election_max_ms * 1_000_000;
+        let limit = self.options.timing.election_max();
+        let lease_ns = limit.as_nanos() as u64;
         let mut heard = self.replicas();
         heard.retain(|replica| {
             let lately = replica.last_seen_ns.is_some_and(|seen| seen <= lease_ns);
-            lately && self.reachable.is(replica.node)
+            let hangs = replica.lag > 0 && self.unanswered.hangs(replica.node, limit);
+            lately && !hangs && self.reachable.is(replica.node)
         });
         heard
     }

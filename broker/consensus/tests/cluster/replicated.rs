@@ -238,6 +238,16 @@ async fn a_full_disk_stops_one_replica_and_not_the_group() {
         until("the others commit", || ledger.has(&command)).await;
     }
     assert!(cluster.server(full).wal().is_full());
+    let group = cluster.server(leader).group().clone();
+    let is_silent = || group.replicas().iter().any(|it| !it.is_responsive);
+    until("the leader notices", is_silent).await;
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    cluster.commit(leader, 1).await;
+    group.checkpoint().await.expect("written");
+    until("the leader's log is purged", || {
+        group.progress().logged() < 5
+    })
+    .await;
     cluster.server(full).fs.set_capacity_bytes(None);
     cluster.agree().await;
 }

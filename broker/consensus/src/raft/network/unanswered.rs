@@ -19,6 +19,8 @@ struct Outstanding {
     last_index: u64,
     /// The last acknowledgement, or the first append after all were acknowledged.
     since: Instant,
+    /// A snapshot is being sent in place of the entries.
+    has_snapshot: bool,
 }
 
 impl Unanswered {
@@ -27,8 +29,15 @@ impl Unanswered {
         let outstanding = all.entry(to).or_insert_with(|| Outstanding {
             last_index,
             since: Instant::now(),
+            has_snapshot: false,
         });
-        outstanding.last_index = last_index;
+        (outstanding.last_index, outstanding.has_snapshot) = (last_index, false);
+    }
+
+    pub(super) fn sends_snapshot(&self, to: NodeId) {
+        if let Some(outstanding) = self.0.lock().get_mut(&to) {
+            outstanding.has_snapshot = true;
+        }
     }
 
     pub(super) fn acknowledged(&self, by: NodeId, index: u64) {
@@ -49,5 +58,12 @@ impl Unanswered {
         let all = self.0.lock();
         all.get(&node)
             .is_some_and(|outstanding| outstanding.since.elapsed() > limit)
+    }
+
+    /// The same, unless the follower is busy with a snapshot.
+    pub(crate) fn hangs(&self, node: NodeId, limit: Duration) -> bool {
+        let all = self.0.lock();
+        all.get(&node)
+            .is_some_and(|it| !it.has_snapshot && it.since.elapsed() > limit)
     }
 }

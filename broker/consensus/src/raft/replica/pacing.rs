@@ -11,6 +11,9 @@ impl Replica {
         if self.stop.is_raised() {
             return None;
         }
+        if self.options.wal.is_full() {
+            self.disk_full.notify_waiters();
+        }
         let state = self.raft.server_metrics().borrow_watched().state;
         let is_led = self.is_led.swap(false, Ordering::Relaxed);
         if state != ServerState::Leader {
