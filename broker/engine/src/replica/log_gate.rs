@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use jetstream::command::Action;
+use jetstream::command::{Action, Restore};
 use tokio::time::Instant;
 
 /// What a stream may append while the log is ahead of the checkpoints. The last command may overshoot.
@@ -27,6 +27,7 @@ impl LogGate {
                 | Action::FastBatch { .. }
                 | Action::AtomicBatch { .. }
                 | Action::Copy(_)
+                | Action::Restore(Restore::Messages(_))
                 | Action::StoreDeadLetters(_)
         )
     }

@@ -21,6 +21,8 @@ use crate::level::Level;
 
 /// How long a request waits for its outcome when the leadership that took it has ended.
 const AFTERMATH: Duration = Duration::from_secs(1);
+/// Time between two checks of the [`LogGate`] for a request that waits there.
+const GATE_RECHECK: Duration = Duration::from_millis(10);
 
 impl Replica {
     /// Proposes an action and waits until it is applied; `None` if that will not be known.
@@ -39,6 +41,9 @@ impl Replica {
         }
         if action.schedules_consumer() && !self.env.level.allows(Level::V3).await {
             return Ok(Err(refusal(LEVEL_TOO_LOW)));
+        }
+        while self.is_held_back(&action) {
+            tokio::time::sleep(GATE_RECHECK).await;
         }
         let mut roles = self.role_changes();
         let (sender, outcome) = oneshot::channel();
@@ -91,6 +96,18 @@ impl Replica {
         self.append(time_ns, propose, action, waiter)
     }
 
+    /// Whether the action has to wait for checkpoints. Counts the wait as backpressure.
+    fn is_held_back(&self, action: &Action) -> bool {
+        if self.group().is_none() || !LogGate::applies_to(action) {
+            return false;
+        }
+        let is_log_ahead = self.env.wal.is_ahead_of_checkpoints();
+        let waited = self.log_gate.lock().hold(is_log_ahead);
+        waited
+            .inspect(|it| self.memory_share().add_paused(*it))
+            .is_some()
+    }
+
     pub(super) fn append(
         &self,
         time_ns: i64,
@@ -98,10 +115,7 @@ impl Replica {
         action: Action,
         waiter: Option<Waiter>,
     ) -> Result<(), ProposeError> {
-        let is_gated = self.group().is_some() && LogGate::applies_to(&action);
-        let is_log_ahead = self.env.wal.is_ahead_of_checkpoints();
-        if is_gated && let Some(waited) = self.log_gate.lock().hold(is_log_ahead) {
-            self.memory_share().add_paused(waited);
+        if self.is_held_back(&action) {
             return Err(ProposeError::Busy);
         }
         let proposal = waiter.map(|waiter| self.proposals.lock().register(waiter));
@@ -113,12 +127,10 @@ impl Replica {
         let outcome = match self.log.get() {
             Some(Log::Group(group)) => {
                 let bytes = command.encode();
-                let spent = if is_gated && is_log_ahead {
-                    bytes.len()
-                } else {
-                    0
-                };
-                propose(group, bytes).inspect(|()| self.log_gate.lock().spend(spent))
+                if self.env.wal.is_ahead_of_checkpoints() {
+                    self.log_gate.lock().spend(bytes.len());
+                }
+                propose(group, bytes)
             }
             Some(Log::Volatile(index)) => {
                 self.apply_here(index, command);
