@@ -17,7 +17,7 @@ const SLOW_TURN_FACTOR: usize = 16;
 
 /// The size of a stream's turn in small messages, for each worker thread, and its longest duration.
 pub(crate) const TURN_MESSAGES: usize = 6;
-const TURN_TIME: Duration = Duration::from_millis(2);
+pub(crate) const TURN_TIME: Duration = Duration::from_millis(2);
 /// A message counts once more for this much of its size.
 pub(crate) const BYTES_PER_MESSAGE: usize = 4096;
 

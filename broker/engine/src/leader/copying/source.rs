@@ -18,7 +18,7 @@ use super::without_domain;
 use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId};
 use crate::level::Level;
 use crate::replica::Replica;
-use crate::turns::{BYTES_PER_MESSAGE, Turns};
+use crate::turns::{BYTES_PER_MESSAGE, TURN_TIME, Turns};
 
 /// Batches of one source that the log has not applied.
 const MAX_IN_FLIGHT: usize = 16;
@@ -111,11 +111,12 @@ impl Source {
         self.receive(replica.now_ns());
         self.follow_link(replica, waker);
         self.send(replica, waker);
-        self.propose(replica);
+        let waits_for_turn = !self.propose(replica);
         self.log(replica);
         self.charge();
         match self.held {
             Some(_) => replica.now_ns() + BUSY_NS,
+            None if waits_for_turn => replica.now_ns() + TURN_TIME.as_nanos() as i64,
             None => self.copier.next_deadline(),
         }
     }
@@ -337,31 +338,32 @@ impl Source {
         Some(copied)
     }
 
-    fn propose(&mut self, replica: &Replica) {
+    /// False if it has to wait for its next turn.
+    fn propose(&mut self, replica: &Replica) -> bool {
         // What the log adds to the messages must have room as well.
         let mut max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
         let (share, now) = (replica.memory_share(), Instant::now());
         let takes_turns = replica.env.contention.affects(share.account(), now);
         while self.in_flight.len() < MAX_IN_FLIGHT && self.may_store(replica) {
             if takes_turns {
-                // The source runs again when a batch in flight has been applied.
                 let Ok(allowance) = self.turns.allowance(now, self.in_flight.is_empty()) else {
-                    return;
+                    return false;
                 };
                 max_bytes = max_bytes.min(allowance * BYTES_PER_MESSAGE);
                 self.turns.spend(allowance);
             }
             let held = self.held.take();
             let Some(mut copied) = held.or_else(|| self.take_stretch(replica, max_bytes)) else {
-                return;
+                break;
             };
             copied.remembers_ids = !copied.is_gap && crate::replica::promotion::tracks_ids(replica);
             if replica.propose(Action::Copy(copied.clone()), None).is_err() {
                 self.held = Some(copied);
-                return;
+                break;
             }
             self.in_flight.push_back(size_of_batch(&copied));
         }
+        true
     }
 
     /// Records it when a limit begins to stop the copying.
