@@ -157,7 +157,7 @@ impl Default for Memory {
 /// The buffers of a replica, measured on idle streams that were written to. In a cluster, most of it is the Raft group.
 pub(crate) fn idle_stream_bytes(is_clustered: bool) -> u64 {
     match is_clustered {
-        true => 256 << 10,
+        true => 128 << 10,
         false => 48 << 10,
     }
 }
