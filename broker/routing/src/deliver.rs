@@ -159,7 +159,9 @@ fn fan_out<F: MaybeTrace>(message: &Message<'_>, matches: &Matches<Sub>, traced:
     {
         return retained::to_stores(message, topic, matches);
     }
-    let _sharing = SharedBody::of(message.body);
+    let _sharing = SharedBody::of(message.body, || {
+        matches.plain_lists().map(<[Sub]>::len).sum()
+    });
     let mut delivered = false;
     let mut hops = Hops::new();
     if message.relayed.is_none_or(|relayed| relayed.passes == 0) {

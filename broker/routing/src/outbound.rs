@@ -4,6 +4,7 @@
 //! A drained queue owns no memory: its chunks go back to a small pool of the thread that wrote
 //! them, where the next message finds them warm.
 
+mod chunk;
 mod payload;
 
 use std::{
@@ -15,6 +16,8 @@ use std::{
 
 use budget::{Holding, Purpose, Share};
 
+pub use self::chunk::Chunk;
+use self::chunk::Insert;
 use self::payload::Payload;
 pub(crate) use self::payload::SharedBody;
 use crate::traffic::{Tally, Traffic};
@@ -83,6 +86,7 @@ pub struct Outbound {
     full: VecDeque<Chunk>,
     /// The chunk messages are appended to.
     tail: Vec<u8>,
+    tail_inserts: Vec<Insert>,
     /// Unwritten bytes in all chunks, including one that a writer holds.
     pending: usize,
     /// Bytes that the socket has taken so far.
@@ -111,54 +115,6 @@ pub struct Outbound {
     reported: Traffic,
 }
 
-/// Whole operations that are written together.
-pub struct Chunk {
-    bytes: Vec<u8>,
-    /// The body of the last message, if other queues have it too.
-    payload: Option<Payload>,
-    /// The bytes of both that are written already.
-    start: usize,
-}
-
-impl Chunk {
-    fn new(bytes: Vec<u8>) -> Chunk {
-        Chunk {
-            bytes,
-            payload: None,
-            start: 0,
-        }
-    }
-
-    fn payload(&self) -> &[u8] {
-        self.payload.as_ref().map_or(&[], Payload::bytes)
-    }
-
-    /// The next unwritten bytes that are contiguous. Empty once all are written.
-    pub fn rest(&self) -> &[u8] {
-        match self.start.checked_sub(self.bytes.len()) {
-            Some(in_payload) => &self.payload()[in_payload..],
-            None => &self.bytes[self.start..],
-        }
-    }
-
-    /// The unwritten bytes that follow [`Chunk::rest`].
-    pub fn after_rest(&self) -> &[u8] {
-        match self.start < self.bytes.len() {
-            true => self.payload(),
-            false => &[],
-        }
-    }
-
-    /// Whether nothing of it is written yet, so that it begins with an operation.
-    pub fn is_untouched(&self) -> bool {
-        self.start == 0
-    }
-
-    pub fn advance(&mut self, written: usize) {
-        self.start += written;
-    }
-}
-
 impl Outbound {
     pub fn new(share: &Arc<Share>) -> Outbound {
         Outbound {
@@ -170,6 +126,7 @@ impl Outbound {
             consumer_deliveries: 0,
             full: VecDeque::new(),
             tail: Vec::new(),
+            tail_inserts: Vec::new(),
             pending: 0,
             sent: 0,
             writer: Writer::Idle,
@@ -253,7 +210,7 @@ impl Outbound {
         line: impl FnOnce(&mut Vec<u8>),
         body: &[u8],
     ) {
-        let shared = payload::shared(body, self.share());
+        let shared = payload::shared(body, self.share(), self.writer == Writer::Blocked);
         let copied = if shared.is_some() { 0 } else { body.len() + 2 };
         self.append(line_size + copied, |buf| {
             line(buf);
@@ -263,7 +220,7 @@ impl Outbound {
             }
         });
         if let Some(payload) = shared {
-            self.close_tail_with(payload);
+            self.append_shared(payload);
         }
     }
 
@@ -274,32 +231,45 @@ impl Outbound {
         head: impl FnOnce(&mut Vec<u8>),
         body: &[u8],
     ) {
-        let shared = payload::shared(body, self.share());
+        let shared = payload::shared(body, self.share(), self.writer == Writer::Blocked);
         let copied = if shared.is_some() { &[] } else { body };
         self.append(head_size + copied.len(), |buf| {
             head(buf);
             buf.extend_from_slice(copied);
         });
         if let Some(payload) = shared {
-            self.close_tail_with(payload.without_line_end());
+            self.append_shared(payload.without_line_end());
         }
     }
 
     #[cold]
-    fn close_tail_with(&mut self, payload: Payload) {
+    fn append_shared(&mut self, payload: Payload) {
         self.pending += payload.bytes().len();
+        if payload.bytes().len() < payload::SMALL_BYTES {
+            let (at, before) = (self.tail.len(), self.tail_inserts.capacity());
+            self.tail_inserts.push(Insert { at, payload });
+            if let grown @ 1.. = self.tail_inserts.capacity() - before {
+                self.grow(grown * size_of::<Insert>(), 0);
+            }
+            return;
+        }
         self.next_check = 0;
         // A reused buffer would stay nearly empty for as long as the backlog lasts.
         let line = (self.tail.capacity() > 4 * self.tail.len()).then(|| self.tail.clone());
         if let Some(line) = line {
             self.grow(line.capacity(), 0);
             let unused = std::mem::replace(&mut self.tail, line);
-            self.free(unused);
+            self.free(Chunk::new(unused));
         }
-        self.full.push_back(Chunk {
-            payload: Some(payload),
-            ..Chunk::new(std::mem::take(&mut self.tail))
-        });
+        let mut chunk = self.replace_tail(Vec::new());
+        chunk.payload = Some(payload);
+        self.full.push_back(chunk);
+    }
+
+    fn replace_tail(&mut self, next: Vec<u8>) -> Chunk {
+        let mut chunk = Chunk::new(std::mem::replace(&mut self.tail, next));
+        chunk.inserts = std::mem::take(&mut self.tail_inserts);
+        chunk
     }
 
     /// Lets `encode` insert whole operations ahead of every chunk that is not partly written.
@@ -321,7 +291,7 @@ impl Outbound {
             None
         } else if self.share().is_congested() {
             // The subscribers of one subject grow in step. Doubling them all would flood the account with one message.
-            let small = (self.pending / 16).clamp(FIRST_CHUNK_BYTES, CHUNK_BYTES);
+            let small = (self.capacity / 16).clamp(FIRST_CHUNK_BYTES, CHUNK_BYTES);
             Some(Vec::with_capacity(size.max(small)))
         } else if self.tail.len() + size > CHUNK_BYTES {
             // There is a backlog, so the next chunk will be filled too: it starts at its full size,
@@ -331,8 +301,8 @@ impl Outbound {
             None
         };
         if let Some(next) = next {
-            let closed = std::mem::replace(&mut self.tail, next);
-            self.full.extend((charged > 0).then(|| Chunk::new(closed)));
+            let closed = self.replace_tail(next);
+            self.full.extend((charged > 0).then_some(closed));
             charged = 0;
         }
         let needed = self.tail.len() + size;
@@ -361,20 +331,37 @@ impl Outbound {
         self.memory.set((self.capacity + chunks) as u64);
     }
 
-    fn free(&mut self, bytes: Vec<u8>) {
+    fn free(&mut self, chunk: Chunk) {
         // The queue may have been cleared while a writer held this chunk.
-        self.capacity = self.capacity.saturating_sub(bytes.capacity());
+        self.capacity = self.capacity.saturating_sub(chunk.capacity());
         if self.memory.amount() > 0 {
             self.charge();
         }
-        recycle(bytes);
+        recycle(chunk.bytes);
     }
 
     /// Hands the oldest waiting bytes to a writer.
     fn take(&mut self) -> Option<Chunk> {
-        let tail = &mut self.tail;
-        let open = || (!tail.is_empty()).then(|| Chunk::new(std::mem::take(tail)));
-        self.full.pop_front().or_else(open)
+        let chunk = match self.full.pop_front() {
+            Some(chunk) => chunk,
+            None if self.tail.is_empty() => return None,
+            None => self.replace_tail(Vec::new()),
+        };
+        Some(match chunk.inserts.is_empty() {
+            true => chunk,
+            false => self.take_expanded(chunk),
+        })
+    }
+
+    #[cold]
+    fn take_expanded(&mut self, mut chunk: Chunk) -> Chunk {
+        let expanded = chunk.expand_front();
+        self.grow(expanded.capacity(), 0);
+        match chunk.bytes.is_empty() {
+            true => self.free(chunk),
+            false => self.full.push_front(chunk),
+        }
+        Chunk::new(expanded)
     }
 
     /// Accounts for the bytes that a writer wrote of its chunk; the rest, if any, goes back to the front.
@@ -383,7 +370,7 @@ impl Outbound {
         self.sent += written as u64;
         self.next_check = self.next_check.saturating_sub(written);
         match chunk.rest().is_empty() {
-            true => self.free(chunk.bytes),
+            true => self.free(chunk),
             false => self.full.push_front(chunk),
         }
     }
@@ -457,6 +444,7 @@ impl Outbound {
     pub fn clear(&mut self) {
         self.full = VecDeque::new();
         self.tail = Vec::new();
+        self.tail_inserts = Vec::new();
         self.pending = 0;
         self.capacity = 0;
         self.memory.set(0);
@@ -521,7 +509,7 @@ mod tests {
     fn a_large_message_is_held_twice_however_many_queues_get_it() {
         let (pool, body) = (budget::Pool::unlimited(), vec![7; 1 << 20]);
         let mut queues = [(); 50].map(|()| Outbound::new(&pool.share("A")));
-        let sharing = SharedBody::of(&body);
+        let sharing = SharedBody::of(&body, || 2);
         for out in &mut queues {
             out.append_message(6, |buf| buf.extend_from_slice(b"line\r\n"), &body);
             out.append(4, |buf| buf.extend_from_slice(b"next"));
@@ -542,7 +530,7 @@ mod tests {
             [b"head", &[7; 1 << 20][..]].concat(),
         );
         let mut queues = [(); 30].map(|()| Outbound::new(&pool.share("A")));
-        let sharing = SharedBody::of(&body);
+        let sharing = SharedBody::of(&body, || 2);
         for three in queues.chunks_mut(3) {
             three[0].append_message(1, |buf| buf.push(b'H'), &body);
             three[1].append_message(1, |buf| buf.push(b'M'), &body[4..]);
@@ -561,6 +549,31 @@ mod tests {
         ];
         for (out, expected) in queues.iter_mut().zip(expected.iter().cycle()) {
             assert!(drain(out, 100_000) == *expected);
+        }
+        assert_eq!(pool.used(), 0);
+    }
+
+    #[test]
+    fn blocked_recipients_share_small_messages_once_their_account_is_congested() {
+        let pool = budget::Pool::new(16 << 20);
+        let mut queues = Vec::from_iter((0..50).map(|_| Outbound::new(&pool.share("A"))));
+        let mut expected = Vec::new();
+        for number in 0..2000 {
+            let body = vec![number as u8; [300, 64, 10, 900, 300, 5000][number % 6]];
+            let _sharing = SharedBody::of(&body, || queues.len());
+            for out in &mut queues {
+                out.writer = Writer::Blocked;
+                out.append_message(6, |buf| buf.extend_from_slice(b"line\r\n"), &body);
+            }
+            expected.extend([b"line\r\n", &body[..], b"\r\n"].concat());
+        }
+        assert!(
+            50 * expected.len() > 100 << 20 && pool.used() < 24 << 20,
+            "{}",
+            pool.used()
+        );
+        for out in &mut queues {
+            assert!(out.pending() == expected.len() && drain(out, 7000) == expected);
         }
         assert_eq!(pool.used(), 0);
     }

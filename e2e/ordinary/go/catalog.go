@@ -58,7 +58,7 @@ func catalog() []workload {
 		ordinary("memory-stream", memoryStream, "A memory stream takes 3/8 of the limit"),
 		ordinary("broadcast-large", largeBroadcast, "2 messages of 1 MB to 50 or 200 subscribers that pause for a second, three times"),
 		ordinary("broadcast-small", smallBroadcast, "1,000 messages of 256 bytes to 500 subscribers"),
-		ordinary("broadcast-routed", routedBroadcast, "4,400 messages of 1 KiB to 50 or 200 subscribers on another broker that pause for a second").clustered(),
+		ordinary("broadcast-routed", routedBroadcast, "22,000 messages of 200 bytes to 50 or 200 subscribers on another broker that pause for a second").clustered(),
 		ordinary("paused-subscriber", pausedSubscriber, "40 MiB to one subscriber that pauses for a second"),
 		ordinary("slow-uploads", slowUploads, "Large requests beside 25 or 100 clients that send 1 MB at 50 kB/s"),
 		ordinary("request-reply", requestReply, "200 clients make 10 requests of 64 KiB each to a queue group"),

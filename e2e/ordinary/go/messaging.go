@@ -29,7 +29,7 @@ func largeBroadcast() {
 
 // The messages are on the route before the subscribers' broker can pause their publisher.
 func routedBroadcast() {
-	const count, size = 4400, kib
+	const count, size = 22_000, 200
 	var link network
 	var received counter
 	subscribers := scaled(50)

@@ -7,8 +7,12 @@ use budget::{Holding, Purpose, Share};
 use crate::protocol_log;
 
 /// Smaller bodies are always copied, because a reference to one takes nearly as much.
-const SHARED_BYTES_MIN: usize = 512;
-/// Larger ones are always shared. Those in between are shared only while the account's queues are congested, because a
+const SHARED_BYTES_MIN: usize = 64;
+/// A body below this size is shared only in a wide fan-out, and only by recipients with a full socket. It is copied again
+/// shortly before it is written, so that one write carries many messages.
+pub(super) const SMALL_BYTES: usize = 4 * 1024;
+const WIDE_FAN_OUT: usize = 8;
+/// A body of this size is always shared. Smaller ones are shared only while the account's queues are congested, because a
 /// chunk of many messages is written faster.
 const LARGE_BYTES: usize = 64 * 1024;
 
@@ -21,12 +25,12 @@ struct SharedCopy {
 /// What one recipient gets of that: with or without the headers, and with or without the line end.
 pub(super) struct Payload {
     copy: Arc<SharedCopy>,
-    range: Range<usize>,
+    range: Range<u32>,
 }
 
 impl Payload {
     pub fn bytes(&self) -> &[u8] {
-        &self.copy.bytes[self.range.clone()]
+        &self.copy.bytes[self.range.start as usize..self.range.end as usize]
     }
 
     pub fn without_line_end(mut self) -> Payload {
@@ -50,6 +54,11 @@ fn addresses(bytes: &[u8]) -> Range<usize> {
     bytes.as_ptr().addr()..bytes.as_ptr().addr() + bytes.len()
 }
 
+#[inline]
+fn is_worth_sharing(body: &[u8], even_if_small: impl FnOnce() -> bool) -> bool {
+    body.len() >= SMALL_BYTES || body.len() >= SHARED_BYTES_MIN && even_if_small()
+}
+
 /// While this lives, the queues that get its body may share one copy.
 pub(crate) struct SharedBody<'a> {
     /// An import delivers from inside another delivery.
@@ -59,8 +68,8 @@ pub(crate) struct SharedBody<'a> {
 
 impl<'a> SharedBody<'a> {
     #[inline]
-    pub fn of(body: &'a [u8]) -> Option<SharedBody<'a>> {
-        (body.len() >= SHARED_BYTES_MIN).then(|| SharedBody {
+    pub fn of(body: &'a [u8], recipients: impl FnOnce() -> usize) -> Option<SharedBody<'a>> {
+        is_worth_sharing(body, || recipients() >= WIDE_FAN_OUT).then(|| SharedBody {
             outer: CURRENT.replace(Some(FanOut {
                 addresses: addresses(body),
                 has_recipient: false,
@@ -80,8 +89,8 @@ impl Drop for SharedBody<'_> {
 /// The shared copy of the current message's body, with or without its headers. `None` if the caller should copy it, as
 /// the first recipient does, which is usually the only one.
 #[inline]
-pub(super) fn shared(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
-    (body.len() >= SHARED_BYTES_MIN).then(|| share_current(body, share))?
+pub(super) fn shared(body: &[u8], share: &Arc<Share>, is_blocked: bool) -> Option<Payload> {
+    is_worth_sharing(body, || is_blocked).then(|| share_current(body, share))?
 }
 
 fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
@@ -107,7 +116,7 @@ fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
             let bytes = [body, b"\r\n"].concat().into_boxed_slice();
             Arc::new(SharedCopy { bytes, memory })
         });
-        let range = copy.bytes.len() - size..copy.bytes.len();
+        let range = (copy.bytes.len() - size) as u32..copy.bytes.len() as u32;
         let copy = copy.clone();
         Some(Payload { copy, range })
     })
