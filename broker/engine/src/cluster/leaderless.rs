@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::cluster::Cluster;
+use consensus::Group;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -37,24 +38,27 @@ impl Cluster {
     /// Looks whether there is a leader; to be called again and again in a cluster.
     pub(crate) fn look_for_leader(&self, is_member: bool) {
         let is_led = match self.is_ready() {
-            // A leader stays in its role when it loses its quorum.
-            true => {
-                self.meta_leader().is_some()
-                    && self
-                        .meta
-                        .group()
-                        .is_none_or(|it| it.hears_majority() != Some(false))
-            }
+            true => self.has_meta_leader(),
             // Its own replica is not open yet; those it is connected to have theirs.
             false => is_member && !self.peers_up.lock().is_empty(),
         };
         self.leaderless.note(is_led);
     }
 
+    fn has_meta_leader(&self) -> bool {
+        // A leader stays in its role when it loses its quorum.
+        let has_quorum = |group: Group| group.hears_majority() != Some(false);
+        self.meta_leader().is_some() && self.meta.group().is_none_or(has_quorum)
+    }
+
     /// Whether to tell clients that JetStream is not available.
     pub(crate) fn is_unavailable(&self) -> bool {
         match self.env.is_clustered() {
-            true => self.leaderless.lasts() || self.suspension().is_some(),
+            // A leader may have been elected since the last look, and health reports show that at once.
+            true => {
+                self.leaderless.lasts() && !(self.is_ready() && self.has_meta_leader())
+                    || self.suspension().is_some()
+            }
             false => !self.is_ready(),
         }
     }
