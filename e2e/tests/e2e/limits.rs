@@ -219,8 +219,8 @@ async fn replicated_streams_are_refused_before_they_exhaust_the_memory() {
         }
     })
     .await;
-    // 13.6 MiB for state, and 272 KiB for each.
-    assert!((45..=55).contains(&created), "{created}: {refusal}");
+    // 13.6 MiB for state, and 144 KiB for each.
+    assert!((85..=100).contains(&created), "{created}: {refusal}");
     assert_eq!(fill(&context, MIB).await, (MIB, String::new()));
 }
 
