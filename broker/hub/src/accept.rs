@@ -1,5 +1,6 @@
 //! Code common to all listeners: the accept loop, the TLS handshake, and client connection setup.
 
+use budget::{Holding, Purpose};
 use routing::{
     connection::{Connection, NewConnection, traits},
     delivery::OriginKind,
@@ -31,6 +32,8 @@ use crate::{
 const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(10);
 
 const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The task that waits for a TLS handshake and performs it, with its socket.
+const HANDSHAKE_TASK_BYTES: u64 = 6 * 1024;
 
 /// First byte of every TLS handshake record.
 const TLS_HANDSHAKE_BYTE: u8 = 0x16;
@@ -130,6 +133,13 @@ impl Shared {
                 }
             }
         }
+    }
+
+    /// Charges the task that takes a client from its accepted socket to the end of its handshake.
+    pub(crate) fn charge_handshake_task(&self) -> Holding {
+        let memory = self.server_share.holding(Purpose::Sessions);
+        memory.set(HANDSHAKE_TASK_BYTES);
+        memory
     }
 
     /// Performs the TLS handshake with a client and logs a failure.

@@ -43,9 +43,9 @@ const WRITE_BYTES: usize = 128 * 1024;
 const RECORD_BYTES: usize = 16 * 1024;
 
 /// The keys, certificates and record buffer of a session.
-const SESSION_BYTES: usize = 6 * 1024;
-/// The same during the handshake, with the task that performs it.
-const HANDSHAKE_BYTES: u64 = 8 * 1024;
+const SESSION_BYTES: usize = 8 * 1024;
+/// The same during the handshake.
+const HANDSHAKE_BYTES: u64 = 7 * 1024;
 
 thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);

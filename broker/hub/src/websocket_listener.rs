@@ -154,6 +154,7 @@ async fn perform_handshake(
     options: &WebSocketOptions,
     mut stream: TcpStream,
 ) -> Result<(Service, Upgraded), HandshakeError> {
+    let _memory = websockets.shared.charge_handshake_task();
     let (mut stream, tls): (Box<dyn AsyncStream>, _) = match &options.tls {
         None => (Box::new(Tcp::new(stream)), None),
         Some(tls) => {

@@ -185,6 +185,7 @@ pub(crate) async fn negotiate_tls(
     tls: Arc<TlsOptions>,
     is_greeted: bool,
 ) {
+    let _memory = clients.shared.charge_handshake_task();
     let handshake_first = match tls.handshake_first {
         _ if is_greeted => false,
         HandshakeFirst::No => false,

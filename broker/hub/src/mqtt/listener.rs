@@ -85,6 +85,7 @@ impl Mqtt {
         cid: u64,
         peer: SocketAddr,
     ) -> Option<Io> {
+        let _memory = self.shared.charge_handshake_task();
         if tls.allow_non_tls && timeout(tls.timeout, speaks_tls(&stream)).await != Ok(true) {
             return Some(Io::Plain(stream));
         }
