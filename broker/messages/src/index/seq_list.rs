@@ -2,7 +2,7 @@
 
 use super::seq_set::SeqSet;
 
-/// Evenly spaced sequences take no memory, others four bytes each.
+/// Evenly spaced sequences take no memory, others up to four bytes each.
 #[derive(Debug, Default)]
 pub struct SeqList {
     seqs: SeqSet,
@@ -33,7 +33,7 @@ impl SeqList {
     }
 
     pub fn contains(&self, seq: u64) -> bool {
-        self.seqs.next(seq) == Some(seq)
+        self.seqs.contains(seq)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = u64> {
@@ -64,11 +64,11 @@ mod tests {
 
     #[test]
     fn a_list_gives_back_what_it_was_built_of_and_frees_its_memory() {
-        let irregular = (1..5000).map(|n: u64| n * 3 + n % 2);
-        let seqs: Vec<u64> = irregular.chain(20_000..120_000).collect();
+        let irregular = (1..5000).map(|n: u64| n * 30 + n % 2);
+        let seqs: Vec<u64> = irregular.chain(200_000..300_000).collect();
         let mut list: SeqList = seqs.iter().copied().collect();
         assert!(list.iter().eq(seqs.iter().copied()));
-        assert!(list.contains(4) && !list.contains(5));
+        assert!(list.contains(31) && !list.contains(32));
         assert!(
             (20_000..50_000).contains(&list.memory_bytes()),
             "{}",

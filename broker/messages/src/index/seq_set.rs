@@ -1,4 +1,4 @@
-//! An ordered set of sequences. Evenly spaced members take no memory, others four bytes each.
+//! An ordered set of sequences. Evenly spaced members take no memory, dense ones a bit, others four bytes each.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,6 +12,10 @@ const SMALL_MAX: usize = 16;
 const LIST_MAX: u64 = 1024;
 /// A run that ends with fewer members becomes a list.
 const RUN_MIN: u64 = 32;
+/// A bitmap covers this many sequences. Fewer consecutive ones than half of that take no more memory in one.
+const BITS_SPAN: u64 = LIST_MAX;
+/// Members from which a bitmap is smaller than a list. It becomes a list again at half as many.
+const BITS_MIN: u64 = 64;
 
 #[derive(Debug)]
 pub(crate) enum SeqSet {
@@ -37,7 +41,10 @@ struct Chunk {
 enum Offsets {
     Run { step: u64, count: u64 },
     List(VecDeque<u32>),
+    Bits { words: Box<Words>, count: u64 },
 }
+
+type Words = [u64; BITS_SPAN as usize / 64];
 
 impl Default for SeqSet {
     fn default() -> Self {
@@ -58,11 +65,12 @@ impl SeqSet {
     }
 
     /// What its chunks take. Visits all of them.
-    pub(super) fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let SeqSet::Large(large) = self else { return 0 };
         let listed = large.chunks.iter().map(|chunk| match &chunk.offsets {
             Offsets::Run { .. } => 0,
             Offsets::List(offsets) => offsets.capacity() * size_of::<u32>(),
+            Offsets::Bits { .. } => size_of::<Words>(),
         });
         (large.chunks.capacity() * size_of::<Chunk>() + listed.sum::<usize>()) as u64
     }
@@ -85,11 +93,41 @@ impl SeqSet {
     pub(crate) fn next(&self, seq: u64) -> Option<u64> {
         match self {
             SeqSet::Small(list) => list.iter().copied().find(|member| *member >= seq),
-            SeqSet::Large(large) => {
-                let chunk = large.chunks.get(large.find(seq))?;
-                Some(chunk.get(chunk.rank(seq)))
+            SeqSet::Large(large) => Some(large.chunks.get(large.find(seq))?.next(seq)),
+        }
+    }
+
+    pub(crate) fn contains(&self, seq: u64) -> bool {
+        self.next(seq) == Some(seq)
+    }
+
+    /// The members within `seqs` as ascending ranges that do not touch.
+    pub(crate) fn runs(&self, seqs: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+        let run_from = move |seq| {
+            let start = self.next(seq).filter(|start| *start < seqs.end)?;
+            Some(start..self.next_absent(start, seqs.end))
+        };
+        std::iter::successors(run_from(seqs.start), move |run| run_from(run.end))
+    }
+
+    /// The first sequence from `seq` on that is no member, or else `end`.
+    fn next_absent(&self, mut seq: u64, end: u64) -> u64 {
+        let SeqSet::Large(large) = self else {
+            return (seq..end).find(|seq| !self.contains(*seq)).unwrap_or(end);
+        };
+        for chunk in large.chunks.range(large.find(seq)..) {
+            let last = chunk.last();
+            while seq < end && seq <= last && chunk.next(seq) == seq {
+                seq = match chunk.offsets {
+                    Offsets::Run { step: 1, .. } => last + 1,
+                    _ => seq + 1,
+                };
+            }
+            if seq <= last {
+                break;
             }
         }
+        seq.min(end)
     }
 
     /// The last member at or before `seq`.
@@ -144,6 +182,9 @@ impl SeqSet {
             return seqs.for_each(|seq| self.push(seq));
         }
         let large = self.large();
+        if count < BITS_SPAN / 2 && !large.chunks.is_empty() {
+            return seqs.for_each(|seq| large.push(seq));
+        }
         large.len += count;
         large.chunks.push_back(Chunk::run(seqs.start, 1, count));
     }
@@ -153,6 +194,11 @@ impl SeqSet {
         if self.last() < Some(seq) {
             return self.push(seq);
         }
+        if let SeqSet::Small(list) = self
+            && list.len() < SMALL_MAX
+        {
+            return list.insert(list.partition_point(|member| *member < seq), seq);
+        }
         let large = self.large();
         let mut at = large.find(seq);
         let rank = large.chunks[at].rank(seq);
@@ -160,7 +206,9 @@ impl SeqSet {
             large.split(at, rank);
             at += 1;
         }
-        large.chunks.insert(at, Chunk::run(seq, 1, 1));
+        if at == 0 || !large.chunks[at - 1].try_push(seq) {
+            large.chunks.insert(at, Chunk::run(seq, 1, 1));
+        }
         large.len += 1;
     }
 
@@ -214,7 +262,13 @@ impl Chunks {
     fn remove(&mut self, seq: u64) {
         let mut at = self.find(seq);
         let chunk = &mut self.chunks[at];
-        let (mut rank, len) = (chunk.rank(seq), chunk.len());
+        // Most removals are of the oldest member, which needs no search.
+        let mut rank = if chunk.get(0) == seq {
+            0
+        } else {
+            chunk.rank(seq)
+        };
+        let len = chunk.len();
         debug_assert_eq!(chunk.get(rank), seq);
         self.len -= 1;
         match &mut chunk.offsets {
@@ -223,7 +277,7 @@ impl Chunks {
                 chunk.base += if rank == 0 { *step } else { 0 };
                 return *count -= 1;
             }
-            // Only the part around the hole becomes a list.
+            // Only the part around the hole becomes a bitmap or a list.
             Offsets::Run { .. } => {
                 let start = rank - rank % LIST_MAX;
                 if start + LIST_MAX < len {
@@ -233,10 +287,19 @@ impl Chunks {
                     self.split(at, start);
                     (at, rank) = (at + 1, rank - start);
                 }
+                self.chunks[at].compress(seq);
             }
-            Offsets::List(_) => {}
+            Offsets::List(_) | Offsets::Bits { .. } => {}
         }
-        let list = self.chunks[at].list();
+        let chunk = &mut self.chunks[at];
+        if let Offsets::Bits { words, count } = &mut chunk.offsets
+            && *count > BITS_MIN / 2
+        {
+            let offset = seq - chunk.base;
+            words[offset as usize / 64] &= !(1 << (offset % 64));
+            return *count -= 1;
+        }
+        let list = chunk.list();
         list.remove(rank as usize);
         if list.len() < list.capacity() / 4 {
             list.shrink_to(2 * list.len());
@@ -251,9 +314,9 @@ impl Chunks {
             Offsets::Run { step, count } => {
                 Chunk::run(first, *step, std::mem::replace(count, rank) - rank)
             }
-            Offsets::List(list) => Chunk {
+            Offsets::List(_) | Offsets::Bits { .. } => Chunk {
+                offsets: Offsets::List(chunk.list().split_off(rank as usize)),
                 base: chunk.base,
-                offsets: Offsets::List(list.split_off(rank as usize)),
             },
         };
         self.chunks.insert(at + 1, rest);
@@ -270,7 +333,7 @@ impl Chunk {
 
     fn len(&self) -> u64 {
         match &self.offsets {
-            Offsets::Run { count, .. } => *count,
+            Offsets::Run { count, .. } | Offsets::Bits { count, .. } => *count,
             Offsets::List(list) => list.len() as u64,
         }
     }
@@ -279,11 +342,35 @@ impl Chunk {
         match &self.offsets {
             Offsets::Run { step, .. } => self.base + step * rank,
             Offsets::List(list) => self.base + u64::from(list[rank as usize]),
+            Offsets::Bits { words, .. } => self.base + select(words, rank),
         }
     }
 
+    #[inline]
     fn last(&self) -> u64 {
-        self.get(self.len() - 1)
+        match &self.offsets {
+            Offsets::Bits { words, .. } => {
+                let at = words.iter().rposition(|word| *word != 0).unwrap_or(0);
+                self.base + at as u64 * 64 + u64::from(words[at].ilog2())
+            }
+            _ => self.get(self.len() - 1),
+        }
+    }
+
+    /// The first member at or after `seq`, which is not above the last.
+    #[inline]
+    fn next(&self, seq: u64) -> u64 {
+        let Offsets::Bits { words, .. } = &self.offsets else {
+            return self.get(self.rank(seq));
+        };
+        let offset = seq.saturating_sub(self.base);
+        let mut at = offset as usize / 64;
+        let mut word = words[at] & (u64::MAX << (offset % 64));
+        while word == 0 {
+            at += 1;
+            word = words[at];
+        }
+        self.base + at as u64 * 64 + u64::from(word.trailing_zeros())
     }
 
     /// How many members are below `seq`, which is not above the last.
@@ -294,6 +381,11 @@ impl Chunk {
             Offsets::Run { step, .. } => offset.div_ceil(*step),
             Offsets::List(list) => {
                 list.partition_point(|member| u64::from(*member) < offset) as u64
+            }
+            Offsets::Bits { words, .. } => {
+                let at = offset as usize / 64;
+                let before: u32 = words[..at].iter().map(|word| word.count_ones()).sum();
+                u64::from(before + (words[at] & !(u64::MAX << (offset % 64))).count_ones())
             }
         }
     }
@@ -310,24 +402,71 @@ impl Chunk {
                 step,
                 count: count @ 1,
             } => (*step, *count) = (offset.into(), 2),
+            Offsets::Run { step: 1, count } if (BITS_MIN..BITS_SPAN / 2).contains(count) => {
+                return self.compress(seq) && self.try_push(seq);
+            }
+            Offsets::Run {
+                step: 1,
+                count: ..BITS_MIN,
+            } => self.list().push_back(offset),
             Offsets::Run {
                 count: RUN_MIN.., ..
             } => return false,
+            Offsets::Bits { words, count } => {
+                let Some(word) = words.get_mut(offset as usize / 64) else {
+                    return false;
+                };
+                *word |= 1 << (offset % 64);
+                *count += 1;
+            }
             Offsets::List(list) if list.len() as u64 >= LIST_MAX => return false,
+            Offsets::List(list) if list.len() as u64 == BITS_MIN => {
+                list.push_back(offset);
+                self.compress(seq);
+            }
             _ => self.list().push_back(offset),
         }
         true
     }
 
+    /// Turns a run or a list into a bitmap, if that is smaller than a list and also covers `seq`.
+    fn compress(&mut self, seq: u64) -> bool {
+        let (base, count) = (self.get(0), self.len());
+        if count < BITS_MIN || self.last().max(seq) - base >= BITS_SPAN {
+            return false;
+        }
+        let mut words = Box::<Words>::default();
+        for offset in (0..count).map(|rank| self.get(rank) - base) {
+            words[offset as usize / 64] |= 1 << (offset % 64);
+        }
+        (self.base, self.offsets) = (base, Offsets::Bits { words, count });
+        true
+    }
+
     fn list(&mut self) -> &mut VecDeque<u32> {
-        if let Offsets::Run { step, count } = self.offsets {
-            self.offsets = Offsets::List((0..count).map(|rank| (rank * step) as u32).collect());
+        if !matches!(self.offsets, Offsets::List(_)) {
+            let members = (0..self.len()).map(|rank| (self.get(rank) - self.base) as u32);
+            self.offsets = Offsets::List(members.collect());
         }
         match &mut self.offsets {
             Offsets::List(list) => list,
-            Offsets::Run { .. } => unreachable!("converted above"),
+            _ => unreachable!("converted above"),
         }
     }
+}
+
+/// The position of the set bit that has `rank` others before it.
+fn select(words: &Words, mut rank: u64) -> u64 {
+    for (at, mut word) in (0..).zip(*words) {
+        match rank.checked_sub(word.count_ones().into()) {
+            Some(rest) => rank = rest,
+            None => {
+                (0..rank).for_each(|_| word &= word - 1);
+                return at * 64 + u64::from(word.trailing_zeros());
+            }
+        }
+    }
+    unreachable!("the rank is below the count")
 }
 
 #[cfg(test)]
@@ -339,9 +478,32 @@ mod tests {
     proptest! {
             #![proptest_config(ProptestConfig::with_cases(64))]
             #[test]
-            fn answers_like_a_sorted_list(steps in prop::collection::vec((0..8u8, any::<u32>()), 1..60)) {
+            fn answers_like_a_sorted_list(steps in prop::collection::vec((0..10u8, any::<u32>()), 1..60)) {
                 check(&steps);
             }
+    }
+
+    #[test]
+    fn scattered_holes_take_less_than_two_bits_per_sequence() {
+        for every in [2, 3, 10, 50, 100, 300, 700, 5000] {
+            let is_hole =
+                |seq: &u64| (seq.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32).is_multiple_of(every);
+            let (mut removed, mut reopened) = (SeqSet::default(), SeqSet::default());
+            removed.push_run(1..200_000);
+            (1..200_000)
+                .filter(is_hole)
+                .for_each(|seq| removed.remove(seq));
+            removed
+                .runs(0..u64::MAX)
+                .for_each(|run| reopened.push_run(run));
+            for set in [removed, reopened] {
+                assert!(
+                    set.memory_bytes() < 200_000 / 4,
+                    "{every}: {}",
+                    set.memory_bytes()
+                );
+            }
+        }
     }
 
     fn check(steps: &[(u8, u32)]) {
@@ -361,7 +523,18 @@ mod tests {
                         model.push(last + n * step);
                     }
                 }
+                8 => {
+                    let dense = (1..pick % 2500).filter(|n| (n * n + pick) % 7 < 5);
+                    for seq in dense.map(|n| last + n) {
+                        set.push(seq);
+                        model.push(seq);
+                    }
+                }
                 _ if model.is_empty() => {}
+                9 => {
+                    let holes = model.extract_if(at.., |seq| (*seq + pick) % 5 > 0);
+                    holes.take(900).for_each(|seq| set.remove(seq));
+                }
                 3 => set.remove(model.remove(at)),
                 4 => model.drain(..=at).for_each(|seq| set.remove(seq)),
                 5 => model.drain(at..).for_each(|seq| set.remove(seq)),
@@ -381,6 +554,11 @@ mod tests {
                     model.last().copied()
                 )
             );
+            let window = model.get(at).map_or(0..0, |seq| seq - 1..seq + 3000);
+            let runs = Vec::from_iter(set.runs(window.clone()));
+            assert!(runs.windows(2).all(|pair| pair[0].end < pair[1].start));
+            let within = model.iter().copied().filter(|seq| window.contains(seq));
+            assert!(runs.into_iter().flatten().eq(within));
             let near = model
                 .iter()
                 .skip(at.saturating_sub(2))
