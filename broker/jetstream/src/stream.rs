@@ -89,6 +89,8 @@ pub struct StreamMachine {
     ttls: Ttls,
     /// The age limit has been applied to all messages below this sequence.
     aged_below: u64,
+    /// The stream time of the last command other than a tick. It only schedules ticks, so it is not stored.
+    last_write_ns: i64,
     /// Message id of the newest message, empty if it had none.
     last_msg_id: Vec<u8>,
     timeline: Timeline,
@@ -140,6 +142,7 @@ impl StreamMachine {
             checked_last_seq: 0,
             source_indexes: BTreeMap::new(),
             prefetched: Default::default(),
+            last_write_ns: 0,
             transform: None,
             republish: None,
         };
@@ -165,6 +168,9 @@ impl StreamMachine {
             self.begin_epoch(id);
         }
         self.follow_time(command)?;
+        if !matches!(command.action, Action::Tick) {
+            self.last_write_ns = self.now_ns();
+        }
         let mut changes = Changes::default();
         if self.is_complete() {
             self.expire(&mut changes)?;

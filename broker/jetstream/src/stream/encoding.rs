@@ -198,6 +198,7 @@ impl StreamMachine {
             checked_last_seq: 0,
             source_indexes: BTreeMap::new(),
             prefetched: Default::default(),
+            last_write_ns: 0,
             transform: None,
             republish: None,
         };

@@ -23,6 +23,10 @@ const GONE_MAX: u64 = 1024;
 /// Fewer message ids than this are not worth a tick.
 const ID_SWEEP_MIN: usize = 1024;
 const ID_SWEEP_DELAY_NS: i64 = 1_000_000_000;
+/// Expiry by age may be late by this part of `max_age`, within these limits.
+const AGE_PER_DELAY: i64 = 10;
+const AGE_DELAY_MIN_NS: i64 = 250_000_000;
+const AGE_DELAY_MAX_NS: i64 = 5_000_000_000;
 /// The deadline of a message that never expires.
 const NEVER: i64 = i64::MAX;
 
@@ -115,13 +119,15 @@ impl Ttls {
 }
 
 impl StreamMachine {
-    /// The earliest stream time at which a tick could remove something, carry out a schedule or give up a fast batch.
+    /// The earliest stream time at which a tick should remove something, carry out a schedule or give up a fast batch.
     pub fn next_expiry_ns(&self) -> Option<i64> {
         if !self.is_complete() {
             return None;
         }
         let deadlines = [
-            self.next_removal_ns(),
+            self.next_ttl_ns(),
+            self.next_aged_ns()
+                .map(|due_ns| due_ns.max(self.age_tick_not_before_ns())),
             self.next_id_sweep_ns(),
             self.next_schedule_ns(),
             self.batches.next_deadline(),
@@ -147,8 +153,22 @@ impl StreamMachine {
 
     /// The stream time at which the next message expires.
     pub fn next_removal_ns(&self) -> Option<i64> {
-        let ttl = self.ttls.by_deadline.first().map(|(deadline, _)| *deadline);
-        ttl.into_iter().chain(self.next_aged_ns()).min()
+        self.next_ttl_ns()
+            .into_iter()
+            .chain(self.next_aged_ns())
+            .min()
+    }
+
+    fn next_ttl_ns(&self) -> Option<i64> {
+        self.ttls.by_deadline.first().map(|(deadline, _)| *deadline)
+    }
+
+    /// Every command expires what is due, and a tick costs a commit of its own. So a stream that was just written to
+    /// waits a little for the next write. An idle stream expires its messages on time.
+    fn age_tick_not_before_ns(&self) -> i64 {
+        let delay_ns =
+            (self.config.max_age_ns / AGE_PER_DELAY).clamp(AGE_DELAY_MIN_NS, AGE_DELAY_MAX_NS);
+        self.last_write_ns.saturating_add(delay_ns)
     }
 
     /// When a stream without other commands should free the message ids that have expired.

@@ -111,6 +111,32 @@ fn a_rollup_comes_after_the_limits() {
 }
 
 #[test]
+fn expiry_by_age_waits_for_the_next_write_but_not_for_long() {
+    for (max_age_ns, delay_ns) in [
+        (SECOND, SECOND / 4),
+        (20 * SECOND, 2 * SECOND),
+        (3600 * SECOND, 5 * SECOND),
+    ] {
+        let mut stream = limited(|config| config.max_age_ns = max_age_ns);
+        let due_ns = stream.now_ns + max_age_ns;
+        for _ in 0..3 {
+            stream.put("a");
+            stream.now_ns += 10;
+        }
+        stream.now_ns = due_ns - 1;
+        stream.put("a");
+        assert_eq!(stream.machine.next_expiry_ns(), Some(due_ns - 1 + delay_ns));
+        stream.now_ns = due_ns;
+        stream.put("a");
+        assert_eq!(stream.seqs(), [2, 3, 4, 5]);
+        // A tick is no write, so an idle stream is not delayed again.
+        stream.now_ns = due_ns + 10;
+        stream.apply(Action::Tick);
+        assert_eq!(stream.machine.next_expiry_ns(), Some(due_ns + delay_ns));
+    }
+}
+
+#[test]
 fn messages_expire_by_the_time_of_commands() {
     let mut stream = limited(|config| config.max_age_ns = 10 * SECOND);
     stream.put("a");
