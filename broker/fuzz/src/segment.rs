@@ -17,6 +17,8 @@ const OPTIONS: FileOptions = FileOptions {
     segment_size_bytes: 400,
     write_size_bytes: 90,
     borrow_bytes_min: usize::MAX,
+    index_bytes: 0,
+    index_bytes_per_subject: 0,
 };
 const SUBJECTS: [&str; 3] = ["a", "b.1", "b.2"];
 
@@ -36,6 +38,11 @@ pub fn check(input: &[u8]) {
         return;
     };
     check_messages(&store);
+    if store.check_index().is_err() {
+        // A replica is reopened when a segment has lost both of its index files.
+        store = open(&fs).expect("it opened before");
+        check_messages(&store);
+    }
     let next = store.state().last_seq + 1;
     append(&mut store, next, 0);
     store.checkpoint(b"after").expect("a simulated disk");

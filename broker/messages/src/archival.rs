@@ -67,8 +67,8 @@ impl<R: Records> Archival for Store<R> {
     }
 
     fn download(&self, seq: u64) -> Option<Download> {
-        let at = self.index.position(seq)?;
-        self.records.download(&self.index.blocks[at.block])
+        let at = self.index.block_of(seq)?;
+        self.records.download(&self.index.blocks[at])
     }
 
     fn keep_copy(&self, copy: SegmentCopy) -> Result<(), Error> {
@@ -76,8 +76,8 @@ impl<R: Records> Archival for Store<R> {
     }
 
     fn drop_copy(&self, seq: u64) {
-        if let Some(at) = self.index.position(seq) {
-            self.records.drop_copy(&self.index.blocks[at.block]);
+        if let Some(at) = self.index.block_of(seq) {
+            self.records.drop_copy(&self.index.blocks[at]);
         }
     }
 
@@ -100,9 +100,10 @@ impl<R: Records> Archival for Store<R> {
     }
 
     fn object_lost(&self, seq: u64) -> Vec<u64> {
-        let at = self.index.position(seq);
+        let at = self.index.block_of(seq);
         at.map_or_else(Vec::new, |at| {
-            self.records.object_lost(&self.index.blocks[at.block])
+            self.records
+                .object_lost(&self.index, &self.index.blocks[at])
         })
     }
 

@@ -1,8 +1,11 @@
 //! What can go wrong in a store.
 
 use std::io;
+use std::sync::Arc;
 
 use storage::format::NewerFormat;
+
+use crate::cold::{ColdRead, DiskRead};
 
 /// An error of a message store.
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +22,7 @@ pub enum Error {
     /// The read would wait for the disk. Occurs only within [`without_waiting`](crate::without_waiting) and
     /// [`collect_cold`](crate::collect_cold).
     #[error("message must be read from disk first; retry the request")]
-    Cold(Box<crate::ColdRead>),
+    Cold(Box<ColdRead>),
     /// The sequence to append is not above the last one.
     #[error("sequence {seq} is not above the last sequence {last_seq}")]
     OutOfOrder { seq: u64, last_seq: u64 },
@@ -40,6 +43,9 @@ pub enum Error {
     /// The store directory is not what a store wrote, and no earlier generation is usable either.
     #[error("invalid store manifest: {reason}")]
     Manifest { reason: String },
+    /// The index of a segment can be neither read nor rebuilt. Reopening the store recovers what the records still tell.
+    #[error("cannot read the stream's index, so the stream must be reopened: {reason}")]
+    Index { reason: String },
     /// A newer release wrote one of the files. Nothing was changed.
     #[error(transparent)]
     Newer(#[from] NewerFormat),
@@ -51,6 +57,12 @@ pub enum Error {
     SyncFailed,
     #[error("message store I/O error: {0}")]
     Io(io::Error),
+}
+
+impl Error {
+    pub(crate) fn cold(read: Arc<dyn DiskRead>) -> Error {
+        Error::Cold(Box::new(ColdRead::new(read)))
+    }
 }
 
 impl From<io::Error> for Error {

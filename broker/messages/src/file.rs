@@ -13,11 +13,14 @@
 //! manifest.0, manifest.1          the last two checkpoints, in turns
 //! <first seq>-<block id>.seg      records, one behind the other
 //! <first seq>-<block id>.idx      the index of a segment, to not read it when opening
+//! <first seq>-<block id>.table.idx  the same in pages, if it is not kept in memory; see [`paging`] and [`tables`]
+//! subjects-<id>.cat               the subjects of those segments; see [`catalog`]
 //! <first seq>-<block id>.wal      a link to the WAL segment with its large payloads; see [`borrow`]
 //! <first seq>-<block id>.map      where those are
 //! <first seq>-<block id>-<tag>.arc  what remains here of an archived segment
 //! ```
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -32,18 +35,20 @@ use crate::{Compression, DamagedMessage, Erase, Error, StoredMessage};
 
 use reader::Reader;
 use segment::{Segment, SegmentName};
+use tables::Tables;
 use tail::Tail;
 use times::Times;
 
 mod archive;
 mod borrow;
+mod catalog;
 mod checkpoint;
 mod codec;
-mod cold;
 mod frames;
 mod live_runs;
 mod manifest;
 mod open;
+mod paging;
 mod reader;
 mod record;
 mod repack;
@@ -51,6 +56,7 @@ mod rewrite;
 mod scan;
 mod segment;
 mod sidecar;
+mod tables;
 mod tail;
 mod times;
 
@@ -59,8 +65,6 @@ mod tests;
 
 pub use archive::{Download, Downloaded, SegmentCopy, Upload, Uploaded, Uploading};
 pub use checkpoint::{Checkpoint, Checkpointed, PendingIndexes};
-pub(crate) use cold::waiting;
-pub use cold::{ColdRead, Loaded, collect_cold, without_waiting};
 pub use open::Orphans;
 pub use reader::ReadCache;
 pub use repack::{Repack, Repacked};
@@ -80,6 +84,8 @@ impl FileStore {
     /// Replaces the store's own small cache with the broker's.
     pub fn share_cache(&mut self, cache: Arc<ReadCache>) {
         self.records.reader.cache = cache;
+        self.records.tables.reader = self.records.reader.clone();
+        self.index.pager = Some(Box::new(self.records.tables.clone()));
     }
 }
 
@@ -92,6 +98,10 @@ pub struct FileOptions {
     pub write_size_bytes: usize,
     /// A payload of this size is left in the WAL's file instead of being copied, if possible.
     pub borrow_bytes_min: usize,
+    /// Memory for the indexes of the newest segments. Those of older ones are read from disk.
+    pub index_bytes: u64,
+    /// What each subject adds to that.
+    pub index_bytes_per_subject: u64,
 }
 
 impl Default for FileOptions {
@@ -101,6 +111,9 @@ impl Default for FileOptions {
             // Thousands of streams may each have as much in memory. Where files have frames, this is one.
             write_size_bytes: 60 << 10,
             borrow_bytes_min: 32 << 10,
+            index_bytes: 1 << 20,
+            // About six messages, and less than the subject itself takes.
+            index_bytes_per_subject: 96,
         }
     }
 }
@@ -122,6 +135,12 @@ pub struct FileRecords {
     /// A sync failed. What the kernel kept is unknown, so nothing can be made durable any more.
     sync_failed: bool,
     reader: Reader,
+    tables: Tables,
+    catalog: catalog::Catalog,
+    /// See [`PendingIndexes::is_overdue`].
+    is_checkpoint_overdue: bool,
+    /// The memory that grows with the segments, as it was last measured.
+    segments_bytes: u64,
     damaged: Mutex<BTreeSet<u64>>,
     /// Those of the damaged messages that nobody has any more.
     given_up: Mutex<BTreeSet<u64>>,
@@ -168,8 +187,18 @@ struct Erasure {
 
 impl FileRecords {
     fn new(fs: Arc<dyn FileSystem>, dir: PathBuf, options: FileOptions) -> Self {
+        let reader = Reader::new(fs.clone());
         FileRecords {
-            reader: Reader::new(fs.clone()),
+            tables: Tables {
+                fs: fs.clone(),
+                dir: dir.clone(),
+                reader: reader.clone(),
+                failure: Arc::default(),
+            },
+            reader,
+            catalog: catalog::Catalog::default(),
+            is_checkpoint_overdue: false,
+            segments_bytes: 0,
             fs,
             dir,
             options,
@@ -240,7 +269,7 @@ impl FileRecords {
             .remember_written(block.id, block.data.written, bytes);
         block.data.written = block.end_offset;
         block.data.is_synced = false;
-        self.tail.clear(block.entries.len());
+        self.tail.clear(block.entry_count());
         self.retry_at_bytes = self.options.write_size_bytes;
         Ok(())
     }
@@ -290,12 +319,17 @@ impl FileRecords {
     }
 
     /// The bytes of a record as they lie in the file or the tail, unchecked.
-    fn raw_record(&self, block: &Block<Segment>, found: Located) -> Result<Bytes, Error> {
+    fn raw_record(&self, index: &Index<Segment>, found: Located) -> Result<Bytes, Error> {
+        let block = &index.blocks[found.at.block];
         if self.is_in_tail(block, found) {
             return Ok(self.tail.record(found.at.entry));
         }
         let record = found.offset..found.offset + found.size_bytes;
-        self.reader.read(&self.dir, block, record)
+        self.reader
+            .read(&self.dir, block, record, || match block.paged() {
+                Some(_) => Ok(self.frames_of(index, block)?.map(Cow::Owned)),
+                None => Ok(block.data.frames.as_ref().map(Cow::Borrowed)),
+            })
     }
 }
 
@@ -312,7 +346,7 @@ impl Records for FileRecords {
     fn new_data(&mut self) -> Segment {
         self.tail.clear(0);
         Segment {
-            times: Some(Times::default()),
+            times: Some(Box::default()),
             ..Segment::default()
         }
     }
@@ -362,8 +396,8 @@ impl Records for FileRecords {
         self.written(block, message.time_ns);
     }
 
-    fn read(&self, block: &Block<Segment>, found: Located) -> Result<StoredMessage, Error> {
-        let seq = found.seq;
+    fn read(&self, index: &Index<Segment>, found: Located) -> Result<StoredMessage, Error> {
+        let (block, seq) = (&index.blocks[found.at.block], found.seq);
         if let Some(repaired) = self.repaired.get(&seq) {
             return record::decode(repaired.clone(), seq).ok_or(Error::Damaged { seq });
         }
@@ -371,7 +405,7 @@ impl Records for FileRecords {
         if !in_tail && self.damaged.lock().contains(&seq) {
             return Err(Error::Damaged { seq });
         }
-        let bytes = match self.raw_record(block, found) {
+        let bytes = match self.raw_record(index, found) {
             Err(Error::Io(error)) if segment::means_missing(&error) => Bytes::new(),
             bytes => bytes?,
         };
@@ -387,11 +421,11 @@ impl Records for FileRecords {
         }
     }
 
-    fn time(&self, block: &Block<Segment>, found: Located) -> Result<i64, Error> {
-        match block.data.archived {
-            _ if self.repaired.contains_key(&found.seq) => Ok(self.read(block, found)?.time_ns),
-            Some(_) => self.archived_time(block, found),
-            None => self.local_time(block, found),
+    fn time(&self, index: &Index<Segment>, found: Located) -> Result<i64, Error> {
+        match index.blocks[found.at.block].data.archived {
+            _ if self.repaired.contains_key(&found.seq) => Ok(self.read(index, found)?.time_ns),
+            Some(_) => self.archived_time(index, found),
+            None => self.local_time(index, found),
         }
     }
 
@@ -443,6 +477,7 @@ impl Records for FileRecords {
         self.repaired.retain(|seq, _| !seqs.contains(seq));
         self.assumed_bytes.retain(|seq, _| !seqs.contains(seq));
         self.reader.forget(block.id);
+        self.reader.forget_table(block.id);
         if self.writer.as_ref().is_some_and(|(id, _)| *id == block.id) {
             self.writer = None;
         }
@@ -488,6 +523,15 @@ impl Records for FileRecords {
 
     fn reclaimable_bytes(&self, index: &Index<Segment>) -> u64 {
         self.doomed_bytes.iter().sum::<u64>() + rewrite::sparse_bytes(index)
+    }
+
+    fn memory_bytes(&self, _messages: u64, _bytes: u64) -> u64 {
+        self.segments_bytes
+    }
+
+    fn check_index(&self) -> Result<(), Error> {
+        let failure = self.tables.failure.get().cloned();
+        failure.map_or(Ok(()), |reason| Err(Error::Index { reason }))
     }
 
     fn relax(&mut self) {
@@ -589,8 +633,8 @@ impl Records for FileRecords {
         self.take_back(index, downloaded)
     }
 
-    fn object_lost(&self, block: &Block<Segment>) -> Vec<u64> {
-        self.note_lost(block)
+    fn object_lost(&self, index: &Index<Segment>, block: &Block<Segment>) -> Vec<u64> {
+        self.note_lost(index, block)
     }
 
     fn objects(&self, index: &Index<Segment>) -> BTreeSet<String> {

@@ -4,24 +4,35 @@
 //! message in sequence order. A removed message leaves its entry behind as dead until its block is
 //! dropped or rewritten, so that removing costs no memory moves. Searches use ordered sets of the
 //! live sequences instead: one for the store, and one for each subject in a trie.
+//!
+//! A finished block may be [paged](paged): its entries, and its part of the sets by subject, are then read from disk.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 mod block;
 mod cursor;
 mod entries;
+mod packed;
+mod paged;
+mod paged_seqs;
 mod query;
 mod seq_list;
 mod seq_set;
 mod subjects;
+pub(crate) mod table;
 #[cfg(test)]
 mod tests;
 mod tokens;
 mod walk;
 
-pub(crate) use block::{Block, Entry};
+pub(crate) use block::{Block, Paged};
+use paged::SubjectIds;
+pub(crate) use paged_seqs::PagedSummary;
+use table::Pager;
+
+use crate::Error;
 pub use seq_list::SeqList;
 use seq_set::SeqSet;
 pub(crate) use subjects::{Subjects, UNKNOWN_SUBJECT};
@@ -37,6 +48,10 @@ pub struct Index<D> {
     pub(crate) next_block_id: u64,
     /// Unique in the process; changes whenever a [`Cursor`](crate::lookahead::Cursor) could miss a message.
     epoch: u64,
+    /// The base sequences of the blocks that are not paged.
+    resident: BTreeSet<u64>,
+    pub(crate) pager: Option<Box<dyn Pager<D>>>,
+    oldest_ids: SubjectIds,
 }
 
 fn new_epoch() -> u64 {
@@ -58,6 +73,15 @@ pub struct Located {
     pub(crate) at: Position,
     pub(crate) offset: u32,
     pub(crate) size_bytes: u32,
+    /// The subject's id, or in a paged block its position among the table's names.
+    subject: u32,
+}
+
+impl Located {
+    /// Whether its subject was lost to corruption.
+    pub(crate) fn is_unknown(self) -> bool {
+        self.subject == UNKNOWN_SUBJECT
+    }
 }
 
 impl<D> Index<D> {
@@ -70,13 +94,33 @@ impl<D> Index<D> {
             epoch: new_epoch(),
             last_seq: 0,
             next_block_id: 1,
+            resident: BTreeSet::new(),
+            pager: None,
+            oldest_ids: SubjectIds::default(),
         }
     }
 
     /// Opens a block behind all others.
     pub(crate) fn open_block(&mut self, base_seq: u64, data: D) {
         let id = self.take_block_id();
-        self.blocks.push_back(Block::new(id, base_seq, data));
+        self.push_block(Block::new(id, base_seq, data));
+    }
+
+    /// Puts an empty resident block behind all others.
+    pub(crate) fn push_block(&mut self, block: Block<D>) {
+        self.resident.insert(block.base_seq);
+        self.blocks.push_back(block);
+    }
+
+    /// The positions of the blocks that are not paged, ascending. They are few, however large the store is.
+    pub(crate) fn resident(&self) -> impl Iterator<Item = usize> {
+        self.resident
+            .iter()
+            .filter_map(|base_seq| self.block_of(*base_seq))
+    }
+
+    pub(crate) fn resident_blocks(&self) -> impl Iterator<Item = &Block<D>> {
+        self.resident().map(|at| &self.blocks[at])
     }
 
     pub(crate) fn take_block_id(&mut self) -> u64 {
@@ -136,118 +180,145 @@ impl<D> Index<D> {
         block.push_dead(seq, size_bytes);
     }
 
-    /// The entry of a sequence, dead or alive.
-    pub(crate) fn position(&self, seq: u64) -> Option<Position> {
+    /// The block that a sequence belongs to, whether or not it has such a message.
+    #[inline]
+    pub(crate) fn block_of(&self, seq: u64) -> Option<usize> {
         let last = self.blocks.len().checked_sub(1)?;
         // Most of what is looked for is near the end.
-        let block = match self.blocks[last].base_seq <= seq {
-            true => last,
+        match self.blocks[last].base_seq <= seq {
+            true => Some(last),
             false => self
                 .blocks
                 .partition_point(|block| block.base_seq <= seq)
-                .checked_sub(1)?,
-        };
-        let entry = self.blocks[block].find(seq)?;
-        Some(Position { block, entry })
+                .checked_sub(1),
+        }
     }
 
     /// The message with this sequence, if it is there.
-    pub(crate) fn locate(&self, seq: u64) -> Option<Located> {
-        let at = self.position(seq)?;
-        self.entry(at).is_live().then(|| self.located(seq, at))
+    #[inline]
+    pub(crate) fn locate(&self, seq: u64) -> Result<Option<Located>, Error> {
+        let Some(at) = self.block_of(seq) else {
+            return Ok(None);
+        };
+        let block = &self.blocks[at];
+        if block.paged().is_some() {
+            return self
+                .live
+                .contains(seq)
+                .then(|| self.locate_paged(at, seq))
+                .transpose();
+        }
+        Ok(block.find(seq).and_then(|position| {
+            let entry = block.entries().at(position);
+            entry.is_live().then(|| Located {
+                seq,
+                at: Position {
+                    block: at,
+                    entry: position,
+                },
+                offset: entry.offset,
+                size_bytes: block.size_of(position),
+                subject: entry.subject_id(),
+            })
+        }))
     }
 
-    pub(crate) fn located(&self, seq: u64, at: Position) -> Located {
-        let block = &self.blocks[at.block];
-        let offset = block.entries.at(at.entry).offset;
-        Located {
-            seq,
-            at,
-            offset,
-            size_bytes: block.size_of(at.entry),
+    /// Whether a message is the oldest of its block.
+    pub(crate) fn is_first_in_block(&self, found: Located) -> bool {
+        self.live.next(self.blocks[found.at.block].base_seq) == Some(found.seq)
+    }
+
+    /// The id of a message's subject, which may be [`UNKNOWN_SUBJECT`].
+    pub(crate) fn subject_id(&self, found: Located) -> Result<u32, Error> {
+        let block = &self.blocks[found.at.block];
+        match block.paged() {
+            Some(_) => self.paged_subject_id(block, found.subject),
+            None => Ok(found.subject),
         }
     }
 
-    pub(crate) fn entry(&self, at: Position) -> Entry {
-        self.blocks[at.block].entries.at(at.entry)
+    /// The subject that has an id, unless that is [`UNKNOWN_SUBJECT`].
+    pub(crate) fn subject_name(&self, id: u32) -> Option<&[u8]> {
+        (id != UNKNOWN_SUBJECT).then(|| &*self.subjects.get(id).name)
     }
 
-    /// Marks a message as gone.
-    pub(crate) fn remove(&mut self, seq: u64) -> Option<Located> {
-        let found = self.locate(seq)?;
-        let id = self.blocks[found.at.block].kill(found.at.entry);
-        self.live.remove(seq);
+    /// The subject of a message, if it is there and its subject is known.
+    pub(crate) fn subject_of(&self, seq: u64) -> Result<Option<&[u8]>, Error> {
+        let id = self.locate(seq)?.map(|found| self.subject_id(found));
+        Ok(id.transpose()?.and_then(|id| self.subject_name(id)))
+    }
+
+    /// Marks a message as gone, given the id of its subject.
+    pub(crate) fn remove(&mut self, found: Located, id: u32) {
+        let block = &mut self.blocks[found.at.block];
+        block.kill(found.at.entry, found.size_bytes);
+        self.live.remove(found.seq);
         if id != UNKNOWN_SUBJECT {
-            self.subjects.record_removal(id, seq);
+            self.subjects
+                .record_removal(id, found.seq, block.paged().is_some());
         }
-        Some(found)
     }
 
-    /// Whether the subject of a message is not known.
-    pub(crate) fn is_unknown(&self, at: Position) -> bool {
-        self.entry(at).subject_id() == UNKNOWN_SUBJECT
-    }
-
-    /// Gives a subject to a message whose record was damaged.
-    pub(crate) fn identify(&mut self, at: Position, seq: u64, subject: &[u8]) {
+    /// Gives a subject to a message whose record was damaged. The block of such a message is never paged.
+    pub(crate) fn identify(&mut self, found: Located, subject: &[u8]) {
+        assert!(found.is_unknown());
         let id = self.subjects.intern(subject);
-        let entry = self.entry(at);
-        assert!(entry.is_live() && entry.subject_id() == UNKNOWN_SUBJECT);
-        self.blocks[at.block].entries.set_subject(at.entry, id);
-        self.subjects.record_insert(id, seq, self.last_seq);
+        self.blocks[found.at.block]
+            .entries_mut()
+            .set_subject(found.at.entry, id);
+        self.subjects.record_insert(id, found.seq, self.last_seq);
         self.epoch = new_epoch();
     }
 
     /// Takes a block without messages out.
     pub(crate) fn take_if_empty(&mut self, block: usize) -> Option<Block<D>> {
-        (self.blocks[block].live == 0)
-            .then(|| self.blocks.remove(block))
-            .flatten()
+        let block = (self.blocks[block].live == 0).then(|| self.blocks.remove(block))??;
+        self.resident.remove(&block.base_seq);
+        Some(block)
     }
 
     /// Takes everything out; `last_seq` stays.
     pub(crate) fn take_all(&mut self) -> VecDeque<Block<D>> {
         (self.live, self.subjects, self.epoch) = (SeqSet::default(), Subjects::new(), new_epoch());
+        (self.resident, self.oldest_ids) = Default::default();
         std::mem::take(&mut self.blocks)
     }
 
-    /// Puts a block with the same messages in the place of a run of blocks.
+    /// Puts a resident block with the same messages in the place of a run of blocks.
     pub(crate) fn replace_blocks(&mut self, run: Range<usize>, block: Block<D>) {
         let live: u32 = self.blocks.range(run.clone()).map(|old| old.live).sum();
         assert_eq!(
             live, block.live,
             "a rewritten block has the messages of its sources"
         );
-        let start = run.start;
-        self.blocks.drain(run);
-        self.blocks.insert(start, block);
+        for old in Vec::from_iter(self.blocks.drain(run.clone())) {
+            if !self.resident.remove(&old.base_seq) {
+                self.page_in_subjects(&block, old.seqs());
+            }
+        }
+        self.resident.insert(block.base_seq);
+        self.blocks.insert(run.start, block);
     }
 
-    /// The subject of a message, if it is there and its subject is known.
-    pub(crate) fn subject_of(&self, seq: u64) -> Option<&[u8]> {
-        let entry = self.entry(self.position(seq)?);
-        let is_known = entry.is_live() && entry.subject_id() != UNKNOWN_SUBJECT;
-        is_known.then(|| &*self.subjects.get(entry.subject_id()).name)
-    }
-
-    /// An estimate of the memory in use. The sequence sets are about as irregular as the entries, and as large.
+    /// An estimate of the memory of the subjects and of the resident entries.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        let entries = self.blocks.iter().map(|block| block.entries.memory_bytes());
-        self.subjects.memory_bytes() + entries.sum::<u64>() * 3 / 2
+        self.subjects.memory_bytes() + self.resident_blocks().map(Block::entry_bytes).sum::<u64>()
     }
 
-    /// Messages from `from_seq` on, ascending.
-    pub(crate) fn live_from(&self, from_seq: u64) -> impl Iterator<Item = Located> + '_ {
-        let from_seq = self.live.next(from_seq).unwrap_or(u64::MAX);
-        let first_block = self
-            .blocks
-            .partition_point(|block| block.last_seq() < from_seq);
-        (first_block..self.blocks.len()).flat_map(move |at| {
-            let block = &self.blocks[at];
-            let first = block.lower_bound(from_seq).max(block.head as usize);
-            (first..block.entries.len())
-                .filter(|entry| block.entries.at(*entry).is_live())
-                .map(move |entry| self.located(block.seq_of(entry), Position { block: at, entry }))
-        })
+    /// The sequences of the messages within `seqs`, ascending.
+    pub(crate) fn live_within(&self, seqs: Range<u64>) -> impl Iterator<Item = u64> {
+        let from = std::iter::successors(self.live.next(seqs.start), |seq| {
+            self.live.next(seq.checked_add(1)?)
+        });
+        from.take_while(move |seq| *seq < seqs.end)
+    }
+
+    /// The messages within `seqs`, ascending.
+    pub(crate) fn located_within(
+        &self,
+        seqs: Range<u64>,
+    ) -> impl Iterator<Item = Result<Located, Error>> {
+        self.live_within(seqs)
+            .filter_map(|seq| self.locate(seq).transpose())
     }
 }

@@ -12,6 +12,7 @@
 //! Start at [`MessageStore`], then `index.rs`, which both stores share.
 
 mod archival;
+mod cold;
 mod error;
 mod file;
 mod filters;
@@ -27,11 +28,12 @@ mod store;
 mod tests;
 
 pub use archival::Archival;
+pub use cold::{ColdRead, Loaded, collect_cold, without_waiting};
 pub use error::Error;
 pub use file::{
-    Checkpoint, Checkpointed, ColdRead, Download, Downloaded, FileOptions, FileStore, Loaded,
-    Orphans, PendingIndexes, ReadCache, Repack, Repacked, Rewrite, Rewritten, SegmentCopy, Upload,
-    Uploaded, Uploading, collect_cold, is_repacked, without_waiting,
+    Checkpoint, Checkpointed, Download, Downloaded, FileOptions, FileStore, Orphans,
+    PendingIndexes, ReadCache, Repack, Repacked, Rewrite, Rewritten, SegmentCopy, Upload, Uploaded,
+    Uploading, is_repacked,
 };
 pub use filters::Filters;
 pub use index::SeqList;

@@ -91,7 +91,7 @@ impl Records for MemoryRecords {
     }
 
     fn is_complete(&self, block: &Block<Self::Data>) -> bool {
-        block.entries.len() >= BLOCK_MESSAGES_MAX
+        block.entry_count() >= BLOCK_MESSAGES_MAX
     }
 
     fn finish(&mut self, block: &mut Block<Self::Data>) -> Result<(), Error> {
@@ -103,8 +103,8 @@ impl Records for MemoryRecords {
         block.data.push(Some(Record::new(message)));
     }
 
-    fn read(&self, block: &Block<Self::Data>, found: Located) -> Result<StoredMessage, Error> {
-        let record = block.data[found.at.entry].as_ref();
+    fn read(&self, index: &Index<Self::Data>, found: Located) -> Result<StoredMessage, Error> {
+        let record = index.blocks[found.at.block].data[found.at.entry].as_ref();
         Ok(record
             .expect("a live entry has its record")
             .message(found.seq))
@@ -112,7 +112,7 @@ impl Records for MemoryRecords {
 
     fn forget(&mut self, block: &mut Block<Self::Data>, found: Located, _: Erase) {
         block.data[found.at.entry] = None;
-        let entries = block.entries.len();
+        let entries = block.entry_count();
         if entries >= SHRINK_ENTRIES_MIN && (block.live as usize) < entries / 2 && block.live > 0 {
             block.drop_dead();
             block.data.retain(|record| record.is_some());

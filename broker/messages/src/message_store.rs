@@ -15,6 +15,9 @@ use crate::{
 /// Queries take `&self` and may run at the same time; changes take `&mut self`. Every change is
 /// deterministic: equal histories give equal answers on every replica, and a store reopened at a
 /// checkpoint answers as it did then.
+///
+/// A query by subject may read the index from disk. One that returns no `Result` waits for that, also within
+/// [`without_waiting`](crate::without_waiting), and reports a failure through [`check_index`](Self::check_index).
 pub trait MessageStore: Archival + Send + Sync {
     /// Stores a message. `seq` must be above `last_seq`; sequences left out count as deleted.
     ///
@@ -39,6 +42,10 @@ pub trait MessageStore: Archival + Send + Sync {
 
     /// The subject of a message, without reading it. `None` if there is none, or its subject was lost to corruption.
     fn subject_of(&self, seq: u64) -> Option<&[u8]>;
+
+    /// Fails once a query could not read the index and may have returned too little. Nothing that depends on such a query
+    /// may be made durable or proposed, and the store must be reopened.
+    fn check_index(&self) -> Result<(), Error>;
 
     /// Starts an empty [`Journal`], or ends it. A store has one at most.
     fn set_journaling(&self, is_on: bool);
@@ -123,6 +130,10 @@ pub trait MessageStore: Archival + Send + Sync {
 
     /// The first sequence at or after `from_seq` whose subject matches.
     fn next_matching(&self, filters: &Filters, from_seq: u64) -> Option<u64>;
+
+    /// The same for a reader that can wait elsewhere. Repeated with the same `filters` after [`Error::Cold`], the search
+    /// continues where it stopped.
+    fn try_next_matching(&self, filters: &Filters, from_seq: u64) -> Result<Option<u64>, Error>;
 
     /// The last sequence at or before `up_to_seq` whose subject matches.
     fn last_matching(&self, filters: &Filters, up_to_seq: u64) -> Option<u64>;

@@ -6,7 +6,7 @@ use std::ops::{Range, RangeInclusive};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::file::waiting;
+use crate::cold::waiting;
 use crate::index::{Block, Index, Located};
 use crate::{
     Checkpoint, Checkpointed, Compression, DamagedMessage, Download, Downloaded, Erase, Error,
@@ -81,11 +81,11 @@ pub trait Records: Send + Sync {
     ) {
     }
 
-    fn read(&self, block: &Block<Self::Data>, found: Located) -> Result<StoredMessage, Error>;
+    fn read(&self, index: &Index<Self::Data>, found: Located) -> Result<StoredMessage, Error>;
 
     /// The time of a message.
-    fn time(&self, block: &Block<Self::Data>, found: Located) -> Result<i64, Error> {
-        self.read(block, found).map(|message| message.time_ns)
+    fn time(&self, index: &Index<Self::Data>, found: Located) -> Result<i64, Error> {
+        self.read(index, found).map(|message| message.time_ns)
     }
 
     /// What a message added to the accounted bytes.
@@ -119,6 +119,10 @@ pub trait Records: Send + Sync {
     ) -> Result<(), Error>;
 
     fn relax(&mut self) {}
+
+    fn check_index(&self) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// Memory that the records of so many messages and bytes take.
     fn memory_bytes(&self, _messages: u64, _bytes: u64) -> u64 {
@@ -201,7 +205,7 @@ pub trait Records: Send + Sync {
         Ok(None)
     }
 
-    fn object_lost(&self, _block: &Block<Self::Data>) -> Vec<u64> {
+    fn object_lost(&self, _index: &Index<Self::Data>, _block: &Block<Self::Data>) -> Vec<u64> {
         Vec::new()
     }
 
@@ -220,6 +224,12 @@ pub trait Records: Send + Sync {
     fn archived(&self, _index: &Index<Self::Data>) -> (u64, u64) {
         (0, 0)
     }
+}
+
+/// Runs a query that has no way to return an error. If it fails, either [`collect_cold`](crate::collect_cold) discards the
+/// result or [`MessageStore::check_index`] fails from now on.
+fn infallible<T: Default>(query: impl FnOnce() -> Result<T, Error>) -> T {
+    waiting(query).unwrap_or_default()
 }
 
 impl<R: Records> Store<R> {
@@ -253,22 +263,22 @@ impl<R: Records> Store<R> {
     }
 
     fn read(&self, found: Located) -> Result<StoredMessage, Error> {
-        self.records.read(&self.index.blocks[found.at.block], found)
+        self.records.read(&self.index, found)
     }
 
     fn time(&self, found: Located) -> Result<i64, Error> {
-        self.records.time(&self.index.blocks[found.at.block], found)
+        self.records.time(&self.index, found)
     }
 
-    fn remove_known(&mut self, seq: u64, erase: Erase) -> bool {
-        if let Some(journal) = self.journal.get_mut()
-            && self.index.locate(seq).is_some()
-        {
-            journal.record(seq, self.index.subject_of(seq), true);
-        }
-        let Some(found) = self.index.remove(seq) else {
-            return false;
+    fn remove_known(&mut self, seq: u64, erase: Erase) -> Result<bool, Error> {
+        let Some(found) = self.index.locate(seq)? else {
+            return Ok(false);
         };
+        let subject = self.index.subject_id_for_removal(found)?;
+        if let Some(journal) = self.journal.get_mut() {
+            journal.record(seq, self.index.subject_name(subject), true);
+        }
+        self.index.remove(found, subject);
         let size_bytes = self.records.accounted_size(found);
         self.totals.bytes = self.totals.bytes.saturating_sub(size_bytes);
         self.records
@@ -276,7 +286,7 @@ impl<R: Records> Store<R> {
         if let Some(block) = self.index.take_if_empty(found.at.block) {
             self.records.drop_block(block);
         }
-        true
+        Ok(true)
     }
 
     fn clear(&mut self) -> u64 {
@@ -284,8 +294,8 @@ impl<R: Records> Store<R> {
         match self.journal.get_mut() {
             Some(journal) if removed > CLEAR_JOURNALED_MAX => journal.overflow(),
             Some(journal) => {
-                for Located { seq, .. } in self.index.live_from(0) {
-                    journal.record(seq, self.index.subject_of(seq), true);
+                for seq in self.index.live_within(0..u64::MAX) {
+                    journal.record(seq, self.index.subject_of(seq).unwrap_or_default(), true);
                 }
             }
             None => {}
@@ -297,14 +307,14 @@ impl<R: Records> Store<R> {
         removed
     }
 
-    /// The first message at or after an entry of a block that can be read, with its time.
-    fn readable_from(&self, block: usize, entry: usize) -> Result<Option<(Located, i64)>, Error> {
-        let block_of = &self.index.blocks[block];
-        if entry >= block_of.entries.len() {
-            return Ok(None);
-        }
-        let live = self.index.live_from(block_of.seq_of(entry));
-        for found in live.take_while(|found| found.at.block == block) {
+    /// The first message of a block at or after `from_seq` that can be read, with its time.
+    fn readable_from(&self, block: usize, from_seq: u64) -> Result<Option<(Located, i64)>, Error> {
+        let seqs = self.index.blocks[block].seqs();
+        for found in self
+            .index
+            .located_within(from_seq.max(seqs.start)..seqs.end)
+        {
+            let found = found?;
             match self.time(found) {
                 Ok(time_ns) => return Ok(Some((found, time_ns))),
                 Err(Error::Damaged { .. }) => {}
@@ -403,7 +413,11 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn subject_of(&self, seq: u64) -> Option<&[u8]> {
-        self.index.subject_of(seq)
+        infallible(|| self.index.subject_of(seq))
+    }
+
+    fn check_index(&self) -> Result<(), Error> {
+        self.records.check_index()
     }
 
     fn set_journaling(&self, is_on: bool) {
@@ -431,12 +445,12 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn contains(&self, seq: u64) -> bool {
-        self.index.locate(seq).is_some()
+        self.index.live.contains(seq)
     }
 
     fn get(&self, seq: u64) -> Result<Option<StoredMessage>, Error> {
         self.index
-            .locate(seq)
+            .locate(seq)?
             .map(|found| self.read(found))
             .transpose()
     }
@@ -446,9 +460,13 @@ impl<R: Records> MessageStore for Store<R> {
         let mut room_bytes = limits.bytes_max as u64;
         for found in self
             .index
-            .live_from(from_seq)
+            .located_within(from_seq..u64::MAX)
             .take(limits.messages_max.max(1))
         {
+            let found = match found {
+                Err(_) if !batch.is_empty() => break,
+                found => found?,
+            };
             let size_bytes = u64::from(found.size_bytes);
             if !batch.is_empty() && size_bytes > room_bytes {
                 break;
@@ -464,7 +482,7 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn remove(&mut self, seq: u64, erase: Erase) -> Result<bool, Error> {
-        Ok(self.remove_known(seq, erase))
+        self.remove_known(seq, erase)
     }
 
     fn purge(&mut self, purge: &Purge) -> Result<u64, Error> {
@@ -475,17 +493,17 @@ impl<R: Records> MessageStore for Store<R> {
         }
         let mut room = match purge.keep {
             0 => u64::MAX,
-            keep => self.index.count_matching(filters, 0).saturating_sub(keep),
+            keep => self.index.count_matching(filters, 0)?.saturating_sub(keep),
         };
         let mut removed = 0;
         let mut from_seq = 0;
         while room > 0 {
             let next = self
                 .index
-                .next_matching(filters, from_seq)
+                .next_matching(filters, from_seq)?
                 .filter(|seq| *seq < below);
             let Some(seq) = next else { break };
-            self.remove_known(seq, Erase::No);
+            self.remove_known(seq, Erase::No)?;
             (removed, room, from_seq) = (removed + 1, room - 1, seq + 1);
         }
         Ok(removed)
@@ -553,8 +571,8 @@ impl<R: Records> MessageStore for Store<R> {
         }
         let mut times = self
             .index
-            .live_from(first_seq)
-            .map(|found| self.time(found));
+            .located_within(first_seq..u64::MAX)
+            .map(|found| self.time(found?));
         let time = waiting(|| times.find(|time| !matches!(time, Err(Error::Damaged { .. }))));
         let Ok(time_ns) = time.unwrap_or(Ok(0)) else {
             return 0;
@@ -564,14 +582,14 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn time_of(&self, seq: u64) -> Result<Option<i64>, Error> {
-        let found = self.index.locate(seq);
+        let found = self.index.locate(seq)?;
         found.map(|found| self.time(found)).transpose()
     }
 
     fn size_of(&self, seq: u64) -> Result<Option<u64>, Error> {
-        match self.index.locate(seq) {
+        match self.index.locate(seq)? {
             // Its size is a guess.
-            Some(found) if self.index.is_unknown(found.at) => Err(Error::Damaged { seq }),
+            Some(found) if found.is_unknown() => Err(Error::Damaged { seq }),
             found => Ok(found.map(|found| self.records.accounted_size(found))),
         }
     }
@@ -588,13 +606,13 @@ impl<R: Records> MessageStore for Store<R> {
         let end = self.index.last_seq + 1;
         let live = self
             .index
-            .live_from(first)
-            .map(|found| found.seq)
-            .chain([end]);
+            .live
+            .runs(first..end)
+            .chain(std::iter::once(end..end));
         Box::new(
-            live.scan(first, |expected, seq| {
-                let gap = *expected..seq;
-                *expected = seq + 1;
+            live.scan(first, |expected, run| {
+                let gap = *expected..run.start;
+                *expected = run.end;
                 Some(gap)
             })
             .filter(|gap| !gap.is_empty())
@@ -608,18 +626,18 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn first_for(&self, subject: &[u8]) -> Option<u64> {
-        self.index.subjects.seqs_of(subject)?.first()
+        infallible(|| self.index.first_for(subject))
     }
 
     fn last_for(&self, subject: &[u8]) -> Option<u64> {
-        self.index.subjects.seqs_of(subject)?.last()
+        infallible(|| self.index.last_for(subject))
     }
 
     fn subject_count(&self, subject: &[u8]) -> u64 {
         self.index
             .subjects
-            .seqs_of(subject)
-            .map_or(0, |seqs| seqs.len())
+            .node_of(subject)
+            .map_or(0, |node| node.count())
     }
 
     fn subjects(&self, filters: &Filters) -> Vec<(&[u8], u64)> {
@@ -627,19 +645,23 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn next_matching(&self, filters: &Filters, from_seq: u64) -> Option<u64> {
+        infallible(|| self.index.next_matching(filters, from_seq))
+    }
+
+    fn try_next_matching(&self, filters: &Filters, from_seq: u64) -> Result<Option<u64>, Error> {
         self.index.next_matching(filters, from_seq)
     }
 
     fn last_matching(&self, filters: &Filters, up_to_seq: u64) -> Option<u64> {
-        self.index.last_matching(filters, up_to_seq)
+        infallible(|| self.index.last_matching(filters, up_to_seq))
     }
 
     fn count_matching(&self, filters: &Filters, from_seq: u64) -> u64 {
-        self.index.count_matching(filters, from_seq)
+        infallible(|| self.index.count_matching(filters, from_seq))
     }
 
     fn last_per_subject(&self, filters: &Filters, up_to_seq: u64) -> Vec<u64> {
-        self.index.last_per_subject(filters, up_to_seq)
+        infallible(|| self.index.last_per_subject(filters, up_to_seq))
     }
 
     fn seq_at_time_in(&self, seqs: Range<u64>, time_ns: i64) -> Result<Option<u64>, Error> {
@@ -665,16 +687,19 @@ impl<R: Records> MessageStore for Store<R> {
             }
         }
         if let Some(block) = low.checked_sub(1) {
-            let (mut from, mut to) = (0, blocks[block].entries.len());
+            let Range {
+                start: mut from,
+                end: mut to,
+            } = blocks[block].seqs();
             let mut found = None;
             while from < to {
-                let middle = (from + to) / 2;
+                let middle = from.midpoint(to);
                 match self.readable_from(block, middle)? {
                     Some((message, time)) if is_reached(message.seq, time) => {
                         found = Some(message.seq);
                         to = middle;
                     }
-                    Some((message, _)) => from = message.at.entry + 1,
+                    Some((message, _)) => from = message.seq + 1,
                     None => to = middle,
                 }
             }
@@ -730,7 +755,7 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn damaged_message(&self, seq: u64) -> Option<DamagedMessage> {
-        let found = self.index.locate(seq)?;
+        let found = infallible(|| self.index.locate(seq))?;
         Some(DamagedMessage {
             seq,
             time_ns: waiting(|| self.time(found)).unwrap_or(self.totals.last_time_ns),
@@ -751,15 +776,15 @@ impl<R: Records> MessageStore for Store<R> {
     fn repair(&mut self, message: StoredMessage) -> Result<(), Error> {
         let seq = message.seq;
         let is_damaged = self.records.damaged().binary_search(&seq).is_ok();
-        let Some(found) = self.index.locate(seq).filter(|_| is_damaged) else {
+        let Some(found) = self.index.locate(seq)?.filter(|_| is_damaged) else {
             return Err(Error::NotDamaged { seq });
         };
         let before_bytes = self.records.accounted_size(found);
         self.records.repair(found, &message)?;
         let after_bytes = self.records.accounted_size(found);
         self.totals.bytes = (self.totals.bytes + after_bytes).saturating_sub(before_bytes);
-        if self.index.is_unknown(found.at) {
-            self.index.identify(found.at, seq, &message.subject);
+        if found.is_unknown() {
+            self.index.identify(found, &message.subject);
             if let Some(journal) = self.journal.get_mut() {
                 journal.overflow();
             }

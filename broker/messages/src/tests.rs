@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::encryption;
-use storage::fs::{EncryptedFs, SimFs};
+use storage::fs::{EncryptedFs, FileSystem, SimFs};
 use storage::key_file;
 
 use crate::{Compression, FileOptions, FileStore, Filters, MemoryStore, MessageStore};
@@ -18,6 +18,13 @@ pub(crate) const TINY: FileOptions = FileOptions {
     segment_size_bytes: 400,
     write_size_bytes: 90,
     borrow_bytes_min: 600,
+    index_bytes: u64::MAX,
+    index_bytes_per_subject: 0,
+};
+/// The same, with the index of every finished segment on disk.
+pub(crate) const PAGED: FileOptions = FileOptions {
+    index_bytes: 0,
+    ..TINY
 };
 
 pub(crate) fn open(fs: &SimFs) -> FileStore {
@@ -31,6 +38,15 @@ pub(crate) fn open_encrypted(
     previous: Option<&str>,
     start: u8,
 ) -> FileStore {
+    FileStore::open(encrypted(fs, key, previous, start), "/store", TINY).expect("the store opens")
+}
+
+pub(crate) fn encrypted(
+    fs: &SimFs,
+    key: &str,
+    previous: Option<&str>,
+    start: u8,
+) -> Arc<dyn FileSystem> {
     let secrets = key_file::Secrets {
         key: key.into(),
         previous: previous.map(str::to_owned),
@@ -39,8 +55,7 @@ pub(crate) fn open_encrypted(
     };
     let keys = key_file::open(fs, Path::new("/"), Some(&secrets), [start; 32]);
     let keys = keys.expect("the key is right").expect("there is one");
-    let fs = Arc::new(EncryptedFs::new(Arc::new(fs.clone()), keys));
-    FileStore::open(fs, "/store", TINY).expect("the store opens")
+    Arc::new(EncryptedFs::new(Arc::new(fs.clone()), keys))
 }
 
 /// Runs a test for each kind of store.

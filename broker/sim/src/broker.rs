@@ -50,6 +50,8 @@ const FILES: FileOptions = FileOptions {
     segment_size_bytes: 16 << 10,
     write_size_bytes: 4 << 10,
     borrow_bytes_min: 1 << 10,
+    index_bytes: 0,
+    index_bytes_per_subject: 0,
 };
 /// Soon, so that segments are archived in a short run.
 const ARCHIVING: Rules = Rules {

@@ -9,15 +9,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::index::{Block, Index, Located, Position};
+use crate::cold::may_wait;
+use crate::index::{Block, Index, Located};
 use crate::store::Records;
 use crate::{Compression, Error, StoredMessage};
 
 use super::FileRecords;
-use super::cold::{Miss, may_wait};
 use super::frames::Form;
 use super::segment::{IndexPlace, Segment, SegmentName};
 use super::sidecar;
+use super::times::TimesRead;
 
 pub use download::{Download, Downloaded, SegmentCopy};
 pub(super) use remains::{Remains, Times};
@@ -67,36 +68,32 @@ impl FileRecords {
         if self.sync_failed {
             return None;
         }
-        for (at, block) in index.blocks.iter().enumerate() {
+        for block in &index.blocks {
             if !self.may_be_archived(block, compression) {
                 continue;
             }
-            let newest = block.entries.iter().rposition(|entry| entry.is_live())?;
-            let place = Position {
-                block: at,
-                entry: newest,
-            };
-            let newest = index.located(block.seq_of(newest), place);
-            match self.read(block, newest) {
+            let newest = index.locate(index.live.prev(block.last_seq())?).ok()??;
+            match self.read(index, newest) {
                 Ok(message) if message.time_ns < before_ns => {}
                 // Those behind are not older.
                 Ok(_) => return None,
                 Err(_) => continue,
             }
-            let index = sidecar::encode(block, &index.subjects);
-            let entries = block.entries.iter().enumerate();
+            // The table of a paged segment can be built again only from the same sidecar.
+            let sidecar = match block.paged() {
+                Some(_) => self.tables.sidecar(block).ok()?.into_bytes(),
+                None => sidecar::encode(block, &index.subjects),
+            };
             return Some(Upload {
                 fs: self.fs.clone(),
                 dir: self.dir.clone(),
                 segment: SegmentName::of(block),
                 size_bytes: block.data.written,
-                frames: block.data.frames.clone(),
+                frames: self.frames_of(index, block).ok()?,
                 erasures: block.data.erasures,
                 last_seq: block.last_seq(),
-                records: entries
-                    .map(|(at, entry)| (entry.offset, block.size_of(at), entry.is_live()))
-                    .collect(),
-                index,
+                records: index.records(block).ok()?,
+                index: sidecar,
                 tag,
             });
         }
@@ -126,17 +123,23 @@ impl FileRecords {
             let seqs = block.base_seq..=block.last_seq();
             self.repaired.range(seqs).next().is_none()
         };
-        let found = index.blocks.iter_mut().find(|block| {
+        let found = index.blocks.iter().position(|block| {
             SegmentName::of(block) == done.segment
                 && block.data.erasures == done.erasures
                 && block.data.archived.is_none()
                 && seqs_are_sound(block)
         });
-        let Some(block) = found.filter(|_| done.dir == self.dir) else {
+        // It may have been paged out since, with a table of its former sidecar.
+        let mut has_table_source = |at: &usize| {
+            index.blocks[*at].data.table.source_crc == done.index_crc
+                || self.page_in(index, *at).is_ok()
+        };
+        let Some(at) = found.filter(|at| done.dir == self.dir && has_table_source(at)) else {
             let remains = done.dir.join(remains_file(&done.object()));
             self.fs.remove_file(&remains).ok();
             return false;
         };
+        let block = &mut index.blocks[at];
         block.data.archived = Some(done.object);
         // What was erased before is not in the object.
         block.data.erasures = 0;
@@ -190,13 +193,11 @@ impl FileRecords {
         }
     }
 
-    pub(super) fn note_lost(&self, block: &Block<Segment>) -> Vec<u64> {
+    pub(super) fn note_lost(&self, index: &Index<Segment>, block: &Block<Segment>) -> Vec<u64> {
         if block.data.archived.is_none() {
             return Vec::new();
         }
-        let entries = block.entries.iter().enumerate();
-        let live = entries.filter(|(_, entry)| entry.is_live());
-        let seqs = live.map(|(at, _)| block.seq_of(at));
+        let seqs = index.live_within(block.seqs());
         let lost: Vec<u64> = seqs
             .filter(|seq| !self.repaired.contains_key(seq))
             .collect();
@@ -225,19 +226,20 @@ impl FileRecords {
         index: &mut Index<Segment>,
         done: Downloaded,
     ) -> Result<Option<Vec<StoredMessage>>, Error> {
-        let found = index.blocks.iter_mut().find(|block| {
+        let found = index.blocks.iter().position(|block| {
             SegmentName::of(block) == done.segment && block.data.archived == Some(done.object)
         });
         // The running checkpoint would delete the file.
         let is_doomed = self
             .due(&self.archived_files)
             .any(|name| *name == done.segment);
-        let Some(block) = found.filter(|_| done.file.parent() == Some(&self.dir) && !is_doomed)
-        else {
+        let Some(at) = found.filter(|_| done.file.parent() == Some(&self.dir) && !is_doomed) else {
             self.fs.remove_file(&done.file).ok();
             return Ok(None);
         };
-        let times = self.known_times(block).unwrap_or_default();
+        self.page_in(index, at)?;
+        let block = &mut index.blocks[at];
+        let times = self.known_times(block).unwrap_or_default().map(Box::new);
         let path = self.dir.join(done.segment.segment_file());
         self.fs.rename(&done.file, &path)?;
         self.names_changed = true;
@@ -247,7 +249,9 @@ impl FileRecords {
         self.left_objects
             .push((self.generation + 1, done.object.name(done.segment)));
         block.data.archived = None;
-        block.data.frames = done.frames;
+        if done.frames.is_some() {
+            block.data.frames = done.frames;
+        }
         block.data.is_synced = true;
         (block.data.index, block.data.times) = (IndexPlace::Manifest, times);
         Ok(Some(done.lost))
@@ -281,9 +285,10 @@ impl FileRecords {
     /// The time of a message, which is known here also if the message is archived.
     pub(super) fn archived_time(
         &self,
-        block: &Block<Segment>,
+        index: &Index<Segment>,
         found: Located,
     ) -> Result<i64, Error> {
+        let block = &index.blocks[found.at.block];
         let damaged = Error::Damaged { seq: found.seq };
         let object = block
             .data
@@ -306,7 +311,7 @@ impl FileRecords {
                 let remains = Remains::read(&*fs, &dir, &name).ok().flatten();
                 cache.lock().insert(block_id, remains.map(|it| it.times));
             };
-            return Err(Miss::Times(Arc::new(load)).report());
+            return Err(Error::cold(Arc::new(TimesRead(load))));
         }
         let time_ns = self.times.lock().get(block.id, entry, || {
             let name = object.name(SegmentName::of(block));
@@ -317,7 +322,7 @@ impl FileRecords {
             self.damaged.lock().insert(found.seq);
             return Err(damaged);
         };
-        if block.is_first_live(entry) {
+        if index.is_first_in_block(found) {
             *first = Some((entry, time_ns));
         }
         Ok(time_ns)

@@ -234,7 +234,7 @@ impl FileRecords {
             in_wal,
         );
         (block.data.written, block.data.is_synced) = (block.end_offset, false);
-        self.tail.clear(block.entries.len());
+        self.tail.clear(block.entry_count());
         Some(())
     }
 }

@@ -7,6 +7,7 @@
 //! way: segments only grow, and whatever is dropped meanwhile is left to the next checkpoint.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -15,6 +16,7 @@ use crate::index::{Block, Index};
 use crate::store::{Records, Totals};
 
 use super::archive::remains_file;
+use super::catalog::NewPart;
 use super::manifest::{Framed, Manifest, ManifestSegment};
 use super::segment::{IndexPlace, Segment, SegmentName};
 use super::{Erasure, FileRecords, live_runs, sidecar};
@@ -54,7 +56,9 @@ impl Checkpoint {
     /// The memory that it takes until it has run. Encryption takes a copy.
     pub fn memory_bytes(&self) -> u64 {
         self.files.as_ref().map_or(0, |files| {
-            files.manifest.content_bytes() * if files.fs.keys().is_some() { 2 } else { 1 }
+            (files.manifest.content_bytes()
+                + files.catalog_part.as_ref().map_or(0, NewPart::size_bytes))
+                * if files.fs.keys().is_some() { 2 } else { 1 }
         })
     }
 
@@ -93,19 +97,29 @@ pub struct PendingIndexes {
     pub finished_bytes: u64,
     /// Of the segment that takes messages, which is part of every checkpoint.
     pub growing_bytes: u64,
-    /// The part of both that exceeds the size of a segment. It grows steadily, so it can be charged in advance.
+    /// Roughly the size of the list of segments, which is also part of every checkpoint.
+    pub segment_list_bytes: u64,
+    /// Opening had to read the indexes of many segments, which a checkpoint would spare the next start.
+    pub is_overdue: bool,
+    /// The part of the indexes that exceeds the size of a segment. It grows steadily, so it can be charged in advance.
     pub reserved_bytes: u64,
 }
+
+/// A typical segment in a manifest.
+const LISTED_SEGMENT_BYTES: u64 = 40;
 
 impl FileRecords {
     pub(super) fn estimate_indexes(&self, index: &Index<Segment>) -> PendingIndexes {
         let (subjects, mut pending) = (&index.subjects, PendingIndexes::default());
         let copies = if self.fs.keys().is_some() { 2 } else { 1 };
-        let blocks = index.blocks.iter();
+        pending.segment_list_bytes = index.blocks.len() as u64 * LISTED_SEGMENT_BYTES;
+        pending.is_overdue = self.is_checkpoint_overdue;
+        let blocks = index.resident_blocks();
         for block in blocks.filter(|block| block.data.index == IndexPlace::Manifest) {
-            // The index of a segment names each of its subjects once.
+            // The index of a segment names each of its subjects once, and is smaller than its entries in memory.
             let names = u64::from(block.live).min(subjects.len() as u64);
-            let bytes = (names * subjects.mean_name_bytes()).min(block.end_offset.into());
+            let bytes = (names * subjects.mean_name_bytes()).min(block.end_offset.into())
+                + block.entry_bytes() / 2;
             match block.data.is_finished {
                 true => pending.finished_bytes += copies * bytes,
                 false => pending.growing_bytes += copies * bytes,
@@ -129,6 +143,7 @@ impl FileRecords {
         if self.sync_failed {
             return Err(Error::SyncFailed);
         }
+        self.check_index()?;
         if let Some(block) = index.blocks.back_mut() {
             self.flush(block)?;
         }
@@ -136,13 +151,20 @@ impl FileRecords {
         // A segment that was dropped or rewritten takes its records along.
         self.erasures
             .retain(|erasure| position(index, erasure.segment).is_some());
+        let (catalog, catalog_part) = self.catalog.capture(index, self.options.segment_size_bytes);
         let files = Files {
+            tables: self.tables.clone(),
+            to_page_out: self.over_budget(index, |_| true),
+            catalog_part,
             fs: self.fs.clone(),
             dir: self.dir.clone(),
             unsynced: self.unsynced(index),
             maps: unsynced_maps(index),
             names_changed: std::mem::take(&mut self.names_changed),
-            manifest: self.manifest(index, totals, seal),
+            manifest: Manifest {
+                catalog,
+                ..self.manifest(index, totals, seal)
+            },
             obsolete: self.obsolete_files(),
             erasures: self.erasures_in_place(index),
         };
@@ -172,6 +194,7 @@ impl FileRecords {
     /// The next attempt writes the same generation, so that the last good manifest stays.
     fn undo_capture(&mut self) {
         self.generation -= 1;
+        self.catalog.invalidate();
         self.names_changed = true;
     }
 
@@ -213,6 +236,7 @@ impl FileRecords {
             self.doomed_bytes[1] - next,
         ];
         self.release_archived();
+        self.measure_segments(index);
         self.relax();
         Ok(())
     }
@@ -234,6 +258,14 @@ impl FileRecords {
                 (data.index, data.times) = (IndexPlace::NewSidecar, None);
                 self.names_changed = true;
             }
+        }
+        self.catalog.checkpointed();
+        if cleanup.lacks_catalog {
+            self.catalog.invalidate();
+        }
+        self.is_checkpoint_overdue &= cleanup.lacks_catalog;
+        for (source, table) in cleanup.tables {
+            self.page_out(index, source, table);
         }
         for erasure in &cleanup.erased {
             if let Some(at) = position(index, erasure.segment) {
@@ -274,7 +306,7 @@ impl FileRecords {
     fn manifest(&self, index: &mut Index<Segment>, totals: Totals, seal: Bytes) -> Manifest {
         let live_bytes = (0..index.blocks.len()).map(|at| self.live_bytes(index, at));
         let live_bytes: Vec<u64> = live_bytes.collect();
-        let subjects = &index.subjects;
+        let (subjects, live) = (&index.subjects, &index.live);
         let blocks = index.blocks.iter_mut().zip(live_bytes);
         let segments = blocks.map(|(block, live_bytes)| ManifestSegment {
             name: SegmentName::of(block),
@@ -287,7 +319,8 @@ impl FileRecords {
             }),
             archived: block.data.archived,
             live_bytes,
-            live_runs: live_runs_of(block),
+            live_runs: live_runs_of(block, live.runs(block.seqs())),
+            paged: block.paged().map(|paged| (paged, block.data.table)),
             index: (block.data.index == IndexPlace::Manifest)
                 .then(|| sidecar::encode(block, subjects).into()),
         });
@@ -302,6 +335,7 @@ impl FileRecords {
             damaged: self.damaged.lock().iter().copied().collect(),
             given_up: self.given_up.lock().iter().copied().collect(),
             erasures: self.erasures.clone(),
+            catalog: None,
         }
     }
 
@@ -311,22 +345,26 @@ impl FileRecords {
         let seqs = block.base_seq..=block.last_seq();
         let assumed = self.assumed_bytes.range(seqs.clone()).map(|(seq, _)| *seq);
         let special = assumed.chain(self.repaired.range(seqs).map(|(seq, _)| *seq));
-        let special = special.filter_map(|seq| index.locate(seq));
+        let special = special.filter_map(|seq| index.locate(seq).ok()?);
         special.fold(u64::from(block.live_bytes), |sum, found| {
             sum + self.accounted_size(found) - u64::from(found.size_bytes)
         })
     }
 
     fn obsolete_files(&self) -> Vec<String> {
-        let replaced = self
-            .due(&self.replaced)
-            .chain(self.due(&self.archived_files));
-        let segments = self.emptied.iter().chain(replaced);
-        let files = segments.flat_map(|name| name.files());
+        let gone = || self.emptied.iter().chain(self.due(&self.replaced));
+        let files = gone()
+            .chain(self.due(&self.archived_files))
+            .flat_map(|name| name.files());
+        let tables = gone().map(|name| name.table_file());
         let remains = self
             .due(&self.left_objects)
             .map(|object| remains_file(object));
-        files.chain(remains).collect()
+        files
+            .chain(tables)
+            .chain(remains)
+            .chain(self.catalog.obsolete_files())
+            .collect()
     }
 
     /// Those items, each with the first generation that does without it, that neither of the last two manifests needs.
@@ -353,11 +391,11 @@ fn unsynced_maps(index: &Index<Segment>) -> Vec<(SegmentName, Vec<u8>)> {
 }
 
 /// The live runs of a block, kept for the next checkpoint if it will not grow.
-fn live_runs_of(block: &mut Block<Segment>) -> Vec<u8> {
+fn live_runs_of(block: &mut Block<Segment>, runs: impl Iterator<Item = Range<u64>>) -> Vec<u8> {
     if let Some(runs) = &block.data.live_runs {
         return runs.clone();
     }
-    let runs = live_runs::encode(block);
+    let runs = live_runs::encode(block.base_seq, runs);
     block.data.live_runs = block.data.is_finished.then(|| runs.clone());
     runs
 }

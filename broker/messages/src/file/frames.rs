@@ -129,22 +129,27 @@ pub(super) fn pack(
 
 /// Where frames for the records of a block from `start` on end, each of them with at least one
 /// record.
-pub(super) fn cuts(block: &Block<Segment>, mut start: u32) -> Vec<u32> {
-    let mut cuts = Vec::new();
-    while start < block.end_offset {
-        let limit = start.saturating_add(CONTENT_SIZE_BYTES);
-        let beyond = block.entries.partition_point(|entry| entry.offset <= limit);
-        let last_within = beyond
-            .checked_sub(1)
-            .map(|last| block.entries.at(last).offset);
-        let first_beyond = block.entries.get(beyond).map(|entry| entry.offset);
-        start = match last_within.filter(|offset| *offset > start) {
-            _ if block.end_offset <= limit => block.end_offset,
-            Some(offset) => offset,
-            None => first_beyond.unwrap_or(block.end_offset),
-        };
-        cuts.push(start);
+pub(super) fn cuts(block: &Block<Segment>, start: u32) -> Vec<u32> {
+    let entries = block.entries();
+    let records =
+        entries.range(entries.partition_point(|entry| entry.offset <= start)..entries.len());
+    cuts_at(
+        start,
+        records.map(|entry| entry.offset).chain([block.end_offset]),
+    )
+}
+
+/// The same for records that begin at `start` and have these ends.
+pub(super) fn cuts_at(mut start: u32, ends: impl Iterator<Item = u32>) -> Vec<u32> {
+    let (mut cuts, mut previous) = (Vec::new(), start);
+    for end in ends {
+        if end - start > CONTENT_SIZE_BYTES && previous > start {
+            cuts.push(previous);
+            start = previous;
+        }
+        previous = end;
     }
+    cuts.extend((previous > start).then_some(previous));
     cuts
 }
 

@@ -2,18 +2,15 @@
 
 use std::ops::Range;
 
-use crate::index::Block;
-
 use super::codec::{Decoder, put_varint};
-use super::segment::Segment;
 
 const AS_RUNS: u8 = 0;
 const AS_BITS: u8 = 1;
 
 /// Encodes the live sequences of a block, relative to its base, as runs or as bits, whichever is
 /// smaller.
-pub(super) fn encode(block: &Block<Segment>) -> Vec<u8> {
-    let runs = runs_of(block);
+pub(super) fn encode(base_seq: u64, runs: impl Iterator<Item = Range<u64>>) -> Vec<u8> {
+    let runs = Vec::from_iter(runs.map(|run| run.start - base_seq..run.end - base_seq));
     let mut out = vec![AS_RUNS];
     let mut end = 0;
     for run in &runs {
@@ -31,19 +28,6 @@ pub(super) fn encode(block: &Block<Segment>) -> Vec<u8> {
         bits[1 + at as usize / 8] |= 1 << (at % 8);
     }
     bits
-}
-
-fn runs_of(block: &Block<Segment>) -> Vec<Range<u64>> {
-    let mut runs: Vec<Range<u64>> = Vec::new();
-    let live = (0..block.entries.len()).filter(|entry| block.entries.at(*entry).is_live());
-    for entry in live {
-        let at = block.seq_of(entry) - block.base_seq;
-        match runs.last_mut() {
-            Some(run) if run.end == at => run.end = at + 1,
-            _ => runs.push(at..at + 1),
-        }
-    }
-    runs
 }
 
 /// The live sequences, as ascending ranges that do not touch. At most `live_max` sequences, none

@@ -6,13 +6,15 @@ use std::path::{Path, PathBuf};
 use bytes::{BufMut, Bytes};
 use storage::fs::{FileSystem, OpenMode, read_either_copy, write_parts_twice};
 
+use crate::index::Paged;
 use crate::{Compression, Error};
 
 use super::Erasure;
 use super::archive::Object;
+use super::catalog::{Part, StoredCatalog};
 use super::codec::{Decoder, checked, put_bytes, put_varint, refuse_newer};
 use super::frames::Form;
-use super::segment::SegmentName;
+use super::segment::{SegmentName, TableId};
 
 const MAGIC: &[u8; 8] = b"weirmsg4";
 /// Written unless a segment has borrowed payloads.
@@ -21,6 +23,10 @@ const MAGIC_WITHOUT_BORROWING: &[u8; 8] = b"weirmsg3";
 const MAGIC_WITHOUT_INDEX: &[u8; 8] = b"weirmsg2";
 /// The format before segments had frames.
 const MAGIC_WITHOUT_FRAMES: &[u8; 8] = b"weirmsg1";
+
+/// Begins the list of paged segments, with their catalog. It ends the manifest, where older releases do not read. They
+/// also write none, so it is never out of date.
+const PAGING_MAGIC: &[u8; 8] = b"weirpag1";
 
 /// An empty file that exists while the name of the newest manifest may not be durable.
 const IN_DOUBT: &str = "checkpoint.pending";
@@ -45,6 +51,8 @@ pub(super) struct Manifest {
     pub(super) given_up: Vec<u64>,
     /// To be carried out after this checkpoint, again if need be.
     pub(super) erasures: Vec<Erasure>,
+    /// Without it, no segment counts as paged.
+    pub(super) catalog: Option<StoredCatalog>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -65,6 +73,7 @@ pub(super) struct ManifestSegment {
     pub(super) live_runs: Vec<u8>,
     /// What its sidecar would say, if there is none yet to be relied on.
     pub(super) index: Option<Bytes>,
+    pub(super) paged: Option<(Paged, TableId)>,
 }
 
 impl ManifestSegment {
@@ -152,7 +161,7 @@ impl Manifest {
 
     /// Releases the file that it was read from.
     fn without_contents(mut self) -> Manifest {
-        self.seal = Bytes::new();
+        (self.seal, self.catalog) = (Bytes::new(), None);
         self.segments.iter_mut().for_each(|it| it.index = None);
         self
     }
@@ -217,7 +226,63 @@ impl Manifest {
         self.given_up
             .iter()
             .for_each(|seq| put_varint(&mut out, *seq));
+        if let Some(catalog) = &self.catalog {
+            self.encode_paging(catalog, &mut out);
+        }
         Encoded { own: out, fields }
+    }
+
+    fn encode_paging(&self, catalog: &StoredCatalog, out: &mut Vec<u8>) {
+        out.put_slice(PAGING_MAGIC);
+        for segment in &self.segments {
+            put_varint(
+                out,
+                segment.paged.map_or(0, |(paged, _)| paged.entries.into()),
+            );
+            if let Some((paged, table)) = segment.paged {
+                put_varint(out, (paged.last_delta - (paged.entries - 1)).into());
+                put_varint(out, table.directory_bytes.into());
+                out.put_u32_le(table.source_crc);
+            }
+        }
+        put_varint(out, catalog.parts.len() as u64);
+        for part in &catalog.parts {
+            put_varint(out, part.id);
+            put_varint(out, part.size_bytes);
+        }
+        put_bytes(out, &catalog.changes);
+    }
+
+    fn decode_paging(&mut self, from: &mut Decoder<'_>) -> Option<StoredCatalog> {
+        from.take(PAGING_MAGIC.len())
+            .filter(|magic| magic == PAGING_MAGIC)?;
+        for segment in &mut self.segments {
+            if let entries @ 1.. = from.varint_u32()? {
+                let last_delta = from.varint_u32()?.checked_add(entries - 1)?;
+                let table = TableId {
+                    directory_bytes: from.varint_u32()?,
+                    source_crc: u32::from_le_bytes(*from.take(4)?.first_chunk()?),
+                };
+                segment.paged = Some((
+                    Paged {
+                        entries,
+                        last_delta,
+                    },
+                    table,
+                ));
+            }
+        }
+        let mut parts = Vec::new();
+        for _ in 0..from.varint()? {
+            parts.push(Part {
+                id: from.varint()?,
+                size_bytes: from.varint()?,
+            });
+        }
+        Some(StoredCatalog {
+            parts,
+            changes: Bytes::copy_from_slice(from.bytes()?),
+        })
     }
 
     fn decode(bytes: &Bytes) -> Option<Manifest> {
@@ -260,6 +325,7 @@ impl Manifest {
                     true => Some(bytes.slice_ref(from.bytes()?)).filter(|index| !index.is_empty()),
                     false => None,
                 },
+                paged: None,
             });
         }
         for _ in 0..from.varint()? {
@@ -276,6 +342,7 @@ impl Manifest {
         for _ in 0..given_up {
             manifest.given_up.push(from.varint()?);
         }
+        manifest.catalog = manifest.decode_paging(&mut from);
         Some(manifest)
     }
 }

@@ -15,17 +15,21 @@ use crate::store::{Store, Totals};
 
 use super::archive::{Object, Remains, remains_file};
 use super::borrow::{Borrowed, SegmentFile};
+use super::catalog::part_file;
 use super::frames::Frames;
 use super::manifest::{Manifest, ManifestSegment};
 use super::record::FIXED_SIZE_BYTES;
 use super::scan::{Scanned, scan};
 use super::segment::{IndexPlace, Segment, SegmentName};
 use super::sidecar::{Contents, Run, Sidecar};
+use super::tables::REBUILD_FILE;
 use super::times::Times;
 use super::{FileOptions, FileRecords, FileStore, live_runs};
 
 /// More blocks than one store opens between two checkpoints.
 const ABANDONED_IDS_MAX: u64 = 1 << 24;
+/// Paging out fewer segments while opening is not worth a checkpoint.
+const OVERDUE_SEGMENTS_MIN: usize = 8;
 
 /// Files that no manifest names, left by a crash.
 #[derive(Debug, Default)]
@@ -39,12 +43,16 @@ impl Orphans {
 }
 
 impl FileStore {
-    /// Estimates the memory that opening takes besides the index: the size of the manifests and of the newest sidecar.
+    /// Estimates the memory that opening takes besides the index: the size of the manifests, the catalog and the newest
+    /// sidecar.
     pub fn opening_bytes(fs: &dyn FileSystem, dir: &Path) -> u64 {
         let entries = fs.read_dir(dir).unwrap_or_default();
         let names = || entries.iter().map(|entry| &entry.name);
-        let manifests = names().filter(|name| name.starts_with("manifest."));
-        let sidecar = names().filter(|name| name.ends_with(".idx")).max();
+        let manifests =
+            names().filter(|name| name.starts_with("manifest.") || name.ends_with(".cat"));
+        let sidecar = names()
+            .filter(|name| name.ends_with(".idx") && !name.ends_with(".table.idx"))
+            .max();
         let size = |name| fs.open(&dir.join(name), OpenMode::Read)?.len();
         manifests.chain(sidecar).flat_map(size).sum()
     }
@@ -88,7 +96,7 @@ impl FileStore {
             records.orphans(found.manifest.as_ref(), found.previous.as_ref())?
         };
         let Some(manifest) = found.manifest else {
-            let empty = Store::with_index(Index::new(), records, Totals::default());
+            let empty = Store::with_index(records.new_index(), records, Totals::default());
             return Ok((empty, orphans));
         };
         if let Some(previous) = &found.previous {
@@ -111,11 +119,32 @@ impl FileStore {
 /// The files that a manifest needs.
 fn files(manifest: &Manifest) -> impl Iterator<Item = String> + '_ {
     let segments = manifest.segments.iter();
-    segments.flat_map(|segment| match segment.object() {
+    let tables = segments.clone().map(|segment| segment.name.table_file());
+    let parts = manifest.catalog.iter().flat_map(|catalog| &catalog.parts);
+    let derived = tables.chain(parts.map(|part| part_file(part.id)));
+    derived.chain(segments.flat_map(|segment| match segment.object() {
         Some(object) => vec![remains_file(&object)],
         None if segment.has_borrowed => segment.name.files().collect(),
         None => vec![segment.name.segment_file(), segment.name.sidecar_file()],
-    })
+    }))
+}
+
+/// The live sequences of a segment, which must lie behind `after_seq`.
+fn live_seqs(
+    manifest: &Manifest,
+    segment: &ManifestSegment,
+    after_seq: u64,
+) -> Result<Vec<Range<u64>>, Error> {
+    let live_max = segment.size_bytes as usize / FIXED_SIZE_BYTES + manifest.damaged.len();
+    live_runs::decode(&segment.live_runs, segment.name.base_seq, live_max as u64)
+        .filter(|runs| runs.first().is_none_or(|run| run.start > after_seq))
+        .filter(|runs| {
+            runs.last()
+                .is_none_or(|run| run.end - 1 <= manifest.last_seq)
+        })
+        .ok_or_else(|| Error::Manifest {
+            reason: "segment list is inconsistent".into(),
+        })
 }
 
 fn names(manifest: &Manifest) -> BTreeSet<SegmentName> {
@@ -139,7 +168,7 @@ impl FileRecords {
             .flat_map(files)
             .collect();
         for entry in self.fs.read_dir(&self.dir)? {
-            let is_ours = [".seg", ".idx", ".wal", ".map", ".arc", ".tmp"]
+            let is_ours = [".seg", ".idx", ".wal", ".map", ".arc", ".cat", ".tmp"]
                 .iter()
                 .any(|end| entry.name.ends_with(end));
             if is_ours && !known.contains(&entry.name) {
@@ -167,21 +196,44 @@ impl FileRecords {
             .extend(new.map(|segment| (manifest.generation, segment.name)));
     }
 
-    fn load(&mut self, manifest: &Manifest, distrust: bool) -> Result<Index<Segment>, Error> {
+    fn new_index(&self) -> Index<Segment> {
         let mut index = Index::new();
-        let mut damaged: BTreeSet<u64> = manifest.damaged.iter().copied().collect();
+        index.pager = Some(Box::new(self.tables.clone()));
+        index
+    }
+
+    /// Restores the subjects of the paged segments. False if every segment's index has to be read instead.
+    fn load_catalog(
+        &mut self,
+        manifest: &Manifest,
+        index: &mut Index<Segment>,
+    ) -> Result<bool, Error> {
+        let Some(stored) = &manifest.catalog else {
+            return Ok(false);
+        };
+        let mut messages = 0;
+        for segment in manifest.segments.iter().filter(|it| it.paged.is_some()) {
+            messages += live_seqs(manifest, segment, 0)?
+                .iter()
+                .map(|run| run.end - run.start)
+                .sum::<u64>();
+        }
+        let catalog = match self.fs.exists(&self.dir.join(REBUILD_FILE))? {
+            true => None,
+            false => stored.restore(&*self.fs, &self.dir, messages, index),
+        };
+        if catalog.is_none() {
+            tracing::warn!(dir = %self.dir.display(), "stream index is corrupt; rebuilding it from every segment");
+        }
+        Ok(catalog.map(|catalog| self.catalog = catalog).is_some())
+    }
+
+    fn load(&mut self, manifest: &Manifest, distrust: bool) -> Result<Index<Segment>, Error> {
+        let (mut index, mut paged_out) = (self.new_index(), 0);
+        let has_catalog = !distrust && self.load_catalog(manifest, &mut index)?;
+        self.damaged.get_mut().extend(&manifest.damaged);
         for segment in &manifest.segments {
-            let live_max = segment.size_bytes as usize / FIXED_SIZE_BYTES + manifest.damaged.len();
-            let live =
-                live_runs::decode(&segment.live_runs, segment.name.base_seq, live_max as u64)
-                    .filter(|runs| runs.first().is_none_or(|run| run.start > index.last_seq))
-                    .filter(|runs| {
-                        runs.last()
-                            .is_none_or(|run| run.end - 1 <= manifest.last_seq)
-                    })
-                    .ok_or_else(|| Error::Manifest {
-                        reason: "segment list is inconsistent".into(),
-                    })?;
+            let live = live_seqs(manifest, segment, index.last_seq)?;
             let erasures = manifest.erasures.iter();
             let erasures = erasures.filter(|erasure| erasure.segment == segment.name);
             let load_map = || {
@@ -209,17 +261,33 @@ impl FileRecords {
                 ..Segment::default()
             };
             let SegmentName { base_seq, block_id } = segment.name;
-            index.blocks.push_back(Block::new(block_id, base_seq, data));
+            let mut block = Block::new(block_id, base_seq, data);
+            if let Some((paged, table)) = segment.paged.filter(|_| has_catalog) {
+                (block.end_offset, block.live_bytes) =
+                    (segment.size_bytes, segment.live_bytes as u32);
+                (block.data.index, block.data.table) = (IndexPlace::Sidecar, table);
+                index.append_paged(block, paged, live);
+                continue;
+            }
+            index.push_block(block);
             let loader = Loader {
                 index: &mut index,
-                damaged: &mut damaged,
+                damaged: self.damaged.get_mut(),
                 live: Live::new(live),
                 unknown: Vec::new(),
             };
             let unknown =
                 loader.load(&*self.fs, &self.dir, segment, manifest.last_seq, distrust)?;
             self.assume_bytes(&index, segment.live_bytes, &unknown);
+            if !has_catalog {
+                // The whole index may not fit into memory.
+                for source in self.over_budget(&index, |it| it.index == IndexPlace::Sidecar) {
+                    self.page_out(&mut index, source, self.tables.create(source)?);
+                    paged_out += 1;
+                }
+            }
         }
+        self.is_checkpoint_overdue = paged_out >= OVERDUE_SEGMENTS_MIN;
         if let Some(block) = index.blocks.back_mut()
             && self.fs.keys().is_some()
             && block.data.frames.is_none()
@@ -231,11 +299,13 @@ impl FileRecords {
         // The damaged generation may have used more ids, and its files are still there.
         let margin = if distrust { ABANDONED_IDS_MAX } else { 0 };
         index.next_block_id = manifest.next_block_id + margin;
-        damaged.retain(|seq| index.locate(*seq).is_some());
-        *self.damaged.get_mut() = damaged;
+        self.damaged
+            .get_mut()
+            .retain(|seq| index.live.contains(*seq));
+        self.measure_segments(&index);
         self.given_up.get_mut().extend(&manifest.given_up);
         self.tail
-            .clear(index.blocks.back().map_or(0, |block| block.entries.len()));
+            .clear(index.blocks.back().map_or(0, Block::entry_count));
         Ok(index)
     }
 }
@@ -246,7 +316,7 @@ impl FileRecords {
         let Some(block) = index.blocks.back().filter(|_| !unknown.is_empty()) else {
             return;
         };
-        let spans = unknown.iter().filter_map(|seq| index.locate(*seq));
+        let spans = unknown.iter().filter_map(|seq| index.locate(*seq).ok()?);
         let spans: u64 = spans.map(|found| u64::from(found.size_bytes)).sum();
         let known = u64::from(block.live_bytes) - spans;
         self.assumed_bytes
@@ -348,7 +418,10 @@ impl Loader<'_> {
     fn place_indexed(&mut self, known: Contents<'_>, place: IndexPlace, file_len: u64) {
         let data = &mut self.block().data;
         data.index = place;
-        data.times = known.times.filter(|_| place == IndexPlace::Manifest);
+        data.times = known
+            .times
+            .filter(|_| place == IndexPlace::Manifest)
+            .map(Box::new);
         let readable_bytes = match &mut data.frames {
             Some(frames) => {
                 frames.list = known.frames;
@@ -429,7 +502,7 @@ impl Loader<'_> {
             has_room,
             "there is always a sequence behind the last record"
         );
-        self.block().data.times = Some(times_of(self.block(), &records));
+        self.block().data.times = Some(Box::new(times_of(self.block(), &records)));
     }
 
     /// Accounts for bytes that are no record: they were the live messages not found below `seq`,
@@ -439,7 +512,7 @@ impl Loader<'_> {
             return true;
         }
         let block = self.block();
-        let between = if block.entries.is_empty() {
+        let between = if block.entries().is_empty() {
             block.base_seq
         } else {
             block.last_seq() + 1
@@ -474,7 +547,7 @@ impl Loader<'_> {
 fn times_of(block: &Block<Segment>, records: &[Scanned<'_>]) -> Times {
     let mut time_ns = records.first().map_or(0, |first| first.time_ns);
     let mut records = records.iter().peekable();
-    let entries = 0..block.entries.len();
+    let entries = 0..block.entry_count();
     let times = entries.map(|entry| {
         while let Some(record) = records.next_if(|record| record.seq <= block.seq_of(entry)) {
             time_ns = record.time_ns;

@@ -1,29 +1,32 @@
 //! Reads records from segment files. No lock of the reader is held during a read.
 //!
 //! A record comes from the store's [`Buffers`], else from the page cache, else from the disk. The last may be
-//! [left to the caller](super::cold).
+//! [left to the caller](crate::cold).
 
+use std::borrow::Cow;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use storage::fs::{File, FileSystem};
 
 use super::borrow::SegmentFile;
-use super::cold::{Miss, may_wait};
-use super::frames::Frame;
+use super::frames::{Frame, Frames};
 use super::segment::Segment;
 use crate::Error;
+use crate::cold::{DiskRead, may_wait};
 use crate::index::Block;
 
 use buffers::{Buffers, Chunk, Load};
 pub use cache::ReadCache;
+pub(super) use pages::PagePlace;
 
 mod buffers;
 mod cache;
+mod pages;
 #[cfg(test)]
 mod tests;
 
@@ -62,7 +65,7 @@ struct Extent {
 }
 
 /// A cold read of records.
-pub(super) struct RecordRead {
+struct RecordRead {
     reader: Reader,
     segment: SegmentFile,
     extent: Extent,
@@ -78,12 +81,14 @@ impl Reader {
         }
     }
 
-    /// The bytes of a record of a block whose file is in `dir`.
-    pub(super) fn read(
+    /// The bytes of a record of a block whose file is in `dir`. `frames` is called if the block has frames and the record
+    /// is not buffered.
+    pub(super) fn read<'a>(
         &self,
         dir: &Path,
         block: &Block<Segment>,
         record: Range<u32>,
+        frames: impl FnOnce() -> Result<Option<Cow<'a, Frames>>, Error>,
     ) -> Result<Bytes, Error> {
         let mut buffers = self.buffers.lock();
         let is_scan = buffers.advance(block.id, &record);
@@ -91,8 +96,15 @@ impl Reader {
             return Ok(found);
         }
         let missing = || io::Error::from(io::ErrorKind::UnexpectedEof);
-        let frame = match &block.data.frames {
-            Some(frames) => Some(*frames.holding(&record).ok_or_else(missing)?),
+        let frame = match block.data.frames {
+            Some(_) => {
+                let frames = MutexGuard::unlocked(&mut buffers, frames)?;
+                Some(
+                    frames
+                        .and_then(|it| it.holding(&record).copied())
+                        .ok_or_else(missing)?,
+                )
+            }
             None => None,
         };
         let plan = |buffers: &Buffers, skip_bytes_max| Extent {
@@ -151,7 +163,7 @@ impl Reader {
                 load,
             };
             drop(buffers);
-            return Err(Miss::Records(Arc::new(read)).report());
+            return Err(Error::cold(Arc::new(read)));
         };
         let found = chunk.slice(block.id, &record).ok_or_else(missing)?;
         self.keep(&extent, file, chunk);
@@ -246,6 +258,11 @@ impl Reader {
         self.buffers.lock().forget(block_id);
     }
 
+    /// The same for its table.
+    pub(super) fn forget_table(&self, block_id: u64) {
+        self.buffers.lock().forget(pages::table_key(block_id));
+    }
+
     /// Frees the files and buffers that were not used since the last call.
     pub(super) fn relax(&self) {
         self.buffers.lock().relax();
@@ -266,16 +283,16 @@ fn region_start(offset: u32) -> u32 {
     offset - offset % REGION_DISTANCE_BYTES
 }
 
-impl RecordRead {
-    pub(super) fn size_bytes(&self) -> usize {
+impl DiskRead for RecordRead {
+    fn size_bytes(&self) -> usize {
         self.extent.range.len()
     }
 
-    pub(super) fn shares_load(&self, other: &RecordRead) -> bool {
-        Arc::ptr_eq(&self.load, &other.load)
+    fn identity(&self) -> usize {
+        Arc::as_ptr(&self.load).addr()
     }
 
-    pub(super) fn run(&self) {
+    fn run(&self) {
         let (reader, extent) = (&self.reader, &self.extent);
         self.load.result.get_or_init(|| {
             let file = reader.buffers.lock().file(extent.block_id);
@@ -286,7 +303,7 @@ impl RecordRead {
         });
     }
 
-    pub(super) fn note_slow(&self) {
+    fn note_slow(&self) {
         // Sequential readers have their read-ahead.
         if self.size_bytes() <= REGION_RECORD_BYTES_MAX as usize {
             let region = (self.extent.block_id, region_start(self.extent.range.start));

@@ -108,15 +108,20 @@ impl FileRecords {
         }
         let mut blocks = index.blocks.iter();
         let block = blocks.find(|block| self.wants_repack(block, compression))?;
+        let ends = index
+            .records(block)
+            .ok()?
+            .into_iter()
+            .map(|(record, _)| record.end);
         Some(Repack {
             fs: self.fs.clone(),
             dir: self.dir.clone(),
             segment: SegmentName::of(block),
             source: SegmentFile::of(&self.dir, block),
             size_bytes: block.data.written,
-            frames: block.data.frames.clone(),
+            frames: self.frames_of(index, block).ok()?,
             erasures: block.data.erasures,
-            cuts: frames::cuts(block, 0),
+            cuts: frames::cuts_at(0, ends),
             compression,
         })
     }
@@ -151,7 +156,11 @@ impl FileRecords {
             self.fs.remove_file(&done.file).ok();
             return Ok(false);
         };
-        let times = self.known_times(&index.blocks[at]).unwrap_or_default();
+        self.page_in(index, at)?;
+        let times = self
+            .known_times(&index.blocks[at])
+            .unwrap_or_default()
+            .map(Box::new);
         let id = index.take_block_id();
         let block = &mut index.blocks[at];
         let name = SegmentName {
@@ -162,6 +171,7 @@ impl FileRecords {
             .rename(&done.file, &self.dir.join(name.segment_file()))?;
         self.names_changed = true;
         self.reader.forget(block.id);
+        self.reader.forget_table(block.id);
         self.writer.take_if(|(writing, _)| *writing == block.id);
         self.replaced.push((self.generation + 1, done.segment));
         block.id = id;

@@ -3,6 +3,7 @@
 //! Segments that are mostly dead are copied together into new ones, a bounded amount at a time. The copying needs no
 //! access to the store. A message that is removed meanwhile is dead in the new segment.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::fs::{FileSystem, OpenMode};
 
-use crate::index::{Block, Index};
+use crate::index::{Block, Index, Located};
 use crate::{Compression, Error};
 
 use super::frames::{self, Frames};
@@ -25,6 +26,9 @@ const REWRITE_BYTES_MAX: u64 = 16 << 20;
 
 /// A finished segment smaller than this part of the usual size joins its neighbours.
 const SMALL_DIVISOR: u32 = 4;
+
+/// Segments in one rewrite, and in those of one checkpoint. Each may cost reads of its table.
+const SOURCES_MAX: usize = 256;
 
 /// Dead bytes that the open segment may always have.
 const OPEN_DEAD_BYTES_MIN: u64 = 64 << 10;
@@ -134,8 +138,12 @@ impl Rewrite {
     fn read(&mut self) -> Result<Vec<u8>, Error> {
         let (reader, mut all) = (Reader::new(self.fs.clone()), Vec::new());
         for Source { block, records } in &mut self.sources {
+            let block = &*block;
             for live in records {
-                let read = || reader.read(&self.dir, block, live.range.clone());
+                let read = || {
+                    let frames = || Ok(block.data.frames.as_ref().map(Cow::Borrowed));
+                    reader.read(&self.dir, block, live.range.clone(), frames)
+                };
                 let bytes = match live.repaired.clone().map_or_else(read, Ok) {
                     Err(Error::Io(error)) if means_missing(&error) => {
                         vec![0; live.range.len()].into()
@@ -166,6 +174,18 @@ impl Rewritten {
         (start < end && present.all(|block| sources.any(|source| source == block)))
             .then_some(start..end)
     }
+
+    /// The subject of each record, in order; `None` where the message was removed meanwhile.
+    fn subject_ids(&self, index: &Index<Segment>) -> Result<Vec<Option<u32>>, Error> {
+        let records = self.sources.iter().flat_map(|source| &source.records);
+        let id = |live: &LiveRecord| {
+            index
+                .locate(live.seq)?
+                .map(|found| index.subject_id(found))
+                .transpose()
+        };
+        records.map(id).collect()
+    }
 }
 
 impl FileRecords {
@@ -174,16 +194,16 @@ impl FileRecords {
         if self.sync_failed || self.finish_for_rewrite(index).is_err() {
             return rewrites;
         }
-        let (mut at, mut bytes) = (0, 0);
-        while at < index.blocks.len() && bytes < REWRITE_BYTES_MAX {
+        let (mut at, mut bytes, mut sources) = (0, 0, 0);
+        while at < index.blocks.len() && bytes < REWRITE_BYTES_MAX && sources < SOURCES_MAX {
             let Some(run) = self.run_worth_rewriting(index, at) else {
                 at += 1;
                 continue;
             };
-            at = run.end;
+            (at, sources) = (run.end, sources + run.len());
             let blocks = index.blocks.range(run.clone());
             bytes += blocks.map(|block| u64::from(block.live_bytes)).sum::<u64>();
-            rewrites.push(self.plan_rewrite(index, run));
+            rewrites.extend(self.plan_rewrite(index, run).ok());
         }
         rewrites
     }
@@ -208,7 +228,7 @@ impl FileRecords {
         let mut room_bytes = u64::from(self.options.segment_size_bytes);
         let mut is_needed = false;
         let mut end = at;
-        for block in index.blocks.range(at..) {
+        for block in index.blocks.range(at..).take(SOURCES_MAX) {
             let needs = self.needs_rewrite(block);
             let is_small = self.is_small(block);
             let is_near = block.last_seq() - base_seq <= u64::from(u32::MAX);
@@ -239,31 +259,36 @@ impl FileRecords {
         is_sparse(block) || has_erased || self.repaired.range(seqs).next().is_some()
     }
 
-    fn plan_rewrite(&self, index: &mut Index<Segment>, run: Range<usize>) -> Rewrite {
+    fn plan_rewrite(
+        &self,
+        index: &mut Index<Segment>,
+        run: Range<usize>,
+    ) -> Result<Rewrite, Error> {
         let base_seq = index.blocks[run.start].base_seq;
-        let mut layout = Block::new(index.take_block_id(), base_seq, Segment::default());
+        let name = SegmentName {
+            base_seq,
+            block_id: index.take_block_id(),
+        };
         let mut sources = Vec::new();
         for old in index.blocks.range(run) {
             let mut records = Vec::with_capacity(old.live as usize);
-            for (at, entry) in old
-                .entries
-                .iter()
-                .enumerate()
-                .filter(|(_, entry)| entry.is_live())
-            {
-                let seq = old.seq_of(at);
-                let live = LiveRecord {
+            for found in index.located_within(old.seqs()) {
+                let Located {
                     seq,
-                    range: entry.offset..entry.offset + old.size_of(at),
+                    offset,
+                    size_bytes,
+                    ..
+                } = found?;
+                records.push(LiveRecord {
+                    seq,
+                    range: offset..offset + size_bytes,
                     repaired: self.repaired.get(&seq).cloned(),
                     time_ns: None,
-                };
-                layout.adopt(seq, entry, live.size_bytes());
-                records.push(live);
+                });
             }
             let data = Segment {
                 written: old.data.written,
-                frames: old.data.frames.clone(),
+                frames: self.frames_of(index, old)?,
                 borrowed: old.data.borrowed.clone(),
                 archived: old.data.archived,
                 ..Segment::default()
@@ -271,23 +296,29 @@ impl FileRecords {
             let block = Block::new(old.id, old.base_seq, data);
             sources.push(Source { block, records });
         }
-        Rewrite {
+        let records = sources.iter().flat_map(|source| &source.records);
+        let ends = records.scan(0, |end, live| {
+            *end += live.size_bytes();
+            Some(*end)
+        });
+        Ok(Rewrite {
             fs: self.fs.clone(),
             dir: self.dir.clone(),
-            name: SegmentName::of(&layout),
+            name,
+            cuts: frames::cuts_at(0, ends),
             sources,
-            cuts: frames::cuts(&layout, 0),
-        }
+        })
     }
 
     pub(super) fn replace_sources(&mut self, index: &mut Index<Segment>, done: Rewritten) {
-        let Some(run) = done.sources_in(index) else {
+        let (Some(run), Ok(subjects)) = (done.sources_in(index), done.subject_ids(index)) else {
             return self.emptied.push(done.name);
         };
-        let block = self.rewritten_block(index, done);
+        let block = self.rewritten_block(index, done, subjects);
         for old in index.blocks.range(run.clone()) {
             let name = SegmentName::of(old);
             self.reader.forget(old.id);
+            self.reader.forget_table(old.id);
             if let Some(object) = old.data.archived {
                 self.left_objects
                     .push((self.generation + 1, object.name(name)));
@@ -300,7 +331,12 @@ impl FileRecords {
     }
 
     /// The index of a rewritten segment, with the removals and erasures since it was planned.
-    fn rewritten_block(&mut self, index: &Index<Segment>, done: Rewritten) -> Block<Segment> {
+    fn rewritten_block(
+        &mut self,
+        index: &Index<Segment>,
+        done: Rewritten,
+        subjects: Vec<Option<u32>>,
+    ) -> Block<Segment> {
         let data = Segment {
             is_created: true,
             is_finished: true,
@@ -313,19 +349,20 @@ impl FileRecords {
             .iter()
             .map(|it| (it.segment.block_id, it.offset));
         let (erased, mut times) = (BTreeSet::from_iter(erased), Times::default());
+        let mut subjects = subjects.into_iter();
         for source in &done.sources {
             for live in &source.records {
                 let (seq, size_bytes, mut time_ns) = (live.seq, live.size_bytes(), live.time_ns);
-                if let Some(found) = index.locate(seq) {
+                if let Some(subject) = subjects.next().flatten() {
                     if live.repaired.is_some() {
                         self.repaired.remove(&seq);
                     } else if time_ns.is_none() && !self.repaired.contains_key(&seq) {
                         self.damaged.get_mut().insert(seq);
-                        time_ns = self
-                            .known_time(&index.blocks[found.at.block], found.at.entry)
-                            .unwrap_or_default();
+                        let found = index.locate(seq).unwrap_or_default();
+                        time_ns = found
+                            .and_then(|it| self.known_time(&index.blocks[it.at.block], it).ok()?);
                     }
-                    block.adopt(seq, index.entry(found.at), size_bytes);
+                    block.push(seq, subject, size_bytes);
                 } else {
                     if erased.contains(&(source.block.id, live.range.start)) {
                         let (segment, offset) = (done.name, block.end_offset);
@@ -341,7 +378,7 @@ impl FileRecords {
                 times.push(time_ns.unwrap_or(times.last_ns()));
             }
         }
-        (block.data.written, block.data.times) = (block.end_offset, Some(times));
+        (block.data.written, block.data.times) = (block.end_offset, Some(Box::new(times)));
         block.shrink();
         block
     }

@@ -28,8 +28,10 @@ pub struct Segment {
     /// Takes no more records.
     pub(super) is_finished: bool,
     pub(super) index: IndexPlace,
+    /// Meaningful while the block is paged.
+    pub(super) table: TableId,
     /// `None` if they are in the file with the index, or were never written down.
-    pub(super) times: Option<Times>,
+    pub(super) times: Option<Box<Times>>,
     /// Those from the file with the index, once this is the oldest segment and its messages expire.
     pub(super) loaded_times: Arc<OnceLock<Option<Box<Times>>>>,
     /// Removed messages that had to be erased.
@@ -61,6 +63,14 @@ pub(super) enum IndexPlace {
     Sidecar,
 }
 
+/// What is needed to read a table, and to tell it from others of the same name.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct TableId {
+    /// The checksum of the sidecar that it was built from.
+    pub(super) source_crc: u32,
+    pub(super) directory_bytes: u32,
+}
+
 /// What tells the files of one block from all others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SegmentName {
@@ -88,10 +98,15 @@ impl SegmentName {
         format!("{:020}-{:08x}.map", self.base_seq, self.block_id)
     }
 
-    /// Every file that it may have while it is not archived.
+    /// Every file that it has only while it is not archived.
     pub(super) fn files(self) -> impl Iterator<Item = String> {
         let links = (0..LINKS_MAX).map(move |link| self.link_file(link));
         links.chain([self.segment_file(), self.sidecar_file(), self.map_file()])
+    }
+
+    /// Older releases delete a file of such a name, which no manifest of theirs needs.
+    pub(super) fn table_file(self) -> String {
+        format!("{:020}-{:08x}.table.idx", self.base_seq, self.block_id)
     }
 
     pub(super) fn sidecar_file(self) -> String {

@@ -8,11 +8,11 @@
 //! it when it is durable. So what it leaves out as dead was dead at whatever checkpoint a reopened store returns
 //! to. If it is damaged, the segment is scanned.
 
-use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 
+use ahash::HashMap;
 use bytes::BufMut;
 use storage::format::NewerFormat;
 use storage::fs::{FileSystem, read_file, write_file};
@@ -20,7 +20,7 @@ use storage::fs::{FileSystem, read_file, write_file};
 use crate::index::{Block, Subjects, UNKNOWN_SUBJECT};
 
 use super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint, refuse_newer};
-use super::frames::{Frame, Frames};
+use super::frames::Frame;
 use super::record::FIXED_SIZE_BYTES;
 use super::segment::{Segment, SegmentName};
 use super::times::Times;
@@ -97,11 +97,11 @@ pub(super) fn write(
 /// The content of the sidecar of a block.
 pub(super) fn encode(block: &Block<Segment>, subjects: &Subjects) -> Vec<u8> {
     let mut names = Vec::new();
-    let mut places = HashMap::new();
+    let mut places = HashMap::default();
     let mut records = Vec::new();
     let mut previous = block.base_seq;
     let mut run: Option<Run> = None;
-    for (at, entry) in block.entries.iter().enumerate() {
+    for (at, entry) in block.entries().iter().enumerate() {
         let is_known = entry.is_live() && entry.subject_id() != UNKNOWN_SUBJECT;
         let subject = is_known.then(|| {
             *places.entry(entry.subject_id()).or_insert_with(|| {
@@ -127,8 +127,11 @@ pub(super) fn encode(block: &Block<Segment>, subjects: &Subjects) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
     out.put_u64_le(block.id);
     out.put_u64_le(u64::from(block.end_offset));
-    put_frames(&mut out, block.data.frames.as_ref());
-    let times = block.data.times.as_ref().map(Times::encode);
+    put_frames(
+        &mut out,
+        block.data.frames.as_ref().map_or(&[], |it| &it.list),
+    );
+    let times = block.data.times.as_deref().map(Times::encode);
     put_bytes(&mut out, &times.unwrap_or_default());
     // Growing step by step would take twice the memory.
     let name_bytes: usize = names.iter().map(|name| LENGTH_BYTES_MAX + name.len()).sum();
@@ -171,6 +174,16 @@ impl Sidecar {
         };
         bytes.truncate(content.len());
         Ok(Some(Sidecar { bytes }))
+    }
+
+    pub(super) fn checksum(&self) -> u32 {
+        crc32fast::hash(&self.bytes)
+    }
+
+    /// The content of its file.
+    pub(super) fn into_bytes(mut self) -> Vec<u8> {
+        put_checksum(&mut self.bytes);
+        self.bytes
     }
 
     /// What it says, if it is that of this segment.
@@ -248,8 +261,7 @@ fn run(from: &mut Decoder<'_>, previous: u64, has_runs: bool) -> Option<Run> {
     })
 }
 
-fn put_frames(out: &mut Vec<u8>, frames: Option<&Frames>) {
-    let list = frames.map_or(&[][..], |frames| &frames.list);
+pub(super) fn put_frames(out: &mut Vec<u8>, list: &[Frame]) {
     put_varint(out, list.len() as u64);
     for frame in list {
         put_varint(out, u64::from(frame.start));
@@ -257,6 +269,10 @@ fn put_frames(out: &mut Vec<u8>, frames: Option<&Frames>) {
         put_varint(out, frame.at);
         put_varint(out, u64::from(frame.stored_bytes));
     }
+}
+
+pub(super) fn decode_frames(rest: &[u8], size_bytes: u32) -> Option<Vec<Frame>> {
+    frames(&mut Decoder { rest }, size_bytes)
 }
 
 fn frames(from: &mut Decoder<'_>, size_bytes: u32) -> Option<Vec<Frame>> {

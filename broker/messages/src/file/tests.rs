@@ -1,6 +1,7 @@
 //! What a file store does when the disk does not do its part.
 
 mod damage;
+mod paging;
 mod room;
 
 use std::path::{Path, PathBuf};

@@ -3,25 +3,47 @@
 //! Rules decide by the age of messages, so it must be known of those, too, whose records are damaged. Expiry runs
 //! while the stream is locked, so it should not read records either.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use storage::fs::{FileSystem, read_file};
 
 use crate::Error;
-use crate::index::{Block, Located, UNKNOWN_SUBJECT};
+use crate::cold::{DiskRead, may_wait};
+use crate::index::{Block, Index, Located};
 use crate::store::Records;
 
 use super::FileRecords;
 use super::archive::Remains;
 use super::codec::{Decoder, put_varint};
-use super::cold::{Miss, may_wait};
 use super::segment::{Segment, SegmentName, means_missing};
 use super::sidecar::{SIDECAR_SIZE_BYTES_MAX, Sidecar};
 
 /// A lookup decodes about this much.
 const MARK_DISTANCE_BYTES: usize = 256;
+
+/// The assumed size of a segment's times.
+const TIMES_BYTES: usize = 256 << 10;
+
+/// A cold read that loads the times of a segment into their cache.
+pub(super) struct TimesRead<F>(pub(super) F);
+
+impl<F: Fn() + Send + Sync> DiskRead for TimesRead<F> {
+    fn size_bytes(&self) -> usize {
+        TIMES_BYTES
+    }
+
+    fn run(&self) {
+        self.0();
+    }
+}
+
+impl<F> fmt::Debug for TimesRead<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the times of a segment")
+    }
+}
 
 /// The time of each entry of a block, in order: steps from one to the next, and behind a step of 0 how many
 /// entries have the same time.
@@ -156,14 +178,16 @@ fn read_sidecar(
 impl FileRecords {
     /// The time of a message in a segment that is not archived. Expiry asks about the oldest segment, whose sidecar is
     /// read once for that, and about the first message of the next.
-    pub(super) fn local_time(&self, block: &Block<Segment>, found: Located) -> Result<i64, Error> {
+    pub(super) fn local_time(&self, index: &Index<Segment>, found: Located) -> Result<i64, Error> {
+        let block = &index.blocks[found.at.block];
         let (data, entry) = (&block.data, found.at.entry);
         let known = *data.first_time.lock();
         if let Some((_, time_ns)) = known.filter(|(first, _)| *first == entry) {
             return Ok(time_ns);
         }
         // One message is not worth the sidecar.
-        let is_expiring = found.at.block == 0 && (known.is_some() || !block.is_first_live(entry));
+        let is_expiring =
+            found.at.block == 0 && (known.is_some() || !index.is_first_in_block(found));
         if is_expiring && data.times.is_none() && data.loaded_times.get().is_none() {
             let (fs, dir, times) = (self.fs.clone(), self.dir.clone(), data.loaded_times.clone());
             let (name, written) = (SegmentName::of(block), data.written);
@@ -172,26 +196,26 @@ impl FileRecords {
                 times.get_or_init(|| read_sidecar(&*fs, &dir, name, written).ok()?.map(Box::new));
             };
             if !may_wait() {
-                return Err(Miss::Times(Arc::new(load)).report());
+                return Err(Error::cold(Arc::new(TimesRead(load))));
             }
             load();
         }
         let times = data
             .times
-            .as_ref()
+            .as_deref()
             .or_else(|| data.loaded_times.get()?.as_deref());
-        if block.entries.at(entry).subject_id() != UNKNOWN_SUBJECT
+        if !found.is_unknown()
             && let Some(time_ns) = times.and_then(|times| times.get(entry))
         {
             return Ok(time_ns);
         }
-        let time_ns = match self.read(block, found) {
+        let time_ns = match self.read(index, found) {
             Err(error @ (Error::Damaged { .. } | Error::Io(_))) => {
-                return self.known_time(block, entry)?.ok_or(error);
+                return self.known_time(block, found)?.ok_or(error);
             }
             message => message?.time_ns,
         };
-        if block.is_first_live(entry) {
+        if index.is_first_in_block(found) {
             *data.first_time.lock() = Some((entry, time_ns));
         }
         Ok(time_ns)
@@ -201,7 +225,7 @@ impl FileRecords {
     pub(super) fn known_times(&self, block: &Block<Segment>) -> Result<Option<Times>, Error> {
         let name = SegmentName::of(block);
         match (&block.data.times, block.data.archived) {
-            (Some(times), _) => Ok(Some(times.clone())),
+            (Some(times), _) => Ok(Some(Times::clone(times))),
             (None, Some(object)) => {
                 let remains = Remains::read(&*self.fs, &self.dir, &object.name(name))?;
                 Ok(remains.map(|remains| remains.times.into_iter().collect()))
@@ -214,9 +238,10 @@ impl FileRecords {
     pub(super) fn known_time(
         &self,
         block: &Block<Segment>,
-        entry: usize,
+        found: Located,
     ) -> Result<Option<i64>, Error> {
-        if block.entries.at(entry).subject_id() == UNKNOWN_SUBJECT {
+        let entry = found.at.entry;
+        if found.is_unknown() {
             return Ok(None);
         }
         if let Some(times) = &block.data.times {

@@ -35,9 +35,7 @@ pub struct Block<D> {
     pub(crate) id: u64,
     /// No sequence in this block is below, none of the block before is at or above.
     pub(crate) base_seq: u64,
-    pub(crate) entries: Entries,
-    /// All entries before this one are dead.
-    pub(super) head: u32,
+    contents: Contents,
     pub(crate) live: u32,
     /// Where the next record will start.
     pub(crate) end_offset: u32,
@@ -45,19 +43,90 @@ pub struct Block<D> {
     pub(crate) data: D,
 }
 
+#[derive(Debug)]
+enum Contents {
+    Resident(Box<Entries>),
+    Paged(Paged),
+}
+
+/// What memory keeps of entries that are in a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Paged {
+    pub(crate) entries: u32,
+    /// Distance of the last entry from the block's base sequence.
+    pub(crate) last_delta: u32,
+}
+
 impl<D> Block<D> {
     pub(crate) fn new(id: u64, base_seq: u64, data: D) -> Self {
-        let (head, live, end_offset, live_bytes) = (0, 0, 0, 0);
+        let (live, end_offset, live_bytes) = (0, 0, 0);
         Block {
             id,
             base_seq,
-            entries: Entries::default(),
-            head,
+            contents: Contents::Resident(Box::default()),
             live,
             end_offset,
             live_bytes,
             data,
         }
+    }
+
+    /// The entries of a block that is not paged.
+    #[inline]
+    pub(crate) fn entries(&self) -> &Entries {
+        match &self.contents {
+            Contents::Resident(entries) => entries,
+            Contents::Paged(_) => unreachable!("block {} is paged", self.id),
+        }
+    }
+
+    #[inline]
+    pub(super) fn entries_mut(&mut self) -> &mut Entries {
+        match &mut self.contents {
+            Contents::Resident(entries) => entries,
+            Contents::Paged(_) => unreachable!("block {} is paged", self.id),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn paged(&self) -> Option<Paged> {
+        match self.contents {
+            Contents::Resident(_) => None,
+            Contents::Paged(paged) => Some(paged),
+        }
+    }
+
+    pub(super) fn set_paged(&mut self, paged: Paged) {
+        self.contents = Contents::Paged(paged);
+    }
+
+    pub(super) fn page_out(&mut self) {
+        self.set_paged(Paged {
+            entries: self.entry_count() as u32,
+            last_delta: (self.last_seq() - self.base_seq) as u32,
+        });
+    }
+
+    pub(super) fn page_in(&mut self, resident: Block<()>) {
+        self.contents = resident.contents;
+        self.shrink();
+    }
+
+    /// Its records, dead or alive.
+    pub(crate) fn entry_count(&self) -> usize {
+        self.paged()
+            .map_or_else(|| self.entries().len(), |paged| paged.entries as usize)
+    }
+
+    /// The sequences among which its records are.
+    pub(crate) fn seqs(&self) -> Range<u64> {
+        self.base_seq..self.last_seq() + 1
+    }
+
+    /// An estimate of what its entries take in memory. The sequence sets of their subjects are about half as large.
+    pub(crate) fn entry_bytes(&self) -> u64 {
+        self.paged()
+            .map_or_else(|| self.entries().memory_bytes() * 3 / 2, |_| 0)
     }
 
     /// Whether a message fits by distance in sequence and in bytes.
@@ -66,11 +135,12 @@ impl<D> Block<D> {
             && self.end_offset.checked_add(size_bytes).is_some()
     }
 
-    pub(super) fn push(&mut self, seq: u64, subject: u32, size_bytes: u32) {
+    pub(crate) fn push(&mut self, seq: u64, subject: u32, size_bytes: u32) {
         let seq_delta = u32::try_from(seq - self.base_seq).expect("checked by can_take");
-        self.entries.push(Entry {
+        let offset = self.end_offset;
+        self.entries_mut().push(Entry {
             seq_delta,
-            offset: self.end_offset,
+            offset,
             subject,
         });
         self.end_offset += size_bytes;
@@ -87,7 +157,7 @@ impl<D> Block<D> {
             offset: self.end_offset,
             subject,
         };
-        self.entries.push_run(first, size_bytes, count);
+        self.entries_mut().push_run(first, size_bytes, count);
         self.end_offset += size_bytes * count;
         self.live += count;
         self.live_bytes += size_bytes * count;
@@ -96,56 +166,44 @@ impl<D> Block<D> {
     pub(crate) fn push_dead(&mut self, seq: u64, size_bytes: u32) {
         let seq_delta = u32::try_from(seq - self.base_seq).expect("checked by can_take");
         let subject = UNKNOWN_SUBJECT | DEAD;
-        self.entries.push(Entry {
+        let offset = self.end_offset;
+        self.entries_mut().push(Entry {
             seq_delta,
-            offset: self.end_offset,
+            offset,
             subject,
         });
         self.end_offset += size_bytes;
-        self.skip_dead_head();
     }
 
-    /// Marks an entry dead and returns its subject id.
-    pub(super) fn kill(&mut self, entry: usize) -> u32 {
-        let size_bytes = self.size_of(entry);
-        assert!(self.entries.at(entry).is_live());
-        let id = self.entries.at(entry).subject_id();
-        self.entries.set_subject(entry, id | DEAD);
+    /// Marks an entry dead.
+    pub(super) fn kill(&mut self, entry: usize, size_bytes: u32) {
+        if let Contents::Resident(entries) = &mut self.contents {
+            assert!(entries.at(entry).is_live());
+            entries.set_subject(entry, entries.at(entry).subject_id() | DEAD);
+        }
         self.live -= 1;
-        self.live_bytes -= size_bytes;
-        self.skip_dead_head();
-        id
-    }
-
-    /// Whether this entry is that of the first message.
-    pub(crate) fn is_first_live(&self, entry: usize) -> bool {
-        entry == self.head as usize
-    }
-
-    fn skip_dead_head(&mut self) {
-        let rest = self.entries.range(self.head as usize..self.entries.len());
-        self.head += rest.take_while(|entry| !entry.is_live()).count() as u32;
+        self.live_bytes = self.live_bytes.saturating_sub(size_bytes);
     }
 
     pub(crate) fn seq_of(&self, entry: usize) -> u64 {
-        self.base_seq + u64::from(self.entries.at(entry).seq_delta)
+        self.base_seq + u64::from(self.entries().at(entry).seq_delta)
     }
 
     pub(crate) fn size_of(&self, entry: usize) -> u32 {
         let end = self
-            .entries
+            .entries()
             .get(entry + 1)
             .map_or(self.end_offset, |next| next.offset);
-        end - self.entries.at(entry).offset
+        end - self.entries().at(entry).offset
     }
 
     /// Sequence of the last entry, dead or alive.
     pub(crate) fn last_seq(&self) -> u64 {
-        self.base_seq
-            + self
-                .entries
-                .last()
-                .map_or(0, |entry| u64::from(entry.seq_delta))
+        let delta = match &self.contents {
+            Contents::Resident(entries) => entries.last().map_or(0, |entry| entry.seq_delta),
+            Contents::Paged(paged) => paged.last_delta,
+        };
+        self.base_seq + u64::from(delta)
     }
 
     /// The first entry at or after a sequence.
@@ -154,39 +212,41 @@ impl<D> Block<D> {
             return 0;
         };
         let Ok(delta) = u32::try_from(delta) else {
-            return self.entries.len();
+            return self.entries().len();
         };
-        let Some(first) = self.entries.get(0) else {
+        let Some(first) = self.entries().get(0) else {
             return 0;
         };
         // Without gaps the entry is where arithmetic says.
         let guess = delta.saturating_sub(first.seq_delta) as usize;
-        match self.entries.get(guess) {
+        match self.entries().get(guess) {
             Some(entry) if entry.seq_delta == delta => guess,
             _ => self
-                .entries
+                .entries()
                 .partition_point(|entry| entry.seq_delta < delta),
         }
     }
 
     pub(super) fn find(&self, seq: u64) -> Option<usize> {
         let entry = self.lower_bound(seq);
-        (entry < self.entries.len() && self.seq_of(entry) == seq).then_some(entry)
+        (entry < self.entries().len() && self.seq_of(entry) == seq).then_some(entry)
     }
 
     /// Gives back the room for entries that will not come.
     pub(crate) fn shrink(&mut self) {
-        self.entries.shrink_to_fit();
+        if let Contents::Resident(entries) = &mut self.contents {
+            entries.shrink_to_fit();
+        }
     }
 
     /// Drops the dead entries and moves the offsets together.
     pub(crate) fn drop_dead(&mut self) {
-        let all = std::mem::take(&mut self.entries);
+        let all = std::mem::take(self.entries_mut());
         let ends = all.iter().skip(1).map(|next| next.offset);
         let ends = ends.chain([self.end_offset]);
         let mut end_offset = 0;
         let live = all.iter().zip(ends).filter(|(entry, _)| entry.is_live());
-        self.entries = live
+        *self.entries_mut() = live
             .map(|(entry, end)| {
                 let offset = end_offset;
                 end_offset += end - entry.offset;
@@ -194,12 +254,5 @@ impl<D> Block<D> {
             })
             .collect();
         self.end_offset = end_offset;
-        self.head = 0;
-    }
-
-    /// Takes over an entry of a block that this one replaces, at the end.
-    pub(crate) fn adopt(&mut self, seq: u64, entry: Entry, size_bytes: u32) {
-        assert!(entry.is_live());
-        self.push(seq, entry.subject, size_bytes);
     }
 }

@@ -4,64 +4,139 @@ use subject::work;
 
 use super::Index;
 use super::cursor::FIRST_BUDGET;
-use super::seq_set::SeqSet;
 use super::subjects::Node;
 use super::walk::{Visit, Walk};
-use crate::Filters;
+use crate::{Error, Filters};
 
 /// What a set of filters comes down to.
 enum Target<'a> {
     Nothing,
-    One(&'a SeqSet),
+    Everything,
+    One(&'a Node),
     Several,
+}
+
+/// A count of matches from one sequence on, as far as memory knows it.
+#[derive(Default)]
+struct Tally {
+    /// Resident messages, or the complete result of a shortcut.
+    counted: u64,
+    /// All paged messages of the subjects that may have one from that sequence on, and where they end.
+    paged: u64,
+    paged_end: u64,
+    /// One of those subjects may also have earlier ones, so only the tables can count them.
+    needs_tables: bool,
+}
+
+impl Tally {
+    fn exactly(counted: u64) -> Self {
+        Tally {
+            counted,
+            ..Tally::default()
+        }
+    }
+
+    fn add(&mut self, node: &Node, from_seq: u64) {
+        self.counted += node.seqs.count_from(from_seq);
+        if let Some(paged) = node.paged.as_ref().filter(|it| it.bounds().end > from_seq) {
+            self.paged += paged.count;
+            self.paged_end = self.paged_end.max(paged.bounds().end);
+            self.needs_tables |= paged.bounds().start < from_seq;
+        }
+    }
 }
 
 impl<D> Index<D> {
     fn target(&self, filters: &Filters) -> Target<'_> {
         work::add(1);
-        match filters.literal() {
-            Some(literal) => self
-                .subjects
-                .seqs_of(literal)
-                .map_or(Target::Nothing, Target::One),
-            None if filters.is_everything() => Target::One(&self.live),
+        match filters
+            .literal()
+            .map(|literal| self.subjects.node_of(literal))
+        {
+            Some(None) => Target::Nothing,
+            Some(Some(node)) if node.paged.is_some() && node.count() == self.live.len() => {
+                Target::Everything
+            }
+            Some(Some(node)) => Target::One(node),
+            None if filters.is_everything() => Target::Everything,
             None => Target::Several,
         }
     }
 
-    pub(super) fn matches(&self, filters: &Filters, seq: u64) -> bool {
+    /// Whether a live message matches.
+    pub(super) fn matches(&self, filters: &Filters, seq: u64) -> Result<bool, Error> {
         work::add(1);
-        self.subject_of(seq)
-            .is_some_and(|subject| filters.matches(subject))
+        let Some(found) = self.locate(seq)?.filter(|found| !found.is_unknown()) else {
+            return Ok(false);
+        };
+        let block = &self.blocks[found.at.block];
+        match block.paged() {
+            Some(_) => self
+                .table(block)
+                .with_name(found.subject, |name| filters.matches(name)),
+            None => Ok(filters.matches(&self.subjects.get(found.subject).name)),
+        }
     }
 
-    pub(crate) fn next_matching(&self, filters: &Filters, from_seq: u64) -> Option<u64> {
+    pub(crate) fn first_for(&self, subject: &[u8]) -> Result<Option<u64>, Error> {
+        self.subjects
+            .node_of(subject)
+            .map_or(Ok(None), |node| self.first_of(node))
+    }
+
+    pub(crate) fn last_for(&self, subject: &[u8]) -> Result<Option<u64>, Error> {
+        self.subjects
+            .node_of(subject)
+            .map_or(Ok(None), |node| self.last_of(node, u64::MAX))
+    }
+
+    pub(crate) fn next_matching(
+        &self,
+        filters: &Filters,
+        from_seq: u64,
+    ) -> Result<Option<u64>, Error> {
         if from_seq > self.last_seq {
-            return None;
+            return Ok(None);
         }
         match self.target(filters) {
-            Target::Nothing => None,
-            Target::One(seqs) => seqs.next(from_seq),
-            Target::Several => self.advance(filters, from_seq),
+            Target::Nothing => Ok(None),
+            Target::Everything => Ok(self.live.next(from_seq)),
+            Target::One(node)
+                if node
+                    .paged
+                    .as_ref()
+                    .is_none_or(|it| it.bounds().end <= from_seq) =>
+            {
+                Ok(node.seqs.next(from_seq))
+            }
+            Target::One(_) | Target::Several => self.advance(filters, from_seq),
         }
     }
 
-    pub(crate) fn last_matching(&self, filters: &Filters, mut up_to_seq: u64) -> Option<u64> {
+    pub(crate) fn last_matching(
+        &self,
+        filters: &Filters,
+        mut up_to_seq: u64,
+    ) -> Result<Option<u64>, Error> {
         match self.target(filters) {
-            Target::Nothing => return None,
-            Target::One(seqs) => return seqs.prev(up_to_seq),
+            Target::Nothing => return Ok(None),
+            Target::Everything => return Ok(self.live.prev(up_to_seq)),
+            Target::One(node) => return self.last_of(node, up_to_seq),
             Target::Several => {}
         }
         // The trie and a scan race each other, as they do for the next message.
         let mut budget = FIRST_BUDGET;
         loop {
-            if let Some(last) = self.search_last(filters, up_to_seq, budget) {
-                return (last > 0).then_some(last);
+            if let Some((last, unknown_end)) = self.search_last(filters, up_to_seq, budget) {
+                let paged = self.last_paged(filters, last + 1..unknown_end)?;
+                return Ok(paged.or((last > 0).then_some(last)));
             }
             for _ in 0..budget {
-                let seq = self.live.prev(up_to_seq)?;
-                if self.matches(filters, seq) {
-                    return Some(seq);
+                let Some(seq) = self.live.prev(up_to_seq) else {
+                    return Ok(None);
+                };
+                if self.matches(filters, seq)? {
+                    return Ok(Some(seq));
                 }
                 up_to_seq = seq - 1;
             }
@@ -69,41 +144,67 @@ impl<D> Index<D> {
         }
     }
 
-    /// The last match or 0, unless finding it takes more than `budget` steps.
-    fn search_last(&self, filters: &Filters, up_to_seq: u64, mut budget: usize) -> Option<u64> {
-        let mut last = 0;
+    /// The last match that memory knows or 0, and the sequence below which a table may list a later one. `None` if
+    /// finding them takes more than `budget` steps.
+    fn search_last(
+        &self,
+        filters: &Filters,
+        up_to_seq: u64,
+        mut budget: usize,
+    ) -> Option<(u64, u64)> {
+        let (mut last, mut unknown_end) = (0, 0);
         for filter in filters.each() {
             let mut walk = Walk::new(&self.subjects, filter, last, budget);
             while let Some(visit) = walk.next() {
                 budget = budget.checked_sub(1)?;
-                let found = visit
-                    .id()
-                    .and_then(|id| self.subjects.get(id).seqs.prev(up_to_seq));
-                last = last.max(found.unwrap_or(0));
+                let Some(id) = visit.id() else { continue };
+                let (known, unknown) = self.last_in_memory(self.subjects.get(id), up_to_seq);
+                last = last.max(known.unwrap_or(0));
+                if !unknown.is_empty() {
+                    unknown_end = unknown.end.max(unknown_end);
+                }
                 walk.floor = last;
             }
         }
-        Some(last)
+        Some((last, unknown_end))
     }
 
-    pub(crate) fn count_matching(&self, filters: &Filters, from_seq: u64) -> u64 {
+    pub(crate) fn count_matching(
+        &self,
+        filters: &Filters,
+        mut from_seq: u64,
+    ) -> Result<u64, Error> {
         if from_seq > self.last_seq {
-            return 0;
+            return Ok(0);
         }
+        // The bounds of a subject may still name messages that have expired.
+        if Some(from_seq) <= self.live.first() {
+            from_seq = 0;
+        }
+        let mut tally = Tally::default();
         match (self.target(filters), filters.patterns()) {
-            (Target::Nothing, _) => 0,
-            (Target::One(seqs), _) => seqs.count_from(from_seq),
-            (Target::Several, [filter]) => self.count_one(filter, from_seq),
+            (Target::Nothing, _) => {}
+            (Target::Everything, _) => tally.counted = self.live.count_from(from_seq),
+            (Target::One(node), _) => tally.add(node, from_seq),
+            (Target::Several, [filter]) => tally = self.count_one(filter, from_seq),
             (Target::Several, _) => self
                 .nodes(filters, from_seq)
-                .map(|node| node.seqs.count_from(from_seq))
-                .sum(),
+                .for_each(|node| tally.add(node, from_seq)),
         }
+        let ahead = from_seq..tally.paged_end;
+        let paged = match tally.needs_tables {
+            false => tally.paged,
+            true if self.is_start_nearer(&ahead) => {
+                let all: u64 = self.nodes(filters, 0).map(Node::paged_count).sum();
+                all.saturating_sub(self.count_paged(filters, 0..from_seq)?)
+            }
+            true => self.count_paged(filters, ahead)?,
+        };
+        Ok(tally.counted + paged)
     }
 
     /// A single filter matches no subject twice, so the totals of subtrees can be used.
-    fn count_one(&self, filter: &[u8], from_seq: u64) -> u64 {
-        let is_from_start = Some(from_seq) <= self.live.first();
+    fn count_one(&self, filter: &[u8], from_seq: u64) -> Tally {
         // `prefix.>` matches all children of the prefix, which may be many.
         if let Some(prefix) = filter
             .strip_suffix(b".>")
@@ -111,44 +212,53 @@ impl<D> Index<D> {
             && let Some(id) = Walk::new(&self.subjects, prefix, 0, usize::MAX).find_map(Visit::id)
         {
             let node = self.subjects.get(id);
-            match node.total - node.seqs.len() {
-                below if below == self.live.len() => return self.live.count_from(from_seq),
-                below if is_from_start => return below,
+            match node.total - node.count() {
+                below if below == self.live.len() => {
+                    return Tally::exactly(self.live.count_from(from_seq));
+                }
+                below if from_seq == 0 => return Tally::exactly(below),
                 _ => {}
             }
         }
-        let (mut walk, mut count) = (Walk::new(&self.subjects, filter, from_seq, usize::MAX), 0);
+        let (mut walk, mut tally) = (
+            Walk::new(&self.subjects, filter, from_seq, usize::MAX),
+            Tally::default(),
+        );
         while let Some(visit) = walk.next() {
-            count += match visit {
-                Visit::Nothing => 0,
+            match visit {
+                Visit::Nothing => {}
                 Visit::Subtree(id) if self.subjects.get(id).total == self.live.len() => {
-                    return self.live.count_from(from_seq);
+                    return Tally::exactly(self.live.count_from(from_seq));
                 }
-                Visit::Subtree(id) if is_from_start => {
+                Visit::Subtree(id) if from_seq == 0 => {
                     walk.skip_below(id);
-                    self.subjects.get(id).total
+                    tally.counted += self.subjects.get(id).total;
                 }
-                Visit::Subtree(id) | Visit::Node(id) => {
-                    self.subjects.get(id).seqs.count_from(from_seq)
-                }
-            };
+                Visit::Subtree(id) | Visit::Node(id) => tally.add(self.subjects.get(id), from_seq),
+            }
         }
-        count
+        tally
     }
 
-    pub(crate) fn last_per_subject(&self, filters: &Filters, up_to_seq: u64) -> Vec<u64> {
-        let mut seqs: Vec<u64> = self
+    pub(crate) fn last_per_subject(
+        &self,
+        filters: &Filters,
+        up_to_seq: u64,
+    ) -> Result<Vec<u64>, Error> {
+        let lasts = self
             .nodes(filters, 0)
-            .filter_map(|node| node.seqs.prev(up_to_seq))
-            .collect();
+            .map(|node| self.last_of(node, up_to_seq));
+        let mut seqs: Vec<u64> = lasts
+            .filter_map(Result::transpose)
+            .collect::<Result<_, _>>()?;
         seqs.sort_unstable();
-        seqs
+        Ok(seqs)
     }
 
     pub(crate) fn subjects_matching(&self, filters: &Filters) -> Vec<(&[u8], u64)> {
         let mut subjects: Vec<_> = self
             .nodes(filters, 0)
-            .map(|node| (&*node.name, node.seqs.len()))
+            .map(|node| (&*node.name, node.count()))
             .collect();
         subjects.sort_unstable();
         subjects
@@ -170,7 +280,7 @@ impl<D> Index<D> {
     ) -> Option<Vec<u32>> {
         let mut ids = Vec::new();
         budget = budget.checked_sub(filters.patterns().len())?;
-        let is_recent = |id: &u32| self.subjects.get(*id).seqs.last() >= Some(floor);
+        let is_recent = |id: &u32| self.subjects.get(*id).reaches(floor);
         for filter in filters.each() {
             for visit in Walk::new(&self.subjects, filter, floor, budget) {
                 budget = budget.checked_sub(1)?;

@@ -9,6 +9,7 @@ use ahash::RandomState;
 use hashbrown::HashTable;
 use subject::pattern::split_token;
 
+use super::paged_seqs::{PagedSeqs, PagedSummary};
 use super::seq_set::SeqSet;
 use super::tokens::TokenIndex;
 
@@ -20,13 +21,17 @@ pub(super) const ROOT: u32 = 0;
 const PAGE_NODES: usize = 1024;
 /// Estimated memory of a node besides its name: itself, its edge and allocator rounding.
 const NODE_BYTES: u64 = size_of::<Node>() as u64 + 32;
+/// What a subject with paged messages adds. It has many, so its resident ones are usually in a large set.
+const PAGED_BYTES: u64 = size_of::<PagedSeqs>() as u64 + 96;
 
 #[derive(Debug, Default)]
 pub struct Node {
     /// The whole subject or prefix.
     pub(crate) name: Box<[u8]>,
-    /// The messages of exactly this subject.
-    pub(crate) seqs: SeqSet,
+    /// The messages of exactly this subject in resident blocks.
+    pub(super) seqs: SeqSet,
+    /// Those in paged blocks.
+    pub(super) paged: Option<Box<PagedSeqs>>,
     /// Messages of this node and all below it.
     pub(super) total: u64,
     /// No sequence here, below here or in a later sibling is higher.
@@ -35,6 +40,22 @@ pub struct Node {
     pub(super) first_child: u32,
     pub(super) next: u32,
     prev: u32,
+}
+
+impl Node {
+    /// How many messages have exactly this subject.
+    pub(crate) fn count(&self) -> u64 {
+        self.seqs.len() + self.paged_count()
+    }
+
+    pub(super) fn paged_count(&self) -> u64 {
+        self.paged.as_ref().map_or(0, |paged| paged.count)
+    }
+
+    /// Whether it may have a message at or after `seq`.
+    pub(super) fn reaches(&self, seq: u64) -> bool {
+        self.seqs.last() >= Some(seq) || self.paged.as_ref().is_some_and(|it| it.bounds().end > seq)
+    }
 }
 
 /// Leads from a parent, by the next token, to `child`. It keeps its hash so that resizing reads no node.
@@ -52,6 +73,12 @@ pub struct Subjects {
     pub(super) by_token: TokenIndex,
     len: usize,
     memory_bytes: u64,
+    /// The highest [`Node::newest`]. Blocks are not loaded in order when some of them are paged.
+    newest: u64,
+    /// How many subjects have paged messages.
+    paged_len: u64,
+    /// The subjects whose paged messages changed, possibly more than once.
+    changed: Vec<Box<[u8]>>,
 }
 
 /// The table takes its buckets from the low bits of a hash and its tags from the high bits.
@@ -75,6 +102,9 @@ impl Subjects {
             by_token: TokenIndex::default(),
             len: 0,
             memory_bytes: 0,
+            newest: 0,
+            paged_len: 0,
+            changed: Vec::new(),
         }
     }
 
@@ -91,13 +121,15 @@ impl Subjects {
     }
 
     pub(super) fn memory_bytes(&self) -> u64 {
-        self.memory_bytes + self.by_token.memory_bytes()
+        let changed =
+            self.changed.len() as u64 * (size_of::<Box<[u8]>>() as u64 + self.mean_name_bytes());
+        self.memory_bytes + self.by_token.memory_bytes() + self.paged_len * PAGED_BYTES + changed
     }
 
     /// Indexes the token positions that would speed up a search by this filter.
     pub(super) fn index_tokens(&self, filter: &[u8]) {
         let nodes = (0..).zip(self.pages.iter().flatten());
-        let subjects = nodes.filter(|(_, node)| !node.seqs.is_empty());
+        let subjects = nodes.filter(|(_, node)| node.count() > 0);
         self.by_token
             .build(filter, subjects.map(|(id, node)| (id, &*node.name)));
     }
@@ -112,9 +144,13 @@ impl Subjects {
         &mut self.pages[id as usize / PAGE_NODES][id as usize % PAGE_NODES]
     }
 
-    /// The messages of a literal subject. They may be none.
-    pub(crate) fn seqs_of(&self, name: &[u8]) -> Option<&SeqSet> {
-        self.descend(name).ok().map(|id| &self.get(id).seqs)
+    /// The node of a literal subject. It may have no messages.
+    pub(crate) fn node_of(&self, name: &[u8]) -> Option<&Node> {
+        self.id_of(name).map(|id| self.get(id))
+    }
+
+    pub(super) fn id_of(&self, name: &[u8]) -> Option<u32> {
+        self.descend(name).ok()
     }
 
     /// The tokens of a node's name that its parent does not have.
@@ -197,7 +233,7 @@ impl Subjects {
         let is_named = |id: &u32| {
             let page = self.pages.get(*id as usize / PAGE_NODES);
             let node = page.and_then(|page| page.get(*id as usize % PAGE_NODES));
-            node.is_some_and(|node| !node.seqs.is_empty() && *node.name == *name)
+            node.is_some_and(|node| node.count() > 0 && *node.name == *name)
         };
         // A new subject adds two nodes at most.
         let found = [1, 2]
@@ -222,8 +258,10 @@ impl Subjects {
 
     #[inline]
     fn count_in(&mut self, mut id: u32, count: u64, newest: u64) {
+        let newest = self.newest.max(newest);
+        self.newest = newest;
         let node = &self.pages[id as usize / PAGE_NODES][id as usize % PAGE_NODES];
-        if node.seqs.is_empty() {
+        if node.count() == 0 {
             self.len += 1;
             self.by_token.insert(id, &node.name);
         }
@@ -240,8 +278,94 @@ impl Subjects {
         }
     }
 
-    pub(super) fn record_removal(&mut self, id: u32, seq: u64) {
-        self.get_mut(id).seqs.remove(seq);
+    /// Counts a message as paged instead of listing it.
+    pub(super) fn page_out(&mut self, id: u32, seq: u64) {
+        let node = self.get_mut(id);
+        node.seqs.remove(seq);
+        match &mut node.paged {
+            Some(paged) => paged.add(seq),
+            None => {
+                let summary = PagedSummary {
+                    count: 1,
+                    bounds: seq..seq + 1,
+                };
+                node.paged = Some(Box::new(PagedSeqs::new(summary)));
+                self.paged_len += 1;
+            }
+        }
+        self.note_paged_change(id);
+    }
+
+    /// The reverse of [`Subjects::page_out`].
+    pub(super) fn page_in(&mut self, id: u32, seq: u64) {
+        self.uncount_paged(id);
+        self.get_mut(id).seqs.insert(seq);
+    }
+
+    fn uncount_paged(&mut self, id: u32) {
+        self.note_paged_change(id);
+        let emptied = self.get_mut(id).paged.take_if(|paged| {
+            paged.count -= 1;
+            paged.count == 0
+        });
+        self.paged_len -= u64::from(emptied.is_some());
+    }
+
+    fn note_paged_change(&mut self, id: u32) {
+        let node = self.get_mut(id);
+        if let Some(paged) = &mut node.paged
+            && !std::mem::replace(&mut paged.is_changed, true)
+        {
+            let name = node.name.clone();
+            self.changed.push(name);
+        }
+    }
+
+    /// Adds a subject with its paged messages, when a store is opened. The newest should come last.
+    pub(crate) fn restore_paged(&mut self, name: &[u8], summary: PagedSummary) {
+        let id = self.intern(name);
+        self.count_in(id, summary.count, summary.bounds.end - 1);
+        self.get_mut(id).paged = Some(Box::new(PagedSeqs::new(summary)));
+        self.paged_len += 1;
+    }
+
+    /// Lists a subject among the changes, when a store is opened.
+    pub(crate) fn restore_paged_change(&mut self, name: &[u8]) {
+        match self.id_of(name).filter(|id| self.get(*id).paged.is_some()) {
+            Some(id) => self.note_paged_change(id),
+            None => self.changed.push(name.into()),
+        }
+    }
+
+    /// Every subject that has paged messages.
+    pub(crate) fn paged(&self) -> impl Iterator<Item = (&[u8], PagedSummary)> {
+        let nodes = self.pages.iter().flatten();
+        nodes.filter_map(|node| Some((&*node.name, node.paged.as_ref()?.summary())))
+    }
+
+    /// The subjects whose paged messages changed since [`Subjects::clear_paged_changes`].
+    pub(crate) fn paged_changes(&self) -> impl Iterator<Item = (&[u8], PagedSummary)> {
+        self.changed.iter().map(|name| {
+            let paged = self.node_of(name).and_then(|node| node.paged.as_ref());
+            (&**name, paged.map(|it| it.summary()).unwrap_or_default())
+        })
+    }
+
+    pub(crate) fn clear_paged_changes(&mut self) {
+        for name in std::mem::take(&mut self.changed) {
+            if let Some(id) = self.id_of(&name)
+                && let Some(paged) = &mut self.get_mut(id).paged
+            {
+                paged.is_changed = false;
+            }
+        }
+    }
+
+    pub(super) fn record_removal(&mut self, id: u32, seq: u64, is_paged: bool) {
+        match is_paged {
+            true => self.uncount_paged(id),
+            false => self.get_mut(id).seqs.remove(seq),
+        }
         let mut at = id;
         while at != ROOT {
             let node = self.get_mut(at);
@@ -249,7 +373,7 @@ impl Subjects {
             at = node.parent;
         }
         let node = &self.pages[id as usize / PAGE_NODES][id as usize % PAGE_NODES];
-        if node.seqs.is_empty() {
+        if node.count() == 0 {
             self.len -= 1;
             self.by_token.remove(id, &node.name);
             let parent = node.parent;
@@ -265,10 +389,10 @@ impl Subjects {
             first_child: child,
             prev,
             newest,
-            ref seqs,
             ..
         } = self.get(id);
-        if id == ROOT || !seqs.is_empty() || (child != ROOT && self.get(child).next != ROOT) {
+        if id == ROOT || self.get(id).count() > 0 || (child != ROOT && self.get(child).next != ROOT)
+        {
             return;
         }
         self.detach(id);

@@ -130,9 +130,15 @@ fn apply(index: &mut Index<()>, model: &mut Model, step: Step) {
 
 fn remove(index: &mut Index<()>, model: &mut Model, at: usize) {
     let (seq, _) = model.messages.remove(at);
-    let found = index.remove(seq).expect("the model has it");
+    let found = remove_seq(index, seq);
     index.take_if_empty(found.at.block);
-    assert!(index.remove(seq).is_none());
+    assert!(index.locate(seq).unwrap().is_none());
+}
+
+fn remove_seq(index: &mut Index<()>, seq: u64) -> super::Located {
+    let found = index.locate(seq).unwrap().expect("it is there");
+    index.remove(found, index.subject_id(found).unwrap());
+    found
 }
 
 fn compare(index: &Index<()>, model: &Model, filters: &Filters, probe: u64) {
@@ -141,24 +147,24 @@ fn compare(index: &Index<()>, model: &Model, filters: &Filters, probe: u64) {
         .filter(|seq| *seq >= probe)
         .collect();
     assert_eq!(
-        index.next_matching(filters, probe),
+        index.next_matching(filters, probe).unwrap(),
         from.first().copied(),
         "next {filters:?}"
     );
     assert_eq!(
-        index.count_matching(filters, probe),
+        index.count_matching(filters, probe).unwrap(),
         from.len() as u64,
         "count {filters:?}"
     );
     let last = model.matching(filters).rfind(|seq| *seq <= probe);
     assert_eq!(
-        index.last_matching(filters, probe),
+        index.last_matching(filters, probe).unwrap(),
         last,
         "last {filters:?}"
     );
     let per_subject = model.last_per_subject(filters, probe);
     assert_eq!(
-        index.last_per_subject(filters, probe),
+        index.last_per_subject(filters, probe).unwrap(),
         per_subject,
         "per subject {filters:?}"
     );
@@ -204,17 +210,17 @@ fn finds_rare_subjects_far_away() {
         index.append(seq, subject.as_bytes(), 100);
     }
     for filters in [&rare, &both] {
-        assert_eq!(index.next_matching(filters, 0), Some(7_000));
-        assert_eq!(index.next_matching(filters, 7_001), Some(14_000));
-        assert_eq!(index.next_matching(filters, 20_000), Some(21_000));
-        assert_eq!(index.next_matching(filters, 49_001), None);
-        assert_eq!(index.count_matching(filters, 14_001), 5);
-        assert_eq!(index.last_matching(filters, 20_999), Some(14_000));
+        assert_eq!(index.next_matching(filters, 0).unwrap(), Some(7_000));
+        assert_eq!(index.next_matching(filters, 7_001).unwrap(), Some(14_000));
+        assert_eq!(index.next_matching(filters, 20_000).unwrap(), Some(21_000));
+        assert_eq!(index.next_matching(filters, 49_001).unwrap(), None);
+        assert_eq!(index.count_matching(filters, 14_001).unwrap(), 5);
+        assert_eq!(index.last_matching(filters, 20_999).unwrap(), Some(14_000));
     }
-    index.remove(14_000);
-    index.remove(49_000);
-    assert_eq!(index.next_matching(&rare, 7_001), Some(21_000));
-    assert_eq!(index.last_matching(&rare, u64::MAX), Some(42_000));
+    remove_seq(&mut index, 14_000);
+    remove_seq(&mut index, 49_000);
+    assert_eq!(index.next_matching(&rare, 7_001).unwrap(), Some(21_000));
+    assert_eq!(index.last_matching(&rare, u64::MAX).unwrap(), Some(42_000));
 }
 
 /// A message put back in the middle is found from everywhere, also from dead entries before it.
@@ -228,17 +234,17 @@ fn identified_messages_join_their_subject() {
             _ => index.append(seq, b"s", 10),
         }
     }
-    index.remove(4);
+    remove_seq(&mut index, 4);
     let filters = Filters::one("s");
-    assert_eq!(index.next_matching(&filters, 4), Some(6));
-    let at = index.position(5).expect("it is there");
-    assert!(index.is_unknown(at));
-    index.identify(at, 5, b"s");
+    assert_eq!(index.next_matching(&filters, 4).unwrap(), Some(6));
+    let found = index.locate(5).unwrap().expect("it is there");
+    assert!(found.is_unknown());
+    index.identify(found, b"s");
     let found: Vec<u64> = (1..=9)
-        .filter_map(|from| index.next_matching(&filters, from))
+        .filter_map(|from| index.next_matching(&filters, from).unwrap())
         .collect();
     assert_eq!(found, [1, 2, 3, 5, 5, 6, 7, 8, 9]);
-    assert_eq!(index.count_matching(&filters, 0), 8);
+    assert_eq!(index.count_matching(&filters, 0).unwrap(), 8);
 }
 
 #[test]
@@ -256,26 +262,37 @@ fn queries_cost_what_they_match() {
         let (all, one) = (Filters::one("t.>"), Filters::one("t.7.*.x"));
         let several = Filters::new((0..20).map(|n| Bytes::from(format!("t.3.{n}.*"))));
         let read = |filters: &Filters| {
-            std::iter::successors(index.next_matching(filters, 0), |seq| {
-                index.next_matching(filters, seq + 1)
+            std::iter::successors(index.next_matching(filters, 0).unwrap(), |seq| {
+                index.next_matching(filters, seq + 1).unwrap()
             })
             .count()
         };
         [
             subject::work::measure(|| assert_eq!(read(&one), 200)),
             subject::work::measure(|| assert_eq!(read(&several), 80)),
-            subject::work::measure(|| assert_eq!(index.count_matching(&one, tenants * 100), 100)),
             subject::work::measure(|| {
-                assert_eq!(index.count_matching(&all, 11), tenants * 200 - 10)
+                assert_eq!(index.count_matching(&one, tenants * 100).unwrap(), 100)
             }),
             subject::work::measure(|| {
-                assert_eq!(index.last_matching(&one, u64::MAX), Some(tenants * 199 + 8))
+                assert_eq!(index.count_matching(&all, 11).unwrap(), tenants * 200 - 10)
             }),
             subject::work::measure(|| {
-                assert_eq!(index.last_matching(&all, u64::MAX), Some(tenants * 200))
+                assert_eq!(
+                    index.last_matching(&one, u64::MAX).unwrap(),
+                    Some(tenants * 199 + 8)
+                )
             }),
             subject::work::measure(|| {
-                assert_eq!(index.last_per_subject(&several, u64::MAX).len(), 20)
+                assert_eq!(
+                    index.last_matching(&all, u64::MAX).unwrap(),
+                    Some(tenants * 200)
+                )
+            }),
+            subject::work::measure(|| {
+                assert_eq!(
+                    index.last_per_subject(&several, u64::MAX).unwrap().len(),
+                    20
+                )
             }),
         ]
     };
@@ -302,21 +319,27 @@ fn a_literal_behind_a_star_costs_what_it_matches_once_it_was_searched() {
             }
         };
         add_orders(&mut index);
-        assert_eq!(index.count_matching(&Filters::one("o.*.other"), 0), 0);
+        assert_eq!(
+            index.count_matching(&Filters::one("o.*.other"), 0).unwrap(),
+            0
+        );
         add_orders(&mut index);
         add_orders(&mut index);
-        index.remove(2 * orders + 51);
+        remove_seq(&mut index, 2 * orders + 51);
         let (lost, paid) = (Filters::one("o.*.lost"), Filters::one("o.*.paid"));
-        let last = |filters, seq| assert_eq!(index.last_matching(filters, u64::MAX), Some(seq));
+        let last =
+            |filters, seq| assert_eq!(index.last_matching(filters, u64::MAX).unwrap(), Some(seq));
         [
-            subject::work::measure(|| assert_eq!(index.count_matching(&lost, 0), 2)),
+            subject::work::measure(|| assert_eq!(index.count_matching(&lost, 0).unwrap(), 2)),
             subject::work::measure(|| last(&lost, orders + 51)),
             subject::work::measure(|| {
-                assert_eq!(index.next_matching(&lost, 52), Some(orders + 51))
+                assert_eq!(index.next_matching(&lost, 52).unwrap(), Some(orders + 51))
             }),
             // The trie stays the way to recent messages of a common token.
             subject::work::measure(|| last(&paid, 3 * orders)),
-            subject::work::measure(|| assert_eq!(index.count_matching(&paid, 3 * orders - 9), 10)),
+            subject::work::measure(|| {
+                assert_eq!(index.count_matching(&paid, 3 * orders - 9).unwrap(), 10)
+            }),
         ]
     };
     assert_eq!(costs(1000), costs(10_000));

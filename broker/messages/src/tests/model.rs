@@ -2,17 +2,19 @@
 //! with checkpoints, crashes and a device that fills up.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::prelude::*;
 use storage::fs::{SimFs, SimOp};
 
 use crate::{
-    Archival, Checkpoint, Checkpointed, Compression, Erase, Error, Filters, MemoryStore,
-    MessageStore, Purge, ReadLimits, Repacked, Rewrite, Rewritten, State, StoredMessage, Uploaded,
+    Archival, Checkpoint, Checkpointed, Compression, Erase, Error, FileOptions, FileStore, Filters,
+    MemoryStore, MessageStore, Purge, ReadLimits, Repacked, Rewrite, Rewritten, State,
+    StoredMessage, Uploaded,
 };
 
-use super::{filters, open, open_encrypted};
+use super::{TINY, encrypted, filters};
 
 const SUBJECTS: &[&str] = &[
     "a", "b", "a.1", "a.2", "a.2.x", "b.1", "b.2", "c.1.x", "c.2.x",
@@ -383,7 +385,7 @@ fn kept_filters() -> Vec<Filters> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
     fn memory_store_is_like_the_model(steps in prop::collection::vec((step(), any::<u64>()), 1..200)) {
@@ -405,9 +407,14 @@ proptest! {
         let fs = SimFs::new(seed);
         // Some stores are encrypted, some of them only from the first restart on.
         let encrypted_from = [None, Some(0), Some(1)][seed as usize % 3];
-        let open = |start: u8| match encrypted_from {
-            Some(first) if start >= first => open_encrypted(&fs, "secret", None, start),
-            _ => open(&fs),
+        // They keep the index of no finished segment in memory, of about one, or of all.
+        let index_bytes = [0, 0, 9000, u64::MAX][seed as usize / 3 % 4];
+        let open = |start: u8| {
+            let fs = match encrypted_from {
+                Some(first) if start >= first => encrypted(&fs, "secret", None, start),
+                _ => Arc::new(fs.clone()),
+            };
+            FileStore::open(fs, "/store", FileOptions { index_bytes, ..TINY }).expect("the store opens")
         };
         let mut starts = 0;
         let (mut model, mut store, kept) = (Model::default(), open(starts), kept_filters());

@@ -8,7 +8,7 @@ use crate::workspace::{CRATES, Crate};
 
 /// The modules that are still part of a cycle, by their paths below `src`. Add none.
 const EXCEPTIONS: List<'_> = &[
-    ("messages", "archival error file message_store store"),
+    ("messages", "archival file message_store store"),
     (
         "routing",
         "account backlog backpressure batch connection deliver delivery ingress interest link mappings mesh outbound \

@@ -32,6 +32,7 @@ pub struct Downloaded {
     pub(super) file: PathBuf,
     pub(super) segment: SegmentName,
     pub(super) object: Object,
+    /// Present if they had to be found in the object.
     pub(super) frames: Option<Frames>,
     pub(super) lost: Vec<StoredMessage>,
 }
@@ -77,7 +78,7 @@ impl Download {
         written.map_err(|error| self.give_up(&tmp, error))?;
         let (segment, object) = (self.segment, self.object);
         let (frames, lost) = match self.damaged.is_empty() {
-            true => (self.frames, Vec::new()),
+            true => (None, Vec::new()),
             false => self.find_lost(content),
         };
         Ok(Downloaded {

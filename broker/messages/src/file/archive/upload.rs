@@ -1,5 +1,6 @@
 //! The way of a segment into the archive.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use storage::fs::{FileSystem, OpenMode, read_exact_at, write_file_twice};
 
 use crate::Error;
 
+use super::super::codec::checked;
 use super::super::frames::Frames;
 use super::super::record;
 use super::super::segment::{SegmentName, means_missing};
@@ -24,7 +26,7 @@ pub struct Upload {
     pub(super) erasures: u32,
     pub(super) last_seq: u64,
     /// Where each record is, and whether it is a message.
-    pub(super) records: Vec<(u32, u32, bool)>,
+    pub(super) records: Vec<(Range<u32>, bool)>,
     pub(super) index: Vec<u8>,
     pub(super) tag: u64,
 }
@@ -36,6 +38,7 @@ pub struct Uploading {
     pub(super) segment: SegmentName,
     pub(super) erasures: u32,
     pub(super) object: Object,
+    pub(super) index_crc: u32,
     pub(super) content: Bytes,
     pub(super) remains: Vec<u8>,
 }
@@ -46,6 +49,7 @@ pub struct Uploaded {
     pub(super) segment: SegmentName,
     pub(super) erasures: u32,
     pub(super) object: Object,
+    pub(super) index_crc: u32,
 }
 
 impl Upload {
@@ -87,6 +91,7 @@ impl Upload {
             dir: self.dir,
             segment: self.segment,
             erasures: self.erasures,
+            index_crc: checked(&self.index).map_or(0, crc32fast::hash),
             content: Bytes::from(content),
             remains: encode_remains(&self.index, &times),
         }))
@@ -96,10 +101,8 @@ impl Upload {
     fn times(&self, records: &[u8]) -> Option<Vec<i64>> {
         let mut last_ns = 0;
         let mut times = Vec::with_capacity(self.records.len());
-        for (offset, size_bytes, is_live) in &self.records {
-            let record = records
-                .get(*offset as usize..)?
-                .get(..*size_bytes as usize)?;
+        for (range, is_live) in &self.records {
+            let record = records.get(range.start as usize..range.end as usize)?;
             if *is_live {
                 last_ns = record::time_ns(record).filter(|_| record::is_intact(record))?;
             }
@@ -133,6 +136,7 @@ impl Uploading {
             segment: self.segment,
             erasures: self.erasures,
             object: self.object,
+            index_crc: self.index_crc,
         }))
     }
 }

@@ -16,6 +16,8 @@ const OPTIONS: FileOptions = FileOptions {
     segment_size_bytes: 8 << 10,
     write_size_bytes: 500,
     borrow_bytes_min: 1000,
+    index_bytes: 0,
+    index_bytes_per_subject: 0,
 };
 const LARGE: usize = 3000;
 const PUT: u8 = 0;

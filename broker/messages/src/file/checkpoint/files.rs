@@ -6,20 +6,25 @@ use std::sync::Arc;
 use storage::fs::{File, FileSystem, OpenMode, replace_file_twice};
 
 use crate::Error;
+use crate::file::catalog::NewPart;
 use crate::file::manifest::Manifest;
-use crate::file::segment::{SegmentName, means_missing};
+use crate::file::segment::{SegmentName, TableId, means_missing};
+use crate::file::tables::{TableSource, Tables};
 use crate::file::{Erasure, sidecar};
 
 /// The work on files, in the order of the fields.
 pub(super) struct Files {
     pub fs: Arc<dyn FileSystem>,
     pub dir: PathBuf,
+    pub tables: Tables,
+    pub catalog_part: Option<NewPart>,
     pub unsynced: Vec<Unsynced>,
     pub maps: Vec<(SegmentName, Vec<u8>)>,
     pub names_changed: bool,
     pub manifest: Manifest,
     /// Files that are not needed once the manifest is durable.
     pub obsolete: Vec<String>,
+    pub to_page_out: Vec<TableSource>,
     pub erasures: Vec<Erasure>,
 }
 
@@ -33,17 +38,48 @@ pub(super) struct Unsynced {
 #[derive(Default)]
 pub(super) struct Cleanup {
     pub new_sidecars: Vec<SegmentName>,
+    /// With `None` where the sidecar is corrupt.
+    pub tables: Vec<(TableSource, Option<TableId>)>,
     pub erased: Vec<Erasure>,
+    /// The manifest was written without its catalog.
+    pub lacks_catalog: bool,
 }
 
 impl Files {
-    pub(super) fn run(self) -> Result<Cleanup, Error> {
+    pub(super) fn run(mut self) -> Result<Cleanup, Error> {
+        let lacks_catalog = !self.write_catalog();
         self.make_durable()?;
         self.obsolete.iter().for_each(|file| self.remove(file));
         Ok(Cleanup {
             new_sidecars: self.write_sidecars(),
+            tables: self.write_tables(),
             erased: self.erase(),
+            lacks_catalog,
         })
+    }
+
+    /// A checkpoint frees space, so it must not fail for lack of space for what only shortens the next start.
+    fn write_catalog(&mut self) -> bool {
+        let Some(part) = self.catalog_part.take() else {
+            return true;
+        };
+        self.names_changed = true;
+        let written = part.write(&*self.fs, &self.dir).inspect_err(|error| {
+            tracing::warn!(%error, "cannot write the subject catalog; a start would read every segment's index");
+            self.manifest.catalog = None;
+        });
+        written.is_ok()
+    }
+
+    fn write_tables(&self) -> Vec<(TableSource, Option<TableId>)> {
+        let create = |source: &TableSource| match self.tables.create(*source) {
+            Ok(table) => Some((*source, table)),
+            Err(error) => {
+                tracing::warn!(%error, "cannot read segment index; it stays in memory");
+                None
+            }
+        };
+        self.to_page_out.iter().filter_map(create).collect()
     }
 
     fn make_durable(&self) -> Result<(), Error> {

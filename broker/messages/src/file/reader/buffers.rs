@@ -83,6 +83,8 @@ pub(super) struct Buffers {
     files: BTreeMap<u64, Used<OpenFile>>,
     /// The end of the record that was read last; `None` if there was none since [`Buffers::relax`].
     position: Option<Key>,
+    /// Whether a page of a table was read since [`Buffers::relax`].
+    has_read_pages: bool,
     /// Counts the calls of [`Buffers::forget`]. What was read across one may be of a replaced file.
     pub(super) generation: u64,
 }
@@ -156,6 +158,19 @@ impl Buffers {
         }
         self.loads_of(block_id)
             .find_map(|load| slice(load.result.get()?.as_ref()?))
+    }
+
+    /// A page of a table.
+    pub(super) fn find_page(&mut self, (table, number): Key) -> Option<Bytes> {
+        self.has_read_pages = true;
+        if let Some(page) = self.frames.get_mut(&(table, number)) {
+            page.was_used = true;
+            return Some(page.value.bytes.clone());
+        }
+        let mut loads = self
+            .loads_of(table)
+            .filter(|load| load.range.start == number);
+        loads.find_map(|load| Some(load.result.get()?.as_ref()?.bytes.clone()))
     }
 
     /// Where a read for this record should end.
@@ -341,10 +356,13 @@ impl Buffers {
     pub(super) fn relax(&mut self) {
         self.files.retain(|_, open| mem::take(&mut open.was_used));
         self.loads.retain(|load| load.strong_count() > 0);
+        let has_read_pages = mem::take(&mut self.has_read_pages);
         if self.position.take().is_none() {
             self.chunks = VecDeque::new();
             self.slow_regions = VecDeque::new();
-            self.frames.clear();
+            if !has_read_pages {
+                self.frames.clear();
+            }
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The limits on decoded frames and open files that all stores of a broker share. A region of a plain segment counts
-//! as a frame.
+//! The limits on decoded frames and open files that all stores of a broker share. A region of a plain segment and
+//! a page of an index table count as frames.
 //!
 //! Each store holds its own frames, so a hit takes no shared lock. Eviction is by the CLOCK algorithm.
 

@@ -4,12 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::sync::Arc;
 
-use super::reader::RecordRead;
-use crate::Error;
-
-/// The assumed size of a segment's times.
-const TIMES_BYTES: usize = 256 << 10;
-
 /// What a read does that would wait for the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
@@ -24,7 +18,7 @@ thread_local! {
     static MISSES: RefCell<Vec<ColdRead>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Runs `work`, in which a read that would wait for the disk fails with [`Error::Cold`] instead.
+/// Runs `work`, in which a read that would wait for the disk fails with [`Error::Cold`](crate::Error::Cold) instead.
 pub fn without_waiting<T>(work: impl FnOnce() -> T) -> T {
     with_mode(Mode::Fail, work)
 }
@@ -46,7 +40,7 @@ pub(crate) fn waiting<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-pub(super) fn may_wait() -> bool {
+pub(crate) fn may_wait() -> bool {
     MODE.get() == Mode::Wait
 }
 
@@ -61,51 +55,51 @@ fn with_mode<T>(mode: Mode, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// A disk read that needs no access to its store. Run it, then repeat the call that returned it.
-pub struct ColdRead(Miss);
+/// The work behind a [`ColdRead`]. Its result stays available to the store until it is dropped.
+pub(crate) trait DiskRead: fmt::Debug + Send + Sync {
+    fn size_bytes(&self) -> usize;
 
-/// Keeps the records of a [`ColdRead`] available to their store, whatever else is read meanwhile.
-pub struct Loaded(Miss);
+    fn run(&self);
 
-#[derive(Clone)]
-pub(super) enum Miss {
-    Records(Arc<RecordRead>),
-    /// Reads the times of a segment into their cache.
-    Times(Arc<dyn Fn() + Send + Sync>),
+    /// Equal for reads that share one result.
+    fn identity(&self) -> usize {
+        std::ptr::from_ref(self).addr()
+    }
+
+    fn note_slow(&self) {}
 }
 
-impl Miss {
-    pub(super) fn report(self) -> Error {
+/// A disk read that needs no access to its store. Run it, then repeat the call that returned it.
+#[derive(Debug)]
+pub struct ColdRead(Arc<dyn DiskRead>);
+
+/// Keeps the records of a [`ColdRead`] available to their store, whatever else is read meanwhile.
+pub struct Loaded(Arc<dyn DiskRead>);
+
+impl ColdRead {
+    /// Within [`collect_cold`], this also collects it.
+    pub(crate) fn new(read: Arc<dyn DiskRead>) -> ColdRead {
         if MODE.get() == Mode::Collect {
             MISSES.with_borrow_mut(|misses| {
-                if !misses.iter().any(|known| known.0.repeats(&self)) {
-                    misses.push(ColdRead(self.clone()));
+                if misses
+                    .iter()
+                    .all(|known| known.0.identity() != read.identity())
+                {
+                    misses.push(ColdRead(read.clone()));
                 }
             });
         }
-        Error::Cold(Box::new(ColdRead(self)))
+        ColdRead(read)
     }
 
-    fn repeats(&self, other: &Miss) -> bool {
-        matches!((self, other), (Miss::Records(a), Miss::Records(b)) if a.shares_load(b))
-    }
-}
-
-impl ColdRead {
     /// The size of its result.
     pub fn size_bytes(&self) -> usize {
-        match &self.0 {
-            Miss::Records(read) => read.size_bytes(),
-            Miss::Times(_) => TIMES_BYTES,
-        }
+        self.0.size_bytes()
     }
 
     /// Waits for the disk. If the read fails, the repeated call reports why.
     pub fn run(self) -> Loaded {
-        match &self.0 {
-            Miss::Records(read) => read.run(),
-            Miss::Times(read) => read(),
-        }
+        self.0.run();
         Loaded(self.0)
     }
 }
@@ -113,17 +107,6 @@ impl ColdRead {
 impl Loaded {
     /// Tells the store, which has no clock, that the read was slow. The next miss nearby reads and caches more.
     pub fn note_slow(&self) {
-        if let Miss::Records(read) = &self.0 {
-            read.note_slow();
-        }
-    }
-}
-
-impl fmt::Debug for ColdRead {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
-            Miss::Records(read) => read.fmt(f),
-            Miss::Times(_) => f.write_str("the times of a segment"),
-        }
+        self.0.note_slow();
     }
 }

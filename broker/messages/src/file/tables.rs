@@ -1,0 +1,221 @@
+//! The file with the [table](crate::index::table) of a paged segment.
+//!
+//! ```text
+//! for each page: content | crc u32, encrypted together if the store has keys
+//! ```
+//!
+//! A table is derived from the segment's sidecar, and the same sidecar always gives the same pages. So the file is never
+//! synced: a page that is missing or fails its checksum makes the reader build it again. Each checksum also covers the
+//! page's number and the checksum of that sidecar, so a page of any other table fails it too.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use storage::encryption::{Keys, OVERHEAD_BYTES};
+use storage::fs::{FileSystem, OpenMode, read_file};
+
+use super::archive::{Object, Remains};
+use super::reader::{PagePlace, Reader};
+use super::segment::{Segment, SegmentName, TableId, means_missing};
+use super::sidecar::{self, SIDECAR_SIZE_BYTES_MAX, Sidecar};
+use crate::Error;
+use crate::index::Block;
+use crate::index::table::{self, DIRECTORY_PAGE, Pager, Row};
+
+/// An empty file that makes the next opening rebuild the whole index.
+pub(super) const REBUILD_FILE: &str = "rebuild.idx";
+const CRC_BYTES: usize = size_of::<u32>();
+
+/// Where the sidecar of a segment is, from which its table is built.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct TableSource {
+    pub(super) name: SegmentName,
+    size_bytes: u32,
+    archived: Option<Object>,
+}
+
+impl TableSource {
+    pub(super) fn of(block: &Block<Segment>) -> Self {
+        TableSource {
+            name: SegmentName::of(block),
+            size_bytes: block.data.written,
+            archived: block.data.archived,
+        }
+    }
+}
+
+/// The tables of one store.
+#[derive(Clone)]
+pub(super) struct Tables {
+    pub(super) fs: Arc<dyn FileSystem>,
+    pub(super) dir: PathBuf,
+    pub(super) reader: Reader,
+    /// Why a table could be neither read nor built again. The store must then be reopened.
+    pub(super) failure: Arc<OnceLock<String>>,
+}
+
+impl Tables {
+    /// `None` if it is missing or corrupt.
+    fn read_source(&self, source: TableSource) -> Result<Option<Sidecar>, Error> {
+        if let Some(object) = source.archived {
+            let remains = Remains::read(&*self.fs, &self.dir, &object.name(source.name))?;
+            return Ok(remains.map(|remains| remains.index));
+        }
+        match read_file(
+            &*self.fs,
+            &self.dir.join(source.name.sidecar_file()),
+            SIDECAR_SIZE_BYTES_MAX,
+        ) {
+            Ok(bytes) => Ok(Sidecar::of(bytes)?),
+            Err(error) if means_missing(&error) || error.kind() == io::ErrorKind::InvalidData => {
+                Ok(None)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The sidecar from which the table of a paged block was built.
+    pub(super) fn sidecar(&self, block: &Block<Segment>) -> Result<Sidecar, Error> {
+        match self.read_source(TableSource::of(block)) {
+            Ok(Some(sidecar)) if sidecar.checksum() == block.data.table.source_crc => Ok(sidecar),
+            Ok(_) => Err(self.inconsistent(block)),
+            Err(error) => Err(self.fail(block, &error.to_string())),
+        }
+    }
+
+    /// Builds a table and writes it. `None` if its sidecar is missing or corrupt. A table that cannot be written, as on a
+    /// full disk, is valid all the same: it is built again whenever a page is not in the cache.
+    pub(super) fn create(&self, source: TableSource) -> Result<Option<TableId>, Error> {
+        let sidecar = self.read_source(source)?;
+        Ok(sidecar
+            .and_then(|sidecar| self.build(source, &sidecar))
+            .map(|(id, _)| id))
+    }
+
+    fn build(&self, source: TableSource, sidecar: &Sidecar) -> Option<(TableId, Vec<Vec<u8>>)> {
+        let contents = sidecar.decode(source.name, source.size_bytes)?;
+        let rows = contents.runs.iter().flat_map(|run| {
+            run.seqs().map(|seq| Row {
+                seq_delta: (seq - source.name.base_seq) as u32,
+                size_bytes: run.size_bytes,
+                subject: run.subject.map(|at| at as u32),
+            })
+        });
+        let mut frames = Vec::new();
+        sidecar::put_frames(&mut frames, &contents.frames);
+        let pages = table::build(&contents.names, &Vec::from_iter(rows), frames);
+        let id = TableId {
+            source_crc: sidecar.checksum(),
+            directory_bytes: pages[0].len() as u32,
+        };
+        if let Err(error) = self.write(source.name, id, &pages) {
+            tracing::warn!(%error, dir = %self.dir.display(), "cannot write the index table of a segment");
+        }
+        Some((id, pages))
+    }
+
+    fn write(&self, name: SegmentName, id: TableId, pages: &[Vec<u8>]) -> io::Result<()> {
+        let mut out = Vec::with_capacity(
+            pages
+                .iter()
+                .map(|page| page.len() + self.page_overhead())
+                .sum(),
+        );
+        for (number, page) in (0..).zip(pages) {
+            let parts = [&page[..], &page_crc(id, number, page)];
+            match self.fs.keys() {
+                Some(keys) => keys.seal_parts(&number.to_le_bytes(), &parts, &mut out),
+                None => parts.iter().for_each(|part| out.extend_from_slice(part)),
+            }
+        }
+        let file = self
+            .fs
+            .open(&self.dir.join(name.table_file()), OpenMode::Write)?;
+        file.write_all_at(&out, 0)?;
+        file.set_len(out.len() as u64)
+    }
+
+    fn page_overhead(&self) -> usize {
+        CRC_BYTES + self.fs.keys().map_or(0, |_| OVERHEAD_BYTES)
+    }
+
+    fn place(&self, block: &Block<Segment>, number: u32) -> Result<PagePlace, Error> {
+        let id = block.data.table;
+        let (start, len) = match number {
+            DIRECTORY_PAGE => (0, id.directory_bytes as usize),
+            _ => {
+                let range = table::page_range(&self.page(block, DIRECTORY_PAGE)?, number);
+                let range = range.ok_or_else(|| self.inconsistent(block))?;
+                (
+                    u64::from(id.directory_bytes) + u64::from(range.start),
+                    range.len(),
+                )
+            }
+        };
+        Ok(PagePlace {
+            path: self.dir.join(SegmentName::of(block).table_file()),
+            offset: start + u64::from(number) * self.page_overhead() as u64,
+            stored_bytes: len + self.page_overhead(),
+            decode: Box::new(move |stored, keys| decode_page(id, number, stored, keys)),
+        })
+    }
+
+    fn rebuild(&self, block: &Block<Segment>, number: u32) -> Result<Bytes, Error> {
+        let file = SegmentName::of(block).table_file();
+        tracing::warn!(dir = %self.dir.display(), file, "index table is missing or corrupt; rebuilding it");
+        let built = self.build(TableSource::of(block), &self.sidecar(block)?);
+        let page = built.and_then(|(_, pages)| pages.into_iter().nth(number as usize));
+        let page = Bytes::from(page.ok_or_else(|| self.inconsistent(block))?);
+        self.reader.replace_table(block.id, number, page.clone());
+        Ok(page)
+    }
+
+    fn fail(&self, block: &Block<Segment>, reason: &str) -> Error {
+        let reason = format!(
+            "{}: {reason}",
+            self.dir.join(SegmentName::of(block).table_file()).display()
+        );
+        self.failure.get_or_init(|| reason.clone());
+        Error::Index { reason }
+    }
+}
+
+impl Pager<Segment> for Tables {
+    fn page(&self, block: &Block<Segment>, number: u32) -> Result<Bytes, Error> {
+        match self
+            .reader
+            .read_page(block.id, number, || self.place(block, number))?
+        {
+            Some(page) => Ok(page),
+            None => self.rebuild(block, number),
+        }
+    }
+
+    fn inconsistent(&self, block: &Block<Segment>) -> Error {
+        // Without the file, the next opening meets the same failure and tries again.
+        self.fs
+            .open(&self.dir.join(REBUILD_FILE), OpenMode::Write)
+            .ok();
+        self.fail(block, "the segment's index files are corrupt")
+    }
+}
+
+fn page_crc(id: TableId, number: u32, content: &[u8]) -> [u8; CRC_BYTES] {
+    let mut crc = crc32fast::Hasher::new_with_initial(id.source_crc);
+    crc.update(&number.to_le_bytes());
+    crc.update(content);
+    crc.finalize().to_le_bytes()
+}
+
+fn decode_page(id: TableId, number: u32, stored: Vec<u8>, keys: Option<&Keys>) -> Option<Bytes> {
+    let mut page = match keys {
+        Some(keys) => keys.open(&number.to_le_bytes(), &stored)?,
+        None => stored,
+    };
+    let (content, crc) = page.split_last_chunk()?;
+    let (len, is_intact) = (content.len(), *crc == page_crc(id, number, content));
+    page.truncate(len);
+    is_intact.then(|| page.into())
+}
