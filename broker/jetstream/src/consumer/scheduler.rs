@@ -37,6 +37,8 @@ pub(super) struct Context<'a> {
     pub source: &'a dyn MessageSource,
     pub budget: &'a mut Budget,
     pub memory: budget::Pressure,
+    /// Why the search for the next message was interrupted, which ends the turn.
+    pub search_error: Option<messages::Error>,
 }
 
 impl Context<'_> {
@@ -259,7 +261,7 @@ impl Scheduler {
             Policy::StreamOrder => match cx.redelivery.front() {
                 Some(stream_seq) => Ok(Pick::Redelivery(stream_seq)),
                 None if !admission.takes_new => Err(Wait::Acks),
-                None => self.cursor.peek(cx).map(Pick::Next).ok_or(Wait::Input),
+                None => self.cursor.peek(cx).map(Pick::Next),
             },
             Policy::Suspended => Err(Wait::Input),
             Policy::Lanes(lanes) => lanes.pick(admission, &mut self.cursor, cx),

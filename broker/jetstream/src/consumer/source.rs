@@ -13,7 +13,7 @@ pub trait MessageSource {
     fn last_seq(&self) -> u64;
 
     /// The first sequence at or after `from_seq` that matches the filters.
-    fn next_matching(&self, from_seq: u64) -> Option<u64>;
+    fn next_matching(&self, from_seq: u64) -> Result<Option<u64>, Error>;
 
     /// The same with other filters, which are within the consumer's.
     fn next_in(&self, filters: &Filters, from_seq: u64) -> Option<u64>;
@@ -94,15 +94,17 @@ impl MessageSource for StoreSource<'_> {
         self.store.last_seq()
     }
 
-    fn next_matching(&self, from_seq: u64) -> Option<u64> {
+    fn next_matching(&self, from_seq: u64) -> Result<Option<u64>, Error> {
         let Gaps {
             between: (low, high),
             after,
         } = self.gaps;
         match from_seq {
-            _ if from_seq > after => None,
-            _ if from_seq > low => self.store.next_matching(self.filters, from_seq.max(high)),
-            _ => self.store.next_matching(self.filters, from_seq),
+            _ if from_seq > after => Ok(None),
+            _ if from_seq > low => self
+                .store
+                .try_next_matching(self.filters, from_seq.max(high)),
+            _ => self.store.try_next_matching(self.filters, from_seq),
         }
     }
 

@@ -37,6 +37,7 @@ impl Delivery {
             source,
             budget: &mut self.budget,
             memory: self.memory,
+            search_error: None,
         };
         (&mut self.scheduler, context)
     }
@@ -53,7 +54,7 @@ impl Delivery {
             let (scheduler, mut cx) = self.scheduling(source);
             let pick = match scheduler.pick(admission, &mut cx) {
                 Ok(pick) => pick,
-                Err(wait) => return Ok(Err(wait)),
+                Err(wait) => return cx.search_error.map_or(Ok(Err(wait)), Err),
             };
             let stream_seq = pick.stream_seq();
             let is_redelivery = matches!(pick, Pick::Redelivery(_));

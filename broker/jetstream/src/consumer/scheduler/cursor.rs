@@ -2,7 +2,7 @@
 
 use messages::SeqList;
 
-use super::Context;
+use super::{Context, Wait};
 use crate::consumer::feed::News;
 use crate::consumer::progress::Fact;
 use crate::consumer::source::MessageSource;
@@ -57,14 +57,22 @@ impl Cursor {
 
     /// The next message. If there is none, the cursor moves to the end of the stream.
     #[inline]
-    pub(super) fn peek(&mut self, cx: &mut Context<'_>) -> Option<u64> {
+    pub(super) fn peek(&mut self, cx: &mut Context<'_>) -> Result<u64, Wait> {
         let from_seq = self.next_seq.max(cx.state.last_per_subject_until() + 1);
-        let next = self.newest.front();
-        let next = next.or_else(|| cx.source.next_matching(from_seq));
-        if next.is_none() {
-            self.reach_end(cx);
+        if let Some(newest) = self.newest.front() {
+            return Ok(newest);
         }
-        next
+        match cx.source.next_matching(from_seq) {
+            Ok(Some(next)) => Ok(next),
+            Ok(None) => {
+                self.reach_end(cx);
+                Err(Wait::Input)
+            }
+            Err(error) => {
+                cx.search_error = Some(error);
+                Err(Wait::Turn)
+            }
+        }
     }
 
     /// Moves past a message that is delivered, or waits in a lane.

@@ -524,8 +524,9 @@ impl LaneScheduler {
     fn scan(&mut self, cursor: &mut Cursor, cx: &mut Context<'_>) -> Result<u64, Wait> {
         let (source, looks_ahead) = (cx.source, self.settings.looks_ahead());
         let outcome = loop {
-            let Some(stream_seq) = cursor.peek(cx) else {
-                break Err(Wait::Input);
+            let stream_seq = match cursor.peek(cx) {
+                Ok(stream_seq) => stream_seq,
+                Err(wait) => break Err(wait),
             };
             let subject = source.subject_of(stream_seq).unwrap_or_default();
             let key = self.settings.lane_of(subject);

@@ -61,8 +61,8 @@ impl MessageSource for Stream {
         self.last_seq
     }
 
-    fn next_matching(&self, from_seq: u64) -> Option<u64> {
-        self.matching(from_seq).next().map(|message| message.seq)
+    fn next_matching(&self, from_seq: u64) -> Result<Option<u64>, messages::Error> {
+        Ok(self.matching(from_seq).next().map(|message| message.seq))
     }
 
     fn next_in(&self, filters: &Filters, from_seq: u64) -> Option<u64> {
