@@ -29,8 +29,11 @@ const BATCH: ReadLimits = ReadLimits {
 const MERGED_BYTES_MAX: u64 = 16 << 20;
 /// The staged store writes a checkpoint when its subject indexes would take this much memory.
 const STAGED_INDEX_BYTES_MAX: u64 = 4 << 20;
+/// From indexes of this size on, an incremental transfer that has outgrown the replica begins again as a full one.
+const RESTART_INDEX_BYTES_MIN: u64 = 16 << 20;
 /// With more messages that may have to be erased, the whole store is replaced instead.
 const ERASURES_MAX: u64 = 65_536;
+const NEEDS_EVERYTHING: &str = "replica cannot catch up incrementally; asking for a full snapshot";
 /// How long a broken transfer can be resumed.
 const STAGING_TTL: Duration = Duration::from_secs(600);
 
@@ -69,6 +72,14 @@ impl Staged {
     fn is_too_large_to_merge(&self, own: &dyn MessageStore) -> bool {
         let free_bytes = self.memory.share().pool().free();
         self.indexed_bytes > own.memory_bytes().max(free_bytes / 2)
+    }
+
+    /// Beginning again now costs less than twice what has come. A merge would write all of it a second time, and
+    /// [might not fit](Self::is_too_large_to_merge) once all of it has come.
+    fn has_outgrown(&self, own: &dyn MessageStore) -> bool {
+        self.after_seq > 0
+            && self.indexed_bytes >= RESTART_INDEX_BYTES_MIN
+            && self.store.bytes() > own.bytes()
     }
 
     fn last_seq(&self) -> u64 {
@@ -272,11 +283,7 @@ impl Writer {
         end: &End,
         received: &StreamMachine,
     ) -> Result<Option<Erase>, MachineError> {
-        let mismatch = || {
-            Err(MachineError::new(
-                "replica cannot catch up incrementally; asking for a full snapshot",
-            ))
-        };
+        let mismatch = || Err(MachineError::new(NEEDS_EVERYTHING));
         let Some(messages) = self.summary.messages else {
             return if staged.after_seq == 0 {
                 Ok(None)
@@ -511,6 +518,11 @@ impl SnapshotWriter for Writer {
             if staged.store.is_full() {
                 staging.discard(&replica);
                 return Err(store_error(messages::Error::Full));
+            }
+            if replica.read(|machine| staged.has_outgrown(machine.store())) {
+                staging.discard(&replica);
+                staging.needs_everything = true;
+                return Err(MachineError::new(NEEDS_EVERYTHING));
             }
         }
         Ok(())
