@@ -405,7 +405,7 @@ impl Replica {
 
     /// Why the replica is out of service, if it is.
     pub fn failure(&self) -> Option<String> {
-        blocking::read(&self.state).failed.clone()
+        blocking::read(&self.state).failure()
     }
 
     /// Why the state machine or its log has stopped, if either has. It does not wait for a busy state machine.
@@ -419,7 +419,7 @@ impl Replica {
                     .to_owned(),
             )
         };
-        let of_machine = self.state.try_read().and_then(|state| state.failed.clone());
+        let of_machine = self.state.try_read().and_then(|state| state.failure());
         of_machine.or_else(of_log)
     }
 

@@ -208,6 +208,7 @@ impl StreamMachine {
             }
         }
         self.prefetched = Default::default();
+        self.store.check_index()?;
         changes.report(effects);
         Ok(self.check_after(&before)?)
     }

@@ -225,7 +225,8 @@ impl Outbox {
     /// Hands over what waits, oldest first, until the log is busy.
     pub fn flush(&mut self, replica: &Replica) {
         let collected = std::mem::take(&mut self.progress);
-        if !collected.is_empty() {
+        // A consumer that could not read the index may have skipped messages.
+        if !collected.is_empty() && replica.failure().is_none() {
             let (mut command, mut facts) = (Vec::new(), 0);
             for one in collected.progress {
                 let size = one.progress.weight() + NAME_FACTS;

@@ -190,6 +190,12 @@ struct Outcome {
 type Committed = (u64, Result<Command, Damaged>, Option<Bytes>);
 
 impl State {
+    /// Why the machine has stopped. A query that could not read the store's index stops it as a command would.
+    pub(super) fn failure(&self) -> Option<String> {
+        let of_index = || Some(self.machine.store().check_index().err()?.to_string());
+        self.failed.clone().or_else(of_index)
+    }
+
     /// A snapshot may have brought the machine beyond the position of the log.
     fn skips(&self, index: u64) -> bool {
         index <= self.machine.applied_index() || self.failed.is_some()
@@ -662,6 +668,64 @@ mod tests {
         let replica = open();
         replica.apply(2, publish.encode());
         assert_eq!((replica.failure(), last_seq(&replica)), (None, 2));
+    }
+
+    #[tokio::test]
+    async fn an_unreadable_index_stops_the_replica_until_it_is_reopened() {
+        let (engine, _start) = testing::lone_server();
+        let env = engine.env();
+        let open = || {
+            Replica::open(env.clone(), testing::assignment(StreamConfig::default()))
+                .expect("it opens")
+        };
+        let messages = (0..250_000).map(|number: usize| Publish {
+            subject: format!("a.{}", number * number % 97).into(),
+            payload: vec![0; number % 7 + 20].into(),
+            ..Publish::default()
+        });
+        let (time_ns, action) = (env.now_ns(), Action::PublishBatch(messages.collect()));
+        let replica = open();
+        replica.apply_commands(
+            [(
+                1,
+                Ok(Command {
+                    time_ns,
+                    proposal: None,
+                    action,
+                }),
+                None,
+            )]
+            .into_iter(),
+        );
+        (0..2).for_each(|_| Machine::checkpoint(&*replica, Bytes::new()).expect("durable"));
+        drop(replica);
+
+        let mut dirs = vec![env.options.store_dir.join("streams")];
+        while let Some(dir) = dirs.pop() {
+            for entry in env.fs.read_dir(&dir).expect("listed") {
+                match dir.join(&entry.name) {
+                    path if entry.is_dir => dirs.push(path),
+                    path if entry.name.ends_with(".idx") => {
+                        env.fs.remove_file(&path).expect("removed")
+                    }
+                    _ => {}
+                }
+            }
+        }
+        let has_subject =
+            |replica: &Replica| replica.read(|machine| machine.store().subject_of(1).is_some());
+        let replica = open();
+        assert_eq!(replica.failure(), None);
+        assert!(!has_subject(&replica));
+        assert!(
+            replica
+                .stop_reason()
+                .is_some_and(|reason| reason.contains("index"))
+        );
+        assert!(Machine::checkpoint(&*replica, Bytes::new()).is_err());
+        drop(replica);
+        let replica = open();
+        assert!(has_subject(&replica) && replica.failure().is_none());
     }
 
     #[tokio::test]

@@ -74,7 +74,7 @@ fn run_timed(read: ColdRead) -> Loaded {
 impl State {
     fn servable(&self) -> Option<&StreamMachine> {
         let is_complete = !self.is_merging && self.machine.restoration() == Restoration::Complete;
-        (is_complete && self.failed.is_none()).then_some(&self.machine)
+        (is_complete && self.failure().is_none()).then_some(&self.machine)
     }
 }
 

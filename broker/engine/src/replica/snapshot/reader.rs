@@ -44,7 +44,7 @@ impl Reader {
     fn read_more(&mut self) -> Result<(), MachineError> {
         let replica = self.replica.clone();
         let state = replica.state.read();
-        if state.is_merging || state.failed.is_some() {
+        if state.is_merging || state.failure().is_some() {
             return Err(MachineError::new("replica is offline"));
         }
         let store = state.machine.store();

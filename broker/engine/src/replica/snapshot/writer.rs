@@ -91,7 +91,7 @@ impl Staging {
     /// Up to where the replica's own messages can be kept.
     fn own_seq(&self, replica: &Replica) -> u64 {
         let state = replica.state.read();
-        if self.needs_everything || state.failed.is_some() {
+        if self.needs_everything || state.failure().is_some() {
             0
         } else {
             state.machine.store().last_seq()
@@ -309,7 +309,7 @@ impl Writer {
             own.state().messages + staged.store.count_matching(&everything, own.last_seq() + 1);
         let applied = state.machine.applied_index();
         let must_erase = self.summary.erased_until > applied && !state.machine.config().deny_delete;
-        if state.failed.is_some()
+        if state.failure().is_some()
             || applied > received.applied_index()
             || own.last_seq() > end.last_seq
             || total.checked_sub(doomed) != Some(messages)
