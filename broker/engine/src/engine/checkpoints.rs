@@ -193,10 +193,16 @@ async fn sweep(cluster: &Arc<Cluster>) {
         if is_worth_it {
             checkpoint_all(cluster, groups).await;
         }
-        let has_work =
-            |replica: &Replica| replica.may_have_staging() || garbage_bytes(replica).is_some();
+        let is_overdue =
+            |replica: &Replica| replica.read(|it| it.store().pending_indexes().is_overdue);
+        let has_work = |replica: &Replica| {
+            replica.may_have_staging() || garbage_bytes(replica).is_some() || is_overdue(replica)
+        };
         for local in cluster.registry.due_while(Duty::Sweep, has_work) {
             local.replica.expire_staging();
+            if is_overdue(&local.replica) {
+                local.replica.checkpoint().await;
+            }
             collect_garbage(&local.replica).await;
         }
         sync_purges(&cluster.env).await;

@@ -61,8 +61,9 @@ impl Replica {
             true => state.machine.encode_paged_state(&mut pages),
             false => state.machine.encode_state(),
         };
+        let segment_list_bytes = state.machine.store().pending_indexes().segment_list_bytes;
         self.checkpoint_bytes
-            .store(machine.len() as u64, Ordering::Relaxed);
+            .store(machine.len() as u64 + segment_list_bytes, Ordering::Relaxed);
         let blob = Sealed {
             consensus: seal,
             machine,

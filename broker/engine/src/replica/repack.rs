@@ -6,6 +6,9 @@ use messages::Compression;
 
 use super::Replica;
 
+/// A checkpoint is written when the indexes that wait for one reach this size.
+const REPACKED_INDEX_BYTES_MAX: u64 = 8 << 20;
+
 impl Replica {
     /// Stores anew what should be stored another way, as long as there is any. Publishes and
     /// checkpoints go on meanwhile. Returns whether there was any; then the former files take room
@@ -16,6 +19,14 @@ impl Replica {
     pub async fn repack(&self) -> Result<bool, MachineError> {
         let mut is_changed = false;
         loop {
+            // A repacked segment has its index in memory until the next checkpoint.
+            let indexes = self.read(|machine| machine.store().pending_indexes());
+            if is_changed
+                && indexes.finished_bytes >= REPACKED_INDEX_BYTES_MAX
+                && !self.checkpoint().await
+            {
+                return Ok(true);
+            }
             let _working = self.repacking.lock().await;
             let work = self.read(|machine| {
                 let compression = match machine.config().compression {
