@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The source of `AWS_*` and proxy variables.
+/// The source of `AWS_*`, `AZURE_*`, `GOOGLE_*` and proxy variables.
 #[derive(Clone, Default)]
 pub struct Environment(BTreeMap<String, String>);
 

@@ -1,10 +1,12 @@
-//! Object storage for the archive and for backups: an S3 bucket or a directory.
+//! Object storage for the archive and for backups: Amazon S3, Google Cloud Storage, Azure Blob Storage or a directory.
 
 mod client;
 mod connect;
 mod environment;
+mod location;
 mod options;
 mod proxy;
+mod services;
 mod store;
 
 pub use environment::Environment;

@@ -1,30 +1,25 @@
 //! Where a store is, and how to reach it.
 
 use std::fmt;
-use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use object_store::RetryConfig;
-use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
-
 use crate::Environment;
-use crate::client::Connector;
 
 /// How long one operation, or one page of a listing, may take, with all its retries and the content.
 pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(120);
-const RETRIES_MAX: usize = 3;
 
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// `s3://bucket/prefix` or `file:///directory`.
+    /// `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container@account/prefix` or `file:///directory`.
     pub url: String,
-    /// The URL of a service other than AWS.
+    /// The URL of the service. Default: that of the public cloud.
     pub endpoint: Option<String>,
     pub region: Option<String>,
+    /// For Azure, the storage account and its key.
     /// Default: the keys or the workload identity in the environment, then instance metadata.
     pub keys: Option<Keys>,
-    /// PEM certificates to trust besides the system's. Default: `AWS_CA_BUNDLE`.
+    /// PEM certificates to trust besides the system's. Default for S3: `AWS_CA_BUNDLE`.
     pub ca_file: Option<PathBuf>,
     pub environment: Environment,
     /// Retry transient errors for this long. Default: three times, for callers that try again themselves.
@@ -51,59 +46,6 @@ impl Options {
             retry_for: None,
             sends_checksums: false,
         }
-    }
-
-    pub(crate) fn bucket(&self, name: &str) -> io::Result<AmazonS3> {
-        let mut s3 = AmazonS3Builder::new();
-        match &self.keys {
-            // What the environment has may belong to other credentials.
-            Some(keys) => {
-                s3 = s3
-                    .with_access_key_id(&keys.id)
-                    .with_secret_access_key(&keys.secret);
-            }
-            None => {
-                let variables = self.environment.iter();
-                for (name, value) in variables.filter(|(name, _)| name.starts_with("AWS_")) {
-                    if let Ok(key) = name.to_ascii_lowercase().parse() {
-                        s3 = s3.with_config(key, value);
-                    }
-                }
-            }
-        }
-        let algorithm = self.environment.get("AWS_CHECKSUM_ALGORITHM");
-        if self.sends_checksums || algorithm.is_some_and(|it| it.eq_ignore_ascii_case("sha256")) {
-            s3 = s3.with_checksum_algorithm(Checksum::SHA256);
-        }
-        if let Some(region) = &self.region {
-            s3 = s3.with_region(region);
-        }
-        if let Some(endpoint) = &self.endpoint {
-            let url = url::Url::parse(endpoint);
-            let is_http = url.is_ok_and(|url| matches!(url.scheme(), "http" | "https"));
-            if !is_http || endpoint.parse::<http::Uri>().is_err() {
-                let text = format!("invalid endpoint {endpoint:?}: expected https://host:port");
-                return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
-            }
-            s3 = s3.with_endpoint(endpoint);
-        }
-        let bundle = self.environment.get("AWS_CA_BUNDLE").map(PathBuf::from);
-        let ca_file = self.ca_file.clone().or(bundle);
-        let connector = Connector::new(ca_file.as_deref(), &self.environment)?;
-        let s3 = s3
-            .with_bucket_name(name)
-            .with_http_connector(connector.clone())
-            // Not every service can delete many objects at once.
-            .with_disable_bulk_delete(true)
-            .with_retry(RetryConfig {
-                max_retries: self.retry_for.map_or(RETRIES_MAX, |_| usize::MAX),
-                retry_timeout: self.retry_for.unwrap_or(OPERATION_TIMEOUT),
-                ..RetryConfig::default()
-            })
-            .build()
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        connector.sign_redirects_with(s3.credentials());
-        Ok(s3)
     }
 }
 

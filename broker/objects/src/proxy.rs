@@ -89,7 +89,7 @@ fn is_local(host: &str) -> bool {
     match host.parse() {
         Ok(IpAddr::V4(ip)) => ip.is_loopback() || ip.is_link_local(),
         Ok(ip) => ip.is_loopback() || METADATA_NETWORK.contains(&ip),
-        Err(_) => host == "localhost",
+        Err(_) => host == "localhost" || host == "metadata.google.internal",
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,7 +13,9 @@ use object_store::{Error, ObjectStore, ObjectStoreExt};
 use storage::fs::{DiskFs, FileSystem};
 use tokio::sync::OnceCell;
 
+use crate::location::Location;
 use crate::options::{OPERATION_TIMEOUT, Options};
+use crate::services;
 
 /// Names are relative to the URL's prefix, with `/` between folders.
 #[derive(Debug, Clone)]
@@ -24,6 +27,8 @@ pub struct Store {
     encoded: Option<Path>,
     /// The prefixes in use; new objects go below the first.
     roots: Arc<OnceCell<Vec<Path>>>,
+    /// That of a `file://` URL.
+    directory: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,25 +40,26 @@ pub struct Object {
 impl Store {
     /// Sends no request. Creates the directory of a `file://` URL.
     pub fn open(options: &Options) -> io::Result<Store> {
-        let url = &options.url;
-        if let Some(directory) = url.strip_prefix("file://") {
-            DiskFs.create_dir_all(directory.as_ref()).map_err(|error| {
-                let text = format!("could not create {directory}: {error}");
-                io::Error::new(error.kind(), text)
-            })?;
-            let files = LocalFileSystem::new_with_prefix(directory).map_err(io::Error::other)?;
-            let files = files.with_fsync(true).with_automatic_cleanup(true);
-            return Ok(Store::new(Arc::new(files), ""));
+        match Location::parse(&options.url)? {
+            Location::Bucket {
+                service,
+                name,
+                prefix,
+            } => Ok(Store::new(services::open(options, service, name)?, prefix)),
+            Location::Directory(directory) => {
+                DiskFs.create_dir_all(directory.as_ref()).map_err(|error| {
+                    let text = format!("could not create {directory}: {error}");
+                    io::Error::new(error.kind(), text)
+                })?;
+                let files =
+                    LocalFileSystem::new_with_prefix(directory).map_err(io::Error::other)?;
+                let files = files.with_fsync(true).with_automatic_cleanup(true);
+                Ok(Store {
+                    directory: Some(directory.into()),
+                    ..Store::new(Arc::new(files), "")
+                })
+            }
         }
-        let place = url.strip_prefix("s3://").unwrap_or_default();
-        let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
-        let is_valid = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
-        if bucket.is_empty() || !bucket.chars().all(is_valid) {
-            let text =
-                format!("invalid URL {url:?}: expected s3://bucket/prefix or file:///directory");
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
-        }
-        Ok(Store::new(Arc::new(options.bucket(bucket)?), prefix))
     }
 
     fn new(objects: Arc<dyn ObjectStore>, prefix: &str) -> Store {
@@ -66,6 +72,7 @@ impl Store {
             encoded: (encoded != prefix).then_some(encoded),
             prefix,
             roots: Arc::default(),
+            directory: None,
         }
     }
 
@@ -108,8 +115,40 @@ impl Store {
         .await
     }
 
-    /// A missing object is [`io::ErrorKind::NotFound`].
+    /// A missing object is [`io::ErrorKind::NotFound`], but only if the store itself is there.
     pub async fn get(&self, name: &str) -> io::Result<Bytes> {
+        let found = self.read(name).await;
+        if found
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        {
+            self.check_presence(name).await.map_err(|error| {
+                io::Error::other(format!(
+                    "the bucket or directory is missing or unavailable: {error}"
+                ))
+            })?;
+        }
+        found
+    }
+
+    /// A read fails with 404 also if the bucket is missing, or a proxy has no route to it. Only then does a listing fail too.
+    async fn check_presence(&self, name: &str) -> io::Result<()> {
+        if let Some(directory) = &self.directory {
+            return tokio::fs::metadata(directory).await.map(drop);
+        }
+        in_time(async {
+            match self
+                .has_objects(&below(&self.roots().await?[0], name))
+                .await
+            {
+                Err(error) if !is_denied(&error) => Err(error),
+                _ => Ok(()),
+            }
+        })
+        .await
+    }
+
+    async fn read(&self, name: &str) -> io::Result<Bytes> {
         in_time(async {
             let roots = self.roots().await?;
             let mut found = self.objects.get(&below(&roots[0], name)).await;

@@ -1,4 +1,4 @@
-//! Object storage for old segments: an S3 bucket or a folder.
+//! Object storage for old segments: a bucket or a directory.
 
 use std::io;
 use std::sync::Arc;

@@ -72,7 +72,7 @@ enum Command {
     Convert(convert::Options),
     /// Move streams, buckets and consumers from a running nats-server: plan, copy, verify, and cut over on request.
     Migrate(Box<migrate::Options>),
-    /// Back up streams, consumer positions and keys to S3 or a directory, and manage the backups.
+    /// Back up streams, consumer positions and keys to object storage or a directory, and manage the backups.
     #[command(subcommand)]
     Backup(Box<backup::Command>),
     /// Verify a backup, then restore its streams or keys.

@@ -1,6 +1,7 @@
 //! Every store here has explicit keys or a loopback metadata endpoint, and none of the process's
 //! environment, so that no request leaves the machine.
 
+mod clouds;
 mod mock;
 
 use std::io::ErrorKind;
@@ -315,7 +316,7 @@ async fn workload_identities_sign_with_temporary_credentials() {
 #[test]
 fn invalid_locations_are_refused() {
     for (url, endpoint) in [
-        ("gs://b", "http://127.0.0.1:1"),
+        ("ftp://b", "http://127.0.0.1:1"),
         ("s3://", "http://127.0.0.1:1"),
         ("s3://a b/c", "http://127.0.0.1:1"),
         ("s3://b", "127.0.0.1:1"),

@@ -132,7 +132,7 @@ pub struct Rebuild {
 /// Object storage for old segments of streams.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Archive {
-    /// `s3://bucket/prefix` or `file:///folder`.
+    /// An `s3://`, `gs://`, `az://` or `file://` URL.
     pub url: String,
     /// Age of the newest message of a segment that is archived.
     pub after: Duration,

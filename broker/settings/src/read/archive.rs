@@ -45,21 +45,22 @@ impl Reader<'_> {
 
 fn check(archive: &Archive) -> Result<(), String> {
     let (scheme, rest) = archive.url.split_once("://").unwrap_or_default();
-    let has_s3_options = archive.endpoint.is_some()
+    let has_service_options = archive.endpoint.is_some()
         || archive.ca_file.is_some()
         || archive.region.is_some()
         || archive.access_key_id.is_some()
         || archive.secret_access_key.is_some();
     match scheme {
-        "s3" if !rest.is_empty() && !rest.starts_with('/') => {}
-        "file" if rest.len() > 1 && rest.starts_with('/') && !has_s3_options => return Ok(()),
-        "file" if has_s3_options => {
+        "s3" | "gs" | "az" if !rest.is_empty() && !rest.starts_with('/') => {}
+        "file" if rest.len() > 1 && rest.starts_with('/') && !has_service_options => return Ok(()),
+        "file" if has_service_options => {
             return Err("a file:// archive supports only url, after and max_cache".to_owned());
         }
         _ => {
             let url = &archive.url;
             return Err(format!(
-                "archive requires a url like s3://bucket/prefix or file:///directory, got {url:?}"
+                "archive requires a url like s3://bucket/prefix, gs://bucket/prefix, az://container@account/prefix or \
+                 file:///directory, got {url:?}"
             ));
         }
     }

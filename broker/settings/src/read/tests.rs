@@ -309,7 +309,7 @@ fn an_archive_is_a_bucket_or_a_folder() {
     assert_eq!(bucket.secret_access_key.as_deref(), Some("s"));
     for (text, reason) in [
         ("", "archive requires a url like"),
-        ("url: 'gs://b'", "archive requires a url like"),
+        ("url: 'ftp://b'", "archive requires a url like"),
         ("url: 's3://'", "archive requires a url like"),
         ("url: 'file://a'", "archive requires a url like"),
         ("url: 'file:///a', region: r", "supports only url"),

@@ -153,14 +153,14 @@
 - title: Archive
   block: true
   options:
-    url: [string, required, "`s3://bucket/prefix` or `file:///directory`."]
+    url: [string, required, "`s3://bucket/prefix`, `gs://bucket/prefix`, `az://container@account/prefix` or `file:///directory`."]
     after: [duration, '`"24h"`', A segment is archived when its newest message is this old.]
     max_cache: [size, "`1GB`", Disk space for segments that were fetched back.]
-    endpoint: [string, Amazon S3, URL of an S3-compatible service.]
+    endpoint: [string, the public cloud's, URL of the service.]
     region: [string, from the environment, S3 region.]
-    access_key_id: [string, from the environment, "S3 access key. Requires `secret_access_key`."]
-    secret_access_key: [string, from the environment, S3 secret key.]
-    ca_file: [string, "`AWS_CA_BUNDLE`", PEM certificates to trust for S3 besides the system's.]
+    access_key_id: [string, from the environment, "S3 access key, or Azure storage account. Requires `secret_access_key`."]
+    secret_access_key: [string, from the environment, "S3 secret key, or Azure account key."]
+    ca_file: [string, "`AWS_CA_BUNDLE`", PEM certificates to trust for the service besides the system's.]
 
 - title: Cluster
   block: true

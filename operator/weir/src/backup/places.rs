@@ -18,16 +18,17 @@ const CREDS_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Args, Clone, Debug)]
 pub struct Location {
-    /// Where the backups are: s3://BUCKET/PREFIX or a directory. S3 credentials come from the AWS_* variables.
+    /// Where the backups are: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER@ACCOUNT/PREFIX or a directory.
+    /// Credentials come from the AWS_*, GOOGLE_* or AZURE_* variables.
     #[arg(value_name = "REPOSITORY")]
     repository: String,
-    /// URL of an S3-compatible service other than Amazon S3.
+    /// URL of the storage service, if it is not the public cloud's.
     #[arg(long, value_name = "URL")]
     s3_endpoint: Option<String>,
     /// Region of the bucket.
     #[arg(long, value_name = "REGION")]
     s3_region: Option<String>,
-    /// Additional CA bundle (PEM) for verifying the S3 service.
+    /// Additional CA bundle (PEM) for verifying the storage service.
     #[arg(long, value_name = "FILE")]
     s3_ca: Option<PathBuf>,
 }
