@@ -217,6 +217,57 @@ spec:
               repository:
                 description: Where the backups are.
                 properties:
+                  azure:
+                    description: A container of Azure Blob Storage, reached with the workload identity of `podTemplate.serviceAccountName`.
+                    properties:
+                      account:
+                        description: Name of the storage account.
+                        maxLength: 24
+                        minLength: 1
+                        pattern: ^[a-z0-9]+$
+                        type: string
+                      container:
+                        description: Name of the container.
+                        maxLength: 63
+                        minLength: 1
+                        pattern: ^[-a-z0-9]+$
+                        type: string
+                      endpoint:
+                        description: 'URL of the service. Default: `https://ACCOUNT.blob.core.windows.net`.'
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      prefix:
+                        description: 'Name prefix in the container. Default: the whole container.'
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                  gcs:
+                    description: A bucket of Google Cloud Storage, reached with the workload identity of `podTemplate.serviceAccountName`.
+                    properties:
+                      bucket:
+                        description: Name of the bucket.
+                        maxLength: 222
+                        minLength: 1
+                        pattern: ^[-a-z0-9._]+$
+                        type: string
+                      endpoint:
+                        description: 'URL of the service. Default: `https://storage.googleapis.com`.'
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      prefix:
+                        description: 'Name prefix in the bucket. Default: the whole bucket.'
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                    required:
+                    - bucket
+                    type: object
                   s3:
                     description: A bucket of Amazon S3 or a compatible service.
                     properties:
@@ -287,8 +338,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: set exactly one of s3 and volume
-                  rule: has(self.s3) != has(self.volume)
+                - message: set exactly one of s3, gcs, azure and volume
+                  rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(it, it)'
               retention:
                 description: 'Which backups of the series, with the same source and selection, stay after a successful one. Default: all.'
                 properties:

@@ -344,6 +344,12 @@ spec:
                       on the volumes. Archived messages are unavailable while this is removed or points elsewhere; copy the objects
                       when you change `bucket` or `prefix`.
                     properties:
+                      account:
+                        description: Name of the Azure storage account.
+                        maxLength: 24
+                        minLength: 1
+                        pattern: ^[a-z0-9]+$
+                        type: string
                       after:
                         description: |-
                           Age at which messages are archived. A stream can override it with the metadata key `weir.archive.after`.
@@ -352,13 +358,13 @@ spec:
                         pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                         type: string
                       bucket:
-                        description: Name of the S3 bucket.
+                        description: Name of the bucket, or of the Azure container.
                         maxLength: 255
                         minLength: 1
                         pattern: ^[^\s"\\]+$
                         type: string
                       endpoint:
-                        description: URL of an S3-compatible service other than Amazon S3, such as `https://minio.example:9000`.
+                        description: URL of the service, if it is not the public cloud's, such as `https://minio.example:9000`.
                         maxLength: 1024
                         minLength: 1
                         type: string
@@ -372,6 +378,14 @@ spec:
                         maxLength: 512
                         minLength: 1
                         pattern: ^[^\s"\\/]([^\s"\\]*[^\s"\\/])?$
+                        type: string
+                      provider:
+                        description: 'Amazon S3 or a compatible service, Google Cloud Storage, or Azure Blob Storage. Default: S3.'
+                        enum:
+                        - S3
+                        - GCS
+                        - Azure
+                        - null
                         type: string
                       region:
                         description: 'The bucket''s region. Default: us-east-1.'
@@ -394,6 +408,10 @@ spec:
                       rule: '!self.bucket.contains(''/'')'
                     - message: endpoint must be an http:// or https:// URL, such as https://minio.example:9000; for Amazon S3, set region instead
                       rule: '!has(self.endpoint) || self.endpoint.startsWith(''https://'') || self.endpoint.startsWith(''http://'')'
+                    - message: account is required with provider Azure, and not allowed with another
+                      rule: has(self.account) == (has(self.provider) && self.provider == 'Azure')
+                    - message: region and secretName apply only to provider S3; use workload identity, or pass credentials in podTemplate.envFrom
+                      rule: '!has(self.provider) || self.provider == ''S3'' || !(has(self.region) || has(self.secretName))'
                   domain:
                     description: The JetStream domain. Clusters that are linked by leafnodes need different domains.
                     maxLength: 64

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Duration;
 
-pub use job::{JobPodTemplate, JobSettings, LocalRef, Repository, S3, Volume};
+pub use job::{Azure, Gcs, JobPodTemplate, JobSettings, LocalRef, Repository, S3, Volume};
 
 /// On a Cluster with `bootstrap`, once that Restore has completed.
 pub const RESTORED_ANNOTATION: &str = "weir.dev/restored";

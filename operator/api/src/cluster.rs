@@ -34,7 +34,7 @@ pub use quota::NamespaceQuota;
 pub use recovery::{RecoveryPhase, RecoveryStatus, RecoveryStream, StreamRecoveryStatus};
 pub use settings::{
     Archive, Cipher, ClientListener, Encryption, JetStream, JetStreamCeilings, Limits, Listeners,
-    LogLevel, RouteListener, ServerTags, WebSocketListener,
+    LogLevel, Provider, RouteListener, ServerTags, WebSocketListener,
 };
 pub use status::{
     AVAILABLE, CERTIFICATE_EXPIRING, CONFIG_APPLIED, CertificateStatus, ClusterStatus, Endpoints,

@@ -53,11 +53,17 @@ pub struct LocalRef {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.s3) != has(self.volume)").message("set exactly one of s3 and volume"))]
+#[x_kube(validation = Rule::new("[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(it, it)").message("set exactly one of s3, gcs, azure and volume"))]
 pub struct Repository {
     /// A bucket of Amazon S3 or a compatible service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3>,
+    /// A bucket of Google Cloud Storage, reached with the workload identity of `podTemplate.serviceAccountName`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gcs: Option<Gcs>,
+    /// A container of Azure Blob Storage, reached with the workload identity of `podTemplate.serviceAccountName`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub azure: Option<Azure>,
     /// A PersistentVolumeClaim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<Volume>,
@@ -89,6 +95,41 @@ pub struct S3 {
     /// An additional CA bundle (PEM) for verifying the service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_secret_ref: Option<SecretKeyRef>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Gcs {
+    /// Name of the bucket.
+    #[schemars(length(min = 1, max = 222), regex(pattern = r"^[-a-z0-9._]+$"))]
+    pub bucket: String,
+    /// Name prefix in the bucket. Default: the whole bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 512))]
+    pub prefix: Option<String>,
+    /// URL of the service. Default: `https://storage.googleapis.com`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1024))]
+    pub endpoint: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Azure {
+    /// Name of the storage account.
+    #[schemars(length(min = 1, max = 24), regex(pattern = r"^[a-z0-9]+$"))]
+    pub account: String,
+    /// Name of the container.
+    #[schemars(length(min = 1, max = 63), regex(pattern = r"^[-a-z0-9]+$"))]
+    pub container: String,
+    /// Name prefix in the container. Default: the whole container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 512))]
+    pub prefix: Option<String>,
+    /// URL of the service. Default: `https://ACCOUNT.blob.core.windows.net`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1024))]
+    pub endpoint: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

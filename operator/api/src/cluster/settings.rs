@@ -89,7 +89,17 @@ pub enum Cipher {
     Aes,
 }
 
-/// A bucket of a storage that speaks S3.
+/// A service for object storage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Provider {
+    #[default]
+    S3,
+    #[serde(rename = "GCS")]
+    Gcs,
+    Azure,
+}
+
+/// A bucket of an object storage service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("!self.bucket.contains('/')").message(
     "bucket must be a plain bucket name, without s3://; use prefix for a path in the bucket and endpoint for \
@@ -99,9 +109,22 @@ pub enum Cipher {
     "endpoint must be an http:// or https:// URL, such as https://minio.example:9000; for Amazon S3, set \
      region instead"
 ))]
+#[x_kube(validation = Rule::new("has(self.account) == (has(self.provider) && self.provider == 'Azure')").message(
+    "account is required with provider Azure, and not allowed with another"
+))]
+#[x_kube(validation = Rule::new("!has(self.provider) || self.provider == 'S3' || !(has(self.region) || has(self.secretName))").message(
+    "region and secretName apply only to provider S3; use workload identity, or pass credentials in podTemplate.envFrom"
+))]
 #[serde(rename_all = "camelCase")]
 pub struct Archive {
-    /// Name of the S3 bucket.
+    /// Amazon S3 or a compatible service, Google Cloud Storage, or Azure Blob Storage. Default: S3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provider: Option<Provider>,
+    /// Name of the Azure storage account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 24), regex(pattern = r"^[a-z0-9]+$"))]
+    pub account: Option<String>,
+    /// Name of the bucket, or of the Azure container.
     #[schemars(length(min = 1, max = 255), regex(pattern = r#"^[^\s"\\]+$"#))]
     pub bucket: String,
     /// Key prefix in the bucket. Nothing else may write under it. Default: the whole bucket.
@@ -115,7 +138,7 @@ pub struct Archive {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[-a-zA-Z0-9]+$"))]
     pub region: Option<String>,
-    /// URL of an S3-compatible service other than Amazon S3, such as `https://minio.example:9000`.
+    /// URL of the service, if it is not the public cloud's, such as `https://minio.example:9000`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub endpoint: Option<String>,
@@ -131,6 +154,24 @@ pub struct Archive {
     /// Size of each volume's read cache for archived messages. Default: 1Gi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_cache: Option<Quantity>,
+}
+
+impl Archive {
+    /// The URL in the broker's configuration.
+    pub fn url(&self) -> String {
+        let bucket = &self.bucket;
+        let root = match self.provider.unwrap_or_default() {
+            Provider::S3 => format!("s3://{bucket}"),
+            Provider::Gcs => format!("gs://{bucket}"),
+            Provider::Azure => format!(
+                "az://{bucket}@{}",
+                self.account.as_deref().unwrap_or_default()
+            ),
+        };
+        self.prefix
+            .iter()
+            .fold(root, |root, prefix| format!("{root}/{prefix}"))
+    }
 }
 
 /// Ceilings for streams and consumers.
@@ -310,6 +351,14 @@ mod tests {
         };
         for (jetstream, why) in [
             ("{archive: {bucket: old}}", "requires jetstream.fileStore"),
+            (
+                "{fileStore: 1Ti, archive: {provider: Azure, bucket: old}}",
+                "account is required",
+            ),
+            (
+                "{fileStore: 1Ti, archive: {provider: GCS, bucket: old, region: r}}",
+                "only to provider S3",
+            ),
             (
                 "{fileStore: 1Ti, archive: {bucket: 's3://old/shop'}}",
                 "plain bucket name",

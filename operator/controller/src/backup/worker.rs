@@ -43,7 +43,7 @@ async fn start(report: &mut Report) -> Result<()> {
         bytes.extend(std::fs::read(part)?);
     }
     let plan: Plan = serde_json::from_slice(&bytes).context("invalid plan")?;
-    let repository = open(&plan.repository)?;
+    let repository = Repository::open(&location(&plan.repository))?;
     repository.session(work(plan, &repository, report)).await
 }
 
@@ -179,26 +179,32 @@ fn text(name: &str) -> Result<String> {
         .with_context(|| format!("cannot read the {name}"))
 }
 
-fn open(repository: &api::backup::Repository) -> Result<Repository> {
-    let Some(s3) = &repository.s3 else {
+fn location(repository: &api::backup::Repository) -> objects::Options {
+    let at = |root: String, prefix: &Option<String>, endpoint: &Option<String>| objects::Options {
+        endpoint: endpoint.clone(),
+        ..objects::Options::new(format!("{root}/{}", prefix.as_deref().unwrap_or_default()))
+    };
+    if let Some(s3) = &repository.s3 {
+        objects::Options {
+            region: s3.region.clone(),
+            ca_file: file(plan::S3_CA_FILE),
+            ..at(format!("s3://{}", s3.bucket), &s3.prefix, &s3.endpoint)
+        }
+    } else if let Some(gcs) = &repository.gcs {
+        at(format!("gs://{}", gcs.bucket), &gcs.prefix, &gcs.endpoint)
+    } else if let Some(azure) = &repository.azure {
+        at(
+            format!("az://{}@{}", azure.container, azure.account),
+            &azure.prefix,
+            &azure.endpoint,
+        )
+    } else {
         let path = repository
             .volume
             .as_ref()
-            .and_then(|volume| volume.path.as_deref());
-        let url = format!("file://{}/{}", plan::VOLUME_PATH, path.unwrap_or_default());
-        return Repository::open(&objects::Options::new(url));
-    };
-    let url = format!(
-        "s3://{}/{}",
-        s3.bucket,
-        s3.prefix.as_deref().unwrap_or_default()
-    );
-    Repository::open(&objects::Options {
-        endpoint: s3.endpoint.clone(),
-        region: s3.region.clone(),
-        ca_file: file(plan::S3_CA_FILE),
-        ..objects::Options::new(url)
-    })
+            .and_then(|volume| volume.path.clone());
+        at(format!("file://{}", plan::VOLUME_PATH), &path, &None)
+    }
 }
 
 fn identify(report: &mut Report, manifest: &Manifest) {

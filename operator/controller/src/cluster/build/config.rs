@@ -400,14 +400,8 @@ fn write_archive(out: &mut String, cluster: &ValidCluster) -> fmt::Result {
     let Some(archive) = &cluster.spec.jetstream.archive else {
         return Ok(());
     };
-    let prefix = archive.prefix.as_ref();
-    let folder = prefix.map_or_else(String::new, |prefix| format!("/{prefix}"));
     writeln!(out, "  archive {{")?;
-    writeln!(
-        out,
-        "    url: {}",
-        quoted(&format!("s3://{}{folder}", archive.bucket))
-    )?;
+    writeln!(out, "    url: {}", quoted(&archive.url()))?;
     for (key, text) in [("region", &archive.region), ("endpoint", &archive.endpoint)] {
         if let Some(text) = text {
             writeln!(out, "    {key}: {}", quoted(text))?;
