@@ -12,7 +12,7 @@ use crate::workloads::flow::{self, Flow, LinkKind};
 use crate::workloads::lifecycle::{self, CREATE, FAILOVER, RESTART, STOP};
 use crate::workloads::reads::{self, Encoding, Reader};
 use crate::workloads::{
-    accounts, connections, disk, interest, leaves, mqtt, ordering, relay, streams, tasks,
+    accounts, connections, disk, interest, leaves, mqtt, ordering, relay, size, streams, tasks,
 };
 
 /// One table.
@@ -58,6 +58,12 @@ pub fn sections() -> Vec<Section> {
             "Cost at ten times the size",
             &[CPU, RATE, MEMORY],
             scale(),
+        ),
+        section(
+            "size",
+            "Large streams",
+            &[CPU, MEMORY, RESTART, size::RECOVERY],
+            large_streams(),
         ),
         section(
             "stalls",
@@ -270,6 +276,24 @@ fn scale() -> Vec<Row> {
         .map(Row::without_reference),
     ]
     .into_flattened()
+}
+
+fn large_streams() -> Vec<Row> {
+    let mut rows = Vec::new();
+    for (subjects, replicas) in [(1000, 1), (100_000, 1), (1000, 3)] {
+        for (messages, label) in [(10_000_000, "1x"), (100_000_000, "10x, huge")] {
+            let [messages_text, subjects_text] = [messages, subjects].map(|it| grouped(it as i64));
+            rows.push(fresh(
+                format!(
+                    "R{replicas}, {subjects_text} subjects, {messages_text} messages ({label})"
+                ),
+                move |t| {
+                    size::large_stream(t, t.size(messages), t.size(subjects).max(10), replicas)
+                },
+            ));
+        }
+    }
+    rows
 }
 
 fn stalls() -> Vec<Row> {

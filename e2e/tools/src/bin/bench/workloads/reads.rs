@@ -61,7 +61,7 @@ pub fn sequential(target: &Target, reader: Reader) -> Outcome<Round> {
 }
 
 /// Reads through a new consumer, and waits until the server has processed the last acknowledgement.
-fn pull(client: &mut Client, reader: Reader, filter: &str, count: usize) -> Outcome<usize> {
+pub fn pull(client: &mut Client, reader: Reader, filter: &str, count: usize) -> Outcome<usize> {
     create_consumers(client, 1, |number| match reader {
         Reader::Ordered => {
             json!({"filter_subject": filter, "ack_policy": "none", "mem_storage": true})

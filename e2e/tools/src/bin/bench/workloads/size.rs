@@ -1,0 +1,147 @@
+//! One stream of many messages with random sizes and subjects.
+
+use std::ops::Range;
+
+use serde_json::{Value, json};
+
+use super::lifecycle::RESTART;
+use super::reads::{Reader, pull};
+use crate::client::Client;
+use crate::deployment::{WINDOW, deploy, expect_messages, leader};
+use crate::figures::{CPU, Figures, Metric};
+use crate::measure::{cost, memory, seconds, settle};
+use crate::server::{LAZY, Server, Setup, start_again, stop};
+use crate::target::Target;
+use crate::{Outcome, ensure};
+
+pub const RECOVERY: Metric = Metric::Lower("Restart after `kill -9`, s");
+const PAYLOAD_BYTES_MAX: usize = 40;
+/// The messages at the end, whose writes are counted, and those at the start, which are replayed.
+const SAMPLE: usize = 1_000_000;
+/// Subjects are `s.GROUP.NUMBER`.
+const GROUPS: usize = 10;
+
+/// A number below `end` that looks random, and is always the same for one message.
+fn draw(number: usize, end: usize) -> usize {
+    let mixed = (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    ((mixed ^ mixed >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32) as usize % end
+}
+
+fn append(client: &mut Client, numbers: Range<usize>, subjects: usize) -> Outcome<usize> {
+    client.pipeline(numbers, WINDOW, |client, number| {
+        let (subject, bytes) = (draw(number, subjects), draw(!number, PAYLOAD_BYTES_MAX));
+        client.queue_request(
+            format_args!("s.{}.{subject}", subject % GROUPS),
+            &[b'x'; PAYLOAD_BYTES_MAX][..=bytes],
+        )
+    })
+}
+
+/// Starts stopped servers, and returns the seconds until the stream has all its messages, with a client of its leader.
+fn restart(target: &Target, servers: &mut [Server], messages: usize) -> Outcome<(f64, Client)> {
+    let elapsed = seconds(|| {
+        start_again(target, servers)?;
+        target.until(|| expect_messages(&mut servers[0].requester()?, messages))
+    })?;
+    let at = target.until(|| {
+        leader(
+            servers,
+            &servers[0].requester()?.api("STREAM.INFO.S", &json!({}))?,
+        )
+    })?;
+    servers.swap(0, at);
+    settle(servers)?;
+    Ok((elapsed, servers[0].requester()?))
+}
+
+/// Creates a consumer and deletes it. Returns the CPU milliseconds of that, after checking its count of pending messages.
+fn create(
+    servers: &[Server],
+    client: &mut Client,
+    config: Value,
+    expected: Range<usize>,
+) -> Outcome<f64> {
+    let cost = cost(servers, || {
+        let info = client.api(
+            "CONSUMER.CREATE.S.NEW",
+            &json!({"stream_name": "S", "config": config}),
+        )?;
+        let pending = info["num_pending"].as_u64().unwrap_or_default() as usize;
+        ensure(expected.contains(&pending), || {
+            format!("{pending} are pending, not {expected:?}")
+        })?;
+        client.api("CONSUMER.DELETE.S.NEW", &json!({})).map(|_| 1)
+    })?;
+    Ok(cost.cpu_us / 1e3)
+}
+
+pub fn large_stream(
+    target: &Target,
+    messages: usize,
+    subjects: usize,
+    replicas: usize,
+) -> Outcome<Figures> {
+    let (mut servers, mut client) = deploy(target, Setup::jetstream(LAZY), replicas, json!({}))?;
+    let (sample, middle) = (target.size(SAMPLE), messages / 2);
+    append(&mut client, 0..messages - sample, subjects)?;
+    let written_before = servers[0].process.written_bytes()?;
+    let appended = cost(&servers, || {
+        append(&mut client, messages - sample..messages, subjects)
+    })?;
+    let written = servers[0].process.written_bytes()? - written_before;
+    let mut figures = vec![(CPU, appended.cpu_us), memory(&servers)?];
+
+    servers.iter().for_each(|server| server.process.kill());
+    figures.push((RECOVERY, restart(target, &mut servers, messages)?.0));
+    stop(target, &servers)?;
+    let (elapsed, mut client) = restart(target, &mut servers, messages)?;
+    figures.push((RESTART, elapsed));
+    figures.push((
+        Metric::Lower("Memory after a restart, MiB"),
+        memory(&servers)?.1,
+    ));
+
+    let count = |numbers: Range<usize>, matches: fn(usize) -> bool| {
+        numbers.filter(|it| matches(draw(*it, subjects))).count()
+    };
+    let (of_subject, of_group) = (
+        count(0..messages, |it| it == 7),
+        count(middle..messages, |it| it % GROUPS == 7),
+    );
+    let from_middle = json!({"deliver_policy": "by_start_sequence", "opt_start_seq": middle + 1, "filter_subject": "s.7.*"});
+    let counted = create(&servers, &mut client, from_middle, of_group..of_group + 1)?;
+    let time = &client.api("STREAM.MSG.GET.S", &json!({"seq": middle + 1}))?["message"]["time"];
+    let by_time = json!({"deliver_policy": "by_start_time", "opt_start_time": time});
+    // The messages of one batch may have one time.
+    let found = create(
+        &servers,
+        &mut client,
+        by_time,
+        messages - middle..messages - middle + WINDOW + 1,
+    )?;
+    let replayed = cost(&servers, || pull(&mut client, Reader::Ordered, "", sample))?;
+    let filtered = cost(&servers, || {
+        pull(&mut client, Reader::Ordered, "s.7.7", of_subject)
+    })?;
+    figures.extend([
+        (
+            Metric::Lower("Bytes written per message"),
+            written / sample as f64,
+        ),
+        (
+            Metric::Lower("Pending count from the middle, CPU ms"),
+            counted,
+        ),
+        (Metric::Lower("Start by time, CPU ms"), found),
+        (Metric::Lower("Replay, CPU µs"), replayed.cpu_us),
+        (
+            Metric::Lower("Replay of one subject, CPU µs"),
+            filtered.cpu_us,
+        ),
+        (
+            Metric::Lower("Memory after the reads, MiB"),
+            memory(&servers)?.1,
+        ),
+    ]);
+    Ok(figures)
+}
