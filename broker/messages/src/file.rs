@@ -141,6 +141,8 @@ pub struct FileRecords {
     is_checkpoint_overdue: bool,
     /// The memory that grows with the segments, as it was last measured.
     segments_bytes: u64,
+    /// The size of their live runs in a manifest, likewise.
+    live_runs_bytes: u64,
     damaged: Mutex<BTreeSet<u64>>,
     /// Those of the damaged messages that nobody has any more.
     given_up: Mutex<BTreeSet<u64>>,
@@ -194,11 +196,13 @@ impl FileRecords {
                 dir: dir.clone(),
                 reader: reader.clone(),
                 failure: Arc::default(),
+                unwritten: Arc::default(),
             },
             reader,
             catalog: catalog::Catalog::default(),
             is_checkpoint_overdue: false,
             segments_bytes: 0,
+            live_runs_bytes: 0,
             fs,
             dir,
             options,
@@ -529,6 +533,10 @@ impl Records for FileRecords {
         self.segments_bytes
     }
 
+    fn fail_index(&self, error: &Error) {
+        self.tables.failure.get_or_init(|| error.to_string());
+    }
+
     fn check_index(&self) -> Result<(), Error> {
         let failure = self.tables.failure.get().cloned();
         failure.map_or(Ok(()), |reason| Err(Error::Index { reason }))
@@ -536,6 +544,7 @@ impl Records for FileRecords {
 
     fn relax(&mut self) {
         self.reader.relax();
+        self.tables.relax();
         *self.times.lock() = archive::Times::default();
         *self.sidecar_times.get_mut() = None;
         if self.tail.is_empty() {

@@ -120,6 +120,8 @@ pub trait Records: Send + Sync {
 
     fn relax(&mut self) {}
 
+    fn fail_index(&self, _error: &Error) {}
+
     fn check_index(&self) -> Result<(), Error> {
         Ok(())
     }
@@ -226,13 +228,18 @@ pub trait Records: Send + Sync {
     }
 }
 
-/// Runs a query that has no way to return an error. If it fails, either [`collect_cold`](crate::collect_cold) discards the
-/// result or [`MessageStore::check_index`] fails from now on.
-fn infallible<T: Default>(query: impl FnOnce() -> Result<T, Error>) -> T {
-    waiting(query).unwrap_or_default()
-}
-
 impl<R: Records> Store<R> {
+    /// Runs a query that has no way to return an error. If it fails, either [`collect_cold`](crate::collect_cold) discards
+    /// the result or [`MessageStore::check_index`] fails from now on.
+    fn infallible<T: Default>(&self, query: impl FnOnce() -> Result<T, Error>) -> T {
+        waiting(query).unwrap_or_else(|error| {
+            if !matches!(error, Error::Cold(_)) {
+                self.records.fail_index(&error);
+            }
+            T::default()
+        })
+    }
+
     pub(crate) fn with_index(index: Index<R::Data>, records: R, totals: Totals) -> Self {
         Store {
             index,
@@ -413,7 +420,7 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn subject_of(&self, seq: u64) -> Option<&[u8]> {
-        infallible(|| self.index.subject_of(seq))
+        self.infallible(|| self.index.subject_of(seq))
     }
 
     fn check_index(&self) -> Result<(), Error> {
@@ -595,29 +602,12 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn deleted(&self) -> Box<dyn Iterator<Item = RangeInclusive<u64>> + '_> {
-        let Some(first) = self
-            .index
-            .live
-            .first()
-            .filter(|_| self.state().num_deleted > 0)
-        else {
-            return Box::new(std::iter::empty());
-        };
         let end = self.index.last_seq + 1;
-        let live = self
+        let gaps = self
             .index
             .live
-            .runs(first..end)
-            .chain(std::iter::once(end..end));
-        Box::new(
-            live.scan(first, |expected, run| {
-                let gap = *expected..run.start;
-                *expected = run.end;
-                Some(gap)
-            })
-            .filter(|gap| !gap.is_empty())
-            .map(|gap| gap.start..=gap.end - 1),
-        )
+            .gaps(self.index.live.first().unwrap_or(end)..end);
+        Box::new(gaps.map(|gap| gap.start..=gap.end - 1))
     }
 
     fn message_size(&self, subject_len: usize, headers_len: usize, payload_len: usize) -> u64 {
@@ -626,11 +616,11 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn first_for(&self, subject: &[u8]) -> Option<u64> {
-        infallible(|| self.index.first_for(subject))
+        self.infallible(|| self.index.first_for(subject))
     }
 
     fn last_for(&self, subject: &[u8]) -> Option<u64> {
-        infallible(|| self.index.last_for(subject))
+        self.infallible(|| self.index.last_for(subject))
     }
 
     fn subject_count(&self, subject: &[u8]) -> u64 {
@@ -645,7 +635,7 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn next_matching(&self, filters: &Filters, from_seq: u64) -> Option<u64> {
-        infallible(|| self.index.next_matching(filters, from_seq))
+        self.infallible(|| self.index.next_matching(filters, from_seq))
     }
 
     fn try_next_matching(&self, filters: &Filters, from_seq: u64) -> Result<Option<u64>, Error> {
@@ -653,15 +643,15 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn last_matching(&self, filters: &Filters, up_to_seq: u64) -> Option<u64> {
-        infallible(|| self.index.last_matching(filters, up_to_seq))
+        self.infallible(|| self.index.last_matching(filters, up_to_seq))
     }
 
     fn count_matching(&self, filters: &Filters, from_seq: u64) -> u64 {
-        infallible(|| self.index.count_matching(filters, from_seq))
+        self.infallible(|| self.index.count_matching(filters, from_seq))
     }
 
     fn last_per_subject(&self, filters: &Filters, up_to_seq: u64) -> Vec<u64> {
-        infallible(|| self.index.last_per_subject(filters, up_to_seq))
+        self.infallible(|| self.index.last_per_subject(filters, up_to_seq))
     }
 
     fn seq_at_time_in(&self, seqs: Range<u64>, time_ns: i64) -> Result<Option<u64>, Error> {
@@ -755,7 +745,7 @@ impl<R: Records> MessageStore for Store<R> {
     }
 
     fn damaged_message(&self, seq: u64) -> Option<DamagedMessage> {
-        let found = infallible(|| self.index.locate(seq))?;
+        let found = self.infallible(|| self.index.locate(seq))?;
         Some(DamagedMessage {
             seq,
             time_ns: waiting(|| self.time(found)).unwrap_or(self.totals.last_time_ns),

@@ -105,14 +105,15 @@ pub struct PendingIndexes {
     pub reserved_bytes: u64,
 }
 
-/// A typical segment in a manifest.
+/// A typical segment in a manifest, without its live runs.
 const LISTED_SEGMENT_BYTES: u64 = 40;
 
 impl FileRecords {
     pub(super) fn estimate_indexes(&self, index: &Index<Segment>) -> PendingIndexes {
         let (subjects, mut pending) = (&index.subjects, PendingIndexes::default());
         let copies = if self.fs.keys().is_some() { 2 } else { 1 };
-        pending.segment_list_bytes = index.blocks.len() as u64 * LISTED_SEGMENT_BYTES;
+        pending.segment_list_bytes =
+            index.blocks.len() as u64 * LISTED_SEGMENT_BYTES + self.live_runs_bytes;
         pending.is_overdue = self.is_checkpoint_overdue;
         let blocks = index.resident_blocks();
         for block in blocks.filter(|block| block.data.index == IndexPlace::Manifest) {

@@ -104,7 +104,7 @@ impl FileStore {
             records.emptied = names(previous).difference(&present).copied().collect();
         }
         records.follow_archived(&manifest, found.previous.as_ref());
-        let index = records.load(&manifest, found.one_is_damaged)?;
+        let index = records.load(&manifest, found.one_is_damaged, !found.one_is_damaged)?;
         let totals = Totals {
             bytes: manifest.bytes,
             last_time_ns: manifest.last_time_ns,
@@ -228,9 +228,21 @@ impl FileRecords {
         Ok(catalog.map(|catalog| self.catalog = catalog).is_some())
     }
 
-    fn load(&mut self, manifest: &Manifest, distrust: bool) -> Result<Index<Segment>, Error> {
+    /// Begins again, because a paged segment has lost its index files.
+    fn load_without_catalog(&mut self, manifest: &Manifest) -> Result<Index<Segment>, Error> {
+        (self.tables.failure, self.catalog) = Default::default();
+        self.load(manifest, false, false)
+    }
+
+    fn load(
+        &mut self,
+        manifest: &Manifest,
+        distrust: bool,
+        uses_catalog: bool,
+    ) -> Result<Index<Segment>, Error> {
         let (mut index, mut paged_out) = (self.new_index(), 0);
-        let has_catalog = !distrust && self.load_catalog(manifest, &mut index)?;
+        let has_catalog = uses_catalog && self.load_catalog(manifest, &mut index)?;
+        let mut may_page_out = !has_catalog;
         self.damaged.get_mut().extend(&manifest.damaged);
         for segment in &manifest.segments {
             let live = live_seqs(manifest, segment, index.last_seq)?;
@@ -267,6 +279,10 @@ impl FileRecords {
                     (segment.size_bytes, segment.live_bytes as u32);
                 (block.data.index, block.data.table) = (IndexPlace::Sidecar, table);
                 index.append_paged(block, paged, live);
+                match self.check_length(&index) {
+                    Err(Error::Index { .. }) => return self.load_without_catalog(manifest),
+                    checked => checked?,
+                }
                 continue;
             }
             index.push_block(block);
@@ -279,10 +295,15 @@ impl FileRecords {
             let unknown =
                 loader.load(&*self.fs, &self.dir, segment, manifest.last_seq, distrust)?;
             self.assume_bytes(&index, segment.live_bytes, &unknown);
-            if !has_catalog {
+            if may_page_out {
                 // The whole index may not fit into memory.
                 for source in self.over_budget(&index, |it| it.index == IndexPlace::Sidecar) {
-                    self.page_out(&mut index, source, self.tables.create(source)?);
+                    // It stays in memory if the disk is full, and the next checkpoint reports that.
+                    let Ok(table) = self.tables.create(source) else {
+                        may_page_out = false;
+                        break;
+                    };
+                    self.page_out(&mut index, source, table);
                     paged_out += 1;
                 }
             }
@@ -311,6 +332,35 @@ impl FileRecords {
 }
 
 impl FileRecords {
+    /// Marks the messages that the file of the last block, a paged one, is too short for. Replicas then repair them.
+    fn check_length(&self, index: &Index<Segment>) -> Result<(), Error> {
+        let Some(block) = index.blocks.back().filter(|it| it.data.archived.is_none()) else {
+            return Ok(());
+        };
+        let file_len = match SegmentFile::of(&self.dir, block).open(&*self.fs) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            file => file?.len()?,
+        };
+        if file_len
+            >= block
+                .data
+                .frames
+                .as_ref()
+                .map_or(block.end_offset.into(), |it| it.end)
+        {
+            return Ok(());
+        }
+        let frames = self.frames_of(index, block)?;
+        let readable_bytes = frames.map_or(file_len, |it| it.readable_bytes(file_len));
+        for found in index.located_within(block.seqs()) {
+            let found = found?;
+            if u64::from(found.offset + found.size_bytes) > readable_bytes {
+                self.damaged.lock().insert(found.seq);
+            }
+        }
+        Ok(())
+    }
+
     /// Gives the damaged messages of unknown size in the last block what the others leave.
     fn assume_bytes(&mut self, index: &Index<Segment>, live_bytes: u64, unknown: &[u64]) {
         let Some(block) = index.blocks.back().filter(|_| !unknown.is_empty()) else {

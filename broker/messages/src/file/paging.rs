@@ -119,7 +119,9 @@ impl FileRecords {
             .blocks
             .iter()
             .map(|block| block.data.live_runs.as_ref().map_or(0, Vec::len));
-        let own_bytes = runs.map(|bytes| bytes + SEGMENT_EXTRA_BYTES).sum::<usize>();
+        let runs_bytes: usize = runs.sum();
+        self.live_runs_bytes = runs_bytes as u64;
+        let own_bytes = runs_bytes + index.blocks.len() * SEGMENT_EXTRA_BYTES;
         let blocks_bytes = index.blocks.capacity() * size_of::<Block<Segment>>();
         self.segments_bytes = (own_bytes + blocks_bytes) as u64 + index.live.memory_bytes();
     }

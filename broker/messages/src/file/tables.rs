@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::encryption::{Keys, OVERHEAD_BYTES};
 use storage::fs::{FileSystem, OpenMode, read_file};
 
@@ -54,6 +55,8 @@ pub(super) struct Tables {
     pub(super) reader: Reader,
     /// Why a table could be neither read nor built again. The store must then be reopened.
     pub(super) failure: Arc<OnceLock<String>>,
+    /// The last table that was built again but could not be written, as on a full disk.
+    pub(super) unwritten: Arc<Mutex<Option<(TableId, Vec<Bytes>)>>>,
 }
 
 impl Tables {
@@ -78,20 +81,25 @@ impl Tables {
 
     /// The sidecar from which the table of a paged block was built.
     pub(super) fn sidecar(&self, block: &Block<Segment>) -> Result<Sidecar, Error> {
-        match self.read_source(TableSource::of(block)) {
-            Ok(Some(sidecar)) if sidecar.checksum() == block.data.table.source_crc => Ok(sidecar),
-            Ok(_) => Err(self.inconsistent(block)),
-            Err(error) => Err(self.fail(block, &error.to_string())),
-        }
+        let sidecar = self.read_source(TableSource::of(block))?;
+        let sidecar = sidecar.filter(|it| it.checksum() == block.data.table.source_crc);
+        sidecar.ok_or_else(|| self.inconsistent(block))
     }
 
-    /// Builds a table and writes it. `None` if its sidecar is missing or corrupt. A table that cannot be written, as on a
-    /// full disk, is valid all the same: it is built again whenever a page is not in the cache.
+    /// Builds a table and writes it. `None` if its sidecar is missing or corrupt.
     pub(super) fn create(&self, source: TableSource) -> Result<Option<TableId>, Error> {
-        let sidecar = self.read_source(source)?;
-        Ok(sidecar
-            .and_then(|sidecar| self.build(source, &sidecar))
-            .map(|(id, _)| id))
+        let Some((id, pages)) = self
+            .read_source(source)?
+            .and_then(|it| self.build(source, &it))
+        else {
+            return Ok(None);
+        };
+        self.write(source.name, id, &pages)?;
+        Ok(Some(id))
+    }
+
+    pub(super) fn relax(&self) {
+        *self.unwritten.lock() = None;
     }
 
     fn build(&self, source: TableSource, sidecar: &Sidecar) -> Option<(TableId, Vec<Vec<u8>>)> {
@@ -110,9 +118,6 @@ impl Tables {
             source_crc: sidecar.checksum(),
             directory_bytes: pages[0].len() as u32,
         };
-        if let Err(error) = self.write(source.name, id, &pages) {
-            tracing::warn!(%error, dir = %self.dir.display(), "cannot write the index table of a segment");
-        }
         Some((id, pages))
     }
 
@@ -162,23 +167,28 @@ impl Tables {
         })
     }
 
+    /// A page whose file cannot be read.
     fn rebuild(&self, block: &Block<Segment>, number: u32) -> Result<Bytes, Error> {
-        let file = SegmentName::of(block).table_file();
-        tracing::warn!(dir = %self.dir.display(), file, "index table is missing or corrupt; rebuilding it");
-        let built = self.build(TableSource::of(block), &self.sidecar(block)?);
-        let page = built.and_then(|(_, pages)| pages.into_iter().nth(number as usize));
-        let page = Bytes::from(page.ok_or_else(|| self.inconsistent(block))?);
-        self.reader.replace_table(block.id, number, page.clone());
+        let (name, mut unwritten) = (SegmentName::of(block), self.unwritten.lock());
+        let page = match &*unwritten {
+            Some((id, pages)) if *id == block.data.table => pages.get(number as usize).cloned(),
+            _ => {
+                let built = self.build(TableSource::of(block), &self.sidecar(block)?);
+                let (id, pages) = built.ok_or_else(|| self.inconsistent(block))?;
+                let error = self.write(name, id, &pages).err();
+                let (dir, file) = (self.dir.display(), name.table_file());
+                let write_error = error.as_ref().map(tracing::field::display);
+                tracing::warn!(%dir, file, write_error, "rebuilt an index table that could not be read");
+                self.reader.forget_table(block.id);
+                let pages = Vec::from_iter(pages.into_iter().map(Bytes::from));
+                let page = pages.get(number as usize).cloned();
+                *unwritten = error.map(|_| (id, pages));
+                page
+            }
+        };
+        let page = page.ok_or_else(|| self.inconsistent(block))?;
+        self.reader.cache_page(block.id, number, page.clone());
         Ok(page)
-    }
-
-    fn fail(&self, block: &Block<Segment>, reason: &str) -> Error {
-        let reason = format!(
-            "{}: {reason}",
-            self.dir.join(SegmentName::of(block).table_file()).display()
-        );
-        self.failure.get_or_init(|| reason.clone());
-        Error::Index { reason }
     }
 }
 
@@ -198,7 +208,10 @@ impl Pager<Segment> for Tables {
         self.fs
             .open(&self.dir.join(REBUILD_FILE), OpenMode::Write)
             .ok();
-        self.fail(block, "the segment's index files are corrupt")
+        let path = self.dir.join(SegmentName::of(block).segment_file());
+        let reason = format!("the index files of {} are corrupt", path.display());
+        self.failure.get_or_init(|| reason.clone());
+        Error::Index { reason }
     }
 }
 

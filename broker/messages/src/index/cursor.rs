@@ -90,7 +90,7 @@ impl<D> Index<D> {
         };
         match self.paged_blocks(&(paged_seq..u64::MAX)).next() {
             Some(block) if paged_seq.max(block.base_seq) == from_seq => {
-                return self.search_paged(block, filters, cursor);
+                return self.search_paged(block, filters, ids.as_deref(), cursor);
             }
             Some(block) => paged_seq = paged_seq.max(block.base_seq),
             None => paged_seq = u64::MAX,
@@ -122,11 +122,12 @@ impl<D> Index<D> {
         &self,
         block: &Block<D>,
         filters: &Filters,
+        ids: Option<&[u32]>,
         cursor: &mut Cursor,
     ) -> Result<(), Error> {
         let (from_seq, end_seq) = (cursor.to + 1, block.last_seq() + 1);
         self.search_table(block, |postings| {
-            let lists = postings.lists(filters)?;
+            let lists = self.lists(postings, filters, ids)?;
             let total: u64 = lists.iter().map(|list| list.len() as u64).sum();
             let lookahead = postings
                 .names_visited
@@ -148,9 +149,12 @@ impl<D> Index<D> {
                 seqs.end = beyond;
                 found.truncate(LOOKAHEAD.1);
             }
-            cursor.mismatches = match found.is_empty() {
-                true => postings.names_visited.max(FIRST_BUDGET),
-                false => 0,
+            // While matches are rare, the trie may take as many steps as a scan of the names would.
+            let is_rare = total.saturating_mul(FIRST_BUDGET as u64) < block.live.into();
+            cursor.mismatches = if is_rare {
+                FIRST_BUDGET.max(postings.names as usize)
+            } else {
+                0
             };
             cursor.matches.extend(found);
             cursor.to = seqs.end - 1;

@@ -9,10 +9,15 @@ use bytes::Bytes;
 
 use super::block::{Block, Entry, Paged};
 use super::subjects::{Node, UNKNOWN_SUBJECT};
-use super::table::{Postings, Table};
+use super::table::{NO_SUBJECT, Postings, Table};
 use super::{Index, Located, Position};
 use crate::cold::waiting;
 use crate::{Error, Filters};
+
+/// Looking one name up costs about as much as visiting this many in order.
+const NAMES_PER_LOOKUP: usize = 16;
+/// Looking up a removed message costs about as much as checking this many postings.
+const POSTINGS_PER_LOOKUP: u64 = 8;
 
 /// The subject ids of one table's names, as far as they were looked up. An id stays valid while its subject has a live
 /// message in the block, and only such subjects are looked up.
@@ -36,6 +41,11 @@ impl SubjectIds {
         }
         Ok(*id)
     }
+}
+
+/// Whether looking these subjects up is faster than visiting the table's names.
+fn are_few<D>(ids: &[u32], postings: &Postings<'_, D>) -> bool {
+    ids.len() * NAMES_PER_LOOKUP < postings.names as usize
 }
 
 impl<D> Index<D> {
@@ -66,6 +76,8 @@ impl<D> Index<D> {
             );
         }
         block.page_out();
+        // The block may have had another table before.
+        self.oldest_ids = SubjectIds::default();
         self.resident.remove(&block.base_seq);
     }
 
@@ -122,7 +134,8 @@ impl<D> Index<D> {
 
     /// A live message of a paged block.
     pub(super) fn locate_paged(&self, block: usize, seq: u64) -> Result<Located, Error> {
-        let entry = self.table(&self.blocks[block]).entry(seq)?;
+        let table = self.table(&self.blocks[block]);
+        let entry = table.require(table.entry(seq)?)?;
         Ok(Located {
             seq,
             at: Position {
@@ -201,6 +214,22 @@ impl<D> Index<D> {
     ) -> Result<T, Error> {
         let mut postings = self.table(block).postings()?;
         waiting(|| search(&mut postings))
+    }
+
+    /// The lists of the subjects that match. `ids` are those subjects, if the trie has found them.
+    pub(super) fn lists(
+        &self,
+        postings: &mut Postings<'_, D>,
+        filters: &Filters,
+        ids: Option<&[u32]>,
+    ) -> Result<Vec<Range<u32>>, Error> {
+        match ids.filter(|ids| are_few(ids, postings)) {
+            Some(ids) => ids
+                .iter()
+                .map(|id| postings.list_of(&self.subjects.get(*id).name))
+                .collect(),
+            None => postings.lists(filters),
+        }
     }
 
     /// The first live message among these positions.
@@ -303,23 +332,64 @@ impl<D> Index<D> {
         Ok(None)
     }
 
-    /// How many paged messages within `seqs` match.
-    pub(super) fn count_paged(&self, filters: &Filters, seqs: Range<u64>) -> Result<u64, Error> {
-        let mut count = 0;
-        for block in self.paged_blocks(&seqs) {
-            self.search_table(block, |postings| {
-                for list in postings.lists(filters)? {
-                    let list = postings.narrow(list, &seqs)?;
-                    if postings.len == block.live {
-                        count += list.len() as u64;
-                        continue;
-                    }
-                    for at in list {
-                        count += u64::from(self.live.contains(postings.get(at)?));
-                    }
-                }
-                Ok(())
-            })?;
+    /// How many paged messages within `seqs` match. `ids` are the subjects that match.
+    pub(super) fn count_paged(
+        &self,
+        filters: &Filters,
+        ids: &[u32],
+        seqs: Range<u64>,
+    ) -> Result<u64, Error> {
+        let count = |block: &Block<D>, postings: &mut Postings<'_, D>| {
+            let mut lists = self.lists(postings, filters, Some(ids))?;
+            for list in &mut lists {
+                *list = postings.narrow(list.clone(), &seqs)?;
+            }
+            let listed: u64 = lists.iter().map(|list| list.len() as u64).sum();
+            let absent = block.last_seq() + 1 - block.base_seq - u64::from(block.live);
+            if postings.len == block.live {
+                Ok(listed)
+            } else if absent * POSTINGS_PER_LOOKUP < listed {
+                // The IDs lack the subjects that have no message left.
+                let is_listed = |name: &[u8]| {
+                    let has_messages = || {
+                        self.subjects
+                            .node_of(name)
+                            .is_some_and(|node| node.count() > 0)
+                    };
+                    filters.matches(name) && (!are_few(ids, postings) || has_messages())
+                };
+                Ok(listed - self.count_removed(block, &seqs, is_listed)?)
+            } else {
+                let mut positions = lists.into_iter().flatten();
+                positions.try_fold(0, |live, at| {
+                    Ok(live + u64::from(self.live.contains(postings.get(at)?)))
+                })
+            }
+        };
+        self.paged_blocks(&seqs)
+            .map(|block| self.search_table(block, |postings| count(block, postings)))
+            .sum()
+    }
+
+    /// How many matching messages within `seqs` a block's table lists although they were removed.
+    fn count_removed(
+        &self,
+        block: &Block<D>,
+        seqs: &Range<u64>,
+        matches: impl Fn(&[u8]) -> bool,
+    ) -> Result<u64, Error> {
+        let (table, mut count) = (self.table(block), 0);
+        let (start, end) = (
+            seqs.start.max(block.base_seq),
+            seqs.end.min(block.last_seq() + 1),
+        );
+        for seq in self.live.gaps(start..end).flatten() {
+            if let Some(entry) = table
+                .entry(seq)?
+                .filter(|entry| entry.subject != NO_SUBJECT)
+            {
+                count += u64::from(table.with_name(entry.subject, &matches)?);
+            }
         }
         Ok(count)
     }

@@ -192,13 +192,21 @@ impl<D> Index<D> {
                 .for_each(|node| tally.add(node, from_seq)),
         }
         let ahead = from_seq..tally.paged_end;
-        let paged = match tally.needs_tables {
-            false => tally.paged,
-            true if self.is_start_nearer(&ahead) => {
-                let all: u64 = self.nodes(filters, 0).map(Node::paged_count).sum();
-                all.saturating_sub(self.count_paged(filters, 0..from_seq)?)
+        if !tally.needs_tables {
+            return Ok(tally.counted + tally.paged);
+        }
+        let ids = self
+            .matching_ids(filters, 0, usize::MAX)
+            .unwrap_or_default();
+        let paged = match self.is_start_nearer(&ahead) {
+            true => {
+                let all: u64 = ids
+                    .iter()
+                    .map(|id| self.subjects.get(*id).paged_count())
+                    .sum();
+                all.saturating_sub(self.count_paged(filters, &ids, 0..from_seq)?)
             }
-            true => self.count_paged(filters, ahead)?,
+            false => self.count_paged(filters, &ids, ahead)?,
         };
         Ok(tally.counted + paged)
     }

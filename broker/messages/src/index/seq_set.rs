@@ -110,6 +110,16 @@ impl SeqSet {
         std::iter::successors(run_from(seqs.start), move |run| run_from(run.end))
     }
 
+    /// The ranges within `seqs` that have no member, ascending.
+    pub(crate) fn gaps(&self, seqs: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+        let (start, end) = (seqs.start, seqs.end);
+        let runs = self.runs(seqs).chain(std::iter::once(end..end));
+        let gaps = runs.scan(start, |from, run| {
+            Some(std::mem::replace(from, run.end)..run.start)
+        });
+        gaps.filter(|gap| !gap.is_empty())
+    }
+
     /// The first sequence from `seq` on that is no member, or else `end`.
     fn next_absent(&self, mut seq: u64, end: u64) -> u64 {
         let SeqSet::Large(large) = self else {

@@ -20,6 +20,8 @@ use super::packed::{self, Packed, partition_point};
 use crate::{Error, Filters};
 
 pub(crate) const DIRECTORY_PAGE: u32 = 0;
+/// The subject of a message that was removed before its table was built.
+pub(super) const NO_SUBJECT: u32 = u32::MAX;
 /// Pages of about 8 KiB: a miss in the page cache costs little more than its system call.
 const ENTRIES_PER_PAGE: u32 = 2048;
 const NAMES_PER_PAGE: u32 = 256;
@@ -71,7 +73,10 @@ pub(crate) fn build(names: &[&[u8]], rows: &[Row], annex: Vec<u8>) -> Vec<Vec<u8
         let offsets = boundaries(offset, rows.iter().map(|row| row.size_bytes));
         offset = offsets[rows.len()];
         let seqs = Vec::from_iter(rows.iter().map(|row| row.seq_delta));
-        let subjects = Vec::from_iter(rows.iter().map(|row| rank_of(row).unwrap_or(0)));
+        let subjects = Vec::from_iter(
+            rows.iter()
+                .map(|row| rank_of(row).map_or(0, |rank| rank + 1)),
+        );
         pages.push(columns(&[&seqs, &offsets, &subjects]));
     }
     let sorted = Vec::from_iter(sorted.into_iter().map(|at| names[at as usize]));
@@ -207,7 +212,7 @@ impl<'a> EntryPage<'a> {
             position: page * ENTRIES_PER_PAGE + at,
             seq_delta: self.seqs.get(at)?,
             record: self.offsets.range(at)?,
-            subject: self.subjects.get(at)?,
+            subject: self.subjects.get(at)?.checked_sub(1).unwrap_or(NO_SUBJECT),
         })
     }
 }
@@ -217,7 +222,7 @@ pub(super) struct TableEntry {
     pub(super) position: u32,
     pub(super) seq_delta: u32,
     pub(super) record: Range<u32>,
-    /// Its position among the names. Meaningless for a removed message.
+    /// Its position among the names, or [`NO_SUBJECT`].
     pub(super) subject: u32,
 }
 
@@ -241,8 +246,8 @@ impl<'a, D> Table<'a, D> {
         (self.block.entry_count() as u32).div_ceil(ENTRIES_PER_PAGE)
     }
 
-    /// The entry of a sequence that the block has.
-    pub(super) fn entry(&self, seq: u64) -> Result<TableEntry, Error> {
+    /// The entry of one of the block's sequences, unless that has no record.
+    pub(super) fn entry(&self, seq: u64) -> Result<Option<TableEntry>, Error> {
         let delta = (seq - self.block.base_seq) as u32;
         let has_gaps =
             self.block.last_seq() - self.block.base_seq >= self.block.entry_count() as u64;
@@ -250,16 +255,16 @@ impl<'a, D> Table<'a, D> {
             false => delta / ENTRIES_PER_PAGE,
             true => {
                 let directory = self.page(DIRECTORY_PAGE)?;
-                let pages = Directory::parse(&directory).map(|it| it.first_seqs.count_up_to(delta));
-                self.require(pages.and_then(|pages| pages.checked_sub(1)))?
+                let first_seqs = self.require(Directory::parse(&directory))?.first_seqs;
+                first_seqs.count_up_to(delta).saturating_sub(1)
             }
         };
         let bytes = self.page(1 + page)?;
         let entry = EntryPage::parse(&bytes).and_then(|entries| match has_gaps {
             false => entries.get(page, delta % ENTRIES_PER_PAGE),
-            true => entries.get(page, entries.seqs.count_up_to(delta).checked_sub(1)?),
+            true => entries.get(page, entries.seqs.count_up_to(delta).saturating_sub(1)),
         });
-        self.require(entry.filter(|entry| entry.seq_delta == delta))
+        Ok(Some(self.require(entry)?).filter(|entry| entry.seq_delta == delta))
     }
 
     /// Visits all entries in order.
@@ -320,7 +325,7 @@ fn name_page(mut page: &[u8]) -> Option<(Packed<'_>, Names<'_>)> {
 pub(super) struct Postings<'a, D> {
     table: Table<'a, D>,
     directory: Bytes,
-    names: u32,
+    pub(super) names: u32,
     /// How many messages the block had when its table was built.
     pub(super) len: u32,
     pub(super) names_visited: usize,

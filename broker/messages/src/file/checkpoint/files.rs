@@ -75,11 +75,11 @@ impl Files {
         let create = |source: &TableSource| match self.tables.create(*source) {
             Ok(table) => Some((*source, table)),
             Err(error) => {
-                tracing::warn!(%error, "cannot read segment index; it stays in memory");
+                tracing::warn!(%error, "cannot write an index table; the index stays in memory");
                 None
             }
         };
-        self.to_page_out.iter().filter_map(create).collect()
+        self.to_page_out.iter().map_while(create).collect()
     }
 
     fn make_durable(&self) -> Result<(), Error> {

@@ -84,10 +84,9 @@ impl Reader {
         Err(Error::cold(Arc::new(PageLoad(read, load))))
     }
 
-    /// Drops everything about a table whose file was written again, and caches one of its pages.
-    pub(in crate::file) fn replace_table(&self, block_id: u64, number: u32, page: Bytes) {
-        let mut buffers = self.buffers.lock();
-        buffers.forget(table_key(block_id));
+    /// Caches a page that did not come from its file.
+    pub(in crate::file) fn cache_page(&self, block_id: u64, number: u32, page: Bytes) {
+        let buffers = self.buffers.lock();
         self.keep_page(
             buffers,
             Chunk {

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use storage::fs::{FileSystem, SimFs, read_file};
+use storage::fs::{FileSystem, OpenMode, SimFs, SimOp, read_file};
 
 use super::{paths, size};
 use crate::tests::{PAGED, encrypted, filters, repack};
 use crate::{
-    Compression, Erase, Error, FileOptions, FileStore, MemoryStore, MessageStore, Purge, ReadCache,
-    without_waiting,
+    Archival, Compression, Erase, Error, FileOptions, FileStore, MemoryStore, MessageStore, Purge,
+    ReadCache, without_waiting,
 };
 
 /// Tables with several pages of each kind.
@@ -192,6 +192,21 @@ fn tables_of_many_pages_give_the_results_of_an_index_in_memory() {
 }
 
 #[test]
+fn a_subject_without_messages_is_not_subtracted_from_the_others() {
+    let mut pair = Pair::new(Arc::new(SimFs::new(1)), LARGE);
+    pair.append(20_000, 200, false);
+    pair.settle();
+    let purge = Purge {
+        filters: filters(&["rare"]),
+        ..Purge::everything()
+    };
+    pair.both()
+        .into_iter()
+        .for_each(|store| assert!(store.purge(&purge).unwrap() > 5));
+    pair.compare();
+}
+
+#[test]
 fn a_limit_per_subject_removes_the_oldest_message_of_each() {
     let mut pair = Pair::filled(&SimFs::new(1), 4000);
     for round in 0..6000 {
@@ -340,6 +355,99 @@ fn a_corrupt_record_in_a_paged_segment_is_repaired() {
     pair.settle();
     pair.reopen();
     assert_eq!(pair.store.get(1).unwrap(), pair.model.get(1).unwrap());
+    pair.compare();
+}
+
+#[test]
+fn a_truncated_or_missing_segment_is_noticed_at_the_start() {
+    for compression in [Compression::None, Compression::S2] {
+        let fs = SimFs::new(1);
+        let mut pair = Pair::filled(&fs, 3000);
+        repack(&mut pair.store, compression);
+        (0..2).for_each(|_| pair.settle());
+        let segments = paths(&fs, ".seg");
+        let file = fs.open(&segments[0], OpenMode::Write).unwrap();
+        file.set_len(size(&fs, &segments[0]) - 1).unwrap();
+        fs.remove_file(&segments[2]).unwrap();
+        for has_lost_index in [false, true] {
+            if has_lost_index {
+                paths(&fs, ".idx")
+                    .iter()
+                    .take(2)
+                    .for_each(|path| fs.remove_file(path).unwrap());
+            }
+            pair.reopen();
+            let reported = pair.store.damaged();
+            let unreadable = (1..=3000).filter(|seq| pair.store.get(*seq).is_err());
+            assert!(reported.len() > 100 && unreadable.eq(reported));
+            pair.store.check_index().unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_table_that_cannot_be_written_again_is_built_only_once() {
+    let fs = SimFs::new(1);
+    let mut pair = Pair::filled(&fs, 3000);
+    paths(&fs, ".table.idx")
+        .iter()
+        .for_each(|path| fs.remove_file(path).unwrap());
+    pair.reopen();
+    fs.set_capacity_bytes(Some(0));
+    let (before, segments) = (fs.counters().reads, pair.paged_segments() as u64);
+    let purge = Purge {
+        filters: filters(&["e.*.1"]),
+        before_seq: u64::MAX,
+        keep: 0,
+    };
+    let [purged, expected] = pair.both().map(|store| store.purge(&purge).unwrap());
+    assert_eq!(purged, expected);
+    let reads = fs.counters().reads - before;
+    assert!(
+        purged > 50 * segments && reads <= 8 * segments,
+        "{reads} for {segments}"
+    );
+}
+
+#[test]
+fn a_read_that_fails_once_does_not_stop_the_store() {
+    let fs = SimFs::new(1);
+    let mut pair = Pair::filled(&fs, 3000);
+    pair.reopen();
+    (0..2).for_each(|_| fs.fail_next(SimOp::Open));
+    pair.store.get(1).ok();
+    pair.compare();
+}
+
+#[test]
+fn a_segment_that_returns_from_the_archive_keeps_its_subjects_apart() {
+    let mut pair = Pair::filled(&SimFs::new(1), 3000);
+    let upload = pair
+        .store
+        .next_upload(Compression::None, i64::MAX, 1)
+        .unwrap();
+    let upload = upload.read().unwrap().unwrap();
+    let content = upload.content();
+    assert!(
+        pair.store
+            .uploaded(upload.confirm(&content).unwrap().unwrap())
+    );
+    pair.settle();
+    // Its next table has fewer names.
+    pair.both()
+        .into_iter()
+        .for_each(|store| assert_eq!(store.compact(70).unwrap(), 69));
+    let downloaded = pair
+        .store
+        .next_return(true)
+        .unwrap()
+        .restore(&content)
+        .unwrap();
+    assert!(pair.store.returned(downloaded).unwrap());
+    pair.settle();
+    pair.both()
+        .into_iter()
+        .for_each(|store| assert_eq!(store.compact(130).unwrap(), 60));
     pair.compare();
 }
 
