@@ -211,3 +211,36 @@ async fn a_message_erased_meanwhile_is_erased_on_the_receiver() {
         PRECIOUS
     ));
 }
+
+#[tokio::test]
+async fn a_catch_up_that_outgrows_the_replica_becomes_a_full_one_early() {
+    let (first, _start) = testing::lone_server();
+    let (second, _start) = testing::lone_server();
+    let (ahead, behind) = (open(&first), open(&second));
+    let keys = |numbers: std::ops::Range<u32>| {
+        let key = |number| Publish {
+            subject: format!("{number:04000}").into(),
+            ..Publish::default()
+        };
+        Action::PublishBatch(numbers.map(key).collect())
+    };
+    apply(&[&ahead, &behind], keys(0..1));
+    (0..12).for_each(|n| apply(&[&ahead], keys(1 + n * 1000..1001 + n * 1000)));
+    let mut sent = Reader::new(ahead.clone());
+    sent.resume(behind.resume_point());
+    let (mut received, mut received_bytes) = (Writer::new(behind.clone()), 0);
+    let refusal = loop {
+        let chunk = sent
+            .next_chunk()
+            .expect("readable")
+            .expect("refused before the end");
+        received_bytes += chunk.len() as u64;
+        if let Err(refusal) = received.chunk(chunk) {
+            break refusal;
+        }
+    };
+    assert!(refusal.to_string().contains("full snapshot"), "{refusal}");
+    assert!(received_bytes < ahead.read(|it| it.store().bytes()) * 2 / 3);
+    transfer(&ahead, &behind).expect("all is sent");
+    assert_eq!(behind.read(|it| it.store().state().messages), 12_001);
+}

@@ -68,10 +68,11 @@ impl Staged {
         self.memory.set(self.store.memory_bytes());
     }
 
-    /// A merge ends with one checkpoint that indexes all of its messages. A full transfer holds the replica's store twice.
+    /// A merge ends with one checkpoint that indexes all of its messages, whose entries take twice as much until then.
+    /// A full transfer holds the replica's store twice.
     fn is_too_large_to_merge(&self, own: &dyn MessageStore) -> bool {
         let free_bytes = self.memory.share().pool().free();
-        self.indexed_bytes > own.memory_bytes().max(free_bytes / 2)
+        self.indexed_bytes > own.memory_bytes().max(free_bytes / 3)
     }
 
     /// Beginning again now costs less than twice what has come. A merge would write all of it a second time, and
