@@ -42,7 +42,7 @@ impl Replica {
         if action.schedules_consumer() && !self.env.level.allows(Level::V3).await {
             return Ok(Err(refusal(LEVEL_TOO_LOW)));
         }
-        while self.is_held_back(&action) {
+        while self.is_held_back(&action) && self.is_leader() && !self.has_ended() {
             tokio::time::sleep(GATE_RECHECK).await;
         }
         let mut roles = self.role_changes();
