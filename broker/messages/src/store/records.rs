@@ -1,0 +1,212 @@
+//! The part of a store that keeps the bytes of its messages.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::index::{Block, Index, Located};
+use crate::{
+    Checkpoint, Checkpointed, Compression, DamagedMessage, Download, Downloaded, Erase, Error,
+    PendingIndexes, Repack, Repacked, Rewrite, Rewritten, SegmentCopy, StoredMessage, Upload,
+    Uploaded,
+};
+
+/// What a store knows apart from its index.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Totals {
+    pub(crate) bytes: u64,
+    pub(crate) last_time_ns: i64,
+}
+
+/// A message on its way in.
+#[derive(Clone, Copy)]
+pub struct NewMessage<'a> {
+    pub(crate) seq: u64,
+    pub(crate) time_ns: i64,
+    pub(crate) subject: &'a [u8],
+    pub(crate) headers: &'a [u8],
+    pub(crate) payload: &'a [u8],
+}
+
+/// Keeps the bytes of messages, block by block.
+pub trait Records: Send + Sync {
+    /// What is kept with each block.
+    type Data: Send + Sync;
+
+    /// Whether a message can be here without its content.
+    const TAKES_DAMAGED: bool = false;
+
+    /// The accounted size of a message.
+    fn message_size(&self, subject_len: usize, headers_len: usize, payload_len: usize) -> u64;
+
+    fn new_data(&mut self) -> Self::Data;
+
+    fn set_command(&mut self, _command: Option<(u64, Bytes)>) {}
+
+    /// May finish the last block, if the next payload is better off in a new one.
+    fn before_append(&mut self, _last: &mut Block<Self::Data>, _payload: &[u8]) {}
+
+    /// Whether the next message should go to a new block.
+    fn is_complete(&self, block: &Block<Self::Data>) -> bool;
+
+    /// Prepares the last block for not being the last one any more.
+    fn finish(&mut self, block: &mut Block<Self::Data>) -> Result<(), Error>;
+
+    /// Keeps a message that the index just added to the end of this block.
+    fn write(&mut self, block: &mut Block<Self::Data>, message: NewMessage<'_>);
+
+    /// Keeps room for a damaged message that the index just added to the end of this block.
+    fn write_damaged(
+        &mut self,
+        _block: &mut Block<Self::Data>,
+        _message: &DamagedMessage,
+        _size_bytes: u32,
+    ) {
+    }
+
+    fn read(&self, index: &Index<Self::Data>, found: Located) -> Result<StoredMessage, Error>;
+
+    /// The time of a message.
+    fn time(&self, index: &Index<Self::Data>, found: Located) -> Result<i64, Error> {
+        self.read(index, found).map(|message| message.time_ns)
+    }
+
+    /// What a message added to the accounted bytes.
+    fn accounted_size(&self, found: Located) -> u64 {
+        u64::from(found.size_bytes)
+    }
+
+    /// Lets go of a message that the index just removed.
+    fn forget(&mut self, block: &mut Block<Self::Data>, found: Located, erase: Erase);
+
+    /// Lets go of a block and all in it.
+    fn drop_block(&mut self, block: Block<Self::Data>);
+
+    fn plan_rewrites(&mut self, _index: &mut Index<Self::Data>) -> Vec<Rewrite> {
+        Vec::new()
+    }
+
+    fn rewritten(&mut self, _index: &mut Index<Self::Data>, _done: Rewritten) {}
+
+    fn begin_checkpoint(
+        &mut self,
+        index: &mut Index<Self::Data>,
+        totals: Totals,
+        seal: Bytes,
+    ) -> Result<Checkpoint, Error>;
+
+    fn end_checkpoint(
+        &mut self,
+        index: &mut Index<Self::Data>,
+        done: Checkpointed,
+    ) -> Result<(), Error>;
+
+    fn relax(&mut self) {}
+
+    fn fail_index(&self, _error: &Error) {}
+
+    fn check_index(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Memory that the records of so many messages and bytes take.
+    fn memory_bytes(&self, _messages: u64, _bytes: u64) -> u64 {
+        0
+    }
+
+    fn reclaimable_bytes(&self, _index: &Index<Self::Data>) -> u64 {
+        0
+    }
+
+    fn repack(&self, _index: &Index<Self::Data>, _compression: Compression) -> Option<Repack> {
+        None
+    }
+
+    fn repacked(
+        &mut self,
+        _index: &mut Index<Self::Data>,
+        _repacked: Repacked,
+    ) -> Result<bool, Error> {
+        Ok(false)
+    }
+
+    fn pending_indexes(&self, _index: &Index<Self::Data>) -> PendingIndexes {
+        PendingIndexes::default()
+    }
+
+    fn is_full(&self) -> bool {
+        false
+    }
+
+    fn damaged(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
+    fn give_up(&self, _seq: u64) {}
+
+    fn is_given_up(&self, _seq: u64) -> bool {
+        false
+    }
+
+    /// Keeps a message in the place of the damaged one found there.
+    fn repair(&mut self, found: Located, message: &StoredMessage) -> Result<(), Error>;
+
+    // What follows is explained at [`Archival`](crate::Archival).
+
+    fn next_upload(
+        &self,
+        _index: &Index<Self::Data>,
+        _compression: Compression,
+        _before_ns: i64,
+        _tag: u64,
+    ) -> Option<Upload> {
+        None
+    }
+
+    fn uploaded(&mut self, _index: &mut Index<Self::Data>, _uploaded: Uploaded) -> bool {
+        false
+    }
+
+    fn download(&self, _block: &Block<Self::Data>) -> Option<Download> {
+        None
+    }
+
+    fn keep_copy(&self, _index: &Index<Self::Data>, _copy: SegmentCopy) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn drop_copy(&self, _block: &Block<Self::Data>) {}
+
+    fn next_return(&self, _index: &Index<Self::Data>, _all: bool) -> Option<Download> {
+        None
+    }
+
+    /// Returns damaged messages to be repaired; `None` if the segment changed.
+    fn returned(
+        &mut self,
+        _index: &mut Index<Self::Data>,
+        _downloaded: Downloaded,
+    ) -> Result<Option<Vec<StoredMessage>>, Error> {
+        Ok(None)
+    }
+
+    fn object_lost(&self, _index: &Index<Self::Data>, _block: &Block<Self::Data>) -> Vec<u64> {
+        Vec::new()
+    }
+
+    fn objects(&self, _index: &Index<Self::Data>) -> BTreeSet<String> {
+        BTreeSet::new()
+    }
+
+    fn awaits_checkpoint(&self, _index: &Index<Self::Data>) -> bool {
+        false
+    }
+
+    fn take_unused_objects(&mut self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn archived(&self, _index: &Index<Self::Data>) -> (u64, u64) {
+        (0, 0)
+    }
+}
