@@ -47,6 +47,9 @@ impl TableSource {
     }
 }
 
+/// All pages of a table.
+type BuiltTable = (TableId, Vec<Bytes>);
+
 /// The tables of one store.
 #[derive(Clone)]
 pub(super) struct Tables {
@@ -56,7 +59,7 @@ pub(super) struct Tables {
     /// Why a table could be neither read nor built again. The store must then be reopened.
     pub(super) failure: Arc<OnceLock<String>>,
     /// The last table that was built again but could not be written, as on a full disk.
-    pub(super) unwritten: Arc<Mutex<Option<(TableId, Vec<Bytes>)>>>,
+    pub(super) unwritten: Arc<Mutex<Option<BuiltTable>>>,
 }
 
 impl Tables {
