@@ -20,6 +20,9 @@ use crate::refusal::{Reason, Refusals};
 /// A queue below this size always takes another entry, so that one full queue does not stop the others of its account.
 pub(crate) const QUEUE_FLOOR_BYTES: u64 = 64 << 10;
 
+/// Queues and caches of this size never limit the growth of state. A checkpoint takes up to a segment's size for a moment.
+const PASSING_BYTES_MAX: u64 = 10 << 20;
+
 /// What memory is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
@@ -114,6 +117,15 @@ impl Pool {
 
     pub fn free(&self) -> u64 {
         self.limit.saturating_sub(self.used())
+    }
+
+    /// The same, counting a little of the queues and caches as free, since they will make way.
+    fn free_for_state(&self) -> u64 {
+        let (used, retained) = (self.used(), self.retained.load(Relaxed));
+        let passing = used
+            .saturating_sub(retained)
+            .min(PASSING_BYTES_MAX.min(self.limit / 3));
+        self.limit.saturating_sub(used - passing)
     }
 
     /// The last part of the pool. It keeps queues moving, and lets other accounts grow after one has been refused.
@@ -224,7 +236,7 @@ impl Share {
     }
 
     fn overdraft(&self) -> u64 {
-        match self.pool.free() > self.pool.reserve() {
+        match self.pool.free_for_state() > self.pool.reserve() {
             true => 0,
             false => self.overdraft.load(Relaxed),
         }
@@ -233,7 +245,11 @@ impl Share {
     /// The growth that the pool allows: everything above the reserve, and then until the overdraft is a quarter of what
     /// remains free.
     fn pool_headroom(&self) -> u64 {
-        let (free, reserve, overdraft) = (self.pool.free(), self.pool.reserve(), self.overdraft());
+        let (free, reserve, overdraft) = (
+            self.pool.free_for_state(),
+            self.pool.reserve(),
+            self.overdraft(),
+        );
         let of_reserve = free.min(reserve).saturating_sub(4 * overdraft) / 5;
         let of_floor = self.pool.floor().saturating_sub(overdraft);
         free.saturating_sub(reserve) + of_reserve.max(of_floor)
@@ -278,7 +294,11 @@ impl Share {
             };
         }
         // Queues and caches will make way, so a passing backlog is no reason to limit anything in advance.
-        let passing = (self.pool.used()).saturating_sub(self.pool.retained.load(Relaxed));
+        let unretained = self
+            .pool
+            .limit
+            .saturating_sub(self.pool.retained.load(Relaxed));
+        let passing = unretained.saturating_sub(self.pool.free_for_state());
         match (self.pool_headroom() + passing).min(self.quota_headroom()) {
             left if left < used / 7 => Pressure::Short,
             left if left < used / 3 => Pressure::Tight,

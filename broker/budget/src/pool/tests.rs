@@ -28,6 +28,17 @@ fn a_sole_account_can_use_most_of_the_pool_for_any_purpose() {
 }
 
 #[test]
+fn the_memory_of_a_checkpoint_does_not_stop_the_growth_of_state() {
+    let pool = Pool::new(32 * MIB);
+    let below_reserve = pool.limit - pool.reserve();
+    let checkpoint = pool.share("A").holding(Purpose::Queues);
+    checkpoint.set(9 * MIB);
+    assert!(filled(&pool, "A", Purpose::State).amount() >= below_reserve);
+    checkpoint.set(20 * MIB);
+    assert!(filled(&pool, "A", Purpose::State).amount() < below_reserve - 4 * MIB);
+}
+
+#[test]
 fn the_account_that_grows_is_refused_and_not_the_largest() {
     let pool = pool();
     let large = pool.share("large").holding(Purpose::State);
