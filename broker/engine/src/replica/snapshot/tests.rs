@@ -225,7 +225,7 @@ async fn a_catch_up_that_outgrows_the_replica_becomes_a_full_one_early() {
         Action::PublishBatch(numbers.map(key).collect())
     };
     apply(&[&ahead, &behind], keys(0..1));
-    (0..12).for_each(|n| apply(&[&ahead], keys(1 + n * 1000..1001 + n * 1000)));
+    (0..24).for_each(|n| apply(&[&ahead], keys(1 + n * 500..501 + n * 500)));
     let mut sent = Reader::new(ahead.clone());
     sent.resume(behind.resume_point());
     let (mut received, mut received_bytes) = (Writer::new(behind.clone()), 0);
