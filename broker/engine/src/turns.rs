@@ -11,12 +11,10 @@ use tokio::time::Instant;
 
 /// How long after an interactive publish another one is expected. A rare publish thus costs the others little.
 const CONTENTION_TIME: Duration = Duration::from_millis(5);
-/// The turn after one that did not finish in time is this many times as large. The disk or the network sets the
-/// latency then, and small batches would only cost throughput.
-const SLOW_TURN_FACTOR: usize = 16;
 
-/// The size of a stream's turn in small messages, for each worker thread, and its longest duration.
-pub(crate) const TURN_MESSAGES: usize = 6;
+/// The size of a stream's turn and of its slow turn in small messages, for each worker thread, and its longest duration.
+pub(crate) const TURN_MESSAGES: usize = 2;
+const SLOW_TURN_MESSAGES: usize = 96;
 pub(crate) const TURN_TIME: Duration = Duration::from_millis(2);
 /// A message counts once more for this much of its size.
 pub(crate) const BYTES_PER_MESSAGE: usize = 4096;
@@ -46,17 +44,22 @@ impl Contention {
 /// Divides work into turns. The next one begins when the work of the last has finished, or its time is up.
 pub(crate) struct Turns {
     size: usize,
+    /// The size after a turn that did not finish in time. The disk or the network sets the latency then, and small batches
+    /// would only cost throughput.
+    slow_size: usize,
     duration: Duration,
     /// When the current turn ends at the latest, and the work that it may still begin.
     current: Option<(Instant, usize)>,
 }
 
 impl Turns {
-    /// More worker threads leave more time for others, so the size of a turn grows with them.
-    pub(crate) fn new(size_per_worker: usize, duration: Duration) -> Turns {
-        let runtime = tokio::runtime::Handle::try_current();
+    /// The sizes are for each worker thread, since more of those leave more time for others.
+    pub(crate) fn new(size: usize, slow_size: usize, duration: Duration) -> Turns {
+        let workers =
+            tokio::runtime::Handle::try_current().map_or(1, |it| it.metrics().num_workers());
         Turns {
-            size: size_per_worker * runtime.map_or(1, |it| it.metrics().num_workers()),
+            size: size * workers,
+            slow_size: slow_size * workers,
             duration,
             current: None,
         }
@@ -64,7 +67,7 @@ impl Turns {
 
     /// For the messages that one stream stores.
     pub(crate) fn of_stream() -> Turns {
-        Turns::new(TURN_MESSAGES, TURN_TIME)
+        Turns::new(TURN_MESSAGES, SLOW_TURN_MESSAGES, TURN_TIME)
     }
 
     /// The work that may begin now, or else the time until which to wait, unless the earlier work finishes first.
@@ -72,7 +75,7 @@ impl Turns {
         let size = match self.current.filter(|_| !has_finished) {
             Some((end, 0)) if now < end => return Err(end),
             Some((end, left)) if now < end => return Ok(left),
-            Some(_) => SLOW_TURN_FACTOR * self.size,
+            Some(_) => self.slow_size,
             None => self.size,
         };
         self.current = Some((now + self.duration, size));
@@ -104,7 +107,7 @@ mod tests {
     #[test]
     fn a_turn_ends_with_its_work_or_its_time() {
         let (second, now) = (Duration::from_secs(1), Instant::now());
-        let mut turns = Turns::new(10, second);
+        let mut turns = Turns::new(10, 160, second);
         assert_eq!(turns.allowance(now, true), Ok(10));
         turns.spend(4);
         assert_eq!(turns.allowance(now, false), Ok(6));

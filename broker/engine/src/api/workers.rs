@@ -19,8 +19,9 @@ use crate::turns::Turns;
 
 /// Requests of one lane that are handled at the same time. They begin in their order.
 const BEGUN_MAX: usize = 64;
-/// The requests of a [turn](crate::turns), for each worker thread, and its longest duration.
+/// The requests of a [turn](crate::turns) and of a slow one, for each worker thread, and its longest duration.
 const TURN_REQUESTS: usize = 1;
+const SLOW_TURN_REQUESTS: usize = 16;
 const TURN_TIME: Duration = Duration::from_millis(10);
 
 /// Handles requests until JetStream stops.
@@ -48,7 +49,7 @@ async fn refuse_overflow(api: Arc<Api>) {
 /// Ends when the lane is idle.
 async fn work(api: Arc<Api>, lane: Lane) {
     let mut begun = FuturesUnordered::new();
-    let mut turns = Turns::new(TURN_REQUESTS, TURN_TIME);
+    let mut turns = Turns::new(TURN_REQUESTS, SLOW_TURN_REQUESTS, TURN_TIME);
     loop {
         let (mut has_more, now) = (false, Instant::now());
         let next_turn = match api.cluster.env.contention.affects(lane.account(), now) {
