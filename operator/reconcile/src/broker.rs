@@ -102,7 +102,7 @@ pub trait Broker: Send + Sync {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Vec<u8>, RequestError>>;
 
-    /// Makes one request that every server answers, and returns what came until nothing more did for a while.
+    /// Makes one request that every server answers, and returns the answers. It waits up to a second for each server that is connected.
     fn gather<'a>(
         &'a self,
         caller: &'a Caller,

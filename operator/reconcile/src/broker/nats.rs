@@ -31,10 +31,10 @@ const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(5);
 /// Tokens are made anew for every connection, so they need not live long.
 const TOKEN_LIFE_S: i64 = 24 * 3600;
 const USER_NAME: &str = "weir";
-/// How long the first of several servers is waited for.
-const FIRST_ANSWER: Duration = Duration::from_secs(1);
-/// Servers that are there answer within this time of one another.
-const NEXT_ANSWER: Duration = Duration::from_millis(100);
+/// How long a server that is known to be there is waited for.
+const EXPECTED_ANSWER: Duration = Duration::from_secs(1);
+/// How long one is waited for that may have joined a moment ago.
+const EXTRA_ANSWER: Duration = Duration::from_millis(100);
 /// More than any cluster has servers.
 const ANSWERS_MAX: usize = 256;
 
@@ -204,14 +204,20 @@ impl Broker for Servers {
                 .publish_with_reply(subject.to_owned(), inbox, payload.into())
                 .await
                 .map_err(|error| lost(error.to_string()))?;
-            let mut found = Vec::new();
-            let mut patience = FIRST_ANSWER;
+            let (expected, mut found) = (active_servers(&client).await, Vec::new());
+            let timeout = |count| {
+                if count < expected {
+                    EXPECTED_ANSWER
+                } else {
+                    EXTRA_ANSWER
+                }
+            };
             while found.len() < ANSWERS_MAX
-                && let Ok(Some(answer)) = tokio::time::timeout(patience, answers.next()).await
+                && let Ok(Some(answer)) =
+                    tokio::time::timeout(timeout(found.len()), answers.next()).await
                 && answer.status.is_none()
             {
                 found.push(answer.payload.to_vec());
-                patience = NEXT_ANSWER;
             }
             match found.is_empty() {
                 true => Err(RequestError::NoAnswer {
@@ -228,6 +234,18 @@ impl Broker for Servers {
         self.pool.remove(&caller.id());
         futures::future::ready(()).boxed()
     }
+}
+
+/// How many servers the connected one knows, itself included. 1 if it does not say.
+async fn active_servers(client: &Client) -> usize {
+    let subject = format!("$SYS.REQ.SERVER.{}.STATSZ", client.server_info().server_id);
+    let count = async {
+        let answer =
+            tokio::time::timeout(EXPECTED_ANSWER, client.request(subject, "".into())).await;
+        let answer: serde_json::Value = serde_json::from_slice(&answer.ok()?.ok()?.payload).ok()?;
+        usize::try_from(answer["statsz"]["active_servers"].as_u64()?).ok()
+    };
+    count.await.unwrap_or(1).max(1)
 }
 
 fn with_creds(creds: &Arc<Creds>) -> ConnectOptions {
