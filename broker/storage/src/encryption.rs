@@ -40,6 +40,9 @@ pub enum Cipher {
     Aes256Gcm,
 }
 
+/// The first byte of a shared key is the position of its cipher here.
+const SHARED_CIPHERS: [Cipher; 2] = [Cipher::ChaCha20Poly1305, Cipher::Aes256Gcm];
+
 /// A key made by the server, and what it is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DataKey {
@@ -82,6 +85,37 @@ impl Keys {
             data,
             count: AtomicU64::new(0),
         }
+    }
+
+    /// The keys of data that several servers read, from what [`Keys::derive_shared`] returned. The last one encrypts, and
+    /// `salt` must then be unique. `None` if there is no key, or an invalid one.
+    pub fn of_shared(shared: &[impl AsRef<[u8]>], salt: [u8; SALT_SIZE_BYTES]) -> Option<Keys> {
+        let decode = |key: &[u8]| {
+            let (cipher, bytes) = key.split_first()?;
+            Some(DataKey {
+                cipher: *SHARED_CIPHERS.get(usize::from(*cipher))?,
+                bytes: bytes.try_into().ok()?,
+            })
+        };
+        let numbered = (1..).zip(shared);
+        let data: Option<BTreeMap<_, _>> = numbered
+            .map(|(number, key)| Some((number, decode(key.as_ref())?)))
+            .collect();
+        Some(Keys::new(0, data.filter(|data| !data.is_empty())?, salt))
+    }
+
+    /// A key to give to other servers for one `purpose`. It changes with the data key, and reveals nothing about that.
+    pub fn derive_shared(&self, purpose: &[u8]) -> Vec<u8> {
+        let newest = &self.data[&self.current()];
+        let cipher = SHARED_CIPHERS.iter().position(|it| *it == newest.cipher);
+        let mut key = vec![0; 1 + KEY_SIZE_BYTES];
+        key[0] = cipher.expect("all ciphers are listed") as u8;
+        let extracted = Salt::new(HKDF_SHA256, purpose).extract(&newest.bytes);
+        let expanded = extracted.expand(&[b"weir shared"], HKDF_SHA256);
+        expanded
+            .and_then(|it| it.fill(&mut key[1..]))
+            .expect("the length of a key");
+        key
     }
 
     /// A number that tells the store of these keys from others.
@@ -177,6 +211,33 @@ mod tests {
         let mut out = Vec::new();
         keys.seal(b"here", content, &mut out);
         out
+    }
+
+    #[test]
+    fn a_shared_key_belongs_to_its_purpose_and_its_data_key() {
+        let own = |byte| {
+            Keys::new(
+                1,
+                BTreeMap::from([(1, data(Cipher::Aes256Gcm, byte))]),
+                [byte; 16],
+            )
+        };
+        let shared = [
+            own(1).derive_shared(b"a"),
+            own(1).derive_shared(b"b"),
+            own(2).derive_shared(b"a"),
+        ];
+        let of =
+            |keys: &[Vec<u8>], salt| Keys::of_shared(keys, [salt; 16]).expect("they are valid");
+        let written = sealed(&of(&shared[..1], 1), b"hello");
+        assert_eq!(
+            of(&shared, 2).open(b"here", &written).as_deref(),
+            Some(&b"hello"[..])
+        );
+        for other in [of(&shared[1..], 1), of(&shared[2..], 1), own(1)] {
+            assert_eq!(other.open(b"here", &written), None);
+        }
+        assert!(Keys::of_shared(&shared[..0], [0; 16]).is_none());
     }
 
     #[test]
