@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{Error, ObjectStore, ObjectStoreExt};
+use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt};
 use storage::fs::{DiskFs, FileSystem};
 use tokio::sync::OnceCell;
 
@@ -117,7 +117,22 @@ impl Store {
 
     /// A missing object is [`io::ErrorKind::NotFound`], but only if the store itself is there.
     pub async fn get(&self, name: &str) -> io::Result<Bytes> {
-        let found = self.read(name).await;
+        self.read(name, GetOptions::default()).await
+    }
+
+    pub async fn exists(&self, name: &str) -> io::Result<bool> {
+        let options = GetOptions {
+            head: true,
+            ..GetOptions::default()
+        };
+        match self.read(name, options).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            found => found.map(|_| true),
+        }
+    }
+
+    async fn read(&self, name: &str, options: GetOptions) -> io::Result<Bytes> {
+        let found = self.request(name, options).await;
         if found
             .as_ref()
             .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
@@ -148,14 +163,23 @@ impl Store {
         .await
     }
 
-    async fn read(&self, name: &str) -> io::Result<Bytes> {
+    async fn request(&self, name: &str, options: GetOptions) -> io::Result<Bytes> {
         in_time(async {
             let roots = self.roots().await?;
-            let mut found = self.objects.get(&below(&roots[0], name)).await;
+            let mut found = self
+                .objects
+                .get_opts(&below(&roots[0], name), options.clone())
+                .await;
             if let (Err(Error::NotFound { .. }), Some(other)) = (&found, roots.get(1)) {
-                found = self.objects.get(&below(other, name)).await;
+                found = self
+                    .objects
+                    .get_opts(&below(other, name), options.clone())
+                    .await;
             }
-            found?.bytes().await
+            match options.head {
+                true => found.map(|_| Bytes::new()),
+                false => found?.bytes().await,
+            }
         })
         .await
     }
