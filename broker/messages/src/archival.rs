@@ -1,125 +1,110 @@
-//! Segments whose bytes are kept elsewhere.
+//! Segments whose content is kept in object storage.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
-use crate::store::{Records, Store};
-use crate::{
-    Compression, Download, Downloaded, Error, MessageStore, SegmentCopy, Upload, Uploaded,
-};
+use crate::{Compression, Download, Downloaded, Error, Reference, SegmentCopy, Upload, Uploaded};
 
-/// Keeps old segments of a store in an archive: in object storage, say. The store knows the names of
-/// its objects and what is in them, but not where they are; its owner carries them there and back.
-///
-/// The index of an archived segment stays, with the times of its messages. So all that a store
-/// answers without reading a message goes on as before; reading one gives [`Error::Archived`] until
-/// the object has been brought back.
-pub trait Archival {
-    /// The next segment to be archived: one that takes no more messages, has its final form, and
-    /// whose newest message is older than `before_ns`. `tag` becomes part of the object's name and
-    /// must be another one each time.
-    fn next_upload(&self, compression: Compression, before_ns: i64, tag: u64) -> Option<Upload>;
-
-    /// Takes note that a segment is archived. The second checkpoint from now gives its file up. False
-    /// if the segment has changed; then nobody will ever ask for the object.
-    fn uploaded(&mut self, uploaded: Uploaded) -> bool;
-
-    /// What to bring back to read a message that is archived.
-    fn download(&self, seq: u64) -> Option<Download>;
-
-    /// Has a copy read from as long as its segment is archived. It may come too late, and is deleted then.
-    fn keep_copy(&self, copy: SegmentCopy) -> Result<(), Error>;
-
-    /// Gives up what was brought back for this message.
-    fn drop_copy(&self, seq: u64);
-
-    /// A segment that should not be archived as it is, because something has to be erased from it, or
-    /// everything is encrypted by now, or its index is damaged; any archived one if `all`.
-    fn next_return(&self, all: bool) -> Option<Download>;
-
-    /// Makes a segment that was brought back durably a part of the store again. False if it changed.
-    fn returned(&mut self, downloaded: Downloaded) -> Result<bool, Error>;
-
-    /// Has the messages of a segment count as damaged whose object is lost, and returns those that now do:
-    /// each can be repaired with a replica's copy. Should the object be found again, it makes them good.
-    fn object_lost(&self, seq: u64) -> Vec<u64>;
-
-    /// The objects that this store may still need, also after a crash.
-    fn objects(&self) -> BTreeSet<String>;
-
-    /// Whether a checkpoint would let go of files or objects.
-    fn awaits_checkpoint(&self) -> bool;
-
-    /// Objects that it does not need any more. Each is told once.
-    fn take_unused_objects(&mut self) -> Vec<String>;
-
-    /// Size of everything that is archived, in bytes, and the number of its segments.
-    fn archived(&self) -> (u64, u64);
+/// Where the content of a finished segment is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Place {
+    Disk,
+    /// In an object that is this store's segment file, and that no other store reads.
+    OwnObject,
+    /// In [objects](crate::ObjectWriter) that all replicas of the stream use. The store does not know which.
+    SharedObjects,
 }
 
-impl<R: Records> Archival for Store<R> {
-    fn next_upload(&self, compression: Compression, before_ns: i64, tag: u64) -> Option<Upload> {
-        self.records
-            .next_upload(&self.index, compression, before_ns, tag)
+/// Lets a store do without the files of old segments. Its owner transfers the objects.
+///
+/// The index of an archived segment stays, with the times of its messages, so every query that reads no message works as
+/// before. Reading one gives [`Error::Archived`] until the segment has been downloaded.
+///
+/// The default methods are those of a store that archives nothing.
+pub trait Archival {
+    /// The first finished segment in `place` that has messages among `seqs`, as the first and the last of those.
+    fn next_segment(
+        &self,
+        _seqs: RangeInclusive<u64>,
+        _place: Place,
+    ) -> Option<RangeInclusive<u64>> {
+        None
     }
 
-    fn uploaded(&mut self, uploaded: Uploaded) -> bool {
-        self.records.uploaded(&mut self.index, uploaded)
+    /// The next segment to become an [own object](Place::OwnObject): one that has its final form, and whose newest message
+    /// is older than `before_ns`. `tag` becomes part of file names and must be unique.
+    fn next_upload(&self, _compression: Compression, _before_ns: i64, _tag: u64) -> Option<Upload> {
+        None
     }
 
-    fn download(&self, seq: u64) -> Option<Download> {
-        let at = self.index.block_of(seq)?;
-        self.records.download(&self.index.blocks[at])
+    /// Plans the move of this message's segment to [`Place::SharedObjects`], for [`Upload::release`]. `None` while the
+    /// segment is about to be synced, rewritten or repaired.
+    fn plan_release(&self, _seq: u64, _tag: u64) -> Option<Upload> {
+        None
     }
 
-    fn keep_copy(&self, copy: SegmentCopy) -> Result<(), Error> {
-        self.records.keep_copy(&self.index, copy)
+    /// Records that a segment is archived. The second checkpoint from now deletes its file. False if the segment has changed.
+    fn uploaded(&mut self, _uploaded: Uploaded) -> bool {
+        false
     }
 
-    fn drop_copy(&self, seq: u64) {
-        if let Some(at) = self.index.block_of(seq) {
-            self.records.drop_copy(&self.index.blocks[at]);
-        }
+    /// Describes the messages from `from_seq` to the end of their segment, if that is intact and in shared objects.
+    fn reference(&self, _from_seq: u64) -> Option<Reference> {
+        None
     }
 
-    fn next_return(&self, all: bool) -> Option<Download> {
-        self.records.next_return(&self.index, all)
+    /// Appends the messages of a [`Reference`] that follow the last one here, as a segment in shared objects.
+    fn append_reference(&mut self, _encoded: &[u8]) -> Result<(), Error> {
+        Err(Error::InvalidReference)
     }
 
-    fn returned(&mut self, downloaded: Downloaded) -> Result<bool, Error> {
-        let Some(lost) = self.records.returned(&mut self.index, downloaded)? else {
-            return Ok(false);
-        };
-        for message in lost {
-            match self.repair(message) {
-                // Removed, or repaired with a replica's copy in the meantime.
-                Ok(()) | Err(Error::NotDamaged { .. }) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(true)
+    /// What to download to read an archived message.
+    fn download(&self, _seq: u64) -> Option<Download> {
+        None
     }
 
-    fn object_lost(&self, seq: u64) -> Vec<u64> {
-        let at = self.index.block_of(seq);
-        at.map_or_else(Vec::new, |at| {
-            self.records
-                .object_lost(&self.index, &self.index.blocks[at])
-        })
+    /// Serves reads from a downloaded copy. If its segment has changed meanwhile, the copy is deleted instead.
+    fn keep_copy(&self, _copy: SegmentCopy) -> Result<(), Error> {
+        Ok(())
     }
 
+    /// Deletes the downloaded copy that has this message.
+    fn drop_copy(&self, _seq: u64) {}
+
+    /// An archived segment that has to return to the disk: any if `all`, else one with corrupt messages, or one whose own
+    /// object has to be erased from or encrypted.
+    fn next_return(&self, _all: bool) -> Option<Download> {
+        None
+    }
+
+    /// Makes a downloaded file its segment's own again. False if the segment has changed.
+    fn returned(&mut self, _downloaded: Downloaded) -> Result<bool, Error> {
+        Ok(false)
+    }
+
+    /// Marks the messages of a segment as corrupt because its object is lost, and returns them. Each can be repaired with
+    /// another replica's copy, or from the object if that is found again.
+    fn object_lost(&self, _seq: u64) -> Vec<u64> {
+        Vec::new()
+    }
+
+    /// The own objects that this store may still need, also after a crash.
     fn objects(&self) -> BTreeSet<String> {
-        self.records.objects(&self.index)
+        BTreeSet::new()
     }
 
+    /// Whether a checkpoint would free files or objects, or let a segment be archived.
     fn awaits_checkpoint(&self) -> bool {
-        self.records.awaits_checkpoint(&self.index)
+        false
     }
 
+    /// Own objects that it no longer needs. Each is returned once.
     fn take_unused_objects(&mut self) -> Vec<String> {
-        self.records.take_unused_objects()
+        Vec::new()
     }
 
+    /// The bytes and the number of its archived segments.
     fn archived(&self) -> (u64, u64) {
-        self.records.archived(&self.index)
+        (0, 0)
     }
 }

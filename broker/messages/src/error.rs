@@ -46,6 +46,9 @@ pub enum Error {
     /// The index of a segment can be neither read nor rebuilt. Reopening the store recovers what the records still tell.
     #[error("cannot read the stream's index, so the stream must be reopened: {reason}")]
     Index { reason: String },
+    /// Not what [`Reference::encode`](crate::Reference::encode) wrote, or given to a store in memory.
+    #[error("cannot store a reference to archived messages")]
+    InvalidReference,
     /// A newer release wrote one of the files. Nothing was changed.
     #[error(transparent)]
     Newer(#[from] NewerFormat),

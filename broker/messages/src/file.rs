@@ -17,7 +17,7 @@
 //! subjects-<id>.cat               the subjects of those segments; see [`catalog`]
 //! <first seq>-<block id>.wal      a link to the WAL segment with its large payloads; see [`borrow`]
 //! <first seq>-<block id>.map      where those are
-//! <first seq>-<block id>-<tag>.arc  what remains here of an archived segment
+//! <first seq>-<block id>-<tag>[-shared].arc  the index of an archived segment
 //! ```
 
 use std::borrow::Cow;
@@ -31,7 +31,7 @@ use storage::fs::{File, FileSystem, OpenMode};
 
 use crate::index::{Block, Index, Located};
 use crate::store::{NewMessage, Records, Store, Totals};
-use crate::{Compression, DamagedMessage, Erase, Error, StoredMessage};
+use crate::{Compression, DamagedMessage, Erase, Error, Place, StoredMessage};
 
 use reader::Reader;
 use segment::{Segment, SegmentName};
@@ -63,7 +63,10 @@ mod times;
 #[cfg(test)]
 mod tests;
 
-pub use archive::{Download, Downloaded, SegmentCopy, Upload, Uploaded, Uploading};
+pub use archive::{
+    Assembly, Download, Downloaded, ObjectWriter, Reference, SegmentCopy, Upload, Uploaded,
+    Uploading, object_seqs,
+};
 pub use checkpoint::{Checkpoint, Checkpointed, PendingIndexes};
 pub use open::Orphans;
 pub use reader::ReadCache;
@@ -170,6 +173,8 @@ pub struct FileRecords {
     left_objects: Vec<(u64, String)>,
     /// Objects that no manifest names any more.
     unused_objects: Vec<String>,
+    /// Downloaded copies by the id of their archived block. Each is read as a block of its own, since its frames may differ.
+    copies: Mutex<BTreeMap<u64, Arc<Block<Segment>>>>,
     times: Arc<Mutex<archive::Times>>,
     /// Those of a segment with damaged messages, by its block's id, as its sidecar has them.
     sidecar_times: Mutex<Option<(u64, Option<Times>)>>,
@@ -225,6 +230,7 @@ impl FileRecords {
             archived_files: Vec::new(),
             left_objects: Vec::new(),
             unused_objects: Vec::new(),
+            copies: Mutex::default(),
             times: Arc::default(),
             sidecar_times: Mutex::default(),
             names_changed: false,
@@ -329,6 +335,8 @@ impl FileRecords {
             return Ok(self.tail.record(found.at.entry));
         }
         let record = found.offset..found.offset + found.size_bytes;
+        let copy = self.copy_of(block);
+        let block = copy.as_deref().unwrap_or(block);
         self.reader
             .read(&self.dir, block, record, || match block.paged() {
                 Some(_) => Ok(self.frames_of(index, block)?.map(Cow::Owned)),
@@ -450,6 +458,12 @@ impl Records for FileRecords {
         self.given_up.get_mut().remove(&found.seq);
         self.repaired.remove(&found.seq);
         self.assumed_bytes.remove(&found.seq);
+        if erase == Erase::Yes && block.data.place() == Place::SharedObjects {
+            // The stream replaces the object. A former file here goes with the next two checkpoints.
+            block.data.erasures += 1;
+            self.reader.drop_content(block.id);
+            return self.drop_copy_of(block);
+        }
         let is_encrypted = block.data.frames.as_ref().is_some_and(|f| f.form.key > 0);
         if erase == Erase::No || is_encrypted {
             return;
@@ -490,10 +504,7 @@ impl Records for FileRecords {
             self.is_full = false;
             self.retry_at_bytes = self.options.write_size_bytes;
         }
-        if let Some(object) = block.data.archived {
-            let object = object.name(SegmentName::of(&block));
-            self.left_objects.push((self.generation + 1, object));
-        }
+        self.leave_archive(&block);
         if block.data.is_created {
             self.emptied.push(SegmentName::of(&block));
             self.doomed_bytes[0] += u64::from(block.data.written);
@@ -582,92 +593,11 @@ impl Records for FileRecords {
     }
 
     fn repair(&mut self, found: Located, message: &StoredMessage) -> Result<(), Error> {
-        let StoredMessage {
-            seq,
-            time_ns,
-            subject,
-            headers,
-            payload,
-        } = message;
-        let (seq, time_ns) = (*seq, *time_ns);
-        let record = record::encode(NewMessage {
-            seq,
-            time_ns,
-            subject,
-            headers,
-            payload,
-        });
+        let record = record::encode(message.into());
         self.damaged.get_mut().remove(&found.seq);
         self.given_up.get_mut().remove(&found.seq);
         self.assumed_bytes.remove(&found.seq);
         self.repaired.insert(found.seq, record);
         Ok(())
-    }
-
-    fn next_upload(
-        &self,
-        index: &Index<Segment>,
-        compression: Compression,
-        before_ns: i64,
-        tag: u64,
-    ) -> Option<Upload> {
-        self.find_upload(index, compression, before_ns, tag)
-    }
-
-    fn uploaded(&mut self, index: &mut Index<Segment>, uploaded: Uploaded) -> bool {
-        self.note_uploaded(index, uploaded)
-    }
-
-    fn download(&self, block: &Block<Segment>) -> Option<Download> {
-        self.find_download(block)
-    }
-
-    fn keep_copy(&self, index: &Index<Segment>, copy: SegmentCopy) -> Result<(), Error> {
-        self.take_copy(index, copy)
-    }
-
-    fn drop_copy(&self, block: &Block<Segment>) {
-        self.drop_copy_of(block);
-    }
-
-    fn next_return(&self, index: &Index<Segment>, all: bool) -> Option<Download> {
-        self.find_return(index, all)
-    }
-
-    fn returned(
-        &mut self,
-        index: &mut Index<Segment>,
-        downloaded: Downloaded,
-    ) -> Result<Option<Vec<StoredMessage>>, Error> {
-        self.take_back(index, downloaded)
-    }
-
-    fn object_lost(&self, index: &Index<Segment>, block: &Block<Segment>) -> Vec<u64> {
-        self.note_lost(index, block)
-    }
-
-    fn objects(&self, index: &Index<Segment>) -> BTreeSet<String> {
-        self.objects_in_use(index)
-    }
-
-    fn awaits_checkpoint(&self, index: &Index<Segment>) -> bool {
-        // Only synced segments are uploaded.
-        index
-            .blocks
-            .iter()
-            .any(|block| block.data.is_finished && block.data.is_created && !block.data.is_synced)
-            || !self.archived_files.is_empty()
-            || !self.left_objects.is_empty()
-    }
-
-    fn take_unused_objects(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.unused_objects)
-    }
-
-    fn archived(&self, index: &Index<Segment>) -> (u64, u64) {
-        let objects = index.blocks.iter().filter_map(|block| block.data.archived);
-        objects.fold((0, 0), |(bytes, count), object| {
-            (bytes + object.size_bytes, count + 1)
-        })
     }
 }

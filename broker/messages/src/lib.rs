@@ -27,13 +27,13 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use archival::Archival;
+pub use archival::{Archival, Place};
 pub use cold::{ColdRead, Loaded, collect_cold, without_waiting};
 pub use error::Error;
 pub use file::{
-    Checkpoint, Checkpointed, Download, Downloaded, FileOptions, FileStore, Orphans,
-    PendingIndexes, ReadCache, Repack, Repacked, Rewrite, Rewritten, SegmentCopy, Upload, Uploaded,
-    Uploading, is_repacked,
+    Assembly, Checkpoint, Checkpointed, Download, Downloaded, FileOptions, FileStore, ObjectWriter,
+    Orphans, PendingIndexes, ReadCache, Reference, Repack, Repacked, Rewrite, Rewritten,
+    SegmentCopy, Upload, Uploaded, Uploading, is_repacked, object_seqs,
 };
 pub use filters::Filters;
 pub use index::SeqList;

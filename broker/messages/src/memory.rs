@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::index::{Block, Index, Located};
 use crate::store::{NewMessage, Records, Store, Totals};
-use crate::{Checkpoint, Checkpointed, Erase, Error, StoredMessage};
+use crate::{Archival, Checkpoint, Checkpointed, Erase, Error, StoredMessage};
 
 /// A store that lives as long as the process.
 pub type MemoryStore = Store<MemoryRecords>;
@@ -32,6 +32,8 @@ impl MemoryStore {
         Store::with_index(Index::new(), MemoryRecords::default(), Totals::default())
     }
 }
+
+impl Archival for MemoryStore {}
 
 impl Default for MemoryStore {
     fn default() -> Self {

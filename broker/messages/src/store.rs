@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use crate::cold::waiting;
 use crate::index::{Index, Located};
 use crate::{
-    Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, Filters, Journal,
-    MESSAGE_SIZE_BYTES_MAX, MessageStore, PendingIndexes, Purge, ReadLimits, Repack, Repacked,
-    Rewrite, Rewritten, State, StoredMessage,
+    Archival, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, Filters,
+    Journal, MESSAGE_SIZE_BYTES_MAX, MessageStore, PendingIndexes, Purge, ReadLimits, Repack,
+    Repacked, Rewrite, Rewritten, State, StoredMessage,
 };
 
 mod records;
@@ -50,6 +50,13 @@ impl<R: Records> Store<R> {
             totals,
             first_time: Mutex::new((0, 0)),
             journal: Mutex::default(),
+        }
+    }
+
+    /// Follows a change of the index that is not listed message by message.
+    pub(crate) fn overflow_journal(&mut self) {
+        if let Some(journal) = self.journal.get_mut() {
+            journal.overflow();
         }
     }
 
@@ -143,7 +150,10 @@ impl<R: Records> Store<R> {
     }
 }
 
-impl<R: Records> MessageStore for Store<R> {
+impl<R: Records> MessageStore for Store<R>
+where
+    Self: Archival,
+{
     fn append(
         &mut self,
         seq: u64,
@@ -578,9 +588,7 @@ impl<R: Records> MessageStore for Store<R> {
         self.totals.bytes = (self.totals.bytes + after_bytes).saturating_sub(before_bytes);
         if found.is_unknown() {
             self.index.identify(found, &message.subject);
-            if let Some(journal) = self.journal.get_mut() {
-                journal.overflow();
-            }
+            self.overflow_journal();
         }
         *self.first_time.lock() = (0, 0);
         Ok(())

@@ -229,7 +229,7 @@ impl Replica {
             if !work.is(&content) {
                 return Err(ArchiveError::Damaged(work.object()));
             }
-            let (object, size_bytes) = (work.object(), work.size_bytes());
+            let (object, size_bytes) = (work.object(), content.len() as u64);
             let copy = self.with_files(move || work.copy(&content)).await?;
             self.read(|machine| machine.store().keep_copy(copy))?;
             match self.message(seq).await {

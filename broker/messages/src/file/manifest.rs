@@ -16,8 +16,10 @@ use super::codec::{Decoder, checked, put_bytes, put_varint, refuse_newer};
 use super::frames::Form;
 use super::segment::{SegmentName, TableId};
 
-const MAGIC: &[u8; 8] = b"weirmsg4";
-/// Written unless a segment has borrowed payloads.
+const MAGIC: &[u8; 8] = b"weirmsg5";
+/// Written unless a segment is in shared objects.
+const MAGIC_WITHOUT_SHARING: &[u8; 8] = b"weirmsg4";
+/// Written if none has borrowed payloads either.
 const MAGIC_WITHOUT_BORROWING: &[u8; 8] = b"weirmsg3";
 /// The format before the index of growing segments was in here.
 const MAGIC_WITHOUT_INDEX: &[u8; 8] = b"weirmsg2";
@@ -80,6 +82,10 @@ impl ManifestSegment {
     /// The name of the object that has its bytes, if it is archived.
     pub(super) fn object(&self) -> Option<String> {
         self.archived.map(|object| object.name(self.name))
+    }
+
+    fn is_shared(&self) -> bool {
+        self.archived.is_some_and(|object| object.is_shared)
     }
 }
 
@@ -176,7 +182,8 @@ impl Manifest {
     fn encode(&self) -> Encoded<'_> {
         let (mut out, mut fields) = (Vec::new(), Vec::new());
         out.put_slice(match self.segments.iter().any(|it| it.has_borrowed) {
-            true => MAGIC,
+            _ if self.segments.iter().any(ManifestSegment::is_shared) => MAGIC,
+            true => MAGIC_WITHOUT_SHARING,
             false => MAGIC_WITHOUT_BORROWING,
         });
         out.put_u64_le(self.generation);
@@ -197,7 +204,8 @@ impl Manifest {
                 0
             };
             let borrowed = if segment.has_borrowed { BORROWED } else { 0 };
-            out.push(finished | archived | borrowed);
+            let shared = if segment.is_shared() { SHARED } else { 0 };
+            out.push(finished | archived | borrowed | shared);
             put_framed(&mut out, segment.framed);
             if let Some(object) = segment.archived {
                 out.put_u64_le(object.tag);
@@ -290,7 +298,8 @@ impl Manifest {
             rest: checked(bytes)?,
         };
         let magic = from.take(MAGIC.len())?;
-        let has_index = magic == MAGIC || magic == MAGIC_WITHOUT_BORROWING;
+        let has_index =
+            [MAGIC, MAGIC_WITHOUT_SHARING, MAGIC_WITHOUT_BORROWING].contains(&magic.first_chunk()?);
         if !has_index && magic != MAGIC_WITHOUT_INDEX && magic != MAGIC_WITHOUT_FRAMES {
             return None;
         }
@@ -316,7 +325,7 @@ impl Manifest {
                     false => framed(&mut from)?,
                 },
                 archived: match flags & ARCHIVED != 0 {
-                    true => Some(object(&mut from)?),
+                    true => Some(object(&mut from, flags & SHARED != 0)?),
                     false => None,
                 },
                 live_bytes: from.varint()?,
@@ -386,9 +395,11 @@ fn path(dir: &Path, generation: u64) -> PathBuf {
 const FINISHED: u8 = 1;
 const ARCHIVED: u8 = 2;
 const BORROWED: u8 = 4;
+const SHARED: u8 = 8;
 
-fn object(from: &mut Decoder<'_>) -> Option<Object> {
+fn object(from: &mut Decoder<'_>, is_shared: bool) -> Option<Object> {
     Some(Object {
+        is_shared,
         tag: from.u64()?,
         size_bytes: from.varint()?,
         crc: u32::from_le_bytes(*from.take(4)?.first_chunk()?),

@@ -297,15 +297,8 @@ impl FileRecords {
             self.assume_bytes(&index, segment.live_bytes, &unknown);
             if may_page_out {
                 // The whole index may not fit into memory.
-                for source in self.over_budget(&index, |it| it.index == IndexPlace::Sidecar) {
-                    // It stays in memory if the disk is full, and the next checkpoint reports that.
-                    let Ok(table) = self.tables.create(source) else {
-                        may_page_out = false;
-                        break;
-                    };
-                    self.page_out(&mut index, source, table);
-                    paged_out += 1;
-                }
+                let count = self.page_out_now(&mut index);
+                (may_page_out, paged_out) = (count.is_some(), paged_out + count.unwrap_or(0));
             }
         }
         self.is_checkpoint_overdue = paged_out >= OVERDUE_SEGMENTS_MIN;

@@ -48,6 +48,16 @@ impl FileRecords {
         sources
     }
 
+    /// Pages out what exceeds the budget, without a checkpoint, and returns how many segments. `None` if a table cannot be
+    /// written: the rest stays in memory, and the next checkpoint reports that.
+    pub(super) fn page_out_now(&self, index: &mut Index<Segment>) -> Option<usize> {
+        let sources = self.over_budget(index, |it| it.index == IndexPlace::Sidecar);
+        for source in &sources {
+            self.page_out(index, *source, self.tables.create(*source).ok()?);
+        }
+        Some(sources.len())
+    }
+
     /// A sidecar may lack the subject of a message that is or was corrupt.
     fn may_be_paged(&self, block: &Block<Segment>) -> bool {
         block.data.is_finished

@@ -319,10 +319,7 @@ impl FileRecords {
             let name = SegmentName::of(old);
             self.reader.forget(old.id);
             self.reader.forget_table(old.id);
-            if let Some(object) = old.data.archived {
-                self.left_objects
-                    .push((self.generation + 1, object.name(name)));
-            }
+            self.leave_archive(old);
             self.doomed_bytes[1] += u64::from(old.data.written);
             self.replaced.push((self.generation + 1, name));
         }

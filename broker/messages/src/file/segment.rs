@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
+use crate::Place;
 use crate::index::Block;
 
 use super::archive::Object;
@@ -45,6 +46,14 @@ pub struct Segment {
 }
 
 impl Segment {
+    pub(super) fn place(&self) -> Place {
+        match self.archived {
+            None => Place::Disk,
+            Some(object) if object.is_shared => Place::SharedObjects,
+            Some(_) => Place::OwnObject,
+        }
+    }
+
     /// Whether each record is at its offset in the file, so that it can be overwritten.
     pub(super) fn is_plain(&self) -> bool {
         self.frames.is_none() && self.borrowed.is_none()

@@ -1,14 +1,11 @@
 //! The part of a store that keeps the bytes of its messages.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use crate::index::{Block, Index, Located};
 use crate::{
-    Checkpoint, Checkpointed, Compression, DamagedMessage, Download, Downloaded, Erase, Error,
-    PendingIndexes, Repack, Repacked, Rewrite, Rewritten, SegmentCopy, StoredMessage, Upload,
-    Uploaded,
+    Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, PendingIndexes, Repack,
+    Repacked, Rewrite, Rewritten, StoredMessage,
 };
 
 /// What a store knows apart from its index.
@@ -26,6 +23,18 @@ pub struct NewMessage<'a> {
     pub(crate) subject: &'a [u8],
     pub(crate) headers: &'a [u8],
     pub(crate) payload: &'a [u8],
+}
+
+impl<'a> From<&'a StoredMessage> for NewMessage<'a> {
+    fn from(message: &'a StoredMessage) -> Self {
+        NewMessage {
+            seq: message.seq,
+            time_ns: message.time_ns,
+            subject: &message.subject,
+            headers: &message.headers,
+            payload: &message.payload,
+        }
+    }
 }
 
 /// Keeps the bytes of messages, block by block.
@@ -150,63 +159,4 @@ pub trait Records: Send + Sync {
 
     /// Keeps a message in the place of the damaged one found there.
     fn repair(&mut self, found: Located, message: &StoredMessage) -> Result<(), Error>;
-
-    // What follows is explained at [`Archival`](crate::Archival).
-
-    fn next_upload(
-        &self,
-        _index: &Index<Self::Data>,
-        _compression: Compression,
-        _before_ns: i64,
-        _tag: u64,
-    ) -> Option<Upload> {
-        None
-    }
-
-    fn uploaded(&mut self, _index: &mut Index<Self::Data>, _uploaded: Uploaded) -> bool {
-        false
-    }
-
-    fn download(&self, _block: &Block<Self::Data>) -> Option<Download> {
-        None
-    }
-
-    fn keep_copy(&self, _index: &Index<Self::Data>, _copy: SegmentCopy) -> Result<(), Error> {
-        Ok(())
-    }
-
-    fn drop_copy(&self, _block: &Block<Self::Data>) {}
-
-    fn next_return(&self, _index: &Index<Self::Data>, _all: bool) -> Option<Download> {
-        None
-    }
-
-    /// Returns damaged messages to be repaired; `None` if the segment changed.
-    fn returned(
-        &mut self,
-        _index: &mut Index<Self::Data>,
-        _downloaded: Downloaded,
-    ) -> Result<Option<Vec<StoredMessage>>, Error> {
-        Ok(None)
-    }
-
-    fn object_lost(&self, _index: &Index<Self::Data>, _block: &Block<Self::Data>) -> Vec<u64> {
-        Vec::new()
-    }
-
-    fn objects(&self, _index: &Index<Self::Data>) -> BTreeSet<String> {
-        BTreeSet::new()
-    }
-
-    fn awaits_checkpoint(&self, _index: &Index<Self::Data>) -> bool {
-        false
-    }
-
-    fn take_unused_objects(&mut self) -> Vec<String> {
-        Vec::new()
-    }
-
-    fn archived(&self, _index: &Index<Self::Data>) -> (u64, u64) {
-        (0, 0)
-    }
 }

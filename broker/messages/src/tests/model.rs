@@ -9,9 +9,9 @@ use proptest::prelude::*;
 use storage::fs::{SimFs, SimOp};
 
 use crate::{
-    Archival, Checkpoint, Checkpointed, Compression, Erase, Error, FileOptions, FileStore, Filters,
-    MemoryStore, MessageStore, Purge, ReadLimits, Repacked, Rewrite, Rewritten, State,
-    StoredMessage, Uploaded,
+    Archival, Assembly, Checkpoint, Checkpointed, Compression, Download, Erase, Error, FileOptions,
+    FileStore, Filters, MemoryStore, MessageStore, ObjectWriter, Purge, ReadLimits, Repacked,
+    Rewrite, Rewritten, State, StoredMessage, Uploaded,
 };
 
 use super::{TINY, encrypted, filters};
@@ -72,6 +72,10 @@ enum Step {
     Archive {
         below: u64,
     },
+    /// Prepares a segment for doing without its file or its own object.
+    Release {
+        seq: u64,
+    },
     /// Tells the store what was archived some steps ago.
     Archived,
     /// Has an archived segment come back.
@@ -113,7 +117,8 @@ fn step() -> impl Strategy<Value = Step> {
         }),
         8 => Just(Step::TakeOver),
         12 => any::<u64>().prop_map(|below| Step::Archive { below }),
-        12 => Just(Step::Archived),
+        8 => any::<u64>().prop_map(|seq| Step::Release { seq }),
+        16 => Just(Step::Archived),
         4 => any::<bool>().prop_map(|all| Step::Return { all }),
     ]
 }
@@ -240,15 +245,33 @@ fn change(step: &Step, model: &mut Model, store: &mut dyn MessageStore) {
 /// Objects by name, as an archive has them.
 type Objects = BTreeMap<String, Bytes>;
 
+/// Rebuilds a segment from objects that begin and end elsewhere.
+fn assemble(model: &Model, download: Download) -> Assembly {
+    let mut assembly = download.assemble();
+    while let Some(seq) = assembly.next_missing(0) {
+        let messages = model.messages.range(seq.saturating_sub(1)..).take(3);
+        let mut writer = ObjectWriter::new(Compression::None, None);
+        writer.add(&Vec::from_iter(
+            messages.map(|(_, message)| message.clone()),
+        ));
+        assert!(assembly.add(&writer.finish(), None));
+    }
+    assembly
+}
+
 /// Compares a message, for which the archive may be needed.
 fn compare_message(model: &Model, store: &dyn MessageStore, objects: &Objects, seq: u64) {
     let mut found = store.get(seq);
     if let Err(Error::Archived { seq: archived }) = found {
         assert_eq!(archived, seq);
         let download = store.download(seq).expect("it is archived");
-        let content = &objects[&download.object()];
-        assert!(download.is(content));
-        let copied = download.copy(content);
+        let copied = if download.is_shared() {
+            assemble(model, download).copy()
+        } else {
+            let content = &objects[&download.object()];
+            assert!(download.is(content));
+            download.copy(content)
+        };
         if copied.and_then(|copy| store.keep_copy(copy)).is_err() {
             // The disk is full, or failed once.
             return;
@@ -487,6 +510,10 @@ proptest! {
                         uploaded.extend(work.confirm(&content).ok().flatten());
                     }
                 }
+                Step::Release { seq } => {
+                    let work = store.plan_release(seq % (model.last_seq + 1), at as u64);
+                    uploaded.extend(work.and_then(|work| work.release().ok()?));
+                }
                 Step::Archived => {
                     if let Some(done) = uploaded.pop() {
                         store.uploaded(done);
@@ -494,8 +521,11 @@ proptest! {
                 }
                 Step::Return { all } => {
                     if let Some(work) = store.next_return(*all) {
-                        let content = objects[&work.object()].clone();
-                        if let Ok(done) = work.restore(&content) {
+                        let restored = match objects.get(&work.object()) {
+                            Some(content) => work.restore(content),
+                            None => assemble(&model, work).restore(),
+                        };
+                        if let Ok(done) = restored {
                             store.returned(done).ok();
                         }
                     }

@@ -1,118 +1,159 @@
-//! The way of a segment back from the archive.
+//! Brings a segment back from the archive: as a copy to read from, or for good.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::fs::{File, FileSystem, OpenMode};
 
-use crate::{Error, StoredMessage};
+use crate::index::{Block, Index};
+use crate::{Error, Place, StoredMessage};
 
 use super::super::frames::Frames;
-use super::super::record;
 use super::super::scan::scan;
-use super::super::segment::SegmentName;
+use super::super::segment::{IndexPlace, Segment, SegmentName};
+use super::super::{FileRecords, record};
 use super::Object;
 
-/// An archived segment that is to be brought back.
+/// Set in the block id of a downloaded copy.
+const COPY_ID_BIT: u64 = 1 << 62;
+
+/// An archived segment that is to be downloaded.
 pub struct Download {
     pub(super) fs: Arc<dyn FileSystem>,
-    pub(super) dir: PathBuf,
-    pub(super) segment: SegmentName,
+    dir: PathBuf,
+    version: Version,
     pub(super) size_bytes: u32,
     pub(super) frames: Option<Frames>,
-    pub(super) object: Object,
-    /// Messages of which nothing is known here.
+    /// Its corrupt messages, ascending.
     pub(super) damaged: Vec<u64>,
+    /// For a segment in shared objects, the place of each record, with its sequence if it is live.
+    pub(super) records: Vec<(Range<u32>, Option<u64>)>,
 }
 
-/// A segment that was brought back durably, for [`Archival::returned`](crate::Archival::returned).
+/// What must still hold of a segment when its download ends.
+#[derive(Clone, Copy)]
+struct Version {
+    segment: SegmentName,
+    object: Object,
+    erasures: u32,
+}
+
+/// A durable file, for [`Archival::returned`](crate::Archival::returned).
 pub struct Downloaded {
-    pub(super) file: PathBuf,
-    pub(super) segment: SegmentName,
-    pub(super) object: Object,
-    /// Present if they had to be found in the object.
-    pub(super) frames: Option<Frames>,
-    pub(super) lost: Vec<StoredMessage>,
+    file: PathBuf,
+    version: Version,
+    frames: Option<Frames>,
+    /// Messages that were corrupt here.
+    lost: Vec<StoredMessage>,
 }
 
-/// A copy of an archived segment, for [`Archival::keep_copy`](crate::Archival::keep_copy).
+/// A file to read from, for [`Archival::keep_copy`](crate::Archival::keep_copy).
 pub struct SegmentCopy {
-    pub(super) file: PathBuf,
-    pub(super) segment: SegmentName,
-    pub(super) object: Object,
+    file: PathBuf,
+    version: Version,
+    frames: Option<Frames>,
+    size_bytes: u64,
+}
+
+impl SegmentCopy {
+    pub fn size_bytes(&self) -> u64 {
+        self.size_bytes
+    }
+}
+
+impl Version {
+    /// The position of its block, unless that has changed. Erasures from an own object are made up for after its return.
+    fn position(self, index: &Index<Segment>) -> Option<usize> {
+        index.block_of(self.segment.base_seq).filter(|at| {
+            let block = &index.blocks[*at];
+            SegmentName::of(block) == self.segment
+                && block.data.archived == Some(self.object)
+                && (!self.object.is_shared || block.data.erasures == self.erasures)
+        })
+    }
 }
 
 impl Download {
-    /// The object to fetch.
+    /// Whether the segment has to be [assembled](Download::assemble), since it has no own object.
+    pub fn is_shared(&self) -> bool {
+        self.version.object.is_shared
+    }
+
+    /// No message of the segment is before this.
+    pub fn base_seq(&self) -> u64 {
+        self.version.segment.base_seq
+    }
+
+    /// The name of its own object.
     pub fn object(&self) -> String {
-        self.object.name(self.segment)
+        self.version.object.name(self.version.segment)
     }
 
-    pub fn size_bytes(&self) -> u64 {
-        self.object.size_bytes
-    }
-
-    /// Whether this is what was archived.
+    /// Whether this is the content of its own object.
     pub fn is(&self, content: &[u8]) -> bool {
-        self.object.is(content)
+        self.version.object.is(content)
     }
 
-    /// Writes the fetched object, to become a copy to read from. It need not survive a crash.
+    /// Writes the segment's content as a copy to read from, which need not survive a crash.
     pub fn copy(&self, content: &[u8]) -> Result<SegmentCopy, Error> {
         let tmp = self.temporary("copy");
         let written = self.write(&tmp, content);
         written.map_err(|error| self.give_up(&tmp, error))?;
         Ok(SegmentCopy {
             file: tmp,
-            segment: self.segment,
-            object: self.object,
+            version: self.version,
+            frames: self.frames.clone(),
+            size_bytes: content.len() as u64,
         })
     }
 
-    /// Writes the fetched object durably, to become the segment's file again.
-    pub fn restore(self, content: &[u8]) -> Result<Downloaded, Error> {
+    /// Writes its own object durably, to become the segment's file again.
+    pub fn restore(mut self, content: &[u8]) -> Result<Downloaded, Error> {
+        let lost = self.find_lost(content);
+        self.restore_with(content, lost)
+    }
+
+    pub(super) fn restore_with(
+        self,
+        content: &[u8],
+        lost: Vec<StoredMessage>,
+    ) -> Result<Downloaded, Error> {
         let tmp = self.temporary("back");
         let written = self.write(&tmp, content).and_then(|file| file.sync_data());
         written.map_err(|error| self.give_up(&tmp, error))?;
-        let (segment, object) = (self.segment, self.object);
-        let (frames, lost) = match self.damaged.is_empty() {
-            true => (None, Vec::new()),
-            false => self.find_lost(content),
-        };
         Ok(Downloaded {
             file: tmp,
-            segment,
-            object,
-            frames,
+            version: self.version,
+            frames: self.frames,
             lost,
         })
     }
 
-    /// The messages of which nothing is known here, as the object has them.
-    fn find_lost(self, content: &[u8]) -> (Option<Frames>, Vec<StoredMessage>) {
-        let frames = self.frames.map(|frames| Frames {
-            list: Frames::find(content, self.size_bytes),
-            ..frames
+    /// The corrupt messages as the own object has them. The list of frames may have been lost with them.
+    fn find_lost(&mut self, content: &[u8]) -> Vec<StoredMessage> {
+        if self.damaged.is_empty() {
+            return Vec::new();
+        }
+        let unpacked = self.frames.as_mut().map(|frames| {
+            frames.list = Frames::find(content, self.size_bytes);
+            frames.unpack(content, self.size_bytes, self.fs.keys())
         });
-        let unpacked = frames
-            .as_ref()
-            .map(|frames| frames.unpack(content, self.size_bytes, self.fs.keys()));
         let records = unpacked.as_deref().unwrap_or(content);
-        let base_seq = self.segment.base_seq;
-        let found = scan(records, base_seq..=base_seq + u64::from(u32::MAX));
-        let lost = found
+        let base_seq = self.version.segment.base_seq;
+        scan(records, base_seq..=base_seq + u64::from(u32::MAX))
             .into_iter()
             .filter(|record| self.damaged.binary_search(&record.seq).is_ok())
             .filter_map(|found| {
                 let record = &records[found.offset..found.offset + found.size];
                 record::decode(Bytes::copy_from_slice(record), found.seq)
-            });
-        (frames, lost.collect())
+            })
+            .collect()
     }
 
-    /// A copy and what comes back for good may be written at the same time.
+    /// A copy and a returning file may be written at the same time.
     fn temporary(&self, purpose: &str) -> PathBuf {
         self.dir.join(format!("{}-{purpose}.tmp", self.object()))
     }
@@ -125,8 +166,122 @@ impl Download {
     }
 
     fn give_up(&self, tmp: &Path, error: io::Error) -> Error {
-        // What is left of it goes when the store is opened next.
+        // The next opening of the store deletes what is left.
         self.fs.remove_file(tmp).ok();
         error.into()
+    }
+}
+
+impl FileRecords {
+    pub(super) fn plan_download(
+        &self,
+        index: &Index<Segment>,
+        block: &Block<Segment>,
+    ) -> Option<Download> {
+        let object = block.data.archived?;
+        let records = if object.is_shared {
+            index.records(block).ok()?
+        } else {
+            Vec::new()
+        };
+        let mut seqs = index.live_within(block.seqs());
+        let with_seq =
+            |(range, is_live): (Range<u32>, bool)| (range, is_live.then(|| seqs.next()).flatten());
+        Some(Download {
+            fs: self.fs.clone(),
+            dir: self.dir.clone(),
+            version: Version {
+                segment: SegmentName::of(block),
+                object,
+                erasures: block.data.erasures,
+            },
+            size_bytes: block.data.written,
+            frames: self.frames_of(index, block).ok()?,
+            damaged: self.damaged.lock().range(block.seqs()).copied().collect(),
+            records: records.into_iter().map(with_seq).collect(),
+        })
+    }
+
+    pub(in crate::file) fn copy_of(&self, block: &Block<Segment>) -> Option<Arc<Block<Segment>>> {
+        block.data.archived?;
+        self.copies.lock().get(&block.id).cloned()
+    }
+
+    pub(super) fn take_copy(&self, index: &Index<Segment>, copy: SegmentCopy) -> Result<(), Error> {
+        let is_here = copy.file.parent() == Some(&self.dir);
+        let Some(at) = copy.version.position(index).filter(|_| is_here) else {
+            return Ok(self.fs.remove_file(&copy.file)?);
+        };
+        let block = &index.blocks[at];
+        let data = Segment {
+            written: block.data.written,
+            frames: copy.frames,
+            ..Segment::default()
+        };
+        let stand_in = Block::new(block.id | COPY_ID_BIT, block.base_seq, data);
+        self.fs.rename(
+            &copy.file,
+            &self.dir.join(SegmentName::of(&stand_in).segment_file()),
+        )?;
+        self.reader.forget(stand_in.id);
+        self.copies.lock().insert(block.id, Arc::new(stand_in));
+        Ok(())
+    }
+
+    pub(in crate::file) fn drop_copy_of(&self, block: &Block<Segment>) {
+        let copy = self.copies.lock().remove(&block.id);
+        if let Some(copy) = copy {
+            let path = self.dir.join(SegmentName::of(&*copy).segment_file());
+            // The next opening of the store deletes what is left.
+            self.fs.remove_file(&path).ok();
+            self.reader.forget(copy.id);
+        }
+    }
+
+    /// Whether an archived segment has to return to the disk.
+    pub(super) fn must_return(&self, block: &Block<Segment>) -> bool {
+        let is_plain = block.data.frames.as_ref().is_none_or(|it| it.form.key == 0);
+        let is_outdated = block.data.erasures > 0 || is_plain && self.fs.keys().is_some();
+        is_outdated && block.data.place() == Place::OwnObject
+            || self.damaged.lock().range(block.seqs()).next().is_some()
+    }
+
+    /// Returns the messages to repair; `None` if the segment has changed.
+    pub(super) fn take_back(
+        &mut self,
+        index: &mut Index<Segment>,
+        done: Downloaded,
+    ) -> Result<Option<Vec<StoredMessage>>, Error> {
+        let is_here = done.file.parent() == Some(&self.dir);
+        let Some(at) = done.version.position(index).filter(|_| is_here) else {
+            self.fs.remove_file(&done.file).ok();
+            return Ok(None);
+        };
+        self.page_in(index, at)?;
+        // A manifest may still describe the former file, which can have another form. So this one gets a name of its own.
+        let former = done.version.segment;
+        let name = SegmentName {
+            block_id: index.take_block_id(),
+            ..former
+        };
+        let block = &mut index.blocks[at];
+        let times = self.known_times(block).unwrap_or_default().map(Box::new);
+        self.fs
+            .rename(&done.file, &self.dir.join(name.segment_file()))?;
+        self.names_changed = true;
+        self.reader.forget(block.id);
+        self.reader.forget_table(block.id);
+        self.leave_archive(block);
+        self.replaced.push((self.generation + 1, former));
+        // Only an own object can have records that are still to be erased.
+        block.data.erasures = 0;
+        for erasure in self.erasures.iter_mut().filter(|it| it.segment == former) {
+            erasure.segment = name;
+            block.data.erasures += 1;
+        }
+        (block.id, block.data.archived, block.data.frames) = (name.block_id, None, done.frames);
+        block.data.is_synced = true;
+        (block.data.index, block.data.times) = (IndexPlace::Manifest, times);
+        Ok(Some(done.lost))
     }
 }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 
+use storage::format::NewerFormat;
 use storage::fs::{FileSystem, read_either_copy};
 
 use crate::Error;
@@ -54,17 +55,20 @@ impl Remains {
     ) -> io::Result<Option<Self>> {
         let path = dir.join(remains_file(object));
         match read_either_copy(fs, &path, REMAINS_SIZE_BYTES_MAX) {
-            Ok(bytes) => {
-                refuse_newer("archived index", MAGIC, &bytes)?;
-                let Some((index, times)) = Remains::decode(&bytes) else {
-                    return Ok(None);
-                };
-                Ok(Sidecar::of(index)?.map(|index| Remains { index, times }))
-            }
+            Ok(bytes) => Ok(Remains::of(&bytes)?),
             Err(error) if means_missing(&error) => Ok(None),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// `None` if they are corrupt.
+    pub(super) fn of(bytes: &[u8]) -> Result<Option<Self>, NewerFormat> {
+        refuse_newer("archived index", MAGIC, bytes)?;
+        let Some((index, times)) = Remains::decode(bytes) else {
+            return Ok(None);
+        };
+        Ok(Sidecar::of(index)?.map(|index| Remains { index, times }))
     }
 
     /// The encoded index and the times.

@@ -6,8 +6,11 @@ use std::path::Path;
 use bytes::Bytes;
 use storage::fs::{FileSystem, OpenMode, SimFs};
 
-use crate::tests::{open, open_encrypted, put, repack};
-use crate::{Archival, Compression, Erase, Error, FileStore, MessageStore, Purge};
+use crate::tests::{PAGED, open, open_encrypted, put, repack};
+use crate::{
+    Archival, Compression, Erase, Error, FileStore, MessageStore, ObjectWriter, Place, Purge,
+    ReadLimits, object_seqs,
+};
 
 type Objects = BTreeMap<String, Bytes>;
 
@@ -222,7 +225,6 @@ fn a_damaged_copy_is_brought_back_again_and_a_damaged_object_refused() {
     let fs = SimFs::new(1);
     let (store, objects) = archived(&fs);
     bring_back(&store, &objects, 1);
-    drop(store.get(1));
     let copy = Path::new("/store").join(&files(&fs, ".seg")[0]);
     fs.flip_bit(&copy, 20, 1).expect("flipped");
     let download = store.download(1).expect("it is archived");
@@ -252,4 +254,95 @@ fn a_copy_that_comes_too_late_does_not_replace_what_came_back_for_good() {
     fs.crash();
     assert_eq!(payload(&open(&fs), 1), "payload 1");
     assert!(files(&fs, ".tmp").is_empty());
+}
+
+/// A store whose finished segments are in one shared object.
+fn shared(fs: &SimFs) -> (FileStore, Bytes) {
+    let (mut store, mut writer) = (open(fs), ObjectWriter::new(Compression::S2, None));
+    (1..=COUNT).for_each(|seq| put(&mut store, seq, ["a", "b"][seq as usize % 2]));
+    let limits = ReadLimits {
+        messages_max: usize::MAX,
+        bytes_max: usize::MAX,
+    };
+    writer.add(&store.read_batch(0, limits).expect("readable"));
+    store.checkpoint(b"").expect("durable");
+    while let Some(seqs) = store.next_segment(0..=u64::MAX, Place::Disk) {
+        let work = store.plan_release(*seqs.start(), 1).expect("it is ready");
+        assert!(store.uploaded(work.release().expect("written").expect("intact")));
+    }
+    (0..2).for_each(|_| store.checkpoint(b"").expect("durable"));
+    (store, writer.finish())
+}
+
+fn copy_from(store: &FileStore, object: &[u8], seq: u64) -> crate::SegmentCopy {
+    let mut assembly = store.download(seq).expect("it is archived").assemble();
+    assert!(assembly.add(object, None));
+    assembly.copy().expect("written")
+}
+
+#[test]
+fn references_give_another_store_the_messages_without_their_content() {
+    let (mut sender, object) = shared(&SimFs::new(1));
+    sender.remove(7, Erase::No).expect("removed");
+    let fs = SimFs::new(2);
+    let reopen =
+        || FileStore::open(std::sync::Arc::new(fs.clone()), "/store", PAGED).expect("it opens");
+    let mut store = reopen();
+    (1..=2).for_each(|seq| put(&mut store, seq, ["a", "b"][seq as usize % 2]));
+    let mut from = 1;
+    while let Some(reference) = sender.reference(from) {
+        from = reference.seqs().end() + 1;
+        let encoded = reference.encode().expect("read").expect("intact");
+        assert!(
+            store
+                .append_reference(&encoded[..encoded.len() - 1])
+                .is_err()
+        );
+        store.append_reference(&encoded).expect("stored");
+    }
+    assert!(from > 10 && store.index.has_paged_blocks());
+    (from..=COUNT).for_each(|seq| put(&mut store, seq, ["a", "b"][seq as usize % 2]));
+    store.checkpoint(b"").expect("durable");
+    drop(store);
+    fs.crash();
+    let store = reopen();
+    assert_eq!(store.state(), sender.state());
+    assert_eq!(store.subject_count(b"a"), sender.subject_count(b"a"));
+    for seq in (1..=COUNT).filter(|seq| *seq != 7) {
+        assert_eq!(
+            store.time_of(seq).expect("known"),
+            sender.time_of(seq).expect("known")
+        );
+        if matches!(store.get(seq), Err(Error::Archived { .. })) {
+            store
+                .keep_copy(copy_from(&store, &object, seq))
+                .expect("kept");
+        }
+        assert_eq!(payload(&store, seq), format!("payload {seq}"));
+    }
+}
+
+#[test]
+fn an_erasure_deletes_the_copy_and_voids_one_that_is_under_way() {
+    let fs = SimFs::new(1);
+    let (mut store, object) = shared(&fs);
+    store
+        .keep_copy(copy_from(&store, &object, 1))
+        .expect("kept");
+    let late = copy_from(&store, &object, 1);
+    store.remove(2, Erase::Yes).expect("removed");
+    store.keep_copy(late).expect("deleted");
+    assert_eq!((files(&fs, ".seg").len(), files(&fs, ".tmp").len()), (1, 0));
+    assert!(store.next_return(false).is_none());
+}
+
+#[test]
+fn a_shared_object_with_any_flipped_bit_is_refused() {
+    let (_, object) = shared(&SimFs::new(1));
+    assert_eq!(object_seqs(&object, None), Some(Vec::from_iter(1..=COUNT)));
+    for at in 0..object.len() {
+        let mut broken = object.to_vec();
+        broken[at] ^= 1 << (at % 8);
+        assert_eq!(object_seqs(&broken, None), None);
+    }
 }

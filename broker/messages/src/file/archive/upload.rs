@@ -1,4 +1,4 @@
-//! The way of a segment into the archive.
+//! Moves a segment into the archive.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -7,49 +7,50 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::fs::{FileSystem, OpenMode, read_exact_at, write_file_twice};
 
-use crate::Error;
+use crate::index::{Block, Index};
+use crate::store::Records;
+use crate::{Compression, Error, Place};
 
 use super::super::codec::checked;
-use super::super::frames::Frames;
-use super::super::record;
-use super::super::segment::{SegmentName, means_missing};
+use super::super::frames::{Form, Frames};
+use super::super::segment::{IndexPlace, Segment, SegmentName, means_missing};
+use super::super::{FileRecords, record, sidecar};
 use super::remains::encode_remains;
-use super::{Object, remains_file};
+use super::{Object, Remains, remains_file};
 
 /// A segment that is to be archived.
 pub struct Upload {
-    pub(super) fs: Arc<dyn FileSystem>,
-    pub(super) dir: PathBuf,
-    pub(super) segment: SegmentName,
-    pub(super) size_bytes: u32,
-    pub(super) frames: Option<Frames>,
-    pub(super) erasures: u32,
-    pub(super) last_seq: u64,
+    fs: Arc<dyn FileSystem>,
+    dir: PathBuf,
+    segment: SegmentName,
+    size_bytes: u32,
+    frames: Option<Frames>,
+    erasures: u32,
+    /// The own object that has its content now, in place of a file.
+    former: Option<Object>,
+    last_seq: u64,
     /// Where each record is, and whether it is a message.
-    pub(super) records: Vec<(Range<u32>, bool)>,
-    pub(super) index: Vec<u8>,
-    pub(super) tag: u64,
+    records: Vec<(Range<u32>, bool)>,
+    index: Vec<u8>,
+    tag: u64,
 }
 
-/// A segment on its way to the archive.
+/// A segment whose file has been read.
 pub struct Uploading {
-    pub(super) fs: Arc<dyn FileSystem>,
-    pub(super) dir: PathBuf,
-    pub(super) segment: SegmentName,
-    pub(super) erasures: u32,
-    pub(super) object: Object,
-    pub(super) index_crc: u32,
-    pub(super) content: Bytes,
-    pub(super) remains: Vec<u8>,
+    fs: Arc<dyn FileSystem>,
+    content: Bytes,
+    remains: Vec<u8>,
+    done: Uploaded,
 }
 
 /// A segment that is in the archive, for [`Archival::uploaded`](crate::Archival::uploaded).
 pub struct Uploaded {
-    pub(super) dir: PathBuf,
-    pub(super) segment: SegmentName,
-    pub(super) erasures: u32,
-    pub(super) object: Object,
-    pub(super) index_crc: u32,
+    dir: PathBuf,
+    segment: SegmentName,
+    erasures: u32,
+    former: Option<Object>,
+    object: Object,
+    index_crc: u32,
 }
 
 impl Upload {
@@ -81,20 +82,52 @@ impl Upload {
         let Some(times) = self.times(unpacked.as_deref().unwrap_or(&content)) else {
             return Ok(None);
         };
-        Ok(Some(Uploading {
-            object: Object {
-                tag: self.tag,
-                size_bytes: content.len() as u64,
-                crc: crc32fast::hash(&content),
-            },
+        let object = Object {
+            tag: self.tag,
+            size_bytes: content.len() as u64,
+            crc: crc32fast::hash(&content),
+            is_shared: false,
+        };
+        Ok(Some(self.with(object, content.into(), &times)))
+    }
+
+    /// Writes the index of a segment whose messages the caller has found in shared objects. `None` if it is corrupt here.
+    pub fn release(mut self) -> Result<Option<Uploaded>, Error> {
+        let work = match self.former {
+            None => self.read()?,
+            Some(own) => {
+                let remains = Remains::read(&*self.fs, &self.dir, &own.name(self.segment))?;
+                remains.map(|remains| {
+                    self.index = remains.index.into_bytes();
+                    let object = Object {
+                        tag: self.tag,
+                        ..own
+                    };
+                    self.with(object, Bytes::new(), &remains.times)
+                })
+            }
+        };
+        let Some(mut work) = work else {
+            return Ok(None);
+        };
+        work.done.object = Object::shared(work.done.object.tag, work.done.object.size_bytes);
+        work.write_remains().map(Some)
+    }
+
+    fn with(self, object: Object, content: Bytes, times: &[i64]) -> Uploading {
+        Uploading {
             fs: self.fs,
-            dir: self.dir,
-            segment: self.segment,
-            erasures: self.erasures,
-            index_crc: checked(&self.index).map_or(0, crc32fast::hash),
-            content: Bytes::from(content),
-            remains: encode_remains(&self.index, &times),
-        }))
+            content,
+            remains: encode_remains(&self.index, times),
+            done: Uploaded {
+                dir: self.dir,
+                segment: self.segment,
+                erasures: self.erasures,
+                former: self.former,
+                object,
+                index_crc: checked(&self.index).map_or(0, crc32fast::hash),
+            },
+        }
     }
 
     /// The time of each record, if all messages are intact.
@@ -113,36 +146,146 @@ impl Upload {
 }
 
 impl Uploading {
-    /// What the object is to be called.
+    /// The name for its own object.
     pub fn object(&self) -> String {
-        self.object.name(self.segment)
+        self.done.object()
     }
 
-    /// What is to be in it.
     pub fn content(&self) -> Bytes {
         self.content.clone()
     }
 
-    /// Writes down durably what is needed of the segment without its file. To be called once the
-    /// object is durable and `stored`, read back from the archive, was compared: `None` if it differs.
+    /// Writes the segment's index, given what was read back from the durable object. `None` if that differs.
     pub fn confirm(self, stored: &[u8]) -> Result<Option<Uploaded>, Error> {
-        if !self.object.is(stored) || *stored != *self.content {
-            return Ok(None);
-        }
-        let path = self.dir.join(remains_file(&self.object()));
-        write_file_twice(&*self.fs, &path, &self.remains)?;
-        Ok(Some(Uploaded {
-            dir: self.dir,
-            segment: self.segment,
-            erasures: self.erasures,
-            object: self.object,
-            index_crc: self.index_crc,
-        }))
+        (*stored == *self.content)
+            .then(|| self.write_remains())
+            .transpose()
+    }
+
+    fn write_remains(self) -> Result<Uploaded, Error> {
+        write_file_twice(&*self.fs, &self.done.remains_path(), &self.remains)?;
+        Ok(self.done)
     }
 }
 
 impl Uploaded {
     pub fn object(&self) -> String {
         self.object.name(self.segment)
+    }
+
+    /// Whether the segment has had its content on the disk so far.
+    pub fn frees_file(&self) -> bool {
+        self.former.is_none()
+    }
+
+    fn remains_path(&self) -> PathBuf {
+        self.dir.join(remains_file(&self.object()))
+    }
+}
+
+impl FileRecords {
+    pub(super) fn find_upload(
+        &self,
+        index: &Index<Segment>,
+        compression: Compression,
+        before_ns: i64,
+        tag: u64,
+    ) -> Option<Upload> {
+        let final_form = Form::new(compression, self.fs.keys());
+        for block in index.blocks.iter().filter(|it| it.data.archived.is_none()) {
+            let form = block
+                .data
+                .frames
+                .as_ref()
+                .map_or(Form::default(), |it| it.form);
+            if form != final_form || !self.may_be_archived(block) {
+                continue;
+            }
+            let newest = index.locate(index.live.prev(block.last_seq())?).ok()??;
+            match self.read(index, newest) {
+                Ok(message) if message.time_ns < before_ns => {
+                    return self.plan_upload(index, block, tag);
+                }
+                // The following ones are not older.
+                Ok(_) => return None,
+                Err(_) => {}
+            }
+        }
+        None
+    }
+
+    /// Whether nothing is about to change a segment. A full disk is no obstacle, since archiving frees space.
+    pub(super) fn may_be_archived(&self, block: &Block<Segment>) -> bool {
+        let (data, name) = (&block.data, SegmentName::of(block));
+        !self.sync_failed
+            && data.place() != Place::SharedObjects
+            && data.borrowed.is_none()
+            && data.is_finished
+            && data.is_synced
+            && !self.erasures.iter().any(|erasure| erasure.segment == name)
+            && !self.needs_rewrite(block)
+            && !self.has_corruption(block)
+    }
+
+    pub(super) fn plan_upload(
+        &self,
+        index: &Index<Segment>,
+        block: &Block<Segment>,
+        tag: u64,
+    ) -> Option<Upload> {
+        let (sidecar, records) = match (block.data.archived, block.paged()) {
+            // Its remains have both.
+            (Some(_), _) => Default::default(),
+            // The table of a paged segment can be built again only from the same sidecar.
+            (None, Some(_)) => (
+                self.tables.sidecar(block).ok()?.into_bytes(),
+                index.records(block).ok()?,
+            ),
+            (None, None) => (
+                sidecar::encode(block, &index.subjects),
+                index.records(block).ok()?,
+            ),
+        };
+        Some(Upload {
+            fs: self.fs.clone(),
+            dir: self.dir.clone(),
+            segment: SegmentName::of(block),
+            size_bytes: block.data.written,
+            frames: self.frames_of(index, block).ok()?,
+            erasures: block.data.erasures,
+            former: block.data.archived,
+            last_seq: block.last_seq(),
+            records,
+            index: sidecar,
+            tag,
+        })
+    }
+
+    pub(super) fn note_uploaded(&mut self, index: &mut Index<Segment>, done: Uploaded) -> bool {
+        let found = index.block_of(done.segment.base_seq).filter(|at| {
+            let block = &index.blocks[*at];
+            SegmentName::of(block) == done.segment
+                && block.data.erasures == done.erasures
+                && block.data.archived == done.former
+                && self.repaired.range(block.seqs()).next().is_none()
+        });
+        // It may have been paged out since, with a table of its former sidecar.
+        let mut has_table_source = |at: &usize| {
+            index.blocks[*at].data.table.source_crc == done.index_crc
+                || self.page_in(index, *at).is_ok()
+        };
+        let Some(at) = found.filter(|at| done.dir == self.dir && has_table_source(at)) else {
+            self.fs.remove_file(&done.remains_path()).ok();
+            return false;
+        };
+        let block = &mut index.blocks[at];
+        self.leave_archive(block);
+        block.data.archived = Some(done.object);
+        // What was erased before is not in the object.
+        block.data.erasures = 0;
+        (block.data.index, block.data.times) = (IndexPlace::Sidecar, None);
+        self.archived_files
+            .push((self.generation + 1, done.segment));
+        true
     }
 }
