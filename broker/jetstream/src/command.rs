@@ -9,6 +9,7 @@ mod tests;
 
 use bytes::Bytes;
 
+use crate::archive;
 use crate::config::StreamConfig;
 use crate::consumer::{ConsumerConfig, Progress, State};
 use crate::lineage::Lineage;
@@ -97,6 +98,8 @@ pub enum Action {
     Restore(Restore),
     /// Deliveries and acknowledgements, one entry per consumer that progressed.
     ConsumerProgress(Vec<ConsumerProgress>),
+    /// Change which objects hold the archived messages. Needs feature level 4.
+    Archive(archive::Change),
     /// Nothing but the time: lets messages expire on an idle stream.
     Tick,
     /// The next sequences belong to the [epoch](crate::lineage) with this ID. Needs feature level 3.

@@ -8,6 +8,7 @@
 //! Start with [`StreamMachine`], which applies [`Command`]s in log order.
 
 pub mod api;
+pub mod archive;
 pub mod codec;
 pub mod command;
 pub mod config;

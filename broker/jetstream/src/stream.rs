@@ -44,6 +44,7 @@ use std::collections::BTreeMap;
 use messages::{Erase, MessageStore};
 use subject::Transform;
 
+use crate::archive::ObjectTable;
 use crate::command::{Action, Command};
 use crate::config::StreamConfig;
 use crate::invariant::Violation;
@@ -82,6 +83,7 @@ pub struct StreamMachine {
     assignment_version: u64,
     created_ns: i64,
     store: Box<dyn MessageStore>,
+    archive: ObjectTable,
     consumers: ConsumerSet,
     dedupe: Dedupe,
     /// See [`StreamMachine::ids_recorded_after`].
@@ -127,6 +129,7 @@ impl StreamMachine {
             assignment_version: 0,
             created_ns,
             store,
+            archive: ObjectTable::default(),
             consumers: ConsumerSet::default(),
             dedupe: Dedupe::default(),
             ids_recorded_after: None,
@@ -267,6 +270,11 @@ impl StreamMachine {
         self.checked_last_seq = 0;
     }
 
+    /// The objects with its archived messages.
+    pub fn archive(&self) -> &ObjectTable {
+        &self.archive
+    }
+
     /// The replicated state of the consumers, by name.
     pub fn consumers(&self) -> &ConsumerSet {
         &self.consumers
@@ -312,6 +320,7 @@ impl StreamMachine {
     /// An estimate of the memory that grows with what the stream holds.
     pub fn memory_bytes(&self) -> u64 {
         self.store.memory_bytes()
+            + self.archive.memory_bytes()
             + self.dedupe.memory_bytes()
             + self.ttls.len() as u64 * TTL_BYTES
             + self.config_bytes
@@ -351,6 +360,9 @@ impl StreamMachine {
         if is_removed {
             self.ttls.forget(seq);
             changes.removed(seq, seq);
+            if erase == Erase::Yes {
+                self.archive.note_erasure(seq, self.applied_index);
+            }
         }
         Ok(is_removed)
     }

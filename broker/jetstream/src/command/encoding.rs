@@ -9,6 +9,7 @@ use super::{
     MAX_ATOMIC_MESSAGES, MAX_BATCH_IDS, MAX_BATCH_MESSAGES, Mark, MessageId, OriginNote,
     ProposalId, Publish, Purge, Restore,
 };
+use crate::archive::Change;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::consumer::{ConsumerConfig, Progress, State};
 use crate::level;
@@ -45,6 +46,7 @@ const COPY_GAP: u8 = 19;
 const COPY_NOTE: u8 = 20;
 const BEGIN_EPOCH: u8 = 21;
 const SET_TTLS: u8 = 22;
+const ARCHIVE: u8 = 23;
 
 const NOTE_NO_MARK: u8 = 1;
 const NOTE_MARK: u8 = 2;
@@ -176,6 +178,7 @@ impl Action {
             Action::UpdateConsumer { .. } => UPDATE_CONSUMER,
             Action::DeleteConsumer { .. } => DELETE_CONSUMER,
             Action::ConsumerProgress(_) => CONSUMER_PROGRESS,
+            Action::Archive(_) => ARCHIVE,
             Action::Tick => TICK,
             Action::BeginEpoch(_) => BEGIN_EPOCH,
             Action::SetClock { .. } => SET_CLOCK,
@@ -236,6 +239,7 @@ fn write_action(out: &mut Writer, action: &Action) {
                 out.bytes(&progress.progress.encode());
             }
         }
+        Action::Archive(change) => change.write(out),
         Action::Tick => {}
         Action::BeginEpoch(id) => out.u64(*id),
         Action::SetClock {
@@ -292,6 +296,7 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
             name: read_name(input)?,
         },
         CONSUMER_PROGRESS => Action::ConsumerProgress(read_progress(input)?),
+        ARCHIVE => Action::Archive(Change::read(input)?),
         TICK => Action::Tick,
         BEGIN_EPOCH => Action::BeginEpoch(input.u64("epoch")?),
         SET_CLOCK => Action::SetClock {

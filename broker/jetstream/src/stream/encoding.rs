@@ -12,6 +12,7 @@ use super::expiry::Ttls;
 use super::fast::Batches;
 use super::restore::Restoration;
 use super::schedules::Schedules;
+use crate::archive::ObjectTable;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::encoding::{read_consumer, read_json, write_json};
 use crate::consumer::State;
@@ -29,8 +30,10 @@ const VERSION_DEAD_LETTERS_PAGED: u8 = 9;
 const VERSION_TAGGED: u8 = 10;
 const TAG_CLOCK: u8 = 1;
 const TAG_ASSIGNMENT_VERSION: u8 = 2;
+/// Needs feature level 4.
+const TAG_ARCHIVE: u8 = 3;
 /// Largest tagged field, bytes.
-const MAX_TAGGED_BYTES: usize = 1024 * 1024;
+const MAX_TAGGED_BYTES: usize = 1024 * 1024 * 1024;
 /// The first version, which knew no sources.
 const VERSION_WITHOUT_SOURCES: u8 = 1;
 /// The last version that knew no schedules.
@@ -113,6 +116,7 @@ impl StreamMachine {
         let fields = [
             (TAG_CLOCK, self.timeline.encode_steps()),
             (TAG_ASSIGNMENT_VERSION, version),
+            (TAG_ARCHIVE, self.archive.encode()),
         ];
         let set = fields
             .into_iter()
@@ -125,6 +129,7 @@ impl StreamMachine {
         let mut field = Reader::new(input.bytes(MAX_TAGGED_BYTES, "tagged field")?);
         match tag {
             TAG_ASSIGNMENT_VERSION => self.assignment_version = field.u64("assignment version")?,
+            TAG_ARCHIVE => self.archive = ObjectTable::decode(&mut field)?,
             TAG_CLOCK => self.timeline.decode_steps(&mut field)?,
             _ => return Err(input.newer("stream state")),
         }
@@ -167,6 +172,7 @@ impl StreamMachine {
             assignment_version: 0,
             created_ns: input.i64("creation time")?,
             store,
+            archive: ObjectTable::default(),
             timeline: Timeline::starting_at(input.i64("stream time")?),
             applied_index: input.u64("applied index")?,
             last_msg_id: input.bytes(MAX_NAME_BYTES, "last message id")?.to_vec(),

@@ -22,7 +22,10 @@ impl StreamMachine {
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, messages::Error> {
         if self.is_frozen()
-            && !matches!(action, Action::Restore(_) | Action::SetAssignmentVersion(_))
+            && !matches!(
+                action,
+                Action::Restore(_) | Action::SetAssignmentVersion(_) | Action::Archive(_)
+            )
         {
             return Ok(Err(ApiError::STREAM_MOVE_IN_PROGRESS));
         }
@@ -47,6 +50,10 @@ impl StreamMachine {
                 self.set_ttls(ttls);
                 Ok(Ok(Answer::ConfigUpdated))
             }
+            Action::Archive(change) => Ok(match self.archive.apply(change, &*self.store) {
+                true => Ok(Answer::ConfigUpdated),
+                false => Err(ApiError::BAD_REQUEST),
+            }),
             Action::StoreDeadLetters(batch) => self.store_dead_letters(batch, changes, effects),
             Action::Restore(part) => self.restore(part, changes),
             Action::PublishBatch(_)

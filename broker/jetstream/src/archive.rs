@@ -1,0 +1,310 @@
+//! The objects that hold a stream's archived messages, as replicated state.
+//!
+//! An object is live, then retired, then forgotten. Replicas give up their files only for live objects, and an object is deleted
+//! only once it is forgotten.
+//!
+//! Every [`Change`] names the version of the table that it was made for, and raises it. An object's name has that version too.
+//! So once the table is past it, an object that the table does not list can never be added, and anybody may delete it.
+
+mod encoding;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use messages::{Filters, MessageStore};
+
+/// Most objects that one [`Step::Retire`] names.
+pub const RETIRED_AT_ONCE_MAX: usize = 4096;
+/// An object's entry in a map.
+const OBJECT_MEMORY_BYTES: u64 = 96;
+
+/// Identifies an object of a stream. It displays as its name within the owner's folder for that stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ObjectName {
+    pub first_seq: u64,
+    /// The version of the table that it was uploaded for.
+    pub version: u64,
+    /// Tells it from other attempts.
+    pub tag: u64,
+    /// The cluster or standalone server that uploaded it. Nobody else changes or deletes it.
+    pub owner: u64,
+}
+
+/// An object with all messages of a range of sequences that were there when it was written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Object {
+    pub name: ObjectName,
+    pub last_seq: u64,
+}
+
+/// A key that encrypts the stream's objects. Brokers' own keys encrypt it in their logs and checkpoints.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Key(pub Bytes);
+
+/// A change of an [`ObjectTable`]. Needs feature level 4.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    /// The change is refused at any other version.
+    pub version: u64,
+    pub step: Step,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Encrypts further objects with this key. Those without encryption become outdated.
+    AddKey(Key),
+    /// Adds an object, and retires one with the same sequences. It has `messages` messages, read after the command at
+    /// `read_index`.
+    Add {
+        object: Object,
+        messages: u64,
+        read_index: u64,
+    },
+    /// Retires the live objects with these first sequences. Without any, it only raises the version, which also opens the table.
+    Retire(Vec<u64>),
+    /// Forgets the objects that were retired up to this version, which no replica needs any more.
+    Forget { version: u64 },
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ObjectTable {
+    /// 0 until the table is opened, which precedes the first upload so that no erasure goes unnoticed.
+    version: u64,
+    keys: Vec<Key>,
+    /// By first sequence. They do not overlap.
+    live: BTreeMap<u64, Object>,
+    /// The first sequences of the live objects that have to be written again.
+    outdated: BTreeSet<u64>,
+    /// Each with its last sequence and the version that retired it.
+    retired: BTreeMap<ObjectName, (u64, u64)>,
+    /// The last command that erased a message.
+    erased_index: u64,
+}
+
+impl ObjectName {
+    pub fn parse(owner: u64, text: &str) -> Option<ObjectName> {
+        let (first_seq, rest) = text.split_once('-')?;
+        let (version, tag) = rest.split_once('-')?;
+        let name = ObjectName {
+            first_seq: first_seq.parse().ok()?,
+            version: version.parse().ok()?,
+            tag: u64::from_str_radix(tag, 16).ok()?,
+            owner,
+        };
+        (name.to_string() == text).then_some(name)
+    }
+}
+
+impl fmt::Display for ObjectName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{:020}-{}-{:016x}",
+            self.first_seq, self.version, self.tag
+        )
+    }
+}
+
+impl Object {
+    pub fn seqs(&self) -> RangeInclusive<u64> {
+        self.name.first_seq..=self.last_seq
+    }
+}
+
+impl AsRef<[u8]> for Key {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Key(..)")
+    }
+}
+
+/// The first message of a store among `seqs`.
+pub fn first_message(store: &dyn MessageStore, seqs: RangeInclusive<u64>) -> Option<u64> {
+    let next = store.next_matching(&Filters::everything(), *seqs.start());
+    next.filter(|seq| seqs.contains(seq))
+}
+
+/// How many messages a store has among `seqs`.
+pub fn count_messages(store: &dyn MessageStore, seqs: RangeInclusive<u64>) -> u64 {
+    let from = |seq| store.count_matching(&Filters::everything(), seq);
+    from(*seqs.start()).saturating_sub(from(seqs.end().saturating_add(1)))
+}
+
+impl ObjectTable {
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.version > 0
+    }
+
+    /// The last one encrypts.
+    pub fn keys(&self) -> &[Key] {
+        &self.keys
+    }
+
+    /// The live objects that overlap `seqs`, ascending.
+    pub fn live(&self, seqs: RangeInclusive<u64>) -> impl Iterator<Item = Object> {
+        let (start, end) = seqs.into_inner();
+        let before = self.live.range(..=start).next_back();
+        let from = before
+            .filter(|(_, it)| it.last_seq >= start)
+            .map_or(start, |(first, _)| *first);
+        self.live
+            .range(from..)
+            .map(|(_, object)| *object)
+            .take_while(move |it| it.name.first_seq <= end)
+    }
+
+    pub fn last_live(&self) -> Option<Object> {
+        self.live.values().next_back().copied()
+    }
+
+    /// The live objects that have an erased message, or lack encryption.
+    pub fn outdated(&self) -> impl Iterator<Item = Object> {
+        self.outdated
+            .iter()
+            .filter_map(|first_seq| self.live.get(first_seq).copied())
+    }
+
+    /// The live objects of which no message is left.
+    pub fn emptied(&self, store: &dyn MessageStore) -> impl Iterator<Item = Object> {
+        let state = store.state();
+        let end = if state.num_deleted == 0 {
+            state.first_seq
+        } else {
+            u64::MAX
+        };
+        self.live(0..=end)
+            .filter(move |object| first_message(store, object.seqs()).is_none())
+    }
+
+    /// The retired objects, each with the version that retired it.
+    pub fn retired(&self) -> impl ExactSizeIterator<Item = (Object, u64)> {
+        self.retired
+            .iter()
+            .map(|(&name, &(last_seq, version))| (Object { name, last_seq }, version))
+    }
+
+    /// The objects from which a message can be read, the best first.
+    pub fn holding(&self, seq: u64) -> impl Iterator<Item = Object> {
+        let last = ObjectName {
+            first_seq: seq,
+            version: u64::MAX,
+            tag: 0,
+            owner: 0,
+        };
+        let retired = self
+            .retired
+            .range(..last)
+            .rev()
+            .map(|(&name, &(last_seq, _))| Object { name, last_seq });
+        self.live(seq..=seq)
+            .chain(retired.filter(move |object| object.last_seq >= seq))
+    }
+
+    pub fn is_live(&self, name: &ObjectName) -> bool {
+        self.live
+            .get(&name.first_seq)
+            .is_some_and(|it| it.name == *name)
+    }
+
+    /// Whether an object is not listed and never will be.
+    pub fn is_garbage(&self, name: &ObjectName) -> bool {
+        name.version < self.version && !self.is_live(name) && !self.retired.contains_key(name)
+    }
+
+    /// The first stretch of `seqs` that has messages and no live object. It begins with a message.
+    pub fn uncovered(
+        &self,
+        store: &dyn MessageStore,
+        seqs: RangeInclusive<u64>,
+    ) -> Option<RangeInclusive<u64>> {
+        let (mut from, end) = (*seqs.start(), *seqs.end());
+        let stretch = |from: u64, to: u64| Some(first_message(store, from..=to)?..=to);
+        for object in self.live(seqs) {
+            if from < object.name.first_seq
+                && let Some(found) = stretch(from, object.name.first_seq - 1)
+            {
+                return Some(found);
+            }
+            from = object.last_seq.checked_add(1)?;
+        }
+        stretch(from, end)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        (self.live.len() + self.retired.len()) as u64 * OBJECT_MEMORY_BYTES
+    }
+
+    /// Follows the erasure of a message by the command at `index`.
+    pub(crate) fn note_erasure(&mut self, seq: u64, index: u64) {
+        if self.is_open() {
+            self.erased_index = index;
+            let holder = self.live(seq..=seq).next();
+            self.outdated
+                .extend(holder.map(|object| object.name.first_seq));
+        }
+    }
+
+    /// False if the change is refused, which leaves the table as it was.
+    pub(crate) fn apply(&mut self, change: &Change, store: &dyn MessageStore) -> bool {
+        if change.version != self.version {
+            return false;
+        }
+        match &change.step {
+            Step::AddKey(key) => {
+                if self.keys.is_empty() {
+                    self.outdated.extend(self.live.keys());
+                }
+                self.keys.push(key.clone());
+            }
+            &Step::Add {
+                object,
+                messages,
+                read_index,
+            } => {
+                let left = count_messages(store, object.seqs());
+                let is_valid = self.is_open()
+                    && object.name.version == self.version
+                    && object.seqs().contains(&object.last_seq)
+                    && object.last_seq <= store.last_seq()
+                    && left <= messages
+                    && self
+                        .live(object.seqs())
+                        .all(|other| other.seqs() == object.seqs());
+                if !is_valid {
+                    return false;
+                }
+                self.retire(object.name.first_seq);
+                self.live.insert(object.name.first_seq, object);
+                // One of its messages may have been erased during the upload.
+                if left < messages && self.erased_index > read_index {
+                    self.outdated.insert(object.name.first_seq);
+                }
+            }
+            Step::Retire(first_seqs) => first_seqs.iter().for_each(|seq| self.retire(*seq)),
+            Step::Forget { version } => self.retired.retain(|_, (_, since)| *since > *version),
+        }
+        self.version += 1;
+        true
+    }
+
+    fn retire(&mut self, first_seq: u64) {
+        if let Some(object) = self.live.remove(&first_seq) {
+            self.outdated.remove(&first_seq);
+            self.retired
+                .insert(object.name, (object.last_seq, self.version + 1));
+        }
+    }
+}
