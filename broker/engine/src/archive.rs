@@ -1,24 +1,29 @@
-//! The archive: object storage to which old segments of streams go, and what is allowed there.
+//! The archive of one server: its object storage, its rules, and its cache of downloaded segments.
 //!
-//! Every replica archives its own segments, below a folder of its server and its group, so nobody has
-//! to agree with anybody. `asset::archive` carries them, `engine::archiving` sees to it.
+//! `replica::archive` transfers a stream's segments, and `engine::archiving` schedules that.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod folder;
+
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{BoxFuture, NodeId};
+use consensus::BoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use jetstream::StreamConfig;
 use jetstream::config::Storage;
 use parking_lot::{Mutex, RwLock};
+
+pub(crate) use folder::{Folder, Owners};
 
 /// Says of a stream when its segments are archived, whatever the server does with others: a duration
 /// such as `1h`, or `never`.
 pub const AFTER_KEY: &str = "weir.archive.after";
 const NEVER: &str = "never";
+const CONCURRENT_DELETES: usize = 16;
 
 /// Object storage. Names are relative and have `/` between their parts.
 pub trait ObjectStorage: Send + Sync {
@@ -30,6 +35,29 @@ pub trait ObjectStorage: Send + Sync {
     fn delete(&self, name: String) -> BoxFuture<'static, io::Result<()>>;
     /// The names of all objects in a folder and those below.
     fn list(&self, folder: String) -> BoxFuture<'static, io::Result<Vec<String>>>;
+
+    fn exists(&self, name: String) -> BoxFuture<'static, io::Result<bool>> {
+        Box::pin(self.get(name).map(|read| match read {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            read => read.map(|_| true),
+        }))
+    }
+
+    /// The folders directly below a folder, without their parents. The top one is `""`.
+    fn folders(&self, folder: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
+        let listed = self.list(folder.clone());
+        Box::pin(async move {
+            let names = listed.await?;
+            let below = names.iter().filter_map(|name| {
+                name.strip_prefix(&folder)?
+                    .trim_start_matches('/')
+                    .split_once('/')
+            });
+            Ok(BTreeSet::from_iter(below.map(|(name, _)| name.to_owned()))
+                .into_iter()
+                .collect())
+        })
+    }
 }
 
 /// What a person decides about the archive.
@@ -44,13 +72,14 @@ pub struct Rules {
 /// The archive as one server uses it.
 pub struct Archive {
     storage: Arc<dyn ObjectStorage>,
-    folder: String,
     rules: RwLock<Rules>,
     copies: Mutex<Copies>,
     counts: Counts,
     /// Groups that met a rule for which they need an archived message. They keep everything here
     /// until the server is started again.
     homebound: Mutex<BTreeSet<u64>>,
+    /// Folders in which a replica may have left objects behind.
+    to_check: Mutex<BTreeSet<Folder>>,
 }
 
 /// Keeps local copies of archived segments.
@@ -95,6 +124,10 @@ pub enum ArchiveError {
     Store(#[from] messages::Error),
     #[error(transparent)]
     Machine(#[from] consensus::MachineError),
+    #[error("the stream's log refused the change: {0}")]
+    Refused(jetstream::ApiError),
+    #[error("no leader confirms that this server is up to date")]
+    NotCurrent,
     #[error("the stream is closed")]
     Closed,
 }
@@ -111,15 +144,14 @@ impl ArchiveError {
 }
 
 impl Archive {
-    /// `node` tells this server's store from all others that use the same storage.
-    pub fn new(storage: Arc<dyn ObjectStorage>, node: NodeId, rules: Rules) -> Archive {
+    pub fn new(storage: Arc<dyn ObjectStorage>, rules: Rules) -> Archive {
         Archive {
             storage,
-            folder: format!("{:016x}", node.0),
             rules: RwLock::new(rules),
             copies: Mutex::default(),
             counts: Counts::default(),
             homebound: Mutex::default(),
+            to_check: Mutex::default(),
         }
     }
 
@@ -133,13 +165,12 @@ impl Archive {
     }
 
     /// When segments of a stream are archived; `None` if they have to stay, or come back.
-    pub(crate) fn after(&self, group: u64, config: &StreamConfig) -> Option<Duration> {
+    pub(crate) fn after(&self, config: &StreamConfig) -> Option<Duration> {
         // The log decides by the content of older messages, and nobody may wait for it then.
         let reads_content = config.allow_msg_counter
             || config.allow_msg_schedules
             || config.subject_delete_marker_ttl_ns > 0;
-        let is_homebound = || self.homebound.lock().contains(&group);
-        if config.storage != Storage::File || reads_content || is_homebound() {
+        if config.storage != Storage::File || reads_content {
             return None;
         }
         let own = config.metadata.get(AFTER_KEY).map(|text| text.trim());
@@ -162,64 +193,87 @@ impl Archive {
         self.homebound.lock().contains(&group)
     }
 
-    pub(crate) async fn put(
-        &self,
-        group: u64,
-        object: &str,
-        content: Bytes,
-    ) -> Result<(), ArchiveError> {
-        let stored = self.storage.put(self.name(group, object), content).await;
-        self.count(&self.counts.uploads, stored)
+    /// Asks for a cleanup that includes this folder.
+    pub(crate) fn check_later(&self, folder: Folder) {
+        self.to_check.lock().insert(folder);
     }
 
-    pub(crate) async fn get(&self, group: u64, object: &str) -> Result<Bytes, ArchiveError> {
-        let read = self.storage.get(self.name(group, object)).await;
+    pub(crate) fn take_folders_to_check(&self) -> BTreeSet<Folder> {
+        std::mem::take(&mut self.to_check.lock())
+    }
+
+    /// Stores an object, and returns what is read back.
+    pub(crate) async fn put(
+        &self,
+        folder: Folder,
+        object: &str,
+        content: Bytes,
+    ) -> Result<Bytes, ArchiveError> {
+        let stored = self.storage.put(folder.path(object), content).await;
+        self.count(&self.counts.uploads, stored)?;
+        self.get(folder, object).await
+    }
+
+    pub(crate) async fn get(&self, folder: Folder, object: &str) -> Result<Bytes, ArchiveError> {
+        let read = self.storage.get(folder.path(object)).await;
         self.count(&self.counts.downloads, read)
     }
 
-    /// Deletes an object that nothing needs. What cannot be deleted now is found again later.
-    pub(crate) async fn delete(&self, group: u64, object: &str) {
-        let name = self.name(group, object);
-        if let Err(error) = self.storage.delete(name.clone()).await {
-            self.counts.failures.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(%error, object = name, "cannot delete archived segment; will retry");
-        }
+    pub(crate) async fn exists(&self, path: String) -> Result<bool, ArchiveError> {
+        self.count_failure(self.storage.exists(path).await)
     }
 
-    /// The objects of all groups.
-    pub(crate) async fn list_all(&self) -> Result<BTreeMap<u64, Vec<String>>, ArchiveError> {
-        let folder = format!("{}/", self.folder);
-        let mut groups: BTreeMap<u64, Vec<String>> = BTreeMap::new();
-        for name in self.storage.list(self.folder.clone()).await? {
-            let place = name.strip_prefix(&folder).and_then(|n| n.split_once('/'));
-            if let Some((group, object)) = place
-                && let Ok(group) = u64::from_str_radix(group, 16)
-            {
-                groups.entry(group).or_default().push(object.to_owned());
-            }
-        }
-        Ok(groups)
+    pub(crate) async fn delete(
+        &self,
+        folder: Folder,
+        objects: Vec<String>,
+    ) -> Result<(), ArchiveError> {
+        let deletes =
+            futures::stream::iter(objects).map(|it| self.storage.delete(folder.path(&it)));
+        self.count_failure(
+            deletes
+                .buffer_unordered(CONCURRENT_DELETES)
+                .try_collect()
+                .await,
+        )
     }
 
-    /// The objects of a group.
-    pub(crate) async fn list(&self, group: u64) -> Result<Vec<String>, ArchiveError> {
-        let folder = self.name(group, "");
-        let listed = self.storage.list(folder.trim_end_matches('/').to_owned());
-        let names = listed.await?.into_iter();
-        let objects = names.filter_map(|name| Some(name.strip_prefix(&folder)?.to_owned()));
-        Ok(objects.collect())
+    pub(crate) async fn list(&self, folder: Folder) -> Result<Vec<String>, ArchiveError> {
+        let names = self.count_failure(self.storage.list(folder.to_string()).await)?;
+        let prefix = folder.path("");
+        Ok(names
+            .into_iter()
+            .filter_map(|name| Some(name.strip_prefix(&prefix)?.to_owned()))
+            .collect())
     }
 
-    fn name(&self, group: u64, object: &str) -> String {
-        format!("{}/{group:016x}/{object}", self.folder)
+    /// The servers and clusters that have folders.
+    pub(crate) async fn owners(&self) -> Result<Vec<u64>, ArchiveError> {
+        let names = self.count_failure(self.storage.folders(String::new()).await)?;
+        Ok(names
+            .iter()
+            .filter_map(|name| folder::parse_id(name))
+            .collect())
     }
 
-    fn count<T>(&self, done: &AtomicU64, outcome: io::Result<T>) -> Result<T, ArchiveError> {
-        let counter = match &outcome {
-            Ok(_) => done,
-            Err(_) => &self.counts.failures,
-        };
-        counter.fetch_add(1, Ordering::Relaxed);
+    pub(crate) async fn folders_of(&self, owner: u64) -> Result<Vec<Folder>, ArchiveError> {
+        let owner = format!("{owner:016x}");
+        let names = self.count_failure(self.storage.folders(owner.clone()).await)?;
+        Ok(names
+            .iter()
+            .filter_map(|name| Folder::parse(&format!("{owner}/{name}")))
+            .collect())
+    }
+
+    fn count<T>(&self, successes: &AtomicU64, outcome: io::Result<T>) -> Result<T, ArchiveError> {
+        successes.fetch_add(outcome.is_ok().into(), Ordering::Relaxed);
+        self.count_failure(outcome)
+    }
+
+    fn count_failure<T>(&self, outcome: io::Result<T>) -> Result<T, ArchiveError> {
+        self.counts
+            .failures
+            .fetch_add(outcome.is_err().into(), Ordering::Relaxed);
         Ok(outcome?)
     }
 
@@ -275,12 +329,12 @@ mod tests {
             after: day,
             max_cache_bytes: 0,
         };
-        let archive = Archive::new(Arc::new(Objects::default()), NodeId(1), rules);
+        let archive = Archive::new(Arc::new(Objects::default()), rules);
         let after = |own: Option<&str>| {
             let mut config = StreamConfig::default();
             let own = own.map(|text| (AFTER_KEY.to_owned(), text.to_owned()));
             config.metadata.extend(own);
-            archive.after(7, &config)
+            archive.after(&config)
         };
         assert_eq!(after(None), Some(day));
         assert_eq!(after(Some("90m")), Some(Duration::from_secs(90 * 60)));
@@ -290,8 +344,6 @@ mod tests {
             allow_msg_counter: true,
             ..StreamConfig::default()
         };
-        assert_eq!(archive.after(7, &counter), None);
-        archive.keep_home(7);
-        assert_eq!(after(None), None);
+        assert_eq!(archive.after(&counter), None);
     }
 }

@@ -63,6 +63,8 @@ pub struct Cluster {
     pub(crate) formation: Mutex<Option<mpsc::Sender<Event>>>,
     /// Held while the meta group's members change.
     membership_turn: tokio::sync::Mutex<()>,
+    /// The cluster's first members, once this server is one.
+    pub(crate) founders: Mutex<BTreeSet<NodeId>>,
     /// Which cluster the store belongs to.
     pub(crate) lineage: watch::Sender<Lineage>,
 
@@ -85,6 +87,7 @@ impl Cluster {
             leaderless: leaderless::Leaderless::default(),
             formation: Mutex::default(),
             membership_turn: tokio::sync::Mutex::default(),
+            founders: Mutex::default(),
             lineage: watch::Sender::default(),
 
             tasks: Tasks::default(),

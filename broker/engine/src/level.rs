@@ -20,8 +20,10 @@ impl Level {
     pub const V2: Level = Level(2);
     /// Adds versioned assignments and recorded server removals.
     pub const V3: Level = Level(3);
+    /// Adds archives that belong to their stream.
+    pub const V4: Level = Level(4);
     /// The highest level that this build supports.
-    pub const NEWEST: Level = Level::V3;
+    pub const NEWEST: Level = Level::V4;
 }
 
 impl Default for Level {

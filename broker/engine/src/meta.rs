@@ -122,9 +122,13 @@ impl MetaState {
 
     /// Whether a group was a stream's once and is none of this server's any more, by a command that said so.
     pub fn has_left(&self, group: u64, node: NodeId) -> bool {
-        let was_given = (FIRST_STREAM_GROUP..self.next_group).contains(&group);
         let mut held = self.streams.iter().filter(|stream| stream.is_held_by(node));
-        was_given && !held.any(|stream| stream.group == group)
+        self.stream_groups().contains(&group) && !held.any(|stream| stream.group == group)
+    }
+
+    /// The groups of all streams so far, deleted ones included.
+    pub fn stream_groups(&self) -> std::ops::Range<u64> {
+        FIRST_STREAM_GROUP..self.next_group.max(FIRST_STREAM_GROUP)
     }
 
     /// For a forced recovery: leaves one server with the only replicas of the `kept` streams, and drops

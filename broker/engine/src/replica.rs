@@ -45,6 +45,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::activity::{Activity, Tracked};
+use crate::archive::Folder;
 use crate::batches::OpenBatches;
 use crate::blocking;
 use crate::clock::StreamClock;
@@ -618,13 +619,16 @@ impl Replica {
 
     /// The same, of a stream that may be gone.
     pub(crate) async fn discard_group(env: &Arc<Env>, group: GroupId) -> Result<(), MachineError> {
-        crate::replica::archive::note_deletion(env, group.0);
         let files = env.clone();
         // A large stream has thousands of them.
         let delete = move || {
             let directory = Directory::new(&files.options.store_dir, group);
             directory.delete(&*files.fs).map_err(MachineError::new)
         };
-        env.consensus.blocking(delete).await
+        let deleted = env.consensus.blocking(delete).await;
+        if let Some(archive) = &env.archive {
+            archive.check_later(Folder::own(env.node(), group.0));
+        }
+        deleted
     }
 }

@@ -51,7 +51,7 @@ pub fn archiving_server() -> (Engine, Start) {
         after: Duration::ZERO,
         max_cache_bytes: u64::MAX,
     };
-    let archive = Archive::new(Arc::new(Objects::default()), NODE, rules);
+    let archive = Archive::new(Arc::new(Objects::default()), rules);
     server(Arc::new(Nobody), SimFs::new(1), Some(Arc::new(archive)))
 }
 

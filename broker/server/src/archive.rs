@@ -4,15 +4,15 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consensus::{BoxFuture, NodeId};
+use consensus::BoxFuture;
 use engine::archive::{Archive, ObjectStorage, Rules};
 use objects::{Keys, Store};
 use settings::options;
 
-/// The archive that the configuration names, for a server whose store has this node id.
-pub fn open(options: &options::Archive, node: NodeId) -> anyhow::Result<Arc<Archive>> {
+/// The archive that the configuration names.
+pub fn open(options: &options::Archive) -> anyhow::Result<Arc<Archive>> {
     let storage = Arc::new(storage(options)?);
-    Ok(Arc::new(Archive::new(storage, node, rules(options))))
+    Ok(Arc::new(Archive::new(storage, rules(options))))
 }
 
 /// Validates the options without creating a directory or sending a request.
@@ -61,6 +61,16 @@ impl ObjectStorage for Objects {
     fn delete(&self, name: String) -> BoxFuture<'static, io::Result<()>> {
         let store = self.0.clone();
         Box::pin(async move { store.delete(&name).await })
+    }
+
+    fn exists(&self, name: String) -> BoxFuture<'static, io::Result<bool>> {
+        let store = self.0.clone();
+        Box::pin(async move { store.exists(&name).await })
+    }
+
+    fn folders(&self, folder: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
+        let store = self.0.clone();
+        Box::pin(async move { store.folders(&folder).await })
     }
 
     fn list(&self, folder: String) -> BoxFuture<'static, io::Result<Vec<String>>> {

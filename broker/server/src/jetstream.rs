@@ -116,7 +116,7 @@ impl JetStream {
             seed: rand::random(),
         });
         let archive = options.jetstream.archive.as_ref();
-        let archive = archive.map(|archive| archive::open(archive, identity.node));
+        let archive = archive.map(archive::open);
         let env = Env {
             options: engine_options(options, hub, store_dir.clone()),
             offer: RwLock::new(first_offer(options, &*fs, &store_dir)),

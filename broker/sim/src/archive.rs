@@ -1,4 +1,4 @@
-//! The object storage of a broker, which refuses, forgets to answer, takes its time and reads wrong.
+//! Object storage, which refuses, forgets to answer, takes its time and reads wrong.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,6 +21,7 @@ struct Inner {
     dice: Dice,
     is_moody: bool,
     stored: usize,
+    read: usize,
 }
 
 /// What becomes of one request.
@@ -42,6 +43,7 @@ impl SimArchive {
             dice,
             is_moody: true,
             stored: 0,
+            read: 0,
         })))
     }
 
@@ -53,6 +55,15 @@ impl SimArchive {
     /// Objects that were ever stored.
     pub fn stored(&self) -> usize {
         self.0.lock().stored
+    }
+
+    /// Requests that have read an object.
+    pub fn read(&self) -> usize {
+        self.0.lock().read
+    }
+
+    pub fn objects(&self) -> BTreeMap<String, Bytes> {
+        self.0.lock().objects.clone()
     }
 
     fn request<T: Send + 'static>(
@@ -108,6 +119,7 @@ impl ObjectStorage for SimArchive {
 
     fn get(&self, name: String) -> BoxFuture<'static, io::Result<Bytes>> {
         self.request(move |inner, mood| {
+            inner.read += 1;
             let found = inner.objects.get(&name).filter(|_| !mood.loses);
             let content = found.ok_or(io::ErrorKind::NotFound)?;
             if !mood.damages {
@@ -130,7 +142,11 @@ impl ObjectStorage for SimArchive {
 
     fn list(&self, folder: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
         self.request(move |inner, _| {
-            let folder = format!("{folder}/");
+            let folder = if folder.is_empty() {
+                folder
+            } else {
+                format!("{folder}/")
+            };
             let names = inner.objects.keys();
             Ok(names
                 .filter(|name| name.starts_with(&folder))

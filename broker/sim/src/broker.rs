@@ -79,6 +79,8 @@ pub struct Setup {
     pub is_encrypted: bool,
     /// Whether old segments go to object storage.
     pub is_archiving: bool,
+    /// Whether no other broker sees that storage.
+    pub has_own_archive: bool,
     /// A bug on purpose: what was voted is forgotten in a crash.
     pub forgets_votes: bool,
     /// Whether the cluster is part of a super-cluster.
@@ -93,6 +95,7 @@ pub struct World {
     pub network: Network,
     pub bus: Switch,
     pub trace: Trace,
+    pub archive: SimArchive,
 }
 
 /// A broker, running or not.
@@ -130,13 +133,17 @@ impl Broker {
             seed,
             ..SimOptions::default()
         });
+        let archive = match setup.has_own_archive {
+            true => SimArchive::new(Dice::of(seed, "archive")),
+            false => world.archive.clone(),
+        };
         Broker {
             world,
             fs,
             pace: Pace::new(Dice::of(seed, "disk")),
             clock: SimClock::new(0),
             max_feature_level: Level::NEWEST,
-            archive: SimArchive::new(Dice::of(seed, "archive")),
+            archive,
             first_votes: FirstVotes::default(),
             lives: 0,
             keys: 0,
@@ -154,6 +161,7 @@ impl Broker {
         };
         Broker {
             clock: self.clock.clone(),
+            archive: self.archive.clone(),
             ..Broker::new(setup, self.world.clone())
         }
     }
@@ -356,7 +364,7 @@ impl Broker {
     }
 
     fn archive(&self) -> Option<Arc<Archive>> {
-        let archive = || Archive::new(Arc::new(self.archive.clone()), self.node(), ARCHIVING);
+        let archive = || Archive::new(Arc::new(self.archive.clone()), ARCHIVING);
         self.setup.is_archiving.then(|| Arc::new(archive()))
     }
 

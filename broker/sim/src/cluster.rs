@@ -10,8 +10,10 @@ use parking_lot::Mutex;
 use storage::fs::FileSystem;
 use tokio::task::JoinSet;
 
+use crate::archive::SimArchive;
 use crate::broker::{ACCOUNT, Broker, Setup, World};
 use crate::bus::Switch;
+use crate::dice::Dice;
 use crate::disk;
 use crate::names;
 use crate::network::Network;
@@ -47,6 +49,7 @@ impl Cluster {
             network,
             bus,
             trace,
+            archive: SimArchive::new(Dice::of(plan.seed, "archive")),
         };
         let founders = |site| topology::founders(site, plan.brokers);
         let nodes: Vec<NodeId> = (0..plan.clusters).flat_map(founders).collect();
@@ -60,6 +63,7 @@ impl Cluster {
                 timing: plan.timing.clone(),
                 is_encrypted: plan.is_encrypted,
                 is_archiving: plan.is_archiving,
+                has_own_archive: plan.has_archive_each,
                 forgets_votes: plan.forgets_votes,
                 is_federated: plan.clusters > 1,
                 max_ha_assets: plan.max_ha_assets,

@@ -45,6 +45,8 @@ pub struct Plan {
     pub is_encrypted: bool,
     /// Whether old segments go to object storage.
     pub is_archiving: bool,
+    /// Whether each broker has its own.
+    pub has_archive_each: bool,
     /// Whether there are streams that copy others.
     pub is_copying: bool,
     /// Whether there are consumers with per-key order, fairness or priorities.
@@ -69,6 +71,7 @@ impl Plan {
             timing: Timing::default(),
             is_encrypted: seed.is_multiple_of(3),
             is_archiving: seed.is_multiple_of(2),
+            has_archive_each: seed.is_multiple_of(14),
             is_copying: seed % COPYING_SHARE == 1,
             is_ordering: ORDERING_REMAINDERS.contains(&(seed % COPYING_SHARE)),
             forgets_votes: false,

@@ -15,7 +15,7 @@ pub struct Report {
     pub confirmed: usize,
     /// Reads through the leader that were answered.
     pub visits: usize,
-    /// Objects that were stored in the archives.
+    /// Objects that were stored in the archive, or in the busiest one.
     pub archived: usize,
     /// Holes punched into WAL segments that streams have borrowed from.
     pub holes: u64,

@@ -17,6 +17,7 @@ use crate::observer::{self, StreamView};
 use crate::panics;
 use crate::plan::{Plan, Workload};
 use crate::report::Report;
+use crate::scenario;
 use crate::workload;
 use crate::workload::ordering::Ordering;
 
@@ -89,6 +90,9 @@ async fn play(plan: &Plan) -> Report {
         violations.extend(settle(&mut cluster).await);
         let evidence = evidence(&cluster, &history, ordering.as_ref());
         violations.extend(invariants::check(&evidence));
+        if plan.is_archiving && violations.is_empty() {
+            violations.extend(delete_streams(&mut cluster).await);
+        }
     }
     let known = history.copy();
     Report {
@@ -102,7 +106,8 @@ async fn play(plan: &Plan) -> Report {
             .brokers
             .values()
             .map(|broker| broker.archive.stored())
-            .sum(),
+            .max()
+            .unwrap_or_default(),
         holes: cluster
             .brokers
             .values()
@@ -207,6 +212,34 @@ async fn settle(cluster: &mut Cluster) -> Option<String> {
     Some(format!(
         "progress: replicas did not become equal, or copies not complete: {views:?}"
     ))
+}
+
+/// Deletes all streams, after which no object may stay in any archive.
+async fn delete_streams(cluster: &mut Cluster) -> Option<String> {
+    let mut client = scenario::client(cluster, "deleter");
+    for stream in cluster.streams.clone() {
+        let subject = format!("STREAM.DELETE.{stream}");
+        let answer = client
+            .api(&subject, &serde_json::Value::Null, HEALING_MAX)
+            .await;
+        if answer.as_ref().is_none_or(|it| it["success"] != true) {
+            return Some(format!("progress: {stream} cannot be deleted: {answer:?}"));
+        }
+    }
+    let mut left = Vec::new();
+    for _ in 0..SETTLING_MAX.as_millis() / POLL.as_millis() {
+        tokio::time::sleep(POLL).await;
+        cluster.restart_broken().await;
+        left = cluster
+            .brokers
+            .values()
+            .flat_map(|it| it.archive.objects().into_keys())
+            .collect();
+        if left.is_empty() {
+            return None;
+        }
+    }
+    Some(format!("archive: objects outlive their streams: {left:?}"))
 }
 
 fn applied(cluster: &Cluster, stream: &'static str) -> Vec<(&'static str, NodeId, Option<u64>)> {

@@ -1,74 +1,137 @@
-//! Sees to it that old segments get into the archive, and that nothing stays there for nothing.
+//! Schedules the archive work of this server's replicas, and the cleanup of abandoned folders.
+
+mod cleanup;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
-use tokio::time::Instant;
+use futures::StreamExt;
+use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::archive::{Archive, ArchiveError};
-use crate::cluster::Cluster;
-use crate::cluster::Registry;
-use crate::replica::Replica;
-use crate::replica::archive::deleted_dir;
+use crate::archive::{Archive, ArchiveError, Owners};
+use crate::cluster::{Cluster, Registry};
+use crate::recovery::standalone;
+use crate::replica::{Replica, archive};
 
-/// Time between two looks at the streams: a part of the age at which segments are archived, within these.
-const LOOK_MIN: Duration = Duration::from_secs(1);
-const LOOK_MAX: Duration = Duration::from_secs(60);
-const LOOKS_PER_AGE: u32 = 20;
-/// Streams that are archived at the same time.
-const AT_ONCE: usize = 4;
-/// How long a stream is left alone that cannot be archived.
-const REST: Duration = Duration::from_secs(30);
-/// Time between two searches for objects that crashes left.
-const SEARCH: Duration = Duration::from_secs(24 * 3600);
+/// The time between two passes is a fraction of the age at which segments are archived, within these limits.
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+const PASSES_PER_AGE: u32 = 20;
+const CONCURRENT_STREAMS: usize = 4;
+/// The delay after a failure doubles from [`INTERVAL_MIN`] up to this.
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+/// When work that has failed is tried again.
+#[derive(Clone, Copy)]
+struct Backoff {
+    delay: Duration,
+    until: Instant,
+}
+
+impl Backoff {
+    fn after(previous: Option<Backoff>) -> Backoff {
+        let delay = previous.map_or(INTERVAL_MIN, |it| BACKOFF_MAX.min(2 * it.delay));
+        Backoff {
+            delay,
+            until: Instant::now() + delay,
+        }
+    }
+
+    fn is_running(&self) -> bool {
+        Instant::now() < self.until
+    }
+}
 
 pub(super) async fn run(cluster: Arc<Cluster>) {
     let Some(archive) = cluster.env.archive.clone() else {
-        tokio::time::sleep(LOOK_MAX).await;
-        return complain(&cluster.registry);
+        sleep(INTERVAL_MAX).await;
+        return report_missing_archive(&cluster.registry);
     };
-    let mut resting: BTreeMap<u64, Instant> = BTreeMap::new();
-    let mut next_search = Instant::now();
+    let owners = owners(&cluster);
+    tokio::join!(
+        run_passes(&cluster, &archive, owners),
+        cleanup::run(&cluster, &archive, owners)
+    );
+}
+
+fn interval(archive: &Archive) -> Duration {
+    (archive.rules().after / PASSES_PER_AGE).clamp(INTERVAL_MIN, INTERVAL_MAX)
+}
+
+fn owners(cluster: &Cluster) -> Owners {
+    let (env, lineage) = (&cluster.env, cluster.lineage.borrow());
+    let Some(id) = lineage.cluster.filter(|_| env.is_clustered()) else {
+        // A rescued server's former cluster may use the folders from its earlier time as a standalone one.
+        let current = if standalone::is_rescued(env) {
+            !env.node().0
+        } else {
+            env.node().0
+        };
+        return Owners {
+            current,
+            founder: None,
+        };
+    };
+    let founders = cluster.founders.lock();
+    let founder = founders
+        .first()
+        .filter(|_| founders.len() == 1 && lineage.fenced.is_empty());
+    Owners {
+        current: id.0,
+        founder: founder.map(|node| node.0),
+    }
+}
+
+/// Runs a pass of every replica at each interval, and in between those of the replicas that have work left.
+async fn run_passes(cluster: &Cluster, archive: &Archive, owners: Owners) {
+    let (mut backoffs, mut unfinished) = (BTreeMap::<u64, Backoff>::new(), Vec::new());
+    let mut next_round = Instant::now() + interval(archive);
     loop {
-        let look = archive.rules().after / LOOKS_PER_AGE;
-        tokio::time::sleep(look.clamp(LOOK_MIN, LOOK_MAX)).await;
-        let now = Instant::now();
-        resting.retain(|_, until| *until > now);
-        if next_search <= now {
-            next_search = now + search(&cluster.registry, &archive).await;
+        let mut locals = Vec::from_iter(
+            unfinished
+                .drain(..)
+                .filter_map(|group| cluster.registry.of_group(group)),
+        );
+        if locals.is_empty() || next_round <= Instant::now() {
+            sleep_until(next_round).await;
+            (locals, next_round) = (cluster.registry.all(), Instant::now() + interval(archive));
+            backoffs.retain(|group, _| cluster.registry.of_group(*group).is_some());
         }
-        let mut working = JoinSet::new();
-        for local in cluster.registry.all() {
+        let mut due = Vec::new();
+        for local in locals {
             let group = local.replica.assignment.read().group;
-            if resting.contains_key(&group) || !local.replica.is_attached() {
-                continue;
+            if local.replica.is_attached() && !backoffs.get(&group).is_some_and(Backoff::is_running)
+            {
+                due.push(async move { (group, run_pass(&local.replica, owners).await) });
             }
-            if working.len() >= AT_ONCE {
-                note(working.join_next().await, &mut resting);
+        }
+        let mut passes = futures::stream::iter(due).buffer_unordered(CONCURRENT_STREAMS);
+        while let Some((group, outcome)) = passes.next().await {
+            let previous = backoffs.remove(&group);
+            match outcome {
+                Some(has_more) => unfinished.extend(has_more.then_some(group)),
+                None => drop(backoffs.insert(group, Backoff::after(previous))),
             }
-            working.spawn(task_cpu::measure("jetstream", async move {
-                (group, tend(&local.replica).await)
-            }));
+            tokio::task::consume_budget().await;
         }
-        while !working.is_empty() {
-            note(working.join_next().await, &mut resting);
-        }
-        delete_abandoned(&cluster).await;
     }
 }
 
-type Tended = Option<Result<(u64, bool), tokio::task::JoinError>>;
-
-fn note(tended: Tended, resting: &mut BTreeMap<u64, Instant>) {
-    if let Some(Ok((group, false))) = tended {
-        resting.insert(group, Instant::now() + REST);
+/// Whether work is left; `None` after a failure.
+async fn run_pass(replica: &Replica, owners: Owners) -> Option<bool> {
+    match archive::maintain(replica, owners).await {
+        Ok(has_more) => Some(has_more),
+        Err(ArchiveError::Closed | ArchiveError::NotCurrent) => Some(false),
+        Err(error) => {
+            let (account, stream) = replica.key();
+            tracing::warn!(account, stream, %error, "cannot archive stream segments; will retry");
+            None
+        }
     }
 }
 
-/// Tells of streams that nobody can read any more as a whole.
-fn complain(registry: &Registry) {
+fn report_missing_archive(registry: &Registry) {
     for local in registry.all() {
         let (_, segments) = local.replica.read(|machine| machine.store().archived());
         if segments > 0 {
@@ -80,77 +143,5 @@ fn complain(registry: &Registry) {
                 "stream has archived messages, but jetstream.archive is not configured"
             );
         }
-    }
-}
-
-/// Deletes what crashes left in the archive. Returns when to do it again.
-async fn search(registry: &Registry, archive: &Archive) -> Duration {
-    let searched = async {
-        let stored = archive.list_all().await?;
-        for local in registry.all() {
-            let group = local.replica.assignment.read().group;
-            if let Some(stored) = stored.get(&group) {
-                local.replica.delete_strays(stored).await?;
-            }
-        }
-        Ok::<(), ArchiveError>(())
-    };
-    match searched.await {
-        Ok(()) => SEARCH,
-        Err(error) => {
-            tracing::warn!(%error, "cannot scan the archive for orphaned objects; will retry");
-            REST
-        }
-    }
-}
-
-/// Does what is to do for one stream; false if it cannot be done now.
-async fn tend(replica: &Replica) -> bool {
-    match replica.archive().await {
-        Ok(()) | Err(ArchiveError::Closed) => true,
-        Err(error) => {
-            let (account, stream) = replica.key();
-            tracing::warn!(account, stream, %error, "cannot archive stream segments; will retry");
-            false
-        }
-    }
-}
-
-/// Deletes the objects of replicas that were deleted here.
-async fn delete_abandoned(cluster: &Arc<Cluster>) {
-    let env = &cluster.env;
-    let dir = deleted_dir(env);
-    let Some(archive) = env.archive.as_deref() else {
-        return;
-    };
-    for entry in env.fs.read_dir(&dir).unwrap_or_default() {
-        let Ok(group) = u64::from_str_radix(&entry.name, 16) else {
-            continue;
-        };
-        let deleted = match cluster.registry.of_group(group) {
-            // It was built anew, and has objects again.
-            Some(local) => match archive.list(group).await {
-                Ok(stored) => local.replica.delete_strays(&stored).await,
-                Err(error) => Err(error),
-            },
-            None if crate::replica::has_files(env, group) => continue,
-            None => delete_all(archive, group).await,
-        };
-        match deleted {
-            Ok(()) => drop(env.fs.remove_file(&dir.join(&entry.name))),
-            Err(error) => {
-                tracing::warn!(group, %error, "cannot delete archived segments of a deleted stream; will retry");
-            }
-        }
-    }
-}
-
-async fn delete_all(archive: &Archive, group: u64) -> Result<(), ArchiveError> {
-    for object in archive.list(group).await? {
-        archive.delete(group, &object).await;
-    }
-    match archive.list(group).await?.is_empty() {
-        true => Ok(()),
-        false => Err(std::io::Error::other("some objects were not deleted").into()),
     }
 }

@@ -223,6 +223,11 @@ impl Driver {
         };
         tracing::info!(cluster = %membership.cluster, "jetstream cluster joined");
         let engine = self.engine.clone();
+        engine
+            .cluster
+            .founders
+            .lock()
+            .clone_from(&membership.founders);
         self.engine.cluster.tasks.spawn(async move {
             let here = engine.env().node();
             let start = match membership.founders.contains(&here) {

@@ -9,7 +9,7 @@ use crate::cluster::{exclusion, read_index};
 use crate::health::stop_safety;
 use crate::peer::{Request, Rpc, UnsupportedRpc};
 use crate::recovery;
-use crate::replica::repair;
+use crate::replica::{archive, repair};
 use crate::router::{publishes, pulls, waiting_pulls};
 
 impl Engine {
@@ -126,6 +126,13 @@ impl Engine {
                 Some(local) => repair::copy(&local.replica, rpc.seq).await,
                 None => None,
             }),
+            Request::ArchiveReadIndex(rpc) => rpc.reply(match local(rpc.group) {
+                Some(local) => archive::confirmed_index(&local.replica).await,
+                None => None,
+            }),
+            Request::ArchiveSettled(rpc) => {
+                rpc.reply(local(rpc.group).map(|local| archive::settled_version(&local.replica)))
+            }
             Request::LogEnds(rpc) => rpc.reply(recovery::streams::log_ends(
                 cluster,
                 &rpc.groups,

@@ -23,7 +23,7 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECKPOINT_RETRY: Duration = Duration::from_secs(5);
 /// A standalone server uses levels up to this one without recording them, so that it can still be downgraded after a
 /// clean stop: every release safely refuses the few streams that need them.
-const UNRECORDED_MAX: Level = Level::V3;
+const UNRECORDED_MAX: Level = Level::V4;
 
 /// The highest level that this server agrees to.
 pub(super) fn accepted(env: &Env) -> Level {

@@ -213,6 +213,11 @@ rpcs! {
     "release": ReleaseReplica { group: u64 } -> Option<Release>;
     /// A stored message, to repair a corrupt copy.
     "message": FetchMessage { group: u64, seq: u64 } -> Option<MessageCopy>;
+    /// The log index that a follower must apply before it acts on the stream's archive; `None` unless the callee is its
+    /// leader. Only from feature level 4.
+    "archive_index": ArchiveReadIndex { group: u64 } -> Option<u64>;
+    /// The version of the stream's object table up to which the callee needs no retired object. Only from feature level 4.
+    "archive_settled": ArchiveSettled { group: u64 } -> Option<u64>;
     /// Where the logs of these groups end on the callee. Empty until the callee refuses the stores in `fenced`.
     "log_ends": LogEnds { groups: Vec<u64>, fenced: BTreeSet<NodeId> } -> Vec<(u64, LogEnd)>;
     /// Makes the callee the only voter of each group that still has these voter sets.

@@ -30,6 +30,11 @@ pub(super) async fn permit(env: &Arc<Env>) -> Result<(), MachineError> {
     env.consensus.blocking(write).await
 }
 
+/// Whether this standalone server was a cluster member.
+pub(crate) fn is_rescued(env: &Env) -> bool {
+    env.fs.exists(&permit_file(env)).unwrap_or(true)
+}
+
 fn permit_file(env: &Env) -> PathBuf {
     env.options.store_dir.join(PERMIT_FILE)
 }

@@ -1,323 +1,303 @@
-//! Carries segments of one replica to the archive and back.
+//! Moves one replica's segments to the archive and back.
+//!
+//! The leader uploads each range of messages once and records it in the stream's [`ObjectTable`]. Every replica then reads the
+//! object, and deletes its own file if all of its messages are there ([`share`]). An object is deleted after every member has
+//! said that it can do without ([`collect`]). Below feature level 4, and while its disk is full, each replica
+//! uploads its own files instead ([`own`]).
 
+mod collect;
+mod fetch;
+mod own;
+mod probe;
+mod share;
+
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use consensus::MachineError;
-use messages::{Compression, Download, StoredMessage, Upload};
+use consensus::{MachineError, NodeId};
+use jetstream::archive::{Change, Object, ObjectName, ObjectTable, Step, first_message};
+use jetstream::command::Action;
+use jetstream::{StreamMachine, config};
+use messages::{Compression, Uploaded};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::Replica;
-use crate::archive::{Archive, ArchiveError};
-use crate::env::Env;
-use std::path::PathBuf;
-use storage::fs::write_file_atomic;
+use crate::archive::{Archive, ArchiveError, Folder, Owners};
+use crate::level::Level;
+use crate::peer::rpc;
 
-/// How long nothing is fetched after an attempt that failed.
-const REST: Duration = Duration::from_secs(1);
-/// How often a read is tried again because its message has gone back to the archive meanwhile.
-const READS_MAX: usize = 8;
+pub(crate) use collect::settled_version;
+pub use fetch::request;
+pub(crate) use own::delete_strays;
+pub(super) use probe::Sharing;
 
-/// Segments that come back in one go, so that those which are to be archived again in another form
-/// do not fill the disk.
-const RETURNS_MAX: usize = 16;
+/// Segments that each stage of a pass moves at most, so that one stream neither holds up the others nor fills the disk.
+const SEGMENTS_PER_STAGE: usize = 16;
+/// See [`PassMemory::no_checkpoint_until`].
+const BUSY_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a pass waits for the log or for another server.
+const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Who works with the archive now.
 #[derive(Default)]
 pub struct Archiving {
-    /// Held while objects are stored or deleted.
-    storing: tokio::sync::Mutex<()>,
-    /// Held while an object is fetched to be read.
+    /// Held during a pass.
+    memory: tokio::sync::Mutex<PassMemory>,
+    /// See [`settled_version`].
+    settled_version: AtomicU64,
+    /// Held while a segment is downloaded to be read.
     fetching: tokio::sync::Mutex<()>,
-    rests_until: Mutex<Option<Instant>>,
+    /// After a failed download, the time of the next attempt.
+    retry_at: Mutex<Option<Instant>>,
+    pub(super) sharing: Mutex<Sharing>,
 }
 
-impl Replica {
-    /// Archives what is old enough, and takes back what may not be archived.
-    ///
-    /// # Errors
-    /// The archive or the disk does not work. Nothing is lost, and it may be tried again.
-    pub async fn archive(&self) -> Result<(), ArchiveError> {
-        let Some(archive) = self.env.archive.as_deref() else {
-            return Ok(());
-        };
-        let _storing = self.archiving.storing.lock().await;
-        let group = self.assignment.read().group;
-        let mut returns = RETURNS_MAX;
-        while !self.has_ended() && self.archive_next(archive, group, &mut returns).await? {}
-        // The first names what is archived, the second lets the files and objects go.
-        for _ in 0..2 {
-            if self.read(|machine| machine.store().awaits_checkpoint()) {
-                self.checkpoint().await;
+/// What one pass leaves to the next. After a restart, the first pass finds it again.
+#[derive(Default)]
+struct PassMemory {
+    /// Objects that are garbage or may become so.
+    suspects: BTreeSet<ObjectName>,
+    /// When the stream's folder was last listed.
+    listed_at: Option<Instant>,
+    /// The members that did not answer when they were last asked about retired objects.
+    silent: Vec<NodeId>,
+    /// Live objects that the last listing lacked.
+    unlisted: Vec<Object>,
+    settling: Option<collect::Settling>,
+    /// Set during long work that frees no file, since each checkpoint lists all segments.
+    no_checkpoint_until: Option<Instant>,
+}
+
+/// One round of all that a replica has to do in the archive.
+struct Pass<'a> {
+    replica: &'a Replica,
+    archive: &'a Archive,
+    memory: &'a mut PassMemory,
+    owners: Owners,
+    /// The age at which the stream's segments are archived, if they are.
+    after: Option<Duration>,
+    /// Whether this replica needs all of its segments on disk.
+    keeps_all: bool,
+    is_current: bool,
+    /// The object that was last found complete.
+    verified: Option<ObjectName>,
+    has_more: bool,
+}
+
+/// Runs a pass, and returns whether work is left.
+///
+/// # Errors
+/// The archive, the disk or the log does not work. Nothing is lost, and the next pass continues.
+pub(crate) async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, ArchiveError> {
+    let archive = replica.env.archive.as_deref().ok_or(ArchiveError::None)?;
+    if replica.failure().is_some() || replica.is_merging() {
+        return Ok(false);
+    }
+    let group = replica.assignment.read().group;
+    let after = replica.read(|machine| archive.after(machine.config()));
+    let mut pass = Pass {
+        replica,
+        archive,
+        memory: &mut *replica.archiving.memory.lock().await,
+        owners,
+        after,
+        keeps_all: after.is_none() || archive.is_homebound(group),
+        is_current: false,
+        verified: None,
+        has_more: false,
+    };
+    // A stage that fails must not keep the others from freeing space.
+    let outcomes = [
+        pass.free_files().await,
+        pass.return_segments().await,
+        pass.archive_segments().await,
+        pass.free_files().await,
+        pass.collect().await,
+    ];
+    if replica.has_ended() {
+        // An upload may have ended after the replica's folder was emptied.
+        note_leftovers(replica);
+    }
+    if !pass.has_more {
+        pass.memory.no_checkpoint_until = None;
+    }
+    outcomes
+        .into_iter()
+        .collect::<Result<(), _>>()
+        .map(|()| pass.has_more)
+}
+
+/// Has the folders of a replica checked that was deleted or replaced.
+pub(super) fn note_leftovers(replica: &Replica) {
+    if let Some(archive) = &replica.env.archive {
+        archive.check_later(own_folder(replica));
+    }
+}
+
+/// What a follower must have applied before it acts on the object table; `None` unless this replica leads.
+pub(crate) async fn confirmed_index(replica: &Replica) -> Option<u64> {
+    (replica.is_leader() && replica.confirm_leader().await)
+        .then(|| replica.read(StreamMachine::applied_index))
+}
+
+fn own_folder(replica: &Replica) -> Folder {
+    Folder::own(replica.env.node(), replica.assignment.read().group)
+}
+
+pub(super) fn shared_folder(replica: &Replica, owner: u64) -> Folder {
+    Folder::shared(owner, replica.assignment.read().group)
+}
+
+fn compression(machine: &StreamMachine) -> Compression {
+    match machine.config().compression {
+        config::Compression::None => Compression::None,
+        config::Compression::S2 => Compression::S2,
+    }
+}
+
+/// Works on the files of the store, which nobody deletes meanwhile.
+async fn with_files<T: Send + 'static>(
+    replica: &Replica,
+    work: impl FnOnce() -> Result<T, messages::Error> + Send + 'static,
+) -> Result<T, ArchiveError> {
+    let _working = replica.repacking.lock().await;
+    if replica.has_ended() {
+        return Err(ArchiveError::Closed);
+    }
+    let work = move || work().map_err(MachineError::new);
+    Ok(replica.env.consensus.blocking(work).await?)
+}
+
+impl Pass<'_> {
+    fn table<T>(&self, read: impl FnOnce(&ObjectTable) -> T) -> T {
+        self.replica.read(|machine| read(machine.archive()))
+    }
+
+    async fn return_segments(&mut self) -> Result<(), ArchiveError> {
+        let replica = self.replica;
+        for _ in 0..SEGMENTS_PER_STAGE {
+            let work = replica.read(|machine| machine.store().next_return(self.keeps_all));
+            let Some(work) = work.filter(|_| !replica.is_full()) else {
+                return Ok(());
+            };
+            let first =
+                replica.read(|machine| first_message(machine.store(), work.base_seq()..=u64::MAX));
+            match (
+                self.unless_unreadable(fetch::restore(replica, self.archive, work).await)?,
+                first,
+            ) {
+                // Its index stays in memory until a checkpoint.
+                (Some(true), _) => self.memory.no_checkpoint_until = None,
+                // Another replica may still have it.
+                (None, Some(seq)) => {
+                    return self
+                        .unless_unreadable(replica.bring_back(seq).await)
+                        .map(drop);
+                }
+                _ => return Ok(()),
             }
         }
-        let unused = crate::blocking::write(&self.state)
-            .machine
-            .store_mut()
-            .take_unused_objects();
-        for object in unused {
-            archive.delete(group, &object).await;
-        }
+        self.has_more = true;
         Ok(())
     }
 
-    /// One segment; false if there is none that should be anywhere else.
-    async fn archive_next(
-        &self,
-        archive: &Archive,
-        group: u64,
-        returns: &mut usize,
-    ) -> Result<bool, ArchiveError> {
-        let after = self.read(|machine| archive.after(group, machine.config()));
-        let next_return = || {
-            let has_room = *returns > 0 && !self.is_full();
-            has_room.then(|| self.read(|machine| machine.store().next_return(after.is_none())))?
-        };
-        if let Some(work) = next_return() {
-            *returns -= 1;
-            match self.take_back(archive, group, work).await {
-                Ok(()) => return Ok(true),
-                // Replicas may help, and other segments should not have to wait for that.
-                Err(error) if error.is_loss() => {
-                    let (account, stream) = self.key();
-                    tracing::warn!(account, stream, %error, "archived segment is missing or corrupt");
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        let Some(after) = after else {
-            return Ok(false);
+    async fn archive_segments(&mut self) -> Result<(), ArchiveError> {
+        let Some(after) = self.after else {
+            return Ok(());
         };
         let after_ns = i64::try_from(after.as_nanos()).unwrap_or(i64::MAX);
-        let before_ns = self.env.now_ns().saturating_sub(after_ns);
-        let tag = self.env.random.draw();
-        let work = self.read(|machine| {
-            let compression = match machine.config().compression {
-                jetstream::config::Compression::None => Compression::None,
-                jetstream::config::Compression::S2 => Compression::S2,
+        let before_ns = self.replica.env.now_ns().saturating_sub(after_ns);
+        let may_share =
+            self.replica.env.level.get() >= Level::V4 || self.table(ObjectTable::is_open);
+        // A full disk takes no log entry, and own objects need none. They are shared once there is room again.
+        match may_share && !self.replica.is_full() {
+            true => self.share_segments(before_ns).await,
+            false => self.upload_own_segments(before_ns).await,
+        }
+    }
+
+    /// The first checkpoint records what is archived, and the second deletes what neither of them needs.
+    async fn free_files(&mut self) -> Result<(), ArchiveError> {
+        let (replica, now) = (self.replica, Instant::now());
+        if self
+            .memory
+            .no_checkpoint_until
+            .is_some_and(|until| now < until)
+        {
+            return Ok(());
+        }
+        for _ in 0..2 {
+            if replica.read(|machine| machine.store().awaits_checkpoint()) && !replica.has_ended() {
+                replica.checkpoint().await;
+            }
+        }
+        self.memory.no_checkpoint_until = self
+            .has_more
+            .then(|| Instant::now() + BUSY_CHECKPOINT_INTERVAL);
+        self.delete_unused_own_objects().await
+    }
+
+    fn note_archived(&mut self, done: Uploaded) -> bool {
+        if done.frees_file() {
+            self.memory.no_checkpoint_until = None;
+        }
+        crate::blocking::write(&self.replica.state)
+            .machine
+            .store_mut()
+            .uploaded(done)
+    }
+
+    /// Turns a message that cannot be read into `None`, so that the other segments need not wait for its repair.
+    fn unless_unreadable<T>(
+        &self,
+        outcome: Result<T, ArchiveError>,
+    ) -> Result<Option<T>, ArchiveError> {
+        match outcome {
+            Err(error)
+                if error.is_loss()
+                    || matches!(error, ArchiveError::Store(messages::Error::Damaged { .. })) =>
+            {
+                let (account, stream) = self.replica.key();
+                tracing::warn!(account, stream, %error, "archived segment is missing or corrupt");
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
+        }
+    }
+
+    /// Waits until the table here is no older than the pass. A replica that replays an old log, or one that the others have
+    /// gone on without, would rely on deleted objects and delete live ones.
+    async fn catch_up(&mut self) -> Result<(), ArchiveError> {
+        let (replica, env) = (self.replica, &self.replica.env);
+        let caught_up = async {
+            let group = replica.group()?;
+            let index = match replica.leader()? {
+                leader if leader == env.node() => return confirmed_index(replica).await.map(drop),
+                leader => {
+                    let request = rpc::ArchiveReadIndex {
+                        group: group.id().0,
+                    };
+                    rpc::call(&*env.peers, leader, &request, CONSENSUS_TIMEOUT).await??
+                }
             };
-            machine.store().next_upload(compression, before_ns, tag)
-        });
-        match work {
-            Some(work) => self.upload(archive, group, work).await,
-            None => Ok(false),
-        }
-    }
-
-    async fn upload(
-        &self,
-        archive: &Archive,
-        group: u64,
-        work: Upload,
-    ) -> Result<bool, ArchiveError> {
-        let seqs = work.seqs();
-        let Some(work) = self.with_files(move || work.read()).await? else {
-            // Reading finds out what is damaged, so that it is repaired first.
-            for seq in seqs {
-                self.message(seq).await.ok();
-            }
-            return Ok(false);
+            group.until_applied(index).await.then_some(())
         };
-        let object = work.object();
-        archive.put(group, &object, work.content()).await?;
-        let stored = archive.get(group, &object).await?;
-        let Some(done) = self.with_files(move || work.confirm(&stored)).await? else {
-            archive.delete(group, &object).await;
-            return Err(ArchiveError::Damaged(object));
-        };
-        let is_taken = crate::blocking::write(&self.state)
-            .machine
-            .store_mut()
-            .uploaded(done);
-        if !is_taken {
-            archive.delete(group, &object).await;
-        }
-        Ok(true)
+        self.is_current =
+            self.is_current || timeout(CONSENSUS_TIMEOUT, caught_up).await == Ok(Some(()));
+        self.is_current
+            .then_some(())
+            .ok_or(ArchiveError::NotCurrent)
     }
 
-    async fn take_back(
-        &self,
-        archive: &Archive,
-        group: u64,
-        work: Download,
-    ) -> Result<(), ArchiveError> {
-        let object = work.object();
-        let content = archive.get(group, &object).await?;
-        if !work.is(&content) {
-            return Err(ArchiveError::Damaged(object));
-        }
-        let done = self.with_files(move || work.restore(&content)).await?;
-        crate::blocking::write(&self.state)
-            .machine
-            .store_mut()
-            .returned(done)?;
-        Ok(())
-    }
-
-    /// Takes everything back before the replica goes on, if it needs it.
-    pub(crate) async fn come_home(&self) -> Result<(), ArchiveError> {
-        let Some(archive) = self.env.archive.as_deref() else {
-            return Ok(());
-        };
-        let group = self.assignment.read().group;
-        if archive.is_homebound(group) {
-            while let Some(work) = self.read(|machine| machine.store().next_return(true)) {
-                self.take_back(archive, group, work).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Deletes those of this replica's objects that nothing refers to: uploads that a crash ended.
-    /// They must have been listed before.
-    pub(crate) async fn delete_strays(&self, stored: &[String]) -> Result<(), ArchiveError> {
-        let archive = self.env.archive.as_deref().ok_or(ArchiveError::None)?;
-        let _storing = self.archiving.storing.lock().await;
-        let group = self.assignment.read().group;
-        // Whatever is listed and needed is known by now, since nothing is being stored.
-        let needed = self.read(|machine| machine.store().objects());
-        for object in stored.iter().filter(|object| !needed.contains(*object)) {
-            archive.delete(group, object).await;
-        }
-        Ok(())
-    }
-
-    /// Whether it is any use to ask for an object now.
-    pub(crate) fn may_fetch(&self) -> bool {
-        let rests = self.archiving.rests_until.lock();
-        rests.is_none_or(|until| until <= Instant::now())
-            && self.archiving.fetching.try_lock().is_ok()
-    }
-
-    /// Makes a message readable that is archived, if need be with other replicas' copies.
-    pub(crate) async fn bring_back(&self, seq: u64) -> Result<(), ArchiveError> {
-        let Err(error) = self.fetch(seq).await else {
-            return Ok(());
-        };
-        let has_others = self.assignment.read().replicas.len() > 1;
-        if !error.is_loss() || !has_others {
-            return Err(error);
-        }
-        let (account, stream) = self.key();
-        tracing::error!(account, stream, seq, %error, "archived segment is missing or corrupt; recovering it from other replicas");
-        let lost = self.read(|machine| machine.store().object_lost(seq));
-        if let Some(replica) = self.this() {
-            task_cpu::spawn("jetstream", async move {
-                crate::replica::repair::repair_all(&replica, lost).await
-            });
-        }
-        match crate::replica::repair::repair(self, seq).await {
-            true => Ok(()),
-            false => Err(error),
+    /// Commits a change that was made for this version of the table.
+    async fn commit(&self, version: u64, step: Step) -> Result<(), ArchiveError> {
+        let request = self
+            .replica
+            .request(Action::Archive(Change { version, step }));
+        match timeout(CONSENSUS_TIMEOUT, request).await {
+            Ok(Some(answer)) => answer.map(drop).map_err(ArchiveError::Refused),
+            _ => Err(ArchiveError::NotCurrent),
         }
     }
-
-    /// Brings the segment of a message back from the archive, unless it is here.
-    async fn fetch(&self, seq: u64) -> Result<(), ArchiveError> {
-        let archive = self.env.archive.as_deref().ok_or(ArchiveError::None)?;
-        let _fetching = self.archiving.fetching.lock().await;
-        let work = match self.message(seq).await {
-            Err(messages::Error::Archived { .. }) => {
-                self.read(|machine| machine.store().download(seq))
-            }
-            _ => None,
-        };
-        let Some(work) = work else { return Ok(()) };
-        let group = self.assignment.read().group;
-        let fetched = async {
-            let content = archive.get(group, &work.object()).await?;
-            if !work.is(&content) {
-                return Err(ArchiveError::Damaged(work.object()));
-            }
-            let (object, size_bytes) = (work.object(), content.len() as u64);
-            let copy = self.with_files(move || work.copy(&content)).await?;
-            self.read(|machine| machine.store().keep_copy(copy))?;
-            match self.message(seq).await {
-                // Nobody should try that for ever.
-                Err(messages::Error::Archived { .. }) => Err(ArchiveError::Damaged(object)),
-                _ => Ok(size_bytes),
-            }
-        };
-        let fetched = fetched.await;
-        let rests_until = fetched.is_err().then(|| Instant::now() + REST);
-        *self.archiving.rests_until.lock() = rests_until;
-        archive.note_copy(self.this.clone(), seq, fetched?);
-        Ok(())
-    }
-
-    /// Reads as `read` does, but waits for what has to come from the archive first.
-    pub(crate) async fn read_archived<T>(
-        &self,
-        mut read: impl FnMut(&jetstream::StreamMachine) -> Result<T, messages::Error>,
-    ) -> Result<T, ArchiveError> {
-        for _ in 0..READS_MAX {
-            match self.read_messages(&mut read).await {
-                Err(messages::Error::Archived { seq }) => self.bring_back(seq).await?,
-                outcome => return Ok(outcome?),
-            }
-        }
-        Ok(self.read_messages(read).await?)
-    }
-
-    /// A message for another replica, which lost its own copy.
-    pub(crate) async fn copy_for_replica(&self, seq: u64) -> Option<StoredMessage> {
-        match self.message(seq).await {
-            Err(messages::Error::Archived { .. }) => {
-                self.fetch(seq).await.ok()?;
-                self.message(seq).await.ok()?
-            }
-            found => found.ok()?,
-        }
-    }
-
-    /// Works on the files of the store, which nobody deletes meanwhile.
-    async fn with_files<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T, messages::Error> + Send + 'static,
-    ) -> Result<T, ArchiveError> {
-        let _working = self.repacking.lock().await;
-        if self.has_ended() {
-            return Err(ArchiveError::Closed);
-        }
-        let work = move || work().map_err(MachineError::new);
-        Ok(self.env.consensus.blocking(work).await?)
-    }
-}
-
-impl crate::archive::CopyHolder for Replica {
-    fn drop_copy(&self, seq: u64) {
-        self.read(|machine| machine.store().drop_copy(seq));
-    }
-}
-
-/// Where it is noted that a replica was deleted whose objects may still be there.
-pub(crate) fn deleted_dir(env: &Env) -> PathBuf {
-    env.options.store_dir.join("archived")
-}
-
-/// Notes durably that this server's replica of a group is being deleted, so that its objects are, too.
-pub(crate) fn note_deletion(env: &Env, group: u64) {
-    if env.archive.is_none() {
-        return;
-    }
-    let dir = deleted_dir(env);
-    let file = dir.join(format!("{group:016x}"));
-    let noted = env.fs.create_dir_all(&dir);
-    if let Err(error) = noted.and_then(|()| write_file_atomic(&*env.fs, &file, b"deleted")) {
-        // No reason to keep the files: a full disk needs their room.
-        tracing::warn!(group, %error, "cannot record stream deletion; its archived segments may be orphaned");
-    }
-}
-
-/// Has a message brought back that somebody wants to read; it is asked for again until it is here.
-pub fn request(replica: &Replica, seq: u64) {
-    let Some(replica) = replica.this().filter(|replica| replica.may_fetch()) else {
-        return;
-    };
-    task_cpu::spawn("jetstream", async move {
-        if let Err(error) = replica.bring_back(seq).await {
-            let (account, stream) = replica.key();
-            tracing::warn!(account, stream, seq, %error, "cannot fetch segment from the archive");
-        }
-    });
 }

@@ -99,6 +99,13 @@ pub async fn repair_all(replica: &Arc<Replica>, seqs: Vec<u64>) {
 
 /// Repairs a message with the copy of the first replica that has one; false if none has.
 pub async fn repair(replica: &Replica, seq: u64) -> bool {
+    fetch(replica, seq)
+        .await
+        .is_some_and(|message| replica.repair(message).is_ok())
+}
+
+/// The copy of the first other replica that has one.
+pub(super) async fn fetch(replica: &Replica, seq: u64) -> Option<StoredMessage> {
     let (group, replicas) = {
         let assignment = replica.assignment.read();
         (assignment.group, assignment.replicas.clone())
@@ -109,14 +116,11 @@ pub async fn repair(replica: &Replica, seq: u64) -> bool {
         .filter(|node| *node != replica.env.node())
     {
         let call = rpc::call(&*replica.env.peers, node, &query, ANSWER_TIMEOUT);
-        let Some(Some(copy)) = call.await else {
-            continue;
-        };
-        if copy.seq == seq && replica.repair(message(copy)).is_ok() {
-            return true;
+        if let Some(copy) = call.await.flatten().filter(|copy| copy.seq == seq) {
+            return Some(message(copy));
         }
     }
-    false
+    None
 }
 
 /// Has a replica that does not take part yet get a message back for good, if it is damaged. False if none of the

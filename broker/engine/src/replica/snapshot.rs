@@ -9,11 +9,14 @@
 //! A message that is damaged here goes as what is known of it. The receiver keeps its own copy, if it has one; else the
 //! message is damaged there, too, until another replica helps.
 //!
+//! Messages in the stream's archive go as references: their index, without their content.
+//!
 //! Messages that the receiver has are left out. It collects the others in a staging store, which outlives a broken
 //! transfer, and changes its own only when all is there: until then another leader may still send it the log instead.
 
 mod reader;
 mod record;
+mod references;
 mod writer;
 
 pub use reader::Reader;

@@ -206,6 +206,8 @@ definitions! {
         "Size of the archived segments of this server's replicas.";
     ARCHIVED_SEGMENTS: GAUGE "weir_archive_segments" []
         "Archived segments of this server's replicas.";
+    ARCHIVE_RETIRED: GAUGE "weir_archive_retired_objects" []
+        "Unused objects of this server's streams that are kept until every replica can do without them.";
     ARCHIVE_UPLOADS: COUNTER "weir_archive_uploads_total" []
         "Segments uploaded to the archive by this server.";
     ARCHIVE_DOWNLOADS: COUNTER "weir_archive_downloads_total" []

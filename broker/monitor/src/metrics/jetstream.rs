@@ -48,6 +48,12 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
         );
         sheet.count(&ARCHIVED, &[], numbers.bytes);
         sheet.count(&ARCHIVED_SEGMENTS, &[], numbers.segments);
+        let retired = assets.iter().map(|asset| {
+            asset
+                .replica
+                .read(|machine| machine.archive().retired().len() as u64)
+        });
+        sheet.count(&ARCHIVE_RETIRED, &[], retired.sum());
         sheet.count(&ARCHIVE_UPLOADS, &[], numbers.uploads);
         sheet.count(&ARCHIVE_DOWNLOADS, &[], numbers.downloads);
         sheet.count(&ARCHIVE_FAILURES, &[], numbers.failures);

@@ -1,6 +1,7 @@
 //! Scenarios and seeded runs on the simulated cluster. They are one program, because each program has to be linked.
 
 mod absence;
+mod archive;
 mod backups;
 mod clocks;
 mod copying;

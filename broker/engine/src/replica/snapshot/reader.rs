@@ -8,8 +8,10 @@ use jetstream::codec::Reader as Fields;
 use messages::{MessageStore, ReadLimits};
 
 use super::record::{
-    RESUMED, put_damaged, put_deleted, put_message, put_record, put_state, put_summary, read_seq,
+    RESUMED, put_damaged, put_deleted, put_message, put_record, put_reference, put_state,
+    put_summary, read_seq,
 };
+use super::references::newest_object;
 use crate::replica::Replica;
 
 /// Messages read under one lock.
@@ -25,6 +27,7 @@ pub struct Reader {
     out: BytesMut,
     complete: bool,
     is_resumed: bool,
+    sends_references: bool,
     /// The latest disk read.
     loaded: Option<messages::Loaded>,
 }
@@ -37,11 +40,15 @@ impl Reader {
             out: BytesMut::new(),
             complete: false,
             is_resumed: false,
+            sends_references: false,
             loaded: None,
         }
     }
 
     fn read_more(&mut self) -> Result<(), MachineError> {
+        if self.sends_references && self.send_reference()? {
+            return Ok(());
+        }
         let replica = self.replica.clone();
         let state = replica.state.read();
         if state.is_merging || state.failure().is_some() {
@@ -80,6 +87,26 @@ impl Reader {
         Ok(())
     }
 
+    /// Sends the next segment as a reference, if live objects have all of it.
+    fn send_reference(&mut self) -> Result<bool, MachineError> {
+        let found = self.replica.read(|machine| {
+            let (table, store) = (machine.archive(), machine.store());
+            let reference = store.reference(self.next_seq)?;
+            let is_covered = table.uncovered(store, reference.seqs()).is_none();
+            is_covered.then_some((reference, newest_object(&self.replica, table)?))
+        });
+        let Some((reference, path)) = found else {
+            return Ok(false);
+        };
+        let last_seq = *reference.seqs().end();
+        let Some(encoded) = reference.encode().map_err(MachineError::new)? else {
+            return Ok(false);
+        };
+        put_reference(&mut self.out, &path, &encoded);
+        self.next_seq = last_seq + 1;
+        Ok(true)
+    }
+
     /// Sends what is known of a message that cannot be read. The receiver may get its content from another
     /// replica, unless there is none.
     fn tell_damaged(&mut self, store: &dyn MessageStore, seq: u64) -> Result<(), MachineError> {
@@ -100,7 +127,10 @@ fn gone(seq: u64) -> MachineError {
 
 impl SnapshotReader for Reader {
     fn resume(&mut self, point: Bytes) {
-        if let Ok(after_seq) = read_seq(&mut Fields::new(point.clone())) {
+        let mut fields = Fields::new(point.clone());
+        if let Ok(after_seq) = read_seq(&mut fields) {
+            // Releases below feature level 4 do not send this field.
+            self.sends_references = fields.bool("references").unwrap_or(false);
             put_record(&mut self.out, RESUMED, &point);
             (self.next_seq, self.is_resumed) = (after_seq + 1, true);
         }

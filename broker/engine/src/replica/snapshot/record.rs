@@ -21,6 +21,8 @@ pub(super) const DAMAGED: u8 = 4;
 pub(super) const RESUMED: u8 = 5;
 /// In place of all `DELETED` records: a [`Summary`].
 pub(super) const SUMMARY: u8 = 6;
+/// Messages in the archive, with the path of an object to look for. Only for a receiver whose resume point accepts that.
+pub(super) const REFERENCE: u8 = 7;
 
 /// Longest record of a snapshot, in bytes: the largest message, or the machine's state.
 pub(super) const RECORD_BYTES_MAX: usize = 1 << 30;
@@ -105,6 +107,20 @@ pub(super) fn read_message(fields: &mut Fields) -> Result<StoredMessage, Damaged
         headers: fields.bytes(FIELD_BYTES_MAX, "headers")?,
         payload: fields.bytes(FIELD_BYTES_MAX, "payload")?,
     })
+}
+
+pub(super) fn put_reference(out: &mut BytesMut, path: &str, reference: &[u8]) {
+    let mut body = FieldWriter::with_capacity(path.len() + reference.len() + 16);
+    body.str(path);
+    body.bytes(reference);
+    put_record(out, REFERENCE, &body.finish());
+}
+
+pub(super) fn read_reference(fields: &mut Fields) -> Result<(String, Bytes), Damaged> {
+    Ok((
+        fields.string(FIELD_BYTES_MAX, "object")?,
+        fields.bytes(RECORD_BYTES_MAX, "reference")?,
+    ))
 }
 
 pub(super) fn put_damaged(out: &mut BytesMut, message: &DamagedMessage) {

@@ -75,7 +75,15 @@ async fn it_gets_that_copy_from_its_archive() {
     let (first, _start) = testing::lone_server();
     let (second, _start) = testing::archiving_server();
     let (broken, whole) = (broken(&first), replica(&second));
-    whole.archive().await.expect("there is an archive");
+    crate::replica::archive::maintain(
+        &whole,
+        crate::archive::Owners {
+            current: 1,
+            founder: None,
+        },
+    )
+    .await
+    .expect("there is an archive");
     // The first names what is archived, the second lets the file go.
     for _ in 0..2 {
         Machine::checkpoint(&*whole, Bytes::new()).expect("durable");

@@ -15,6 +15,7 @@ use messages::{
 use tokio::time::Instant;
 
 use super::record::{self, End, RECORD_BYTES_MAX, Summary};
+use super::references;
 use crate::activity::Duty;
 use crate::replica::directory::Sealed;
 use crate::replica::error::store_error;
@@ -145,6 +146,7 @@ pub(in crate::replica) fn resume_point(replica: &Replica) -> Bytes {
             .own_seq(replica)
             .max(staging.staged.as_ref().map_or(0, Staged::last_seq)),
     );
+    point.bool(references::are_accepted(replica));
     point.finish()
 }
 
@@ -244,6 +246,10 @@ impl Writer {
                     None => staged.store.append_damaged(&message).map_err(store_error)?,
                 }
             }
+            record::REFERENCE => {
+                let appended = references::append(&self.replica, &mut *staged.store, fields);
+                appended.inspect_err(|_| staging.discard(&self.replica))?;
+            }
             record::DELETED => self
                 .summary
                 .gaps
@@ -261,6 +267,14 @@ impl Writer {
                     .insert(0, 0..=end.first_seq.saturating_sub(1));
                 for gap in &self.summary.gaps {
                     while remove_some(&mut *staged.store, gap, Erase::No)? {}
+                }
+                if let Err(error) =
+                    references::check(&self.replica, &*staged.store, machine.archive())
+                {
+                    if !error.may_pass() {
+                        staging.discard(&self.replica);
+                    }
+                    return Err(error);
                 }
                 let merge = self.plan(staged, &end, &machine);
                 staging.needs_everything = merge.is_err();
@@ -417,6 +431,20 @@ impl Complete {
         if staged.reclaimable_bytes() >= MERGED_BYTES_MAX {
             staged.checkpoint(b"").ok();
         }
+        if let Some(reference) = staged.reference(next_seq) {
+            let encoded = reference
+                .encode()
+                .and_then(|it| it.ok_or(messages::Error::InvalidReference));
+            let appended = encoded.and_then(|it| {
+                replica
+                    .state
+                    .write()
+                    .machine
+                    .store_mut()
+                    .append_reference(&it)
+            });
+            return appended.map(|()| true).map_err(store_error);
+        }
         let batch = staged.read_batch(next_seq, BATCH);
         let mut state = replica.state.write();
         let own = state.machine.store_mut();
@@ -541,6 +569,7 @@ impl SnapshotWriter for Writer {
         }
         complete.staged.memory.set(0);
         self.replica.update_memory();
+        references::note_installed(&self.replica);
         Ok(())
     }
 }

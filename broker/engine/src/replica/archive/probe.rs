@@ -1,0 +1,39 @@
+//! Finds out whether this server sees the objects that a snapshot refers to. Brokers may have an archive each.
+
+use crate::replica::Replica;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::replica) enum Sharing {
+    #[default]
+    Unknown,
+    Probing,
+    Shared,
+    /// Snapshots have to bring the messages themselves.
+    Separate,
+}
+
+impl Sharing {
+    /// What is known so far. If that is nothing, it begins to look for the object with this path.
+    pub(in crate::replica) fn probe(replica: &Replica, path: String) -> Sharing {
+        let (Some(archive), Some(this)) = (replica.env.archive.clone(), replica.this()) else {
+            return Sharing::Separate;
+        };
+        let mut sharing = replica.archiving.sharing.lock();
+        if *sharing == Sharing::Unknown {
+            *sharing = Sharing::Probing;
+            task_cpu::spawn("jetstream", async move {
+                let found = match archive.exists(path).await {
+                    Ok(true) => Sharing::Shared,
+                    Ok(false) => Sharing::Separate,
+                    Err(error) => {
+                        let (account, stream) = this.key();
+                        tracing::warn!(account, stream, %error, "cannot reach the archive that a snapshot refers to; will retry");
+                        Sharing::Unknown
+                    }
+                };
+                *this.archiving.sharing.lock() = found;
+            });
+        }
+        *sharing
+    }
+}

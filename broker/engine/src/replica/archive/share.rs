@@ -1,0 +1,297 @@
+//! Gets messages into the stream's objects, and gives up the replica's own copies of them.
+
+use std::ops::RangeInclusive;
+
+use consensus::MachineError;
+use jetstream::archive::{
+    Key, Object, ObjectName, ObjectTable, Step, count_messages, first_message,
+};
+use messages::{ObjectWriter, Place, ReadLimits, object_seqs};
+use storage::encryption::Keys;
+
+use super::{Pass, SEGMENTS_PER_STAGE, compression, shared_folder, with_files};
+use crate::archive::ArchiveError;
+use crate::replica::Replica;
+
+/// Messages that are read under one lock, and encoded before other tasks get a turn.
+const BATCH: ReadLimits = ReadLimits {
+    messages_max: 4096,
+    bytes_max: 512 << 10,
+};
+
+/// Outdated objects that a pass tries to replace, so that unreadable ones do not hold up the others.
+const REPLACEMENTS_TRIED_MAX: usize = 1024;
+
+/// The keys for reading or writing an object. Each attempt to write it gets a salt of its own.
+pub(super) fn keys(replica: &Replica, table: &ObjectTable, object: ObjectName) -> Option<Keys> {
+    let salt = u128::from(object.tag) << 64 | u128::from(replica.env.random.draw());
+    Keys::of_shared(table.keys(), salt.to_le_bytes())
+}
+
+impl Pass<'_> {
+    /// Files come first, so that taking over or encrypting a large archive does not let the disk fill up.
+    pub(super) async fn share_segments(&mut self, before_ns: i64) -> Result<(), ArchiveError> {
+        self.share_all_in(Place::Disk, before_ns).await?;
+        self.replace_outdated().await?;
+        self.share_all_in(Place::OwnObject, i64::MAX).await
+    }
+
+    async fn share_all_in(&mut self, place: Place, before_ns: i64) -> Result<(), ArchiveError> {
+        let (replica, mut from, mut moved) = (self.replica, 0, 0);
+        while let Some(seqs) =
+            replica.read(|machine| machine.store().next_segment(from..=u64::MAX, place))
+        {
+            from = seqs.end() + 1;
+            let is_due = replica.is_leader() && self.is_older(*seqs.end(), before_ns).await;
+            let covered_seq = self
+                .table(ObjectTable::last_live)
+                .map_or(0, |object| object.last_seq);
+            if !is_due && *seqs.start() > covered_seq {
+                break;
+            }
+            let shared = async {
+                Ok((is_due && self.upload_uncovered(seqs.clone()).await?)
+                    | self.release(seqs).await?)
+            };
+            let shared = shared.await;
+            moved += usize::from(self.unless_unreadable(shared)? == Some(true));
+            if moved == SEGMENTS_PER_STAGE {
+                self.has_more = true;
+                break;
+            }
+            tokio::task::consume_budget().await;
+        }
+        Ok(())
+    }
+
+    /// A message whose time is unknown counts as old, so that its segment does not hold up the following ones.
+    async fn is_older(&self, seq: u64, before_ns: i64) -> bool {
+        before_ns == i64::MAX || {
+            let time = self
+                .replica
+                .read_messages(|machine| machine.store().time_of(seq))
+                .await;
+            time.ok()
+                .flatten()
+                .is_none_or(|time_ns| time_ns < before_ns)
+        }
+    }
+
+    /// Writes those objects again that are outdated, or belong to a cluster that this one was recovered from.
+    async fn replace_outdated(&mut self) -> Result<(), ArchiveError> {
+        if !self.replica.is_leader() || !self.table(ObjectTable::is_open) {
+            return Ok(());
+        }
+        if self.table(|table| table.keys().is_empty()) {
+            self.prepare_table().await?;
+        }
+        let mut replaced = 0;
+        let objects = self.table(|table| {
+            let inherited = table
+                .live(0..=u64::MAX)
+                .filter(|it| !self.owners.contains(it.name.owner));
+            Vec::from_iter(
+                table
+                    .outdated()
+                    .chain(inherited)
+                    .take(REPLACEMENTS_TRIED_MAX),
+            )
+        });
+        for object in objects {
+            if !self.table(|table| table.is_live(&object.name)) {
+                continue;
+            }
+            let uploaded = self.upload(object.seqs()).await;
+            replaced += usize::from(self.unless_unreadable(uploaded)?.is_some());
+            if replaced == SEGMENTS_PER_STAGE {
+                self.has_more = true;
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn uncovered(&self, seqs: RangeInclusive<u64>) -> Option<RangeInclusive<u64>> {
+        self.replica
+            .read(|machine| machine.archive().uncovered(machine.store(), seqs))
+    }
+
+    /// Uploads the messages among `seqs` that no live object has. False if there are none.
+    pub(super) async fn upload_uncovered(
+        &mut self,
+        seqs: RangeInclusive<u64>,
+    ) -> Result<bool, ArchiveError> {
+        let mut has_uploaded = false;
+        while let Some(stretch) = self.uncovered(seqs.clone()) {
+            self.upload(stretch).await?;
+            has_uploaded = true;
+        }
+        Ok(has_uploaded)
+    }
+
+    async fn upload(&mut self, seqs: RangeInclusive<u64>) -> Result<(), ArchiveError> {
+        self.catch_up().await?;
+        self.prepare_table().await?;
+        let (version, read_index) = self
+            .replica
+            .read(|it| (it.archive().version(), it.applied_index()));
+        let object = Object {
+            name: ObjectName {
+                first_seq: *seqs.start(),
+                version,
+                tag: self.replica.env.random.draw(),
+                owner: self.owners.current,
+            },
+            last_seq: *seqs.end(),
+        };
+        let messages = self.write(object).await?;
+        self.commit(
+            version,
+            Step::Add {
+                object,
+                messages,
+                read_index,
+            },
+        )
+        .await
+    }
+
+    /// Opens the table, and gives it a key that follows from this server's current data key.
+    async fn prepare_table(&self) -> Result<(), ArchiveError> {
+        if !self.table(ObjectTable::is_open) {
+            self.commit(0, Step::Retire(Vec::new())).await?;
+        }
+        let purpose = shared_folder(self.replica, self.owners.current).to_string();
+        let new_key = self.table(|table| {
+            let key = Key(self
+                .replica
+                .env
+                .fs
+                .keys()?
+                .derive_shared(purpose.as_bytes())
+                .into());
+            (!table.keys().contains(&key)).then_some((table.version(), key))
+        });
+        match new_key {
+            Some((version, key)) => self.commit(version, Step::AddKey(key)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Writes an object from the messages here, reads it back, and returns how many it has.
+    async fn write(&mut self, object: Object) -> Result<u64, ArchiveError> {
+        let replica = self.replica;
+        let mut writer = replica.read(|it| {
+            ObjectWriter::new(compression(it), keys(replica, it.archive(), object.name))
+        });
+        let (mut from, mut messages) = (object.name.first_seq, 0);
+        loop {
+            let read = replica.read_archived(|machine| {
+                match first_message(machine.store(), from..=object.last_seq) {
+                    Some(seq) => machine.store().read_batch(seq, BATCH),
+                    None => Ok(Vec::new()),
+                }
+            });
+            let mut batch = read.await?;
+            batch.retain(|message| message.seq <= object.last_seq);
+            let Some(last) = batch.last() else { break };
+            (from, messages) = (last.seq + 1, messages + batch.len() as u64);
+            writer.add(&batch);
+            tokio::task::yield_now().await;
+        }
+        if replica.has_ended() {
+            return Err(ArchiveError::Closed);
+        }
+        let (name, content) = (object.name.to_string(), writer.finish());
+        self.memory.suspects.insert(object.name);
+        let stored = self
+            .archive
+            .put(
+                shared_folder(replica, object.name.owner),
+                &name,
+                content.clone(),
+            )
+            .await?;
+        self.verified = (stored == content).then_some(object.name);
+        self.verified
+            .map(|_| messages)
+            .ok_or(ArchiveError::Damaged(name))
+    }
+
+    /// Gives up the file or the own object of a segment, if live objects have all of its messages.
+    async fn release(&mut self, seqs: RangeInclusive<u64>) -> Result<bool, ArchiveError> {
+        if self.keeps_all || self.uncovered(seqs.clone()).is_some() {
+            return Ok(false);
+        }
+        let replica = self.replica;
+        let tag = replica.env.random.draw();
+        // Planned first: whatever segment takes the place of this one meanwhile has not been verified.
+        let planned = replica.read(|machine| machine.store().plan_release(*seqs.start(), tag));
+        let Some(work) = planned else {
+            return Ok(false);
+        };
+        let seqs = work.seqs();
+        if !self.verify(seqs.clone()).await? {
+            return Ok(false);
+        }
+        match with_files(replica, move || work.release()).await? {
+            Some(done) => Ok(self.note_archived(done)),
+            None => {
+                self.find_corruption(seqs).await;
+                Ok(false)
+            }
+        }
+    }
+
+    /// Makes sure that this server can read every message among `seqs` from a live object. False if the table has none for one.
+    ///
+    /// An object that is missing or incomplete is written again. So brokers also work with an archive each.
+    pub(super) async fn verify(&mut self, seqs: RangeInclusive<u64>) -> Result<bool, ArchiveError> {
+        self.catch_up().await?;
+        let objects = self.replica.read(|machine| {
+            let (table, store) = (machine.archive(), machine.store());
+            table
+                .uncovered(store, seqs.clone())
+                .is_none()
+                .then(|| Vec::from_iter(table.live(seqs)))
+        });
+        for object in objects.iter().flatten() {
+            if self.verified != Some(object.name) && !self.is_complete(*object).await? {
+                if !self.owners.contains(object.name.owner) {
+                    return Err(ArchiveError::Damaged(object.name.to_string()));
+                }
+                let (account, stream) = self.replica.key();
+                tracing::info!(account, stream, object = %object.name, "object is not in this server's archive; uploading it");
+                self.write(*object).await?;
+            }
+            self.verified = Some(object.name);
+        }
+        Ok(objects.is_some())
+    }
+
+    async fn is_complete(&self, object: Object) -> Result<bool, ArchiveError> {
+        let replica = self.replica;
+        let content = match self
+            .archive
+            .get(
+                shared_folder(replica, object.name.owner),
+                &object.name.to_string(),
+            )
+            .await
+        {
+            Err(error) if error.is_loss() => return Ok(false),
+            content => content?,
+        };
+        let keys = self.table(|table| keys(replica, table, object.name));
+        let decode = move || Ok::<_, MachineError>(object_seqs(&content, keys.as_ref()));
+        let Some(found) = replica.env.consensus.blocking(decode).await? else {
+            return Ok(false);
+        };
+        Ok(replica.read(|machine| {
+            let is_needed =
+                |seq: &&u64| object.seqs().contains(*seq) && machine.store().contains(**seq);
+            found.iter().filter(is_needed).count() as u64
+                == count_messages(machine.store(), object.seqs())
+        }))
+    }
+}

@@ -1,0 +1,66 @@
+//! Checks that the archived messages to which a snapshot refers can be read from the receiving server.
+
+use consensus::MachineError;
+use jetstream::archive::ObjectTable;
+use jetstream::codec::Reader as Fields;
+use messages::{MessageStore, Place};
+
+use super::record::read_reference;
+use crate::replica::Replica;
+use crate::replica::archive::{Sharing, note_leftovers, shared_folder};
+use crate::replica::error::store_error;
+
+const SEPARATE: &str =
+    "this server does not see the leader's archive; asking for the messages instead";
+
+/// The path of the newest object of a stream. A server that finds it has the same archive.
+pub(super) fn newest_object(replica: &Replica, table: &ObjectTable) -> Option<String> {
+    let name = table.last_live()?.name;
+    Some(shared_folder(replica, name.owner).path(&name.to_string()))
+}
+
+pub(super) fn are_accepted(replica: &Replica) -> bool {
+    replica.env.archive.is_some() && *replica.archiving.sharing.lock() != Sharing::Separate
+}
+
+pub(super) fn append(
+    replica: &Replica,
+    staged: &mut dyn MessageStore,
+    fields: &mut Fields,
+) -> Result<(), MachineError> {
+    let (path, reference) = read_reference(fields).map_err(MachineError::new)?;
+    match Sharing::probe(replica, path) {
+        Sharing::Separate => Err(MachineError::new(SEPARATE)),
+        _ => staged.append_reference(&reference).map_err(store_error),
+    }
+}
+
+/// Checks the references of a complete transfer against the table that came with it.
+pub(super) fn check(
+    replica: &Replica,
+    staged: &dyn MessageStore,
+    table: &ObjectTable,
+) -> Result<(), MachineError> {
+    let next = |from| staged.next_segment(from..=u64::MAX, Place::SharedObjects);
+    let mut segments = std::iter::successors(next(0), |seqs| next(seqs.end() + 1)).peekable();
+    if segments.peek().is_none() {
+        return Ok(());
+    }
+    let is_covered = segments.all(|seqs| table.uncovered(staged, seqs).is_none());
+    let path = newest_object(replica, table).filter(|_| is_covered);
+    let path = path.ok_or_else(|| {
+        MachineError::new("the snapshot refers to objects that were retired meanwhile")
+    })?;
+    match Sharing::probe(replica, path) {
+        Sharing::Shared => Ok(()),
+        Sharing::Separate => Err(MachineError::new(SEPARATE)),
+        Sharing::Unknown | Sharing::Probing => Err(MachineError::passing(
+            "waiting for the archive that the snapshot refers to",
+        )),
+    }
+}
+
+pub(super) fn note_installed(replica: &Replica) {
+    *replica.archiving.sharing.lock() = Sharing::Unknown;
+    note_leftovers(replica);
+}
