@@ -30,7 +30,7 @@ pub struct ObjectName {
     pub version: u64,
     /// Tells it from other attempts.
     pub tag: u64,
-    /// The cluster or standalone server that uploaded it. Nobody else changes or deletes it.
+    /// The cluster or standalone server that uploaded it. No other changes or deletes it.
     pub owner: u64,
 }
 

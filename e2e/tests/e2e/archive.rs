@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use async_nats::jetstream::{Context, stream};
-use e2e::{Broker, Setup, read_stream, until};
+use e2e::upgrade::{files, level_is_raised};
+use e2e::{Broker, Cluster, Setup, read_stream, until};
 
 const SUBJECT: &str = "old.news";
 const MESSAGES: usize = 300;
@@ -113,4 +114,70 @@ async fn old_segments_leave_the_disk_and_are_read_back() {
     context.delete_stream("NEWS").await.expect("deleted");
     until("the objects of a deleted stream are gone", is_empty).await;
     broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_with_keys_of_their_own_share_one_archive_and_a_new_one_downloads_nothing() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let archive = dir.path().join("archive");
+    let mut setups = Cluster::setups(3, dir.path());
+    for setup in &mut setups {
+        let (url, name) = (archive.display(), setup.name.clone());
+        setup.set_jetstream_options(&format!(
+            "key: 'key of {name}', archive {{ url: 'file://{url}', after: 1s }}"
+        ));
+    }
+    let mut cluster = Cluster::start_with(setups).await;
+    level_is_raised(&cluster).await;
+    let context = cluster.broker(0).jetstream().await;
+    let config = stream::Config {
+        name: "NEWS".into(),
+        subjects: vec![SUBJECT.into()],
+        allow_direct: true,
+        num_replicas: 3,
+        ..Default::default()
+    };
+    context.create_stream(config).await.expect("created");
+    cluster.lead("NEWS", 0).await;
+    for number in 0..MESSAGES {
+        let acked = context.publish(SUBJECT, payload(number).into()).await;
+        acked.expect("sent").await.expect("stored");
+    }
+    let is_archived = async |broker: &Broker| {
+        until("the full segments are archived", async || {
+            let segments = broker.metric("weir_archive_segments").await;
+            segments.filter(|it| *it == 4).ok_or(segments)
+        })
+        .await
+    };
+    for number in 0..3 {
+        is_archived(cluster.broker(number)).await;
+    }
+    let objects = files(&archive, "");
+    assert_eq!(objects.len(), 4);
+    let content = std::fs::read(&objects[0]).expect("readable");
+    assert!(!content.windows(4).any(|part| part == b"news"));
+
+    cluster.kill(2).await;
+    std::fs::remove_dir_all(&cluster.setup_mut(2).store_dir).expect("deleted");
+    cluster.restart(2).await;
+    is_archived(cluster.broker(2)).await;
+    cluster.settled(&context, "NEWS").await;
+    assert_eq!(
+        cluster
+            .broker(2)
+            .metric("weir_archive_downloads_total")
+            .await,
+        Some(0)
+    );
+    cluster.lead("NEWS", 2).await;
+    check(&context).await;
+    assert_eq!(files(&archive, ""), objects);
+
+    context.delete_stream("NEWS").await.expect("deleted");
+    until("the objects of a deleted stream are gone", async || {
+        let objects = count(&archive, "").map_err(|error| error.to_string())?;
+        expect(&format!("{objects} objects"), objects == 0)
+    })
+    .await;
 }

@@ -67,7 +67,7 @@ const EXCEPTIONS: List<'_> = &[
     ("monitor", "answer=2 ask=1 damage=2 hear=3 nobody=5 room=1 say=1 somebody=1 wanted=3"),
     ("mqtt", "answer=8 ask=1 hear=1 nobody=4 room=1 somebody=2 tell=1 wanted=1"),
     ("peers", "answer=1"),
-    ("reconcile", "answer=7 ask=2 damage=6 judge=6 nobody=20 patience=1 room=1 say=4 somebody=13 tell=1 wanted=8"),
+    ("reconcile", "answer=7 ask=2 damage=6 judge=6 nobody=20 room=1 say=4 somebody=13 tell=1 wanted=8"),
     ("routing", "answer=3 ask=3 room=2 wanted=2"),
     ("server", "allowance=2 answer=3 ask=5 damage=2 founding=2 rehearse=1 say=1 unserved=1 wanted=2"),
     ("settings", "judge=2 nobody=2 unserved=2 wanted=1"),

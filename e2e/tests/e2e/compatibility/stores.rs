@@ -4,8 +4,8 @@ use std::fs;
 
 use e2e::upgrade::fixture::{self, INVENTORY, Up};
 use e2e::upgrade::inventory::{self, assert_streams};
-use e2e::upgrade::{content, level_is_raised, move_leader};
-use e2e::{Cluster, Ledger, read_stream};
+use e2e::upgrade::{content, files, level_is_raised, move_leader};
+use e2e::{Cluster, Ledger, read_stream, until};
 use tempfile::TempDir;
 
 use super::{of_each_release, read_inventory};
@@ -56,7 +56,22 @@ async fn compressed() {
 
 #[tokio::test]
 async fn archived() {
-    upgrade_each("archived").await;
+    for (_, dir) in of_each_release("archived") {
+        let own = files(&dir.path().join("archive"), "");
+        assert!(!own.is_empty());
+        let mut cluster = upgrade("archived", &dir).await;
+        let expected = inventory::of_stream(&cluster.client().await, "BULK").await;
+        until("the archive is taken over", async || {
+            own.iter().find(|it| it.exists()).map_or(Ok(()), Err)
+        })
+        .await;
+        cluster.stop(0).await;
+        cluster.restart(0).await;
+        assert_eq!(
+            inventory::of_stream(&cluster.client().await, "BULK").await,
+            expected
+        );
+    }
 }
 
 #[tokio::test]

@@ -74,6 +74,8 @@ async fn a_replica_keeps_its_copy_of_what_the_sender_has_lost() {
 async fn it_gets_that_copy_from_its_archive() {
     let (first, _start) = testing::lone_server();
     let (second, _start) = testing::archiving_server();
+    // Own objects need no log, which this replica lacks.
+    second.env().level.set(crate::level::Level::V3);
     let (broken, whole) = (broken(&first), replica(&second));
     crate::replica::archive::maintain(
         &whole,
