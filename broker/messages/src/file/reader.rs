@@ -37,7 +37,7 @@ const COLD_SKIP_BYTES_MAX: u32 = 64 << 10;
 /// The second slow read in a region of a plain segment reads all of it, which is one operation of a cloud volume.
 const REGION_BYTES: u32 = 256 << 10;
 /// Regions overlap by this much. Larger records are always read alone.
-const REGION_RECORD_BYTES_MAX: u32 = 4 << 10;
+const REGION_RECORD_BYTES_MAX: u32 = 16 << 10;
 const REGION_DISTANCE_BYTES: u32 = REGION_BYTES - REGION_RECORD_BYTES_MAX;
 /// Slow reads that a store remembers. Reads that are scattered over far more regions than these seldom grow.
 const SLOW_REGIONS_MAX: usize = 256;
