@@ -12,7 +12,8 @@ use crate::workloads::flow::{self, Flow, LinkKind};
 use crate::workloads::lifecycle::{self, CREATE, FAILOVER, RESTART, STOP};
 use crate::workloads::reads::{self, Encoding, Reader};
 use crate::workloads::{
-    accounts, connections, disk, interest, leaves, mqtt, ordering, relay, size, streams, tasks,
+    accounts, connections, disk, interest, leaves, mqtt, ordering, relay, retention, size, streams,
+    tasks,
 };
 
 /// One table.
@@ -293,6 +294,8 @@ fn large_streams() -> Vec<Row> {
             ));
         }
     }
+    rows.push(fresh("R3, archived, volume replaced", retention::archive).without_reference());
+    rows.push(fresh("R3, slow, at max_age", retention::slow_expiry));
     rows
 }
 
@@ -311,7 +314,12 @@ fn stalls() -> Vec<Row> {
 
 fn disk() -> Vec<Row> {
     vec![
-        shared_sizes("16 readers, 1 ms a read, # MiB", 60, disk::parallel_reads),
+        shared_sizes("16 readers, 1 ms a read, # MiB", 60, |t, mib| {
+            disk::parallel_reads(t, mib, 4 << 10)
+        }),
+        shared_sizes("16 readers of 32 KiB, 1 ms a read, # MiB", 60, |t, mib| {
+            disk::parallel_reads(t, mib, 32 << 10)
+        }),
         shared_sizes(
             "start and stop, slow disk, # streams",
             100,

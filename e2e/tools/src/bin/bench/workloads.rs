@@ -15,6 +15,7 @@ pub mod mqtt;
 pub mod ordering;
 pub mod reads;
 pub mod relay;
+pub mod retention;
 pub mod size;
 pub mod streams;
 pub mod tasks;

@@ -135,10 +135,17 @@ pub fn cold_reads(target: &Target, mib: usize) -> Outcome<Round> {
     }))
 }
 
-/// Compares one reader with one for each worker, at 1 ms a read. Weir would serve most gets of messages below 4 KiB
-/// from its cache, which says nothing about parallel reads.
-pub fn parallel_reads(target: &Target, mib: usize) -> Outcome<Round> {
-    let mut store = ColdStore::fill(target, mib, 4096, 1, WORKERS, Duration::from_millis(1))?;
+/// Compares one reader with one for each worker, at 1 ms a read. Weir reads messages of more than 16 KiB one by one, and
+/// smaller ones by regions.
+pub fn parallel_reads(target: &Target, mib: usize, message_bytes: usize) -> Outcome<Round> {
+    let mut store = ColdStore::fill(
+        target,
+        mib,
+        message_bytes,
+        1,
+        WORKERS,
+        Duration::from_millis(1),
+    )?;
     Ok(Box::new(move |target| {
         store.restart(target)?;
         let (one, _) = store.read(target, 1, 1)?;
