@@ -14,7 +14,7 @@ mod rate;
 mod refusal;
 mod slots;
 
-pub use pool::{Holding, Pool, Pressure, Purpose, Share};
+pub use pool::{Attribution, Holding, Pool, Pressure, Purpose, Share, SharedCharge};
 pub use queue::{Drain, Queue, Ticket};
 pub use rate::{Cost, Limiter, Rates};
 pub use refusal::Reason;

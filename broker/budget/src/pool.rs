@@ -17,11 +17,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::refusal::{Reason, Refusals};
 
+mod shared;
+
+pub use shared::{Attribution, SharedCharge};
+
 /// A queue below this size always takes another entry, so that one full queue does not stop the others of its account.
 pub(crate) const QUEUE_FLOOR_BYTES: u64 = 64 << 10;
 
-/// Queues and caches of this size never limit the growth of state. A checkpoint takes up to a segment's size for a moment.
-const PASSING_BYTES_MAX: u64 = 10 << 20;
+/// See [`Pool::used_for_state`]. A checkpoint takes up to a segment's size for a moment.
+const CHECKPOINT_BYTES: u64 = 10 << 20;
 
 /// What memory is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,13 +123,18 @@ impl Pool {
         self.limit.saturating_sub(self.used())
     }
 
-    /// The same, counting a little of the queues and caches as free, since they will make way.
-    fn free_for_state(&self) -> u64 {
-        let (used, retained) = (self.used(), self.retained.load(Relaxed));
-        let passing = used
+    /// What limits the growth of state, given what is `used` and how much of that is `retained`. Queues count only beyond the
+    /// reserve, which is there for them, so a backlog stops state only when the pool is really full.
+    fn used_for_state(&self, used: u64, retained: u64) -> u64 {
+        let queued = used
             .saturating_sub(retained)
-            .min(PASSING_BYTES_MAX.min(self.limit / 3));
-        self.limit.saturating_sub(used - passing)
+            .saturating_sub(self.cached.load(Relaxed));
+        used - queued.min(self.reserve().max(CHECKPOINT_BYTES.min(self.limit / 3)))
+    }
+
+    fn free_for_state(&self) -> u64 {
+        let used = self.used_for_state(self.used(), self.retained.load(Relaxed));
+        self.limit.saturating_sub(used)
     }
 
     /// The last part of the pool. It keeps queues moving, and lets other accounts grow after one has been refused.
@@ -149,7 +158,7 @@ impl Pool {
     /// Forgets all overdrafts if the reserve is free again, so that an idle account does not bring one into the next
     /// shortage. Call it regularly.
     pub fn clear_overdrafts(&self) {
-        if self.free() > self.reserve() && self.has_overdrafts.swap(false, Relaxed) {
+        if self.free_for_state() > self.reserve() && self.has_overdrafts.swap(false, Relaxed) {
             (self.shares().iter()).for_each(|share| share.overdraft.store(0, Relaxed));
         }
     }
@@ -383,8 +392,9 @@ impl Share {
         }
     }
 
-    fn count_overdraft(&self, pool_before: u64, change: i64) {
-        self.pool.retained.fetch_add(change as u64, Relaxed);
+    fn count_overdraft(&self, used_before: u64, change: i64) {
+        let retained_before = self.pool.retained.fetch_add(change as u64, Relaxed);
+        let pool_before = self.pool.used_for_state(used_before, retained_before);
         let line = self.pool.limit - self.pool.reserve();
         let changed = self.overdraft.fetch_update(Relaxed, Relaxed, |old| {
             let new = match pool_before < line {

@@ -28,14 +28,20 @@ fn a_sole_account_can_use_most_of_the_pool_for_any_purpose() {
 }
 
 #[test]
-fn the_memory_of_a_checkpoint_does_not_stop_the_growth_of_state() {
-    let pool = Pool::new(32 * MIB);
-    let below_reserve = pool.limit - pool.reserve();
-    let checkpoint = pool.share("A").holding(Purpose::Queues);
-    checkpoint.set(9 * MIB);
-    assert!(filled(&pool, "A", Purpose::State).amount() >= below_reserve);
-    checkpoint.set(20 * MIB);
-    assert!(filled(&pool, "A", Purpose::State).amount() < below_reserve - 4 * MIB);
+fn a_checkpoint_or_a_backlog_limits_state_only_by_what_exceeds_the_reserve() {
+    for (limit_mib, free_mib) in [(48, 10), (192, 36)] {
+        let fill = |queued_mib: u64| {
+            let pool = Pool::new(limit_mib * MIB);
+            let queue = pool.share("B").holding(Purpose::Queues);
+            queue.set(queued_mib * MIB);
+            let state = filled(&pool, "A", Purpose::State);
+            assert_eq!(state.share().pressure(), Pressure::Exhausted);
+            assert!(!pool.is_overrun());
+            state.amount()
+        };
+        assert_eq!(fill(free_mib), fill(0));
+        assert_eq!(fill(free_mib + 5), fill(0) - 5 * MIB);
+    }
 }
 
 #[test]

@@ -1,0 +1,58 @@
+//! Memory that the queues of several accounts refer to.
+//!
+//! The pool counts it once. Each account counts all of it for as long as it holds on to it, so none pays for another's delay.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::{Pool, Purpose, Share};
+
+/// Counts in the pool and in no account, until it is dropped.
+#[derive(Debug)]
+pub struct SharedCharge {
+    pool: Arc<Pool>,
+    amount: u64,
+}
+
+/// Counts among an account's queues and not in the pool, until it is dropped.
+#[derive(Debug)]
+pub struct Attribution {
+    share: Arc<Share>,
+    amount: u64,
+}
+
+impl SharedCharge {
+    pub fn new(pool: &Arc<Pool>, amount: u64) -> SharedCharge {
+        pool.used.fetch_add(amount, Relaxed);
+        SharedCharge {
+            pool: pool.clone(),
+            amount,
+        }
+    }
+
+    pub fn attribute_to(&self, share: &Arc<Share>) -> Attribution {
+        share.used[Purpose::Queues as usize].fetch_add(self.amount, Relaxed);
+        Attribution {
+            share: share.clone(),
+            amount: self.amount,
+        }
+    }
+}
+
+impl Attribution {
+    pub fn share(&self) -> &Arc<Share> {
+        &self.share
+    }
+}
+
+impl Drop for SharedCharge {
+    fn drop(&mut self) {
+        self.pool.used.fetch_sub(self.amount, Relaxed);
+    }
+}
+
+impl Drop for Attribution {
+    fn drop(&mut self) {
+        self.share.used[Purpose::Queues as usize].fetch_sub(self.amount, Relaxed);
+    }
+}
