@@ -524,6 +524,26 @@ mod tests {
     }
 
     #[test]
+    fn importing_accounts_share_one_copy_and_each_is_charged_while_it_holds_that() {
+        let (pool, body) = (budget::Pool::unlimited(), vec![7; 1 << 20]);
+        let shares = Vec::from_iter((0..50).map(|number| pool.share(&number.to_string())));
+        let mut queues = Vec::from_iter(shares.iter().map(Outbound::new));
+        let exported = SharedBody::of(&body, || 50);
+        for out in &mut queues {
+            let _imported = SharedBody::of(&body, || 1);
+            out.append_message(6, |buf| buf.extend_from_slice(b"line\r\n"), &body);
+            out.charge();
+        }
+        drop(exported);
+        let charged = |number: usize| shares[number].used(budget::Purpose::Queues) >> 20;
+        assert_eq!((pool.used() >> 20, charged(1), charged(49)), (2, 1, 1));
+        queues.drain(..49);
+        assert_eq!((pool.used() >> 20, charged(1), charged(49)), (1, 0, 1));
+        drop(queues);
+        assert_eq!(pool.used(), 0);
+    }
+
+    #[test]
     fn recipients_of_different_parts_share_one_copy() {
         let (pool, body) = (
             budget::Pool::unlimited(),

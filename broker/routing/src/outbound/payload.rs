@@ -1,8 +1,8 @@
-//! One copy of a message for all of its recipients in an account.
+//! One copy of a message for all of its recipients, in whatever account.
 
 use std::{cell::RefCell, ops::Range, sync::Arc};
 
-use budget::{Holding, Purpose, Share};
+use budget::{Attribution, Share, SharedCharge};
 
 use crate::protocol_log;
 
@@ -19,18 +19,24 @@ const LARGE_BYTES: usize = 64 * 1024;
 /// A message's body with its line end.
 struct SharedCopy {
     bytes: Box<[u8]>,
-    memory: Holding,
+    memory: SharedCharge,
+}
+
+/// One account's hold on that.
+struct AccountCopy {
+    copy: Arc<SharedCopy>,
+    memory: Attribution,
 }
 
 /// What one recipient gets of that: with or without the headers, and with or without the line end.
 pub(super) struct Payload {
-    copy: Arc<SharedCopy>,
+    held: Arc<AccountCopy>,
     range: Range<u32>,
 }
 
 impl Payload {
     pub fn bytes(&self) -> &[u8] {
-        &self.copy.bytes[self.range.start as usize..self.range.end as usize]
+        &self.held.copy.bytes[self.range.start as usize..self.range.end as usize]
     }
 
     pub fn without_line_end(mut self) -> Payload {
@@ -43,7 +49,15 @@ impl Payload {
 struct FanOut {
     addresses: Range<usize>,
     has_recipient: bool,
-    latest: Option<Arc<SharedCopy>>,
+    latest: Option<Arc<AccountCopy>>,
+}
+
+impl FanOut {
+    /// Whether this is the message's body, with or without its headers.
+    fn contains(&self, body: &[u8]) -> bool {
+        let own = addresses(body);
+        own.start >= self.addresses.start && own.end == self.addresses.end
+    }
 }
 
 thread_local! {
@@ -61,7 +75,7 @@ fn is_worth_sharing(body: &[u8], even_if_small: impl FnOnce() -> bool) -> bool {
 
 /// While this lives, the queues that get its body may share one copy.
 pub(crate) struct SharedBody<'a> {
-    /// An import delivers from inside another delivery.
+    /// An import delivers from inside another delivery, and may have changed the body.
     outer: Option<FanOut>,
     _body: &'a [u8],
 }
@@ -69,7 +83,9 @@ pub(crate) struct SharedBody<'a> {
 impl<'a> SharedBody<'a> {
     #[inline]
     pub fn of(body: &'a [u8], recipients: impl FnOnce() -> usize) -> Option<SharedBody<'a>> {
-        is_worth_sharing(body, || recipients() >= WIDE_FAN_OUT).then(|| SharedBody {
+        let is_new =
+            || CURRENT.with_borrow(|current| current.as_ref().is_none_or(|it| !it.contains(body)));
+        (is_worth_sharing(body, || recipients() >= WIDE_FAN_OUT) && is_new()).then(|| SharedBody {
             outer: CURRENT.replace(Some(FanOut {
                 addresses: addresses(body),
                 has_recipient: false,
@@ -96,9 +112,7 @@ pub(super) fn shared(body: &[u8], share: &Arc<Share>, is_blocked: bool) -> Optio
 fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
     CURRENT.with_borrow_mut(|current| {
         let fan_out = current.as_mut()?;
-        let (own, whole) = (addresses(body), &fan_out.addresses);
-        let is_shared = own.start >= whole.start
-            && own.end == whole.end
+        let is_shared = fan_out.contains(body)
             && std::mem::replace(&mut fan_out.has_recipient, true)
             && (body.len() >= LARGE_BYTES || share.is_congested())
             // The log reads whole operations from one buffer.
@@ -107,17 +121,29 @@ fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
             return None;
         }
         let size = body.len() + 2;
-        fan_out
+        let held = match fan_out
             .latest
-            .take_if(|it| it.bytes.len() < size || !Arc::ptr_eq(it.memory.share(), share));
-        let copy = fan_out.latest.get_or_insert_with(|| {
-            let memory = share.holding(Purpose::Queues);
-            memory.set(size as u64);
-            let bytes = [body, b"\r\n"].concat().into_boxed_slice();
-            Arc::new(SharedCopy { bytes, memory })
-        });
-        let range = (copy.bytes.len() - size) as u32..copy.bytes.len() as u32;
-        let copy = copy.clone();
-        Some(Payload { copy, range })
+            .take()
+            .filter(|it| it.copy.bytes.len() >= size)
+        {
+            Some(held) if Arc::ptr_eq(held.memory.share(), share) => held,
+            other => {
+                let new_copy = || {
+                    Arc::new(SharedCopy {
+                        bytes: [body, b"\r\n"].concat().into_boxed_slice(),
+                        memory: SharedCharge::new(share.pool(), size as u64),
+                    })
+                };
+                let copy = other.map_or_else(new_copy, |it| it.copy.clone());
+                let memory = copy.memory.attribute_to(share);
+                Arc::new(AccountCopy { copy, memory })
+            }
+        };
+        let end = held.copy.bytes.len();
+        fan_out.latest = Some(held.clone());
+        Some(Payload {
+            held,
+            range: (end - size) as u32..end as u32,
+        })
     })
 }
