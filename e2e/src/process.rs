@@ -185,7 +185,12 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         if std::thread::panicking() {
+            // While a peer is down, its retries would push everything else out.
             let log = self.log();
+            let log = String::from_iter(
+                log.split_inclusive('\n')
+                    .filter(|it| !it.contains("trying to connect to route")),
+            );
             let start = log.ceil_char_boundary(log.len().saturating_sub(LOG_TAIL_BYTES));
             eprintln!("--- log of {}\n{}", self.name, &log[start..]);
         }

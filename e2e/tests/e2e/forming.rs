@@ -51,7 +51,15 @@ async fn a_broker_that_lost_its_store_rejoins_under_its_name() {
     std::fs::remove_dir_all(&store).expect("the store was there");
     cluster.restart(victim).await;
     ledger.publish_all(&context, "kept", 300).await;
-    cluster.settled(&context, "KEPT").await;
+    // For a moment the former store is no longer listed and the new one not yet, which `settled` would accept.
+    until("the new store has a current replica", async || {
+        let info = e2e::cluster_info(&context, "KEPT").await?;
+        let current = info.replicas.iter().filter(|it| it.current && !it.offline);
+        (current.count() == 2)
+            .then_some(())
+            .ok_or(format!("{info:?}"))
+    })
+    .await;
 
     // What it was given must be worth something: the messages live on with one of the others gone.
     let other = (leader + 2) % 3;

@@ -36,11 +36,16 @@ pub fn cluster_info(cluster: &Arc<Cluster>, local: &LocalStream) -> Option<Clust
         .group()
         .map(Group::replicas)
         .unwrap_or_default();
-    // A replica that does not vote yet has everything, but nothing can rely on it.
     let members = local
         .replica
         .group()
         .map(Group::members)
+        .unwrap_or_default();
+    // A replica may have everything before the group can rely on it, which takes a vote in each voter set.
+    let voter_sets = local
+        .replica
+        .group()
+        .map(Group::voter_sets)
         .unwrap_or_default();
     // A removed server stays assigned until another can replace it, which `desired` reports.
     let is_steady = leader.is_some() && assignment.moving.is_none();
@@ -54,7 +59,7 @@ pub fn cluster_info(cluster: &Arc<Cluster>, local: &LocalStream) -> Option<Clust
         .filter(|node| Some(*node) != leader && !is_removed(*node));
     let replicas = others.map(|node| {
         let status = known.iter().find(|local| local.node == node);
-        let votes = members.voters.contains(&node);
+        let votes = voter_sets.iter().all(|voters| voters.contains(&node));
         PeerInfo {
             name: cluster.server_name(node),
             current: votes && status.is_some_and(|status| status.current),
