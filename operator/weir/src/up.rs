@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use clap::Args;
 use reconcile::{
-    Directory, Entry, Environment, Outcome, OwnerId, Reconciler, Report, ResourceSet, Roots,
-    Servers,
+    Broker, Caller, Directory, Entry, Environment, Outcome, OwnerId, Reconciler, Report,
+    ResourceSet, Roots, Servers,
 };
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -136,9 +136,10 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     logins.update(&manifests, &keys).await?;
     let reload = Notify::new();
     let mut brokers = Brokers::start(&layout, &bootstrap)?;
+    let (connections, system_caller) = (Arc::new(servers()), roots.system_caller());
     let mut session = Session {
         reconciler: Reconciler::new(
-            Arc::new(servers()),
+            connections.clone(),
             Arc::new(keys.clone()),
             environment,
             roots,
@@ -155,14 +156,30 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         once: options.once,
         timeout: Duration::from_secs(options.timeout),
     };
+    let work = async {
+        until_routed(&*connections, &system_caller, layout.replicas).await;
+        session.work(&layout, &keys, &reload).await
+    };
     let outcome = tokio::select! {
-        outcome = session.work(&layout, &keys, &reload) => outcome,
+        outcome = work => outcome,
         error = brokers.keep_running(&reload) => Err(error),
         told = lifetime::told_to_stop() => told.map_err(Into::into),
     };
     session.bridges.stop().await;
     let stopped = brokers.stop().await;
     outcome.and(stopped)
+}
+
+/// Waits until all brokers answer. A new one that is asked alone would know none of the existing accounts.
+async fn until_routed(connections: &dyn Broker, system: &Caller, brokers: u16) {
+    let routed = async {
+        let ping = || connections.gather(system, "$SYS.REQ.SERVER.PING.IDZ", Vec::new());
+        while brokers > 1 && ping().await.map_or(0, |it| it.len()) < brokers.into() {
+            tokio::time::sleep(RETRY_MIN).await;
+        }
+    };
+    // The first pass reports what is wrong.
+    tokio::time::timeout(JOINING, routed).await.ok();
 }
 
 /// Starting without the manifests of an earlier run would revoke the credentials of all their Users.
