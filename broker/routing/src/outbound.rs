@@ -528,6 +528,8 @@ mod tests {
         let (pool, body) = (budget::Pool::unlimited(), vec![7; 1 << 20]);
         let shares = Vec::from_iter((0..50).map(|number| pool.share(&number.to_string())));
         let mut queues = Vec::from_iter(shares.iter().map(Outbound::new));
+        // A second recipient of one account, after those of others.
+        queues.insert(25, Outbound::new(&shares[1]));
         let exported = SharedBody::of(&body, || 50);
         for out in &mut queues {
             let _imported = SharedBody::of(&body, || 1);
@@ -537,7 +539,7 @@ mod tests {
         drop(exported);
         let charged = |number: usize| shares[number].used(budget::Purpose::Queues) >> 20;
         assert_eq!((pool.used() >> 20, charged(1), charged(49)), (2, 1, 1));
-        queues.drain(..49);
+        queues.drain(..50);
         assert_eq!((pool.used() >> 20, charged(1), charged(49)), (1, 0, 1));
         drop(queues);
         assert_eq!(pool.used(), 0);

@@ -39,12 +39,6 @@ impl SharedCharge {
     }
 }
 
-impl Attribution {
-    pub fn share(&self) -> &Arc<Share> {
-        &self.share
-    }
-}
-
 impl Drop for SharedCharge {
     fn drop(&mut self) {
         self.pool.used.fetch_sub(self.amount, Relaxed);

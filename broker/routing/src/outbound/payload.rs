@@ -1,6 +1,6 @@
 //! One copy of a message for all of its recipients, in whatever account.
 
-use std::{cell::RefCell, ops::Range, sync::Arc};
+use std::{cell::RefCell, collections::BTreeMap, ops::Range, sync::Arc};
 
 use budget::{Attribution, Share, SharedCharge};
 
@@ -25,7 +25,7 @@ struct SharedCopy {
 /// One account's hold on that.
 struct AccountCopy {
     copy: Arc<SharedCopy>,
-    memory: Attribution,
+    _memory: Attribution,
 }
 
 /// What one recipient gets of that: with or without the headers, and with or without the line end.
@@ -49,7 +49,9 @@ impl Payload {
 struct FanOut {
     addresses: Range<usize>,
     has_recipient: bool,
-    latest: Option<Arc<AccountCopy>>,
+    copy: Option<Arc<SharedCopy>>,
+    /// By the address of the account's share, which each keeps alive.
+    held: BTreeMap<usize, Arc<AccountCopy>>,
 }
 
 impl FanOut {
@@ -89,7 +91,8 @@ impl<'a> SharedBody<'a> {
             outer: CURRENT.replace(Some(FanOut {
                 addresses: addresses(body),
                 has_recipient: false,
-                latest: None,
+                copy: None,
+                held: BTreeMap::new(),
             })),
             _body: body,
         })
@@ -121,26 +124,27 @@ fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
             return None;
         }
         let size = body.len() + 2;
-        let held = match fan_out
-            .latest
-            .take()
-            .filter(|it| it.copy.bytes.len() >= size)
-        {
-            Some(held) if Arc::ptr_eq(held.memory.share(), share) => held,
-            other => {
-                let new_copy = || {
-                    Arc::new(SharedCopy {
-                        bytes: [body, b"\r\n"].concat().into_boxed_slice(),
-                        memory: SharedCharge::new(share.pool(), size as u64),
-                    })
-                };
-                let copy = other.map_or_else(new_copy, |it| it.copy.clone());
-                let memory = copy.memory.attribute_to(share);
-                Arc::new(AccountCopy { copy, memory })
-            }
+        if fan_out.copy.take_if(|it| it.bytes.len() < size).is_some() {
+            fan_out.held.clear();
+        }
+        let copy = fan_out.copy.get_or_insert_with(|| {
+            Arc::new(SharedCopy {
+                bytes: [body, b"\r\n"].concat().into_boxed_slice(),
+                memory: SharedCharge::new(share.pool(), size as u64),
+            })
+        });
+        let hold = || {
+            Arc::new(AccountCopy {
+                _memory: copy.memory.attribute_to(share),
+                copy: copy.clone(),
+            })
         };
+        let held = fan_out
+            .held
+            .entry(Arc::as_ptr(share).addr())
+            .or_insert_with(hold)
+            .clone();
         let end = held.copy.bytes.len();
-        fan_out.latest = Some(held.clone());
         Some(Payload {
             held,
             range: (end - size) as u32..end as u32,
