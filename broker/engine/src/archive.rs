@@ -219,8 +219,13 @@ impl Archive {
         self.count(&self.counts.downloads, read)
     }
 
-    pub(crate) async fn exists(&self, path: String) -> Result<bool, ArchiveError> {
-        self.count_failure(self.storage.exists(path).await)
+    pub(crate) async fn has_any(&self, paths: Vec<String>) -> Result<bool, ArchiveError> {
+        for path in paths {
+            if self.count_failure(self.storage.exists(path).await)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub(crate) async fn delete(

@@ -61,4 +61,4 @@ pub use identity::load_identity;
 pub use leader::LocalStream;
 pub use meta::allowance::{Allowance, QuotaUse};
 pub use replica::Replica;
-pub use replica::archive::request as fetch_archived;
+pub use replica::archive::{inherited_objects, request as fetch_archived};

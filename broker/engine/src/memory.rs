@@ -20,6 +20,16 @@ const DISK_READ_BYTES: usize = 256 << 10;
 const POOL_PER_CHECKPOINTS: u64 = 16;
 /// That part is handed out in so many units.
 const CHECKPOINT_UNITS: u32 = 1024;
+/// A transfer to or from the archive holds a segment in two forms.
+const TRANSFER_BYTES: u64 = 16 << 20;
+/// Uploads and downloads take at most these parts of the pool, unless one alone needs more.
+const POOL_PER_UPLOADS: u64 = 8;
+const POOL_PER_DOWNLOADS: u64 = 4;
+/// In a tiny pool a transfer counts for this part at most, so that two fit the reserve and leave state its room.
+const POOL_PER_TRANSFER_CHARGE: u64 = 11;
+const TRANSFERS_MAX: u64 = 16;
+/// Transfers are charged to this, because a slow bucket must not make a tenant's publishers wait.
+const ARCHIVE_ACCOUNT: &str = "(archive)";
 /// A peer's report holds for this long, unless another replaces it.
 pub(crate) const REPORT_LIFETIME: Duration = Duration::from_secs(5);
 
@@ -33,6 +43,9 @@ pub struct Memory {
     cache_charge: Holding,
     disk_reads: Arc<Semaphore>,
     checkpoints: Semaphore,
+    /// Apart from downloads, since an upload may have to wait for one.
+    uploads: Semaphore,
+    downloads: Semaphore,
     /// The accounts that were short of memory here when they were last looked at.
     watched: Mutex<BTreeMap<String, Arc<Share>>>,
     pub(crate) has_watched: Notify,
@@ -43,7 +56,13 @@ pub struct Memory {
 impl Memory {
     /// The read cache is charged to `cache_account`.
     pub fn new(pool: Arc<Pool>, cache_account: &str, read_cache: ReadCache) -> Memory {
+        let limit = pool.limit();
+        let slots = |part: u64| {
+            Semaphore::new((limit / part / TRANSFER_BYTES).clamp(1, TRANSFERS_MAX) as usize)
+        };
         Memory {
+            uploads: slots(POOL_PER_UPLOADS),
+            downloads: slots(POOL_PER_DOWNLOADS),
             cache_charge: pool.share(cache_account).holding(Purpose::Caches),
             pool,
             read_cache: Arc::new(read_cache),
@@ -122,6 +141,26 @@ impl Memory {
         let permit = self.checkpoints.acquire_many(units as u32).await;
         share.add_paused(since.elapsed());
         permit.ok()
+    }
+
+    /// Waits until an object may be written or verified. Its memory is charged until the result is dropped.
+    pub(crate) async fn admit_upload(&self) -> (SemaphorePermit<'_>, Holding) {
+        self.admit_transfer(&self.uploads).await
+    }
+
+    /// The same for bringing a segment back.
+    pub(crate) async fn admit_download(&self) -> (SemaphorePermit<'_>, Holding) {
+        self.admit_transfer(&self.downloads).await
+    }
+
+    async fn admit_transfer<'a>(&self, slots: &'a Semaphore) -> (SemaphorePermit<'a>, Holding) {
+        let permit = slots
+            .acquire()
+            .await
+            .expect("the semaphore is never closed");
+        let memory = self.pool.share(ARCHIVE_ACCOUNT).holding(Purpose::Queues);
+        memory.set(TRANSFER_BYTES.min(self.pool.limit() / POOL_PER_TRANSFER_CHARGE));
+        (permit, memory)
     }
 
     /// Waits until a disk read of this size may begin.
@@ -213,5 +252,18 @@ mod tests {
         assert_eq!([on(&full, 3).0, on(&other, 2).0], [Pressure::None; 2]);
         tokio::time::advance(REPORT_LIFETIME).await;
         assert_eq!(on(&full, 2).0, Pressure::None);
+    }
+
+    #[tokio::test]
+    async fn archive_transfers_are_charged_and_wait_for_one_another() {
+        use futures::FutureExt;
+
+        let memory = Memory::new(Pool::new(176 << 20), "", ReadCache::default());
+        let first = [memory.admit_download().await, memory.admit_download().await];
+        assert!(memory.admit_download().now_or_never().is_none());
+        let _upload = memory.admit_upload().await;
+        assert_eq!(memory.pool.used(), 3 * TRANSFER_BYTES);
+        drop(first);
+        assert!(memory.admit_download().now_or_never().is_some());
     }
 }

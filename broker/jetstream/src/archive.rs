@@ -166,8 +166,9 @@ impl ObjectTable {
             .take_while(move |it| it.name.first_seq <= end)
     }
 
-    pub fn last_live(&self) -> Option<Object> {
-        self.live.values().next_back().copied()
+    /// The live objects, from the last to the first.
+    pub fn newest(&self) -> impl Iterator<Item = Object> {
+        self.live.values().rev().copied()
     }
 
     /// The live objects that have an erased message, or lack encryption.

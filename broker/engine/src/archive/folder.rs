@@ -60,12 +60,20 @@ pub(crate) struct Owners {
     /// Gets the new objects.
     pub current: u64,
     /// The standalone server from which the cluster grew.
-    pub founder: Option<u64>,
+    pub founder: Option<NodeId>,
 }
 
 impl Owners {
+    /// A rescued server's former cluster may use the folders from its earlier time as a standalone one.
+    pub fn standalone_id(node: NodeId, is_rescued: bool) -> u64 {
+        if is_rescued { !node.0 } else { node.0 }
+    }
+
     pub fn iter(self) -> impl Iterator<Item = u64> {
-        [self.current].into_iter().chain(self.founder)
+        let ids = |node| [false, true].map(|is_rescued| Owners::standalone_id(node, is_rescued));
+        [self.current]
+            .into_iter()
+            .chain(self.founder.into_iter().flat_map(ids))
     }
 
     pub fn contains(self, owner: u64) -> bool {

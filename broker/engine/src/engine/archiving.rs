@@ -62,12 +62,7 @@ fn interval(archive: &Archive) -> Duration {
 fn owners(cluster: &Cluster) -> Owners {
     let (env, lineage) = (&cluster.env, cluster.lineage.borrow());
     let Some(id) = lineage.cluster.filter(|_| env.is_clustered()) else {
-        // A rescued server's former cluster may use the folders from its earlier time as a standalone one.
-        let current = if standalone::is_rescued(env) {
-            !env.node().0
-        } else {
-            env.node().0
-        };
+        let current = Owners::standalone_id(env.node(), standalone::is_rescued(env));
         return Owners {
             current,
             founder: None,
@@ -79,7 +74,7 @@ fn owners(cluster: &Cluster) -> Owners {
         .filter(|_| founders.len() == 1 && lineage.fenced.is_empty());
     Owners {
         current: id.0,
-        founder: founder.map(|node| node.0),
+        founder: founder.copied(),
     }
 }
 

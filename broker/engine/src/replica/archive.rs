@@ -12,7 +12,7 @@ mod probe;
 mod share;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use consensus::{MachineError, NodeId};
@@ -35,7 +35,7 @@ pub(super) use probe::Sharing;
 
 /// Segments that each stage of a pass moves at most, so that one stream neither holds up the others nor fills the disk.
 const SEGMENTS_PER_STAGE: usize = 16;
-/// See [`PassMemory::no_checkpoint_until`].
+/// During long work, the time between checkpoints that free no file.
 const BUSY_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a pass waits for the log or for another server.
 const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,6 +46,8 @@ pub struct Archiving {
     memory: tokio::sync::Mutex<PassMemory>,
     /// See [`settled_version`].
     settled_version: AtomicU64,
+    /// See [`inherited_objects`].
+    inherited: AtomicU64,
     /// Held while a segment is downloaded to be read.
     fetching: tokio::sync::Mutex<()>,
     /// After a failed download, the time of the next attempt.
@@ -65,6 +67,8 @@ struct PassMemory {
     /// Live objects that the last listing lacked.
     unlisted: Vec<Object>,
     settling: Option<collect::Settling>,
+    /// When it last wrote the checkpoints for that.
+    settled_at: Option<Instant>,
     /// Set during long work that frees no file, since each checkpoint lists all segments.
     no_checkpoint_until: Option<Instant>,
 }
@@ -119,6 +123,16 @@ pub(crate) async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, 
         // An upload may have ended after the replica's folder was emptied.
         note_leftovers(replica);
     }
+    let inherited = pass.table(|table| {
+        let objects = table
+            .live(0..=u64::MAX)
+            .chain(table.retired().map(|(object, _)| object));
+        objects.filter(|it| !owners.contains(it.name.owner)).count()
+    });
+    replica
+        .archiving
+        .inherited
+        .store(inherited as u64, Ordering::Relaxed);
     if !pass.has_more {
         pass.memory.no_checkpoint_until = None;
     }
@@ -126,6 +140,11 @@ pub(crate) async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, 
         .into_iter()
         .collect::<Result<(), _>>()
         .map(|()| pass.has_more)
+}
+
+/// The objects in a former cluster's folder that the stream still needs, as of the last pass.
+pub fn inherited_objects(replica: &Replica) -> u64 {
+    replica.archiving.inherited.load(Ordering::Relaxed)
 }
 
 /// Has the folders of a replica checked that was deleted or replaced.

@@ -208,6 +208,8 @@ definitions! {
         "Archived segments of this server's replicas.";
     ARCHIVE_RETIRED: GAUGE "weir_archive_retired_objects" []
         "Unused objects of this server's streams that are kept until every replica can do without them.";
+    ARCHIVE_INHERITED: GAUGE "weir_archive_inherited_objects" []
+        "Objects that this server's streams still need from the cluster that a forced recovery replaced.";
     ARCHIVE_UPLOADS: COUNTER "weir_archive_uploads_total" []
         "Segments uploaded to the archive by this server.";
     ARCHIVE_DOWNLOADS: COUNTER "weir_archive_downloads_total" []

@@ -54,6 +54,10 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
                 .read(|machine| machine.archive().retired().len() as u64)
         });
         sheet.count(&ARCHIVE_RETIRED, &[], retired.sum());
+        let inherited = assets
+            .iter()
+            .map(|asset| engine::inherited_objects(&asset.replica));
+        sheet.count(&ARCHIVE_INHERITED, &[], inherited.sum());
         sheet.count(&ARCHIVE_UPLOADS, &[], numbers.uploads);
         sheet.count(&ARCHIVE_DOWNLOADS, &[], numbers.downloads);
         sheet.count(&ARCHIVE_FAILURES, &[], numbers.failures);

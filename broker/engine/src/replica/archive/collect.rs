@@ -14,10 +14,10 @@ use jetstream::archive::{Object, ObjectName, ObjectTable, RETIRED_AT_ONCE_MAX, S
 use messages::Place;
 use tokio::time::Instant;
 
-use super::{CONSENSUS_TIMEOUT, Pass, SEGMENTS_PER_STAGE, shared_folder};
+use super::{BUSY_CHECKPOINT_INTERVAL, CONSENSUS_TIMEOUT, Pass, SEGMENTS_PER_STAGE, shared_folder};
 use crate::archive::ArchiveError;
 use crate::peer::rpc;
-use crate::replica::Replica;
+use crate::replica::{Replica, repair};
 
 /// Time between two searches of a stream's folder for interrupted uploads and lost objects. A start and an election cause one too.
 const LISTING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -115,15 +115,14 @@ impl Pass<'_> {
             tokio::task::consume_budget().await;
         }
         // A crash may return to either of the last two checkpoints.
-        let is_deferred = self
-            .memory
-            .no_checkpoint_until
-            .is_some_and(|until| Instant::now() < until);
+        let is_recent = |at: Instant| at.elapsed() < BUSY_CHECKPOINT_INTERVAL;
+        let is_deferred = self.has_more && self.memory.settled_at.is_some_and(is_recent);
         if self.memory.settling.is_some()
             && !is_deferred
             && replica.checkpoint().await
             && replica.checkpoint().await
         {
+            self.memory.settled_at = Some(Instant::now());
             let version = self.memory.settling.take().map_or(settled, |it| it.version);
             replica
                 .archiving
@@ -242,34 +241,37 @@ impl Pass<'_> {
         let is_unlisted = |it: &ObjectName| {
             it.version < version && self.owners.contains(it.owner) && !listed.contains(it)
         };
-        let unlisted = self.table(|table| {
-            table
-                .live(0..=u64::MAX)
-                .filter(|it| is_unlisted(&it.name))
-                .collect()
+        let unlisted = self.replica.read(|machine| {
+            let is_needed = |it: &Object| {
+                machine
+                    .store()
+                    .next_segment(it.seqs(), Place::SharedObjects)
+                    .is_some()
+            };
+            let live = machine.archive().live(0..=u64::MAX);
+            Vec::from_iter(live.filter(|it| is_unlisted(&it.name) && is_needed(it)))
         });
+        if let Some(first) = unlisted.first() {
+            let ((account, stream), count) = (self.replica.key(), unlisted.len());
+            tracing::error!(account, stream, count, first = %first.name, "objects are missing from the archive");
+        }
         (self.memory.unlisted, self.memory.listed_at) = (unlisted, Some(now));
         self.memory.suspects.append(&mut listed);
         Ok(())
     }
 
-    /// Writes lost objects again, if any replica still has their messages.
+    /// Writes a lost object again, if any replica still has its messages. Those are repaired in memory until a checkpoint,
+    /// so it is one object in each pass.
     async fn restore_unlisted(&mut self) -> Result<(), ArchiveError> {
-        for _ in 0..SEGMENTS_PER_STAGE {
-            let Some(&object) = self.memory.unlisted.last() else {
-                return Ok(());
-            };
-            if self
-                .replica
-                .read(|it| it.store().next_segment(object.seqs(), Place::SharedObjects))
-                .is_some()
-            {
-                let verified = self.verify(object.seqs()).await;
-                self.unless_unreadable(verified)?;
-            }
+        let replica = self.replica;
+        let Some(&object) = self.memory.unlisted.last() else {
+            return Ok(());
+        };
+        if repair::known(replica).is_empty() && replica.checkpoint().await {
+            let verified = self.verify(object.seqs()).await;
+            self.unless_unreadable(verified)?;
             self.memory.unlisted.pop();
         }
-        self.has_more = true;
         Ok(())
     }
 

@@ -120,6 +120,7 @@ async fn fetch(replica: &Replica, seq: u64) -> Result<(), ArchiveError> {
     };
     let Some(work) = work else { return Ok(()) };
     let fetched = async {
+        let _admitted = replica.env.memory.admit_download().await;
         let copy = if work.is_shared() {
             let assembly = assemble(replica, archive, work, seq..=seq).await?;
             with_files(replica, move || assembly.copy()).await?
@@ -143,6 +144,7 @@ pub(super) async fn restore(
     archive: &Archive,
     work: Download,
 ) -> Result<bool, ArchiveError> {
+    let _admitted = replica.env.memory.admit_download().await;
     let done = if work.is_shared() {
         let assembly = assemble(replica, archive, work, 0..=u64::MAX).await?;
         with_files(replica, move || assembly.restore()).await?

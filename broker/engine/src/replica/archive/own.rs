@@ -32,6 +32,7 @@ impl Pass<'_> {
     /// False if the segment is corrupt or has changed.
     async fn upload_own(&mut self, work: Upload) -> Result<bool, ArchiveError> {
         let (replica, folder, seqs) = (self.replica, own_folder(self.replica), work.seqs());
+        let _admitted = replica.env.memory.admit_upload().await;
         let Some(work) = with_files(replica, move || work.read()).await? else {
             self.find_corruption(seqs).await;
             return Ok(false);

@@ -13,8 +13,8 @@ pub(in crate::replica) enum Sharing {
 }
 
 impl Sharing {
-    /// What is known so far. If that is nothing, it begins to look for the object with this path.
-    pub(in crate::replica) fn probe(replica: &Replica, path: String) -> Sharing {
+    /// What is known so far. If that is nothing, it begins to look for one of the objects with these paths.
+    pub(in crate::replica) fn probe(replica: &Replica, paths: Vec<String>) -> Sharing {
         let (Some(archive), Some(this)) = (replica.env.archive.clone(), replica.this()) else {
             return Sharing::Separate;
         };
@@ -22,7 +22,7 @@ impl Sharing {
         if *sharing == Sharing::Unknown {
             *sharing = Sharing::Probing;
             task_cpu::spawn("jetstream", async move {
-                let found = match archive.exists(path).await {
+                let found = match archive.has_any(paths).await {
                     Ok(true) => Sharing::Shared,
                     Ok(false) => Sharing::Separate,
                     Err(error) => {

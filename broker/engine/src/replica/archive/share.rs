@@ -44,7 +44,7 @@ impl Pass<'_> {
             from = seqs.end() + 1;
             let is_due = replica.is_leader() && self.is_older(*seqs.end(), before_ns).await;
             let covered_seq = self
-                .table(ObjectTable::last_live)
+                .table(|table| table.newest().next())
                 .map_or(0, |object| object.last_seq);
             if !is_due && *seqs.start() > covered_seq {
                 break;
@@ -181,6 +181,7 @@ impl Pass<'_> {
     /// Writes an object from the messages here, reads it back, and returns how many it has.
     async fn write(&mut self, object: Object) -> Result<u64, ArchiveError> {
         let replica = self.replica;
+        let _admitted = replica.env.memory.admit_upload().await;
         let mut writer = replica.read(|it| {
             ObjectWriter::new(compression(it), keys(replica, it.archive(), object.name))
         });
@@ -220,7 +221,12 @@ impl Pass<'_> {
 
     /// Gives up the file or the own object of a segment, if live objects have all of its messages.
     async fn release(&mut self, seqs: RangeInclusive<u64>) -> Result<bool, ArchiveError> {
-        if self.keeps_all || self.uncovered(seqs.clone()).is_some() {
+        // The owner of an inherited object may delete it at any time.
+        let is_ours = |object: Object| self.owners.contains(object.name.owner);
+        if self.keeps_all
+            || self.uncovered(seqs.clone()).is_some()
+            || !self.table(|it| it.live(seqs.clone()).all(is_ours))
+        {
             return Ok(false);
         }
         let replica = self.replica;
@@ -234,6 +240,7 @@ impl Pass<'_> {
         if !self.verify(seqs.clone()).await? {
             return Ok(false);
         }
+        let _admitted = replica.env.memory.admit_upload().await;
         match with_files(replica, move || work.release()).await? {
             Some(done) => Ok(self.note_archived(done)),
             None => {
@@ -271,6 +278,7 @@ impl Pass<'_> {
 
     async fn is_complete(&self, object: Object) -> Result<bool, ArchiveError> {
         let replica = self.replica;
+        let _admitted = replica.env.memory.admit_upload().await;
         let content = match self
             .archive
             .get(

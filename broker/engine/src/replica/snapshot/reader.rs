@@ -11,7 +11,7 @@ use super::record::{
     RESUMED, put_damaged, put_deleted, put_message, put_record, put_reference, put_state,
     put_summary, read_seq,
 };
-use super::references::newest_object;
+use super::references::newest_objects;
 use crate::replica::Replica;
 
 /// Messages read under one lock.
@@ -93,16 +93,16 @@ impl Reader {
             let (table, store) = (machine.archive(), machine.store());
             let reference = store.reference(self.next_seq)?;
             let is_covered = table.uncovered(store, reference.seqs()).is_none();
-            is_covered.then_some((reference, newest_object(&self.replica, table)?))
+            is_covered.then(|| (reference, newest_objects(&self.replica, table)))
         });
-        let Some((reference, path)) = found else {
+        let Some((reference, paths)) = found else {
             return Ok(false);
         };
         let last_seq = *reference.seqs().end();
         let Some(encoded) = reference.encode().map_err(MachineError::new)? else {
             return Ok(false);
         };
-        put_reference(&mut self.out, &path, &encoded);
+        put_reference(&mut self.out, &paths, &encoded);
         self.next_seq = last_seq + 1;
         Ok(true)
     }

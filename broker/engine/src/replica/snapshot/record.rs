@@ -21,8 +21,11 @@ pub(super) const DAMAGED: u8 = 4;
 pub(super) const RESUMED: u8 = 5;
 /// In place of all `DELETED` records: a [`Summary`].
 pub(super) const SUMMARY: u8 = 6;
-/// Messages in the archive, with the path of an object to look for. Only for a receiver whose resume point accepts that.
+/// Messages in the archive, with the paths of objects to look for. Only for a receiver whose resume point accepts that.
 pub(super) const REFERENCE: u8 = 7;
+
+/// More than one, so that a lost object does not make a shared archive look like another.
+pub(super) const PROBED_OBJECTS_MAX: usize = 2;
 
 /// Longest record of a snapshot, in bytes: the largest message, or the machine's state.
 pub(super) const RECORD_BYTES_MAX: usize = 1 << 30;
@@ -109,16 +112,19 @@ pub(super) fn read_message(fields: &mut Fields) -> Result<StoredMessage, Damaged
     })
 }
 
-pub(super) fn put_reference(out: &mut BytesMut, path: &str, reference: &[u8]) {
-    let mut body = FieldWriter::with_capacity(path.len() + reference.len() + 16);
-    body.str(path);
+pub(super) fn put_reference(out: &mut BytesMut, paths: &[String], reference: &[u8]) {
+    let mut body = FieldWriter::default();
+    body.u64(paths.len() as u64);
+    paths.iter().for_each(|path| body.str(path));
     body.bytes(reference);
     put_record(out, REFERENCE, &body.finish());
 }
 
-pub(super) fn read_reference(fields: &mut Fields) -> Result<(String, Bytes), Damaged> {
+pub(super) fn read_reference(fields: &mut Fields) -> Result<(Vec<String>, Bytes), Damaged> {
+    let count = fields.count(PROBED_OBJECTS_MAX, "object count")?;
+    let paths = (0..count).map(|_| fields.string(FIELD_BYTES_MAX, "object"));
     Ok((
-        fields.string(FIELD_BYTES_MAX, "object")?,
+        paths.collect::<Result<_, _>>()?,
         fields.bytes(RECORD_BYTES_MAX, "reference")?,
     ))
 }

@@ -5,7 +5,7 @@ use jetstream::archive::ObjectTable;
 use jetstream::codec::Reader as Fields;
 use messages::{MessageStore, Place};
 
-use super::record::read_reference;
+use super::record::{PROBED_OBJECTS_MAX, read_reference};
 use crate::replica::Replica;
 use crate::replica::archive::{Sharing, note_leftovers, shared_folder};
 use crate::replica::error::store_error;
@@ -13,10 +13,12 @@ use crate::replica::error::store_error;
 const SEPARATE: &str =
     "this server does not see the leader's archive; asking for the messages instead";
 
-/// The path of the newest object of a stream. A server that finds it has the same archive.
-pub(super) fn newest_object(replica: &Replica, table: &ObjectTable) -> Option<String> {
-    let name = table.last_live()?.name;
-    Some(shared_folder(replica, name.owner).path(&name.to_string()))
+/// The paths of the newest objects of a stream. A server that finds one of them has the same archive.
+pub(super) fn newest_objects(replica: &Replica, table: &ObjectTable) -> Vec<String> {
+    let names = table.newest().take(PROBED_OBJECTS_MAX).map(|it| it.name);
+    names
+        .map(|name| shared_folder(replica, name.owner).path(&name.to_string()))
+        .collect()
 }
 
 pub(super) fn are_accepted(replica: &Replica) -> bool {
@@ -28,8 +30,8 @@ pub(super) fn append(
     staged: &mut dyn MessageStore,
     fields: &mut Fields,
 ) -> Result<(), MachineError> {
-    let (path, reference) = read_reference(fields).map_err(MachineError::new)?;
-    match Sharing::probe(replica, path) {
+    let (paths, reference) = read_reference(fields).map_err(MachineError::new)?;
+    match Sharing::probe(replica, paths) {
         Sharing::Separate => Err(MachineError::new(SEPARATE)),
         _ => staged.append_reference(&reference).map_err(store_error),
     }
@@ -46,12 +48,13 @@ pub(super) fn check(
     if segments.peek().is_none() {
         return Ok(());
     }
-    let is_covered = segments.all(|seqs| table.uncovered(staged, seqs).is_none());
-    let path = newest_object(replica, table).filter(|_| is_covered);
-    let path = path.ok_or_else(|| {
-        MachineError::new("the snapshot refers to objects that were retired meanwhile")
-    })?;
-    match Sharing::probe(replica, path) {
+    if segments.any(|seqs| table.uncovered(staged, seqs).is_some()) {
+        return Err(MachineError::new(
+            "the snapshot refers to objects that were retired meanwhile",
+        ));
+    }
+    let paths = newest_objects(replica, table);
+    match Sharing::probe(replica, paths) {
         Sharing::Shared => Ok(()),
         Sharing::Separate => Err(MachineError::new(SEPARATE)),
         Sharing::Unknown | Sharing::Probing => Err(MachineError::passing(
