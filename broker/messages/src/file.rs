@@ -37,7 +37,6 @@ use reader::Reader;
 use segment::{Segment, SegmentName};
 use tables::Tables;
 use tail::Tail;
-use times::Times;
 
 mod archive;
 mod borrow;
@@ -175,9 +174,6 @@ pub struct FileRecords {
     unused_objects: Vec<String>,
     /// Downloaded copies by the id of their archived block. Each is read as a block of its own, since its frames may differ.
     copies: Mutex<BTreeMap<u64, Arc<Block<Segment>>>>,
-    times: Arc<Mutex<archive::Times>>,
-    /// Those of a segment with damaged messages, by its block's id, as its sidecar has them.
-    sidecar_times: Mutex<Option<(u64, Option<Times>)>>,
     /// Files were created since the directory was last synced.
     names_changed: bool,
     /// Bytes of the files that the next checkpoint deletes, and the one after it.
@@ -231,8 +227,6 @@ impl FileRecords {
             left_objects: Vec::new(),
             unused_objects: Vec::new(),
             copies: Mutex::default(),
-            times: Arc::default(),
-            sidecar_times: Mutex::default(),
             names_changed: false,
             doomed_bytes: [0; 2],
         }
@@ -383,6 +377,7 @@ impl Records for FileRecords {
     fn finish(&mut self, block: &mut Block<Segment>) -> Result<(), Error> {
         self.flush(block)?;
         block.data.is_finished = true;
+        block.data.times.iter_mut().for_each(|times| times.shrink());
         Ok(())
     }
 
@@ -434,11 +429,15 @@ impl Records for FileRecords {
     }
 
     fn time(&self, index: &Index<Segment>, found: Located) -> Result<i64, Error> {
-        match index.blocks[found.at.block].data.archived {
-            _ if self.repaired.contains_key(&found.seq) => Ok(self.read(index, found)?.time_ns),
-            Some(_) => self.archived_time(index, found),
-            None => self.local_time(index, found),
+        match times::indexed(index, found)? {
+            Some(time_ns) => Ok(time_ns),
+            None => Ok(self.read(index, found)?.time_ns),
         }
+    }
+
+    fn last_time(&self, block: &Block<Segment>) -> Option<i64> {
+        // The index may have only a guess for a repaired message.
+        times::last_indexed(block).filter(|_| self.repaired.range(block.seqs()).next().is_none())
     }
 
     fn accounted_size(&self, found: Located) -> u64 {
@@ -556,8 +555,6 @@ impl Records for FileRecords {
     fn relax(&mut self) {
         self.reader.relax();
         self.tables.relax();
-        *self.times.lock() = archive::Times::default();
-        *self.sidecar_times.get_mut() = None;
         if self.tail.is_empty() {
             self.writer = None;
             self.tail.shrink();

@@ -223,11 +223,6 @@ impl<D> Index<D> {
         }))
     }
 
-    /// Whether a message is the oldest of its block.
-    pub(crate) fn is_first_in_block(&self, found: Located) -> bool {
-        self.live.next(self.blocks[found.at.block].base_seq) == Some(found.seq)
-    }
-
     /// The id of a message's subject, which may be [`UNKNOWN_SUBJECT`].
     pub(crate) fn subject_id(&self, found: Located) -> Result<u32, Error> {
         let block = &self.blocks[found.at.block];

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::cold::waiting;
+use crate::index::table::ENTRIES_PER_PAGE;
 use crate::index::{Index, Located};
 use crate::{
     Archival, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, Filters,
@@ -142,11 +143,50 @@ impl<R: Records> Store<R> {
         Ok(None)
     }
 
-    /// The first such message of these blocks.
-    fn readable_in(&self, mut blocks: Range<usize>) -> Result<Option<(Located, i64)>, Error> {
-        blocks
-            .find_map(|block| self.readable_from(block, 0).transpose())
-            .transpose()
+    /// False only if no message up to the end of this block is reached.
+    fn may_reach(
+        &self,
+        block: usize,
+        is_reached: impl Fn(u64, i64) -> bool,
+    ) -> Result<bool, Error> {
+        let block = &self.index.blocks[block];
+        if let Some(time_ns) = self.records.last_time(block) {
+            return Ok(is_reached(block.last_seq(), time_ns));
+        }
+        let Some(seq) = self.index.live.prev(block.last_seq()) else {
+            return Ok(false);
+        };
+        match self.index.locate(seq)?.map(|found| self.time(found)) {
+            None | Some(Err(Error::Damaged { .. })) => Ok(true),
+            Some(time_ns) => Ok(is_reached(seq, time_ns?)),
+        }
+    }
+
+    /// The first readable message of a block that is reached.
+    fn first_reached(
+        &self,
+        at: usize,
+        is_reached: impl Fn(u64, i64) -> bool,
+    ) -> Result<Option<u64>, Error> {
+        let block = &self.index.blocks[at];
+        let (mut seqs, mut found) = (block.seqs(), None);
+        if block.paged().is_some() && self.records.last_time(block).is_some() {
+            seqs.start = self.index.table(block).page_before(&is_reached)?;
+        }
+        // Growing steps keep the search within one page of a table if the message is there.
+        let mut step = u64::from(ENTRIES_PER_PAGE) - 1;
+        while !seqs.is_empty() {
+            let probe = seqs.start + step.min((seqs.end - seqs.start) / 2);
+            step = step.saturating_mul(2);
+            match self.readable_from(at, probe)? {
+                Some((message, time)) if is_reached(message.seq, time) => {
+                    (found, seqs.end) = (Some(message.seq), probe);
+                }
+                Some((message, _)) => seqs.start = message.seq + 1,
+                None => seqs.end = probe,
+            }
+        }
+        Ok(found)
     }
 }
 
@@ -468,52 +508,27 @@ where
     }
 
     fn seq_at_time_in(&self, seqs: Range<u64>, time_ns: i64) -> Result<Option<u64>, Error> {
-        let blocks = &self.index.blocks;
         let is_reached = |seq, time| seq >= seqs.end || (seq >= seqs.start && time >= time_ns);
-        // The last block that begins before the time, then the first message in it that does not.
-        let mut low = 0;
-        let mut high = blocks.len();
-        // Expiry looks for a time in the oldest block.
-        if high > 1
-            && let Some((message, time)) = self.readable_from(1, 0)?
-            && is_reached(message.seq, time)
-        {
-            high = 1;
-        }
-        while low < high {
-            let middle = (low + high) / 2;
-            match self.readable_in(middle..high)? {
-                Some((message, time)) if !is_reached(message.seq, time) => {
-                    low = message.at.block + 1
-                }
-                _ => high = middle,
+        let mut blocks = 0..self.index.blocks.len();
+        while !blocks.is_empty() {
+            // Expiry looks for a time in the oldest block.
+            let probe = match blocks.start {
+                0 => 0,
+                start => start.midpoint(blocks.end),
+            };
+            match self.may_reach(probe, is_reached)? {
+                true => blocks.end = probe,
+                false => blocks.start = probe + 1,
             }
         }
-        if let Some(block) = low.checked_sub(1) {
-            let Range {
-                start: mut from,
-                end: mut to,
-            } = blocks[block].seqs();
-            let mut found = None;
-            while from < to {
-                let middle = from.midpoint(to);
-                match self.readable_from(block, middle)? {
-                    Some((message, time)) if is_reached(message.seq, time) => {
-                        found = Some(message.seq);
-                        to = middle;
-                    }
-                    Some((message, _)) => from = message.seq + 1,
-                    None => to = middle,
-                }
-            }
-            if let Some(seq) = found {
+        for block in blocks.start..self.index.blocks.len() {
+            if self.may_reach(block, is_reached)?
+                && let Some(seq) = self.first_reached(block, is_reached)?
+            {
                 return Ok(Some(seq).filter(|seq| *seq < seqs.end));
             }
         }
-        Ok(self
-            .readable_in(low..blocks.len())?
-            .map(|(message, _)| message.seq)
-            .filter(|seq| *seq < seqs.end))
+        Ok(None)
     }
 
     fn plan_rewrites(&mut self) -> Vec<Rewrite> {

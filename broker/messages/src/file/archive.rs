@@ -6,20 +6,17 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
-use crate::cold::may_wait;
-use crate::index::{Block, Index, Located};
+use crate::index::Block;
 use crate::{Archival, Compression, Error, MessageStore, Place};
 
 use super::segment::{Segment, SegmentName};
-use super::times::TimesRead;
 use super::{FileRecords, FileStore};
 
 pub use assembly::Assembly;
 pub use download::{Download, Downloaded, SegmentCopy};
 pub use reference::Reference;
-pub(super) use remains::{Remains, Times};
+pub(super) use remains::Remains;
 pub use shared::{ObjectWriter, object_seqs};
 pub use upload::{Upload, Uploaded, Uploading};
 
@@ -241,51 +238,5 @@ impl FileRecords {
             .extract_if(.., |(since, _)| *since < generation);
         self.unused_objects
             .extend(left.map(|(_, name)| name).filter(|name| is_own(name)));
-    }
-
-    /// The time of a message, which is known here also if the message is archived.
-    pub(super) fn archived_time(
-        &self,
-        index: &Index<Segment>,
-        found: Located,
-    ) -> Result<i64, Error> {
-        let block = &index.blocks[found.at.block];
-        let damaged = Error::Damaged { seq: found.seq };
-        let object = block
-            .data
-            .archived
-            .ok_or(Error::Archived { seq: found.seq })?;
-        if self.damaged.lock().contains(&found.seq) {
-            return Err(damaged);
-        }
-        let entry = found.at.entry;
-        let mut first = block.data.first_time.lock();
-        if let Some((known, time_ns)) = *first
-            && known == entry
-        {
-            return Ok(time_ns);
-        }
-        if !may_wait() && !self.times.lock().has(block.id) {
-            let (fs, dir, cache) = (self.fs.clone(), self.dir.clone(), self.times.clone());
-            let (block_id, name) = (block.id, object.name(SegmentName::of(block)));
-            let load = move || {
-                let remains = Remains::read(&*fs, &dir, &name).ok().flatten();
-                cache.lock().insert(block_id, remains.map(|it| it.times));
-            };
-            return Err(Error::cold(Arc::new(TimesRead(load))));
-        }
-        let time_ns = self.times.lock().get(block.id, entry, || {
-            let name = object.name(SegmentName::of(block));
-            let remains = Remains::read(&*self.fs, &self.dir, &name)?;
-            Ok(remains.map(|remains| remains.times))
-        })?;
-        let Some(time_ns) = time_ns else {
-            self.damaged.lock().insert(found.seq);
-            return Err(damaged);
-        };
-        if index.is_first_in_block(found) {
-            *first = Some((entry, time_ns));
-        }
-        Ok(time_ns)
     }
 }

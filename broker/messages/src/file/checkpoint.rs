@@ -256,7 +256,7 @@ impl FileRecords {
         for name in cleanup.new_sidecars {
             let data = position(index, name).map(|at| &mut index.blocks[at].data);
             if let Some(data) = data.filter(|data| data.archived.is_none()) {
-                (data.index, data.times) = (IndexPlace::NewSidecar, None);
+                data.index = IndexPlace::NewSidecar;
                 self.names_changed = true;
             }
         }

@@ -28,7 +28,10 @@ const MAGIC_WITHOUT_FRAMES: &[u8; 8] = b"weirmsg1";
 
 /// Begins the list of paged segments, with their catalog. It ends the manifest, where older releases do not read. They
 /// also write none, so it is never out of date.
-const PAGING_MAGIC: &[u8; 8] = b"weirpag1";
+const PAGING_MAGIC: &[u8; 8] = b"weirpag2";
+
+/// Stands for the time of a table that has none.
+const NO_TIME: i64 = i64::MIN;
 
 /// An empty file that exists while the name of the newest manifest may not be durable.
 const IN_DOUBT: &str = "checkpoint.pending";
@@ -251,6 +254,7 @@ impl Manifest {
                 put_varint(out, (paged.last_delta - (paged.entries - 1)).into());
                 put_varint(out, table.directory_bytes.into());
                 out.put_u32_le(table.source_crc);
+                out.put_i64_le(table.last_time_ns.unwrap_or(NO_TIME));
             }
         }
         put_varint(out, catalog.parts.len() as u64);
@@ -270,6 +274,7 @@ impl Manifest {
                 let table = TableId {
                     directory_bytes: from.varint_u32()?,
                     source_crc: u32::from_le_bytes(*from.take(4)?.first_chunk()?),
+                    last_time_ns: Some(from.u64()? as i64).filter(|time| *time != NO_TIME),
                 };
                 segment.paged = Some((
                     Paged {

@@ -443,9 +443,12 @@ impl Loader<'_> {
     ) -> Result<(), Error> {
         let object = object.name(segment.name);
         let remains = Remains::read(fs, dir, &object)?;
-        let known = remains
-            .as_ref()
-            .and_then(|remains| remains.index.decode(segment.name, segment.size_bytes));
+        let known = remains.as_ref().and_then(|remains| {
+            let mut known = remains.index.decode(segment.name, segment.size_bytes)?;
+            let times = || remains.times.iter().copied().collect();
+            known.times.get_or_insert_with(times);
+            Some(known)
+        });
         let Some(known) = known else {
             let dir = dir.display();
             tracing::error!(%dir, object, "index of an archived segment is corrupt");
@@ -461,10 +464,7 @@ impl Loader<'_> {
     fn place_indexed(&mut self, known: Contents<'_>, place: IndexPlace, file_len: u64) {
         let data = &mut self.block().data;
         data.index = place;
-        data.times = known
-            .times
-            .filter(|_| place == IndexPlace::Manifest)
-            .map(Box::new);
+        data.times = known.times.map(Box::new);
         let readable_bytes = match &mut data.frames {
             Some(frames) => {
                 frames.list = known.frames;

@@ -5,6 +5,7 @@
 use super::frames::{Frame, Frames};
 use super::segment::{IndexPlace, Segment, TableId};
 use super::tables::TableSource;
+use super::times::Times;
 use super::{FileRecords, sidecar};
 use crate::Error;
 use crate::index::table::Pager;
@@ -21,7 +22,11 @@ fn resident_bytes(block: &Block<Segment>) -> u64 {
         .frames
         .as_ref()
         .map_or(0, |it| it.list.len() * size_of::<Frame>());
-    RESIDENT_BYTES_MIN.max(block.entry_bytes() + frames as u64)
+    RESIDENT_BYTES_MIN.max(block.entry_bytes() + time_bytes(block) + frames as u64)
+}
+
+fn time_bytes(block: &Block<Segment>) -> u64 {
+    block.data.times.as_deref().map_or(0, Times::memory_bytes)
 }
 
 impl FileRecords {
@@ -90,7 +95,7 @@ impl FileRecords {
             }
             return;
         };
-        block.data.table = table;
+        (block.data.table, block.data.times) = (table, None);
         block
             .data
             .frames
@@ -102,9 +107,15 @@ impl FileRecords {
 
     /// Makes a segment resident, because its sidecar is about to be replaced.
     pub(super) fn page_in(&self, index: &mut Index<Segment>, at: usize) -> Result<(), Error> {
-        let frames = self.frames_of(index, &index.blocks[at])?;
+        let block = &index.blocks[at];
+        if block.paged().is_none() {
+            return Ok(());
+        }
+        let (frames, times) = (self.frames_of(index, block)?, index.table(block).times()?);
         index.page_in(at)?;
-        index.blocks[at].data.frames = frames;
+        let data = &mut index.blocks[at].data;
+        data.frames = frames;
+        data.times = (!times.is_empty()).then(|| Box::new(times.into_iter().collect()));
         Ok(())
     }
 
@@ -133,6 +144,8 @@ impl FileRecords {
         self.live_runs_bytes = runs_bytes as u64;
         let own_bytes = runs_bytes + index.blocks.len() * SEGMENT_EXTRA_BYTES;
         let blocks_bytes = index.blocks.capacity() * size_of::<Block<Segment>>();
-        self.segments_bytes = (own_bytes + blocks_bytes) as u64 + index.live.memory_bytes();
+        let times_bytes: u64 = index.resident_blocks().map(time_bytes).sum();
+        self.segments_bytes =
+            (own_bytes + blocks_bytes) as u64 + times_bytes + index.live.memory_bytes();
     }
 }

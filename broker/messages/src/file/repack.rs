@@ -157,10 +157,6 @@ impl FileRecords {
             return Ok(false);
         };
         self.page_in(index, at)?;
-        let times = self
-            .known_times(&index.blocks[at])
-            .unwrap_or_default()
-            .map(Box::new);
         let id = index.take_block_id();
         let block = &mut index.blocks[at];
         let name = SegmentName {
@@ -177,7 +173,7 @@ impl FileRecords {
         block.id = id;
         (block.data.frames, block.data.borrowed) = (done.frames, None);
         block.data.is_synced = true;
-        (block.data.index, block.data.times) = (IndexPlace::Manifest, times);
+        block.data.index = IndexPlace::Manifest;
         block.data.erasures = 0;
         Ok(true)
     }

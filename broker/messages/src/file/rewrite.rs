@@ -18,7 +18,7 @@ use crate::{Compression, Error};
 use super::frames::{self, Frames};
 use super::reader::Reader;
 use super::segment::{Segment, SegmentName, means_missing};
-use super::times::Times;
+use super::times::{self, Times};
 use super::{Erasure, FileRecords, record};
 
 /// Bytes copied per checkpoint, so that a checkpoint stays short. One segment may exceed it.
@@ -356,8 +356,7 @@ impl FileRecords {
                     } else if time_ns.is_none() && !self.repaired.contains_key(&seq) {
                         self.damaged.get_mut().insert(seq);
                         let found = index.locate(seq).unwrap_or_default();
-                        time_ns = found
-                            .and_then(|it| self.known_time(&index.blocks[it.at.block], it).ok()?);
+                        time_ns = found.and_then(|it| times::indexed(index, it).ok()?);
                     }
                     block.push(seq, subject, size_bytes);
                 } else {

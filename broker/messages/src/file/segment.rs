@@ -1,9 +1,6 @@
 //! A segment file, as the store knows it beside its index.
 
 use std::io;
-use std::sync::{Arc, OnceLock};
-
-use parking_lot::Mutex;
 
 use crate::Place;
 use crate::index::Block;
@@ -31,18 +28,14 @@ pub struct Segment {
     pub(super) index: IndexPlace,
     /// Meaningful while the block is paged.
     pub(super) table: TableId,
-    /// `None` if they are in the file with the index, or were never written down.
+    /// `None` if the block is paged, or if its sidecar is of a format without times.
     pub(super) times: Option<Box<Times>>,
-    /// Those from the file with the index, once this is the oldest segment and its messages expire.
-    pub(super) loaded_times: Arc<OnceLock<Option<Box<Times>>>>,
     /// Removed messages that had to be erased.
     pub(super) erasures: u32,
     /// The encoded live runs of a finished block, until a message is removed.
     pub(super) live_runs: Option<Vec<u8>>,
     /// Where the bytes are, if they are not only in the file.
     pub(super) archived: Option<Object>,
-    /// Entry and time of the first message, as last asked for.
-    pub(super) first_time: Mutex<Option<(usize, i64)>>,
 }
 
 impl Segment {
@@ -78,6 +71,8 @@ pub(super) struct TableId {
     /// The checksum of the sidecar that it was built from.
     pub(super) source_crc: u32,
     pub(super) directory_bytes: u32,
+    /// The time of its last entry; `None` if it has no times.
+    pub(super) last_time_ns: Option<i64>,
 }
 
 /// What tells the files of one block from all others.

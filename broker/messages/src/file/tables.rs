@@ -21,6 +21,7 @@ use super::archive::{Object, Remains};
 use super::reader::{PagePlace, Reader};
 use super::segment::{Segment, SegmentName, TableId, means_missing};
 use super::sidecar::{self, SIDECAR_SIZE_BYTES_MAX, Sidecar};
+use super::times::Times;
 use crate::Error;
 use crate::index::Block;
 use crate::index::table::{self, DIRECTORY_PAGE, Pager, Row};
@@ -63,18 +64,24 @@ pub(super) struct Tables {
 }
 
 impl Tables {
-    /// `None` if it is missing or corrupt.
-    fn read_source(&self, source: TableSource) -> Result<Option<Sidecar>, Error> {
+    /// The sidecar, with the times that are kept beside it if the segment is archived. `None` if it is missing or corrupt.
+    fn read_source(&self, source: TableSource) -> Result<Option<Remains>, Error> {
         if let Some(object) = source.archived {
-            let remains = Remains::read(&*self.fs, &self.dir, &object.name(source.name))?;
-            return Ok(remains.map(|remains| remains.index));
+            return Ok(Remains::read(
+                &*self.fs,
+                &self.dir,
+                &object.name(source.name),
+            )?);
         }
         match read_file(
             &*self.fs,
             &self.dir.join(source.name.sidecar_file()),
             SIDECAR_SIZE_BYTES_MAX,
         ) {
-            Ok(bytes) => Ok(Sidecar::of(bytes)?),
+            Ok(bytes) => Ok(Sidecar::of(bytes)?.map(|index| Remains {
+                index,
+                times: Vec::new(),
+            })),
             Err(error) if means_missing(&error) || error.kind() == io::ErrorKind::InvalidData => {
                 Ok(None)
             }
@@ -82,18 +89,18 @@ impl Tables {
         }
     }
 
-    /// The sidecar from which the table of a paged block was built.
-    pub(super) fn sidecar(&self, block: &Block<Segment>) -> Result<Sidecar, Error> {
-        let sidecar = self.read_source(TableSource::of(block))?;
-        let sidecar = sidecar.filter(|it| it.checksum() == block.data.table.source_crc);
-        sidecar.ok_or_else(|| self.inconsistent(block))
+    /// What the table of a paged block was built from.
+    pub(super) fn source_of(&self, block: &Block<Segment>) -> Result<Remains, Error> {
+        let source = self.read_source(TableSource::of(block))?;
+        let source = source.filter(|it| it.index.checksum() == block.data.table.source_crc);
+        source.ok_or_else(|| self.inconsistent(block))
     }
 
     /// Builds a table and writes it. `None` if its sidecar is missing or corrupt.
     pub(super) fn create(&self, source: TableSource) -> Result<Option<TableId>, Error> {
         let Some((id, pages)) = self
             .read_source(source)?
-            .and_then(|it| self.build(source, &it))
+            .and_then(|it| self.build(source, it))
         else {
             return Ok(None);
         };
@@ -105,8 +112,10 @@ impl Tables {
         *self.unwritten.lock() = None;
     }
 
-    fn build(&self, source: TableSource, sidecar: &Sidecar) -> Option<(TableId, Vec<Vec<u8>>)> {
-        let contents = sidecar.decode(source.name, source.size_bytes)?;
+    fn build(&self, source: TableSource, stored: Remains) -> Option<(TableId, Vec<Vec<u8>>)> {
+        let contents = stored.index.decode(source.name, source.size_bytes)?;
+        // The sidecar's come first, so that archiving does not change the table.
+        let times = contents.times.as_ref().map_or(stored.times, Times::to_vec);
         let rows = contents.runs.iter().flat_map(|run| {
             run.seqs().map(|seq| Row {
                 seq_delta: (seq - source.name.base_seq) as u32,
@@ -116,9 +125,10 @@ impl Tables {
         });
         let mut frames = Vec::new();
         sidecar::put_frames(&mut frames, &contents.frames);
-        let pages = table::build(&contents.names, &Vec::from_iter(rows), frames);
+        let pages = table::build(&contents.names, &Vec::from_iter(rows), &times, frames);
         let id = TableId {
-            source_crc: sidecar.checksum(),
+            source_crc: stored.index.checksum(),
+            last_time_ns: times.last().copied(),
             directory_bytes: pages[0].len() as u32,
         };
         Some((id, pages))
@@ -176,7 +186,7 @@ impl Tables {
         let page = match &*unwritten {
             Some((id, pages)) if *id == block.data.table => pages.get(number as usize).cloned(),
             _ => {
-                let built = self.build(TableSource::of(block), &self.sidecar(block)?);
+                let built = self.build(TableSource::of(block), self.source_of(block)?);
                 let (id, pages) = built.ok_or_else(|| self.inconsistent(block))?;
                 let error = self.write(name, id, &pages).err();
                 let (dir, file) = (self.dir.display(), name.table_file());

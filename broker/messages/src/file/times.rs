@@ -1,49 +1,17 @@
 //! When the messages of a segment were stored, in few bytes.
 //!
 //! Rules decide by the age of messages, so it must be known of those, too, whose records are damaged. Expiry runs
-//! while the stream is locked, so it should not read records either.
-
-use std::path::Path;
-use std::sync::Arc;
-use std::{fmt, io};
-
-use storage::fs::{FileSystem, read_file};
+//! while the stream is locked, so it should not read records either. Times are therefore a part of the index: in memory
+//! while a segment is resident, and in its table while it is paged.
 
 use crate::Error;
-use crate::cold::{DiskRead, may_wait};
 use crate::index::{Block, Index, Located};
-use crate::store::Records;
 
-use super::FileRecords;
-use super::archive::Remains;
 use super::codec::{Decoder, put_varint};
-use super::segment::{Segment, SegmentName, means_missing};
-use super::sidecar::{SIDECAR_SIZE_BYTES_MAX, Sidecar};
+use super::segment::Segment;
 
 /// A lookup decodes about this much.
 const MARK_DISTANCE_BYTES: usize = 256;
-
-/// The assumed size of a segment's times.
-const TIMES_BYTES: usize = 256 << 10;
-
-/// A cold read that loads the times of a segment into their cache.
-pub(super) struct TimesRead<F>(pub(super) F);
-
-impl<F: Fn() + Send + Sync> DiskRead for TimesRead<F> {
-    fn size_bytes(&self) -> usize {
-        TIMES_BYTES
-    }
-
-    fn run(&self) {
-        self.0();
-    }
-}
-
-impl<F> fmt::Debug for TimesRead<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the times of a segment")
-    }
-}
 
 /// The time of each entry of a block, in order: steps from one to the next, and behind a step of 0 how many
 /// entries have the same time.
@@ -123,6 +91,24 @@ impl Times {
         (entry < self.entries).then_some(at.time_ns)
     }
 
+    pub(super) fn to_vec(&self) -> Vec<i64> {
+        let (mut all, mut at) = (Vec::with_capacity(self.entries as usize), Mark::default());
+        while at.advance(&self.steps).is_some() {
+            all.resize(at.entries as usize, at.time_ns);
+        }
+        all.resize(self.entries as usize, self.last_ns);
+        all
+    }
+
+    pub(super) fn memory_bytes(&self) -> u64 {
+        (self.steps.capacity() + self.marks.capacity() * size_of::<Mark>()) as u64
+    }
+
+    pub(super) fn shrink(&mut self) {
+        self.steps.shrink_to_fit();
+        self.marks.shrink_to_fit();
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = self.steps.clone();
         put_repeated(&mut out, self.repeated);
@@ -159,101 +145,21 @@ fn put_repeated(out: &mut Vec<u8>, count: u64) {
     }
 }
 
-/// `None` if it is missing or corrupt.
-fn read_sidecar(
-    fs: &dyn FileSystem,
-    dir: &Path,
-    name: SegmentName,
-    written: u32,
-) -> Result<Option<Times>, Error> {
-    match read_file(fs, &dir.join(name.sidecar_file()), SIDECAR_SIZE_BYTES_MAX) {
-        Ok(bytes) => Ok(Sidecar::of(bytes)?.and_then(|it| it.decode(name, written)?.times)),
-        Err(error) if means_missing(&error) || error.kind() == io::ErrorKind::InvalidData => {
-            Ok(None)
-        }
-        Err(error) => Err(error.into()),
+/// The time of a block's last entry, if the index has times.
+pub(super) fn last_indexed(block: &Block<Segment>) -> Option<i64> {
+    match block.paged() {
+        Some(_) => block.data.table.last_time_ns,
+        None => block.data.times.as_deref().map(Times::last_ns),
     }
 }
 
-impl FileRecords {
-    /// The time of a message in a segment that is not archived. Expiry asks about the oldest segment, whose sidecar is
-    /// read once for that, and about the first message of the next.
-    pub(super) fn local_time(&self, index: &Index<Segment>, found: Located) -> Result<i64, Error> {
-        let block = &index.blocks[found.at.block];
-        let (data, entry) = (&block.data, found.at.entry);
-        let known = *data.first_time.lock();
-        if let Some((_, time_ns)) = known.filter(|(first, _)| *first == entry) {
-            return Ok(time_ns);
-        }
-        // One message is not worth the sidecar.
-        let is_expiring =
-            found.at.block == 0 && (known.is_some() || !index.is_first_in_block(found));
-        if is_expiring && data.times.is_none() && data.loaded_times.get().is_none() {
-            let (fs, dir, times) = (self.fs.clone(), self.dir.clone(), data.loaded_times.clone());
-            let (name, written) = (SegmentName::of(block), data.written);
-            let load = move || {
-                // If it fails, the times come from the records.
-                times.get_or_init(|| read_sidecar(&*fs, &dir, name, written).ok()?.map(Box::new));
-            };
-            if !may_wait() {
-                return Err(Error::cold(Arc::new(TimesRead(load))));
-            }
-            load();
-        }
-        let times = data
-            .times
-            .as_deref()
-            .or_else(|| data.loaded_times.get()?.as_deref());
-        if !found.is_unknown()
-            && let Some(time_ns) = times.and_then(|times| times.get(entry))
-        {
-            return Ok(time_ns);
-        }
-        let time_ns = match self.read(index, found) {
-            Err(error @ (Error::Damaged { .. } | Error::Io(_))) => {
-                return self.known_time(block, found)?.ok_or(error);
-            }
-            message => message?.time_ns,
-        };
-        if index.is_first_in_block(found) {
-            *data.first_time.lock() = Some((entry, time_ns));
-        }
-        Ok(time_ns)
-    }
-
-    /// The times of a block's messages, as they are known without reading one.
-    pub(super) fn known_times(&self, block: &Block<Segment>) -> Result<Option<Times>, Error> {
-        let name = SegmentName::of(block);
-        match (&block.data.times, block.data.archived) {
-            (Some(times), _) => Ok(Some(Times::clone(times))),
-            (None, Some(object)) => {
-                let remains = Remains::read(&*self.fs, &self.dir, &object.name(name))?;
-                Ok(remains.map(|remains| remains.times.into_iter().collect()))
-            }
-            (None, None) => read_sidecar(&*self.fs, &self.dir, name, block.data.written),
-        }
-    }
-
-    /// When a message was stored whose record cannot be read.
-    pub(super) fn known_time(
-        &self,
-        block: &Block<Segment>,
-        found: Located,
-    ) -> Result<Option<i64>, Error> {
-        let entry = found.at.entry;
-        if found.is_unknown() {
-            return Ok(None);
-        }
-        if let Some(times) = &block.data.times {
-            return Ok(times.get(entry));
-        }
-        let mut known = self.sidecar_times.lock();
-        if known.as_ref().is_none_or(|(id, _)| *id != block.id) {
-            *known = Some((block.id, self.known_times(block)?));
-        }
-        Ok(known
-            .as_ref()
-            .and_then(|(_, times)| times.as_ref()?.get(entry)))
+/// The time of a message, if the index has it.
+pub(super) fn indexed(index: &Index<Segment>, found: Located) -> Result<Option<i64>, Error> {
+    let (block, entry) = (&index.blocks[found.at.block], found.at.entry);
+    match &block.data.times {
+        _ if found.is_unknown() || last_indexed(block).is_none() => Ok(None),
+        Some(times) => Ok(times.get(entry)),
+        None => index.table(block).time(entry as u32).map(Some),
     }
 }
 
@@ -271,6 +177,7 @@ mod tests {
             for times in [&times, &again] {
                 let told: Vec<i64> = (0..).map_while(|entry| times.get(entry)).collect();
                 assert_eq!(told, all[..count as usize]);
+                assert_eq!(times.to_vec(), told);
                 assert_eq!(times.last_ns(), time_ns);
             }
             assert_eq!(Times::decode(&times.encode(), count + 1), None);

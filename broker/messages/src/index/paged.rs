@@ -49,7 +49,7 @@ fn are_few<D>(ids: &[u32], postings: &Postings<'_, D>) -> bool {
 }
 
 impl<D> Index<D> {
-    pub(super) fn table<'a>(&'a self, block: &'a Block<D>) -> Table<'a, D> {
+    pub(crate) fn table<'a>(&'a self, block: &'a Block<D>) -> Table<'a, D> {
         let pager = self
             .pager
             .as_deref()

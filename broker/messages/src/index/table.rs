@@ -2,8 +2,9 @@
 //!
 //! | Pages, in order | Columns |
 //! |---|---|
-//! | The directory | Where each other page ends; the first sequence of each entry page; the numbers of names and postings; the first name of each name page |
+//! | The directory | Where each other page ends; the first sequence and time of each entry page; the numbers of names and postings; the first name of each name page |
 //! | Entries | For each record: its sequence, its offset, and the position of its subject among the names |
+//! | Times | For each entry page: the entries at which the time changes, and those times |
 //! | Names | The subjects in ascending order, and where the postings of each begin |
 //! | Postings | The sequences of each subject in ascending order, one subject after the other |
 //! | The annex | Opaque bytes of the store |
@@ -23,7 +24,7 @@ pub(crate) const DIRECTORY_PAGE: u32 = 0;
 /// The subject of a message that was removed before its table was built.
 pub(super) const NO_SUBJECT: u32 = u32::MAX;
 /// Pages of about 8 KiB: a miss in the page cache costs little more than its system call.
-const ENTRIES_PER_PAGE: u32 = 2048;
+pub(crate) const ENTRIES_PER_PAGE: u32 = 2048;
 const NAMES_PER_PAGE: u32 = 256;
 const POSTINGS_PER_PAGE: u32 = 2048;
 
@@ -44,8 +45,9 @@ pub(crate) struct Row {
     pub(crate) subject: Option<u32>,
 }
 
-/// The pages of the table of these records, which lie one after the other from offset 0.
-pub(crate) fn build(names: &[&[u8]], rows: &[Row], annex: Vec<u8>) -> Vec<Vec<u8>> {
+/// The pages of the table of these records, which lie one after the other from offset 0. `times` has the time of each, or
+/// is empty.
+pub(crate) fn build(names: &[&[u8]], rows: &[Row], times: &[i64], annex: Vec<u8>) -> Vec<Vec<u8>> {
     let mut sorted = Vec::from_iter(0..names.len() as u32);
     sorted.sort_unstable_by_key(|at| names[*at as usize]);
     let mut ranks = vec![0; names.len()];
@@ -79,6 +81,10 @@ pub(crate) fn build(names: &[&[u8]], rows: &[Row], annex: Vec<u8>) -> Vec<Vec<u8
         );
         pages.push(columns(&[&seqs, &offsets, &subjects]));
     }
+    let mut time_chunks = times.chunks(ENTRIES_PER_PAGE as usize);
+    for _ in rows.chunks(ENTRIES_PER_PAGE as usize) {
+        pages.push(time_page(time_chunks.next().unwrap_or_default()));
+    }
     let sorted = Vec::from_iter(sorted.into_iter().map(|at| names[at as usize]));
     for (page, names) in sorted.chunks(NAMES_PER_PAGE as usize).enumerate() {
         let mut bytes = columns(&[&starts[page * NAMES_PER_PAGE as usize..][..=names.len()]]);
@@ -103,6 +109,8 @@ pub(crate) fn build(names: &[&[u8]], rows: &[Row], annex: Vec<u8>) -> Vec<Vec<u8
         &first_seqs,
         &[names.len() as u32, postings.len() as u32],
     ]);
+    let first_times = times.iter().copied().step_by(ENTRIES_PER_PAGE as usize);
+    put_times(&mut pages[0], first_times);
     put_names(
         &mut pages[0],
         sorted.iter().copied().step_by(NAMES_PER_PAGE as usize),
@@ -125,6 +133,45 @@ fn columns(columns: &[&[u32]]) -> Vec<u8> {
         .iter()
         .for_each(|values| packed::put(&mut out, values));
     out
+}
+
+/// The messages of a batch have one time, which is stored once.
+fn time_page(times: &[i64]) -> Vec<u8> {
+    let runs = || times.chunk_by(i64::eq);
+    let mut page = columns(&[&boundaries(0, runs().map(|run| run.len() as u32))]);
+    put_times(&mut page, runs().map(|run| run[0]));
+    page
+}
+
+/// Appends times as two columns, of their upper and their lower halves.
+fn put_times(out: &mut Vec<u8>, times: impl Iterator<Item = i64>) {
+    let (upper, lower): (Vec<u32>, Vec<u32>) = times
+        .map(|time_ns| ((time_ns >> 32) as u32, time_ns as u32))
+        .unzip();
+    out.extend(columns(&[&upper, &lower]));
+}
+
+struct TimeColumns<'a> {
+    upper: Packed<'a>,
+    lower: Packed<'a>,
+}
+
+impl<'a> TimeColumns<'a> {
+    fn take(page: &mut &'a [u8]) -> Option<Self> {
+        Some(TimeColumns {
+            upper: Packed::take(page)?,
+            lower: Packed::take(page)?,
+        })
+    }
+
+    fn get(&self, at: u32) -> Option<i64> {
+        Some(i64::from(self.upper.get(at)?) << 32 | i64::from(self.lower.get(at)?))
+    }
+}
+
+/// The bounds of the runs of entries with one time, and those times.
+fn parse_time_page(mut page: &[u8]) -> Option<(Packed<'_>, TimeColumns<'_>)> {
+    Some((Packed::take(&mut page)?, TimeColumns::take(&mut page)?))
 }
 
 /// Appends names, which end their page.
@@ -166,6 +213,7 @@ struct Directory<'a> {
     first_seqs: Packed<'a>,
     names: u32,
     postings: u32,
+    first_times: TimeColumns<'a>,
     first_names: Names<'a>,
 }
 
@@ -178,6 +226,7 @@ impl<'a> Directory<'a> {
             first_seqs,
             names: counts.get(0)?,
             postings: counts.get(1)?,
+            first_times: TimeColumns::take(&mut page)?,
             first_names: Names::parse(page)?,
         })
     }
@@ -227,7 +276,7 @@ pub(super) struct TableEntry {
 }
 
 /// The table of a paged block.
-pub(super) struct Table<'a, D> {
+pub(crate) struct Table<'a, D> {
     pub(super) pager: &'a dyn Pager<D>,
     pub(super) block: &'a Block<D>,
 }
@@ -244,6 +293,50 @@ impl<'a, D> Table<'a, D> {
 
     fn entry_pages(&self) -> u32 {
         (self.block.entry_count() as u32).div_ceil(ENTRIES_PER_PAGE)
+    }
+
+    fn first_name_page(&self) -> u32 {
+        1 + 2 * self.entry_pages()
+    }
+
+    /// The time of the entry at a position. The table must have times.
+    pub(crate) fn time(&self, position: u32) -> Result<i64, Error> {
+        let bytes = self.page(1 + self.entry_pages() + position / ENTRIES_PER_PAGE)?;
+        self.require(parse_time_page(&bytes).and_then(|(runs, times)| {
+            times.get(
+                runs.count_up_to(position % ENTRIES_PER_PAGE)
+                    .checked_sub(1)?,
+            )
+        }))
+    }
+
+    /// The time of every entry, or of none.
+    pub(crate) fn times(&self) -> Result<Vec<i64>, Error> {
+        let mut all = Vec::new();
+        for page in 0..self.entry_pages() {
+            let bytes = self.page(1 + self.entry_pages() + page)?;
+            let (runs, times) = self.require(parse_time_page(&bytes))?;
+            for at in 0..runs.len().saturating_sub(1) {
+                let (run, time_ns) = self.require(runs.range(at).zip(times.get(at)))?;
+                all.extend(run.map(|_| time_ns));
+            }
+        }
+        Ok(all)
+    }
+
+    /// The first sequence of the last page whose first entry, given as its sequence and time, is not reached.
+    pub(crate) fn page_before(&self, is_reached: impl Fn(u64, i64) -> bool) -> Result<u64, Error> {
+        let bytes = self.page(DIRECTORY_PAGE)?;
+        let directory = self.require(Directory::parse(&bytes))?;
+        let first_seq = |page| {
+            let delta = self.require(directory.first_seqs.get(page))?;
+            Ok::<_, Error>(self.block.base_seq + u64::from(delta))
+        };
+        let pages = partition_point(0..directory.first_times.upper.len(), |page| {
+            let time_ns = self.require(directory.first_times.get(page))?;
+            Ok::<_, Error>(!is_reached(first_seq(page)?, time_ns))
+        })?;
+        first_seq(pages.saturating_sub(1))
     }
 
     /// The entry of one of the block's sequences, unless that has no record.
@@ -284,7 +377,7 @@ impl<'a, D> Table<'a, D> {
 
     /// Calls `read` with the name at a position.
     pub(super) fn with_name<T>(&self, at: u32, read: impl FnOnce(&[u8]) -> T) -> Result<T, Error> {
-        let bytes = self.page(1 + self.entry_pages() + at / NAMES_PER_PAGE)?;
+        let bytes = self.page(self.first_name_page() + at / NAMES_PER_PAGE)?;
         let name = name_page(&bytes).and_then(|(_, names)| names.get(at % NAMES_PER_PAGE));
         self.require(name).map(read)
     }
@@ -371,7 +464,7 @@ impl<D> Postings<'_, D> {
         let mut at = skipped.max(pages.saturating_sub(1) * NAMES_PER_PAGE);
         while at < self.names {
             let (page, page_start) = (at / NAMES_PER_PAGE, at - at % NAMES_PER_PAGE);
-            let bytes = table.page(1 + table.entry_pages() + page)?;
+            let bytes = table.page(table.first_name_page() + page)?;
             let (lists, names) = table.require(name_page(&bytes))?;
             at = at.max(page_start + table.require(names.partition_point(|name| name < start))?);
             while at < self.names.min(page_start + NAMES_PER_PAGE) {
@@ -392,7 +485,7 @@ impl<D> Postings<'_, D> {
     pub(super) fn get(&mut self, at: u32) -> Result<u64, Error> {
         let table = &self.table;
         let number =
-            1 + table.entry_pages() + self.names.div_ceil(NAMES_PER_PAGE) + at / POSTINGS_PER_PAGE;
+            table.first_name_page() + self.names.div_ceil(NAMES_PER_PAGE) + at / POSTINGS_PER_PAGE;
         let (_, bytes) = match &mut self.current {
             Some(current) if current.0 == number => current,
             other => other.insert((number, table.page(number)?)),

@@ -80,6 +80,11 @@ pub trait Records: Send + Sync {
         self.read(index, found).map(|message| message.time_ns)
     }
 
+    /// The time of a block's last entry, if it is known without a read. For a removed message it may be an earlier time.
+    fn last_time(&self, _block: &Block<Self::Data>) -> Option<i64> {
+        None
+    }
+
     /// What a message added to the accounted bytes.
     fn accounted_size(&self, found: Located) -> u64 {
         u64::from(found.size_bytes)

@@ -265,7 +265,6 @@ impl FileRecords {
             ..former
         };
         let block = &mut index.blocks[at];
-        let times = self.known_times(block).unwrap_or_default().map(Box::new);
         self.fs
             .rename(&done.file, &self.dir.join(name.segment_file()))?;
         self.names_changed = true;
@@ -281,7 +280,7 @@ impl FileRecords {
         }
         (block.id, block.data.archived, block.data.frames) = (name.block_id, None, done.frames);
         block.data.is_synced = true;
-        (block.data.index, block.data.times) = (IndexPlace::Manifest, times);
+        block.data.index = IndexPlace::Manifest;
         Ok(Some(done.lost))
     }
 }

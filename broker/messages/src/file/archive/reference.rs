@@ -191,6 +191,9 @@ pub(super) fn append(store: &mut FileStore, encoded: &[u8]) -> Result<(), Error>
     )?;
 
     push(index);
+    if let Some(block) = index.blocks.back_mut() {
+        block.data.times = Some(Box::new(times.into_iter().collect()));
+    }
     records.page_out_now(index);
     store.totals.bytes += u64::from(record_bytes);
     store.totals.last_time_ns = last.time_ns;

@@ -1,13 +1,10 @@
 //! What stays of an archived segment beside the store.
 
-use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 
 use storage::format::NewerFormat;
 use storage::fs::{FileSystem, read_either_copy};
-
-use crate::Error;
 
 use super::super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint, refuse_newer};
 use super::super::segment::means_missing;
@@ -16,20 +13,11 @@ use super::remains_file;
 
 const MAGIC: &[u8; 8] = b"weirarc1";
 const REMAINS_SIZE_BYTES_MAX: u64 = 1 << 30;
-/// Archived segments whose times are kept in memory, until nobody asks for them.
-const TIMES_MAX: usize = 2;
 
 /// What stays of an archived segment.
 pub(in super::super) struct Remains {
     pub(in super::super) index: Sidecar,
     pub(in super::super) times: Vec<i64>,
-}
-
-/// Times of messages in archived segments, as they were last asked for.
-#[derive(Default)]
-pub(in super::super) struct Times {
-    /// By block. `None` if a cold read failed, which is then repeated with access to the store.
-    whole: VecDeque<(u64, Option<Vec<i64>>)>,
 }
 
 pub(super) fn encode_remains(index: &[u8], times: &[i64]) -> Vec<u8> {
@@ -87,36 +75,5 @@ impl Remains {
             times.push(time_ns);
         }
         Some((index, times))
-    }
-}
-
-impl Times {
-    pub(super) fn get(
-        &mut self,
-        block_id: u64,
-        entry: usize,
-        read: impl FnOnce() -> io::Result<Option<Vec<i64>>>,
-    ) -> Result<Option<i64>, Error> {
-        if let Some((_, Some(times))) = self.whole.iter().find(|(id, _)| *id == block_id) {
-            return Ok(times.get(entry).copied());
-        }
-        let Some(times) = read()? else {
-            return Ok(None);
-        };
-        let time_ns = times.get(entry).copied();
-        self.insert(block_id, Some(times));
-        Ok(time_ns)
-    }
-
-    pub(super) fn has(&self, block_id: u64) -> bool {
-        self.whole.iter().any(|(id, _)| *id == block_id)
-    }
-
-    pub(super) fn insert(&mut self, block_id: u64, times: Option<Vec<i64>>) {
-        self.whole.retain(|(id, _)| *id != block_id);
-        if self.whole.len() == TIMES_MAX {
-            self.whole.pop_front();
-        }
-        self.whole.push_back((block_id, times));
     }
 }

@@ -14,6 +14,7 @@ use crate::{Compression, Error, Place};
 use super::super::codec::checked;
 use super::super::frames::{Form, Frames};
 use super::super::segment::{IndexPlace, Segment, SegmentName, means_missing};
+use super::super::times::Times;
 use super::super::{FileRecords, record, sidecar};
 use super::remains::encode_remains;
 use super::{Object, Remains, remains_file};
@@ -51,6 +52,7 @@ pub struct Uploaded {
     former: Option<Object>,
     object: Object,
     index_crc: u32,
+    times: Times,
 }
 
 impl Upload {
@@ -126,6 +128,7 @@ impl Upload {
                 former: self.former,
                 object,
                 index_crc: checked(&self.index).map_or(0, crc32fast::hash),
+                times: times.iter().copied().collect(),
             },
         }
     }
@@ -238,7 +241,7 @@ impl FileRecords {
             (Some(_), _) => Default::default(),
             // The table of a paged segment can be built again only from the same sidecar.
             (None, Some(_)) => (
-                self.tables.sidecar(block).ok()?.into_bytes(),
+                self.tables.source_of(block).ok()?.index.into_bytes(),
                 index.records(block).ok()?,
             ),
             (None, None) => (
@@ -269,9 +272,10 @@ impl FileRecords {
                 && block.data.archived == done.former
                 && self.repaired.range(block.seqs()).next().is_none()
         });
-        // It may have been paged out since, with a table of its former sidecar.
+        // It may have been paged out since, with a table of its former sidecar. A table without times gets them now.
         let mut has_table_source = |at: &usize| {
-            index.blocks[*at].data.table.source_crc == done.index_crc
+            let table = index.blocks[*at].data.table;
+            table.source_crc == done.index_crc && table.last_time_ns.is_some()
                 || self.page_in(index, *at).is_ok()
         };
         let Some(at) = found.filter(|at| done.dir == self.dir && has_table_source(at)) else {
@@ -283,7 +287,10 @@ impl FileRecords {
         block.data.archived = Some(done.object);
         // What was erased before is not in the object.
         block.data.erasures = 0;
-        (block.data.index, block.data.times) = (IndexPlace::Sidecar, None);
+        block.data.index = IndexPlace::Sidecar;
+        if block.paged().is_none() {
+            block.data.times.get_or_insert(Box::new(done.times));
+        }
         self.archived_files
             .push((self.generation + 1, done.segment));
         true

@@ -12,6 +12,14 @@ fn filled(mut store: FileStore) -> FileStore {
     store
 }
 
+/// As with sidecars of the formats without times, where they come from the records.
+fn without_times(mut store: FileStore) -> FileStore {
+    for block in &mut store.index.blocks {
+        block.data.times = None;
+    }
+    store
+}
+
 fn cold(store: &FileStore, seq: u64) -> ColdRead {
     match without_waiting(|| store.get(seq)) {
         Err(Error::Cold(read)) => *read,
@@ -63,7 +71,7 @@ fn a_cold_read_that_fails_or_is_outdated_corrupts_nothing() {
 #[test]
 fn a_search_by_time_does_not_skip_cold_messages() {
     let fs = SimFs::new(1);
-    let (store, mut loaded) = (filled(open(&fs)), Vec::new());
+    let (store, mut loaded) = (without_times(filled(open(&fs))), Vec::new());
     fs.disable_page_cache();
     assert_eq!(without_waiting(|| store.first_time_ns()), 1_000_000_000);
     let found = loop {
@@ -170,7 +178,7 @@ fn scattered_reads_of_a_slow_disk_grow_to_regions() {
 #[test]
 fn a_search_by_time_fails_while_the_disk_does() {
     let fs = SimFs::new(1);
-    let (store, failing) = (filled(open(&fs)), fs.clone());
+    let (store, failing) = (without_times(filled(open(&fs))), fs.clone());
     fs.before_read(move || failing.fail_next(SimOp::Read));
     assert!(matches!(
         store.seq_at_time(2_000_000_000),
@@ -185,7 +193,7 @@ fn a_search_by_time_fails_while_the_disk_does() {
 #[test]
 fn a_lost_segment_does_not_make_those_before_it_look_old() {
     let fs = SimFs::new(1);
-    let store = filled(open(&fs));
+    let store = without_times(filled(open(&fs)));
     let lost = &store.index.blocks[store.index.blocks.len() / 2];
     let name = crate::file::SegmentName::of(lost);
     for file in [name.segment_file(), name.sidecar_file()] {

@@ -338,6 +338,26 @@ fn a_segment_without_any_index_stops_the_store_until_it_is_reopened() {
 }
 
 #[test]
+fn a_search_by_time_reads_three_pages_and_no_record() {
+    let fs = SimFs::new(1);
+    let mut pair = Pair::new(Arc::new(fs.clone()), LARGE);
+    pair.append(60_000, 20, false);
+    pair.settle();
+    assert!(pair.paged_segments() > 8);
+    for path in paths(&fs, ".seg") {
+        fs.flip_bit(&path, 20, 0).unwrap();
+    }
+    for _ in 0..10 {
+        pair.reopen();
+        let (seq, before) = (1 + pair.below(60_000), fs.counters().reads);
+        assert_eq!(pair.store.seq_at_time(seq as i64).unwrap(), seq);
+        assert!(fs.counters().reads - before <= 3);
+    }
+    assert_eq!(pair.store.first_time_ns(), 1);
+    assert!(pair.store.damaged().is_empty());
+}
+
+#[test]
 fn a_corrupt_record_in_a_paged_segment_is_repaired() {
     let fs = SimFs::new(1);
     let mut pair = Pair::filled(&fs, 3000);
