@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::fs::{FileSystem, OpenMode, read_exact_at};
+use storage::fs::{DirEntry, FileSystem, OpenMode, read_exact_at};
 
 use crate::Error;
 use crate::index::{Block, Index, UNKNOWN_SUBJECT};
@@ -30,6 +30,9 @@ use super::{FileOptions, FileRecords, FileStore, live_runs};
 const ABANDONED_IDS_MAX: u64 = 1 << 24;
 /// Paging out fewer segments while opening is not worth a checkpoint.
 const OVERDUE_SEGMENTS_MIN: usize = 8;
+/// Opening checks the lengths of this many of the newest segments. Of older ones it checks only that they are in the
+/// directory; a truncation there is found by a read, like any other corruption.
+const CHECKED_SEGMENTS_MAX: usize = 32;
 
 /// Files that no manifest names, left by a crash.
 #[derive(Debug, Default)]
@@ -87,13 +90,14 @@ impl FileStore {
         fs.create_dir_all(&dir)?;
         let found = Manifest::find(&*fs, &dir)?;
         Manifest::settle(&*fs, &dir)?;
+        let listing = fs.read_dir(&dir)?;
         let mut records = FileRecords::new(fs, dir, options);
         let orphans = if found.one_is_damaged {
             let dir = records.dir.display();
             tracing::error!(%dir, "store manifest is corrupt; using the other generation");
             Orphans::default()
         } else {
-            records.orphans(found.manifest.as_ref(), found.previous.as_ref())?
+            records.orphans(&listing, found.manifest.as_ref(), found.previous.as_ref())
         };
         let Some(manifest) = found.manifest else {
             let empty = Store::with_index(records.new_index(), records, Totals::default());
@@ -104,7 +108,12 @@ impl FileStore {
             records.emptied = names(previous).difference(&present).copied().collect();
         }
         records.follow_archived(&manifest, found.previous.as_ref());
-        let index = records.load(&manifest, found.one_is_damaged, !found.one_is_damaged)?;
+        let index = records.load(
+            &manifest,
+            &listing,
+            found.one_is_damaged,
+            !found.one_is_damaged,
+        )?;
         let totals = Totals {
             bytes: manifest.bytes,
             last_time_ns: manifest.last_time_ns,
@@ -147,6 +156,11 @@ fn live_seqs(
         })
 }
 
+fn is_listed(listing: &[DirEntry], name: &str) -> bool {
+    let found = listing.binary_search_by_key(&name, |entry| &entry.name);
+    found.is_ok()
+}
+
 fn names(manifest: &Manifest) -> BTreeSet<SegmentName> {
     manifest
         .segments
@@ -158,16 +172,17 @@ fn names(manifest: &Manifest) -> BTreeSet<SegmentName> {
 impl FileRecords {
     fn orphans(
         &self,
+        listing: &[DirEntry],
         manifest: Option<&Manifest>,
         previous: Option<&Manifest>,
-    ) -> Result<Orphans, Error> {
+    ) -> Orphans {
         let mut orphans = Vec::new();
         let known: BTreeSet<String> = [manifest, previous]
             .into_iter()
             .flatten()
             .flat_map(files)
             .collect();
-        for entry in self.fs.read_dir(&self.dir)? {
+        for entry in listing {
             let is_ours = [".seg", ".idx", ".wal", ".map", ".arc", ".cat", ".tmp"]
                 .iter()
                 .any(|end| entry.name.ends_with(end));
@@ -175,7 +190,7 @@ impl FileRecords {
                 orphans.push(self.dir.join(&entry.name));
             }
         }
-        Ok(Orphans(orphans))
+        Orphans(orphans)
     }
 
     /// Notes what the next checkpoint lets go, when the previous manifest does not count any more: files
@@ -228,15 +243,10 @@ impl FileRecords {
         Ok(catalog.map(|catalog| self.catalog = catalog).is_some())
     }
 
-    /// Begins again, because a paged segment has lost its index files.
-    fn load_without_catalog(&mut self, manifest: &Manifest) -> Result<Index<Segment>, Error> {
-        (self.tables.failure, self.catalog) = Default::default();
-        self.load(manifest, false, false)
-    }
-
     fn load(
         &mut self,
         manifest: &Manifest,
+        listing: &[DirEntry],
         distrust: bool,
         uses_catalog: bool,
     ) -> Result<Index<Segment>, Error> {
@@ -244,7 +254,8 @@ impl FileRecords {
         let has_catalog = uses_catalog && self.load_catalog(manifest, &mut index)?;
         let mut may_page_out = !has_catalog;
         self.damaged.get_mut().extend(&manifest.damaged);
-        for segment in &manifest.segments {
+        let first_checked = manifest.segments.len().saturating_sub(CHECKED_SEGMENTS_MAX);
+        for (at, segment) in manifest.segments.iter().enumerate() {
             let live = live_seqs(manifest, segment, index.last_seq)?;
             let erasures = manifest.erasures.iter();
             let erasures = erasures.filter(|erasure| erasure.segment == segment.name);
@@ -279,8 +290,15 @@ impl FileRecords {
                     (segment.size_bytes, segment.live_bytes as u32);
                 (block.data.index, block.data.table) = (IndexPlace::Sidecar, table);
                 index.append_paged(block, paged, live);
+                if at < first_checked && is_listed(listing, &segment.name.segment_file()) {
+                    continue;
+                }
                 match self.check_length(&index) {
-                    Err(Error::Index { .. }) => return self.load_without_catalog(manifest),
+                    Err(Error::Index { .. }) => {
+                        // The segment has lost its index files too.
+                        (self.tables.failure, self.catalog) = Default::default();
+                        return self.load(manifest, listing, false, false);
+                    }
                     checked => checked?,
                 }
                 continue;

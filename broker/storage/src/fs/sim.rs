@@ -56,6 +56,7 @@ impl Default for SimOptions {
 /// What a simulated disk was asked so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SimCounters {
+    pub opens: u64,
     pub reads: u64,
     pub writes: u64,
     pub syncs: u64,
@@ -215,6 +216,7 @@ impl FileSystem for SimFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let mut disk = self.disk.lock();
         disk.check(SimOp::Open)?;
+        disk.counters.opens += 1;
         let content = match (disk.names.get(path), mode) {
             (Some(Node::Dir), _) => return Err(io::ErrorKind::IsADirectory.into()),
             (Some(Node::File(_)), OpenMode::CreateNew) => {

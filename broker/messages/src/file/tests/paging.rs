@@ -406,6 +406,20 @@ fn a_truncated_or_missing_segment_is_noticed_at_the_start() {
 }
 
 #[test]
+fn a_start_opens_as_many_files_for_ten_times_the_segments() {
+    let opened = [10_000, 100_000].map(|messages| {
+        let fs = SimFs::new(1);
+        let mut pair = Pair::filled(&fs, messages);
+        fs.remove_file(&paths(&fs, ".seg")[1]).unwrap();
+        let before = fs.counters().opens;
+        pair.reopen();
+        assert!(pair.paged_segments() > 32 && !pair.store.damaged().is_empty());
+        fs.counters().opens - before
+    });
+    assert_eq!(opened[0], opened[1]);
+}
+
+#[test]
 fn a_table_that_cannot_be_written_again_is_built_only_once() {
     let fs = SimFs::new(1);
     let mut pair = Pair::filled(&fs, 3000);
