@@ -81,7 +81,11 @@ pub(super) async fn before_stop(cluster: &Cluster) {
     }
     let all =
         futures::stream::iter(logs).for_each_concurrent(CONCURRENCY, |(_, local)| async move {
-            local.replica.checkpoint().await;
+            let indexes = local.replica.read(|it| it.store().pending_indexes());
+            // The first moves the indexes of finished segments to their files, and only the second records that.
+            if local.replica.checkpoint().await && indexes.finished_bytes > IDLE_BYTES_MAX {
+                local.replica.checkpoint().await;
+            }
         });
     tokio::time::timeout(STOP_DEADLINE, all).await.ok();
 }
