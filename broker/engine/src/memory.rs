@@ -153,12 +153,18 @@ impl Memory {
         self.admit_transfer(&self.downloads).await
     }
 
+    /// The wait for a slot counts as backpressure on [`ARCHIVE_ACCOUNT`].
     async fn admit_transfer<'a>(&self, slots: &'a Semaphore) -> (SemaphorePermit<'a>, Holding) {
-        let permit = slots
-            .acquire()
-            .await
-            .expect("the semaphore is never closed");
-        let memory = self.pool.share(ARCHIVE_ACCOUNT).holding(Purpose::Queues);
+        let (share, since) = (self.pool.share(ARCHIVE_ACCOUNT), Instant::now());
+        let permit = match slots.try_acquire() {
+            Ok(permit) => permit,
+            Err(_) => {
+                let permit = slots.acquire().await;
+                share.add_paused(since.elapsed());
+                permit.expect("the semaphore is never closed")
+            }
+        };
+        let memory = share.holding(Purpose::Queues);
         memory.set(TRANSFER_BYTES.min(self.pool.limit() / POOL_PER_TRANSFER_CHARGE));
         (permit, memory)
     }
@@ -254,7 +260,7 @@ mod tests {
         assert_eq!(on(&full, 2).0, Pressure::None);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn archive_transfers_are_charged_and_wait_for_one_another() {
         use futures::FutureExt;
 
@@ -263,7 +269,12 @@ mod tests {
         assert!(memory.admit_download().now_or_never().is_none());
         let _upload = memory.admit_upload().await;
         assert_eq!(memory.pool.used(), 3 * TRANSFER_BYTES);
-        drop(first);
-        assert!(memory.admit_download().now_or_never().is_some());
+        let (share, second) = (memory.pool.share(ARCHIVE_ACCOUNT), Duration::from_secs(1));
+        let finish = async {
+            tokio::time::advance(second).await;
+            drop(first);
+        };
+        let _third = futures::join!(memory.admit_download(), finish);
+        assert_eq!(share.paused(), second);
     }
 }
