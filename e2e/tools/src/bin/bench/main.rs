@@ -4,6 +4,7 @@
 //! Clients speak the protocols over blocking sockets, so that they take little CPU from the servers.
 
 mod catalog;
+mod cgroup;
 mod client;
 mod deployment;
 mod figures;

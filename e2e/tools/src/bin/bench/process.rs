@@ -82,6 +82,11 @@ impl Process {
         Ok(self.field("status", "VmRSS:")? / 1024.0)
     }
 
+    /// The heap and the stacks, without the program's own pages.
+    pub fn anonymous_mib(&self) -> Outcome<f64> {
+        Ok(self.field("status", "RssAnon:")? / 1024.0)
+    }
+
     /// Bytes written to block devices, or waiting for that in the page cache.
     pub fn written_bytes(&self) -> Outcome<f64> {
         self.field("io", "write_bytes:")

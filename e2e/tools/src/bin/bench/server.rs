@@ -14,6 +14,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::cgroup::MemoryCgroup;
 use crate::client::{Client, Link};
 use crate::process::Process;
 use crate::slow_disk::SlowDisk;
@@ -55,6 +56,8 @@ pub struct Setup {
     /// Worker threads, in place of one for each core.
     pub workers: Option<usize>,
     pub slow_disk: Option<SlowDisk>,
+    /// The limit of a cgroup of its own.
+    pub memory_limit_bytes: Option<u64>,
 }
 
 impl Setup {
@@ -82,6 +85,8 @@ pub struct Server {
     monitor_port: u16,
     certificate: Certificate,
     pub directory: TempDir,
+    /// Dropped after the process.
+    cgroup: Option<MemoryCgroup>,
 }
 
 impl Server {
@@ -111,7 +116,9 @@ impl Server {
             config += &format!("jetstream {{\nstore_dir: {store:?}\n{options}\n}}\n");
         }
         fs::write(directory.path().join(CONFIG_FILE), config)?;
-        let process = spawn(target, &setup, directory.path())?;
+        let limit = |bytes| MemoryCgroup::create(&name, bytes);
+        let cgroup = setup.memory_limit_bytes.map(limit).transpose()?;
+        let process = spawn(target, &setup, directory.path(), cgroup.as_ref())?;
         let server = Server {
             name,
             process,
@@ -120,6 +127,7 @@ impl Server {
             monitor_port,
             certificate,
             directory,
+            cgroup,
         };
         server.wait(target)?;
         Ok(server)
@@ -225,17 +233,30 @@ pub fn stop(target: &Target, servers: &[Server]) -> Outcome<()> {
 /// Starts stopped or killed servers on their data, all at once, and waits until they listen.
 pub fn start_again(target: &Target, servers: &mut [Server]) -> Outcome<()> {
     for server in &mut *servers {
-        server.process = spawn(target, &server.setup, server.directory.path())?;
+        let (directory, cgroup) = (server.directory.path(), server.cgroup.as_ref());
+        server.process = spawn(target, &server.setup, directory, cgroup)?;
     }
     servers.iter().try_for_each(|server| server.wait(target))
 }
 
-fn spawn(target: &Target, setup: &Setup, directory: &Path) -> Outcome<Arc<Process>> {
+fn spawn(
+    target: &Target,
+    setup: &Setup,
+    directory: &Path,
+    cgroup: Option<&MemoryCgroup>,
+) -> Outcome<Arc<Process>> {
     let everywhere = target.conditions.has_slow_disk.then(SlowDisk::everywhere);
     let mut command = match setup.slow_disk.as_ref().or(everywhere.as_ref()) {
         Some(disk) => disk.command(&target.program, directory),
         None => Command::new(&target.program),
     };
+    if let Some(cgroup) = cgroup {
+        command = cgroup.wrap(&command);
+    }
+    if let Some(bytes) = setup.memory_limit_bytes {
+        // Go does not read the cgroup's limit.
+        command.env("GOMEMLIMIT", (bytes / 5 * 4).to_string());
+    }
     if let Some(workers) = setup.workers {
         command
             .envs(["TOKIO_WORKER_THREADS", "GOMAXPROCS"].map(|name| (name, workers.to_string())));

@@ -75,7 +75,7 @@ pub fn pull(client: &mut Client, reader: Reader, filter: &str, count: usize) -> 
             let batch = BATCH.min(count - asked);
             client.queue_api(
                 "CONSUMER.MSG.NEXT.S.C0",
-                &json!({"batch": batch, "expires": 30 * SECOND_NS}),
+                &json!({"batch": batch, "expires": 3600 * SECOND_NS}),
             );
             client.flush()?;
             asked += batch;

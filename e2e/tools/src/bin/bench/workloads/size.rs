@@ -1,6 +1,8 @@
 //! One stream of many messages with random sizes and subjects.
 
+use std::fs;
 use std::ops::Range;
+use std::path::Path;
 
 use serde_json::{Value, json};
 
@@ -16,10 +18,14 @@ use crate::{Outcome, ensure};
 
 pub const RECOVERY: Metric = Metric::Lower("Restart after `kill -9`, s");
 const PAYLOAD_BYTES_MAX: usize = 40;
-/// The messages at the end, whose writes are counted, and those at the start, which are replayed.
+/// The messages near the end whose writes are counted, and those at the start, which are replayed.
 const SAMPLE: usize = 1_000_000;
 /// Subjects are `s.GROUP.NUMBER`.
 const GROUPS: usize = 10;
+const MEMORY_LIMIT_BYTES: u64 = 256 << 20;
+/// The cost of a start and of a checkpoint depends on how full the last segment and the log happen to be. So each is the
+/// mean of so many times, with a part of the sample appended before each.
+const PHASES: usize = 8;
 
 /// A number below `end` that looks random, and is always the same for one message.
 fn draw(number: usize, end: usize) -> usize {
@@ -35,6 +41,24 @@ fn append(client: &mut Client, numbers: Range<usize>, subjects: usize) -> Outcom
             &[b'x'; PAYLOAD_BYTES_MAX][..=bytes],
         )
     })
+}
+
+/// The size of the largest file below a directory in which a server checkpoints a stream's index.
+fn checkpoint_bytes(dir: &Path) -> Outcome<u64> {
+    let mut largest = 0;
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        largest = largest.max(match entry.file_name().to_str() {
+            _ if entry.file_type()?.is_dir() => checkpoint_bytes(&entry.path())?,
+            Some("manifest.0" | "manifest.1" | "index.db") => entry.metadata()?.len(),
+            _ => 0,
+        });
+    }
+    Ok(largest)
+}
+
+fn heap_mib(servers: &[Server]) -> Outcome<f64> {
+    servers.iter().map(|it| it.process.anonymous_mib()).sum()
 }
 
 /// Starts stopped servers, and returns the seconds until the stream has all its messages, with a client of its leader.
@@ -81,24 +105,58 @@ pub fn large_stream(
     subjects: usize,
     replicas: usize,
 ) -> Outcome<Figures> {
-    let (mut servers, mut client) = deploy(target, Setup::jetstream(LAZY), replicas, json!({}))?;
+    let setup = Setup {
+        memory_limit_bytes: Some(MEMORY_LIMIT_BYTES),
+        ..Setup::jetstream(LAZY)
+    };
+    let (mut servers, mut client) = deploy(target, setup, replicas, json!({}))?;
     let (sample, middle) = (target.size(SAMPLE), messages / 2);
-    append(&mut client, 0..messages - sample, subjects)?;
+    let step = sample / PHASES;
+    let mut stored = messages - 2 * sample - 2 * PHASES * step;
+    append(&mut client, 0..stored, subjects)?;
+    let mut extend = |client: &mut Client, count: usize| {
+        stored += append(client, stored..stored + count, subjects)?;
+        Outcome::Ok(stored)
+    };
+
     let written_before = servers[0].process.written_bytes()?;
-    let appended = cost(&servers, || {
-        append(&mut client, messages - sample..messages, subjects)
-    })?;
+    let appended = cost(&servers, || extend(&mut client, sample).map(|_| sample))?;
     let written = servers[0].process.written_bytes()? - written_before;
     let mut figures = vec![(CPU, appended.cpu_us), memory(&servers)?];
-
-    servers.iter().for_each(|server| server.process.kill());
-    figures.push((RECOVERY, restart(target, &mut servers, messages)?.0));
-    stop(target, &servers)?;
-    let (elapsed, mut client) = restart(target, &mut servers, messages)?;
-    figures.push((RESTART, elapsed));
+    let (mut heap, mut checkpoint_kib) = (0.0, 0.0);
+    for phase in 0..PHASES {
+        extend(&mut client, step + usize::from(phase < sample % PHASES))?;
+        heap += heap_mib(&servers)?;
+        checkpoint_kib += checkpoint_bytes(&servers[0].store())? as f64 / 1024.0;
+    }
+    // Read before the restarts, so that no cache has these messages.
+    let time_of = |phase| {
+        let seq = 1 + (2 * phase + 1) * (messages - 2 * sample) / (2 * PHASES);
+        let message = &client.api("STREAM.MSG.GET.S", &json!({"seq": seq}))?["message"];
+        Ok((messages + 1 - seq, message["time"].clone()))
+    };
+    let times = (0..PHASES).map(time_of).collect::<Outcome<Vec<_>>>()?;
+    let mut starts = [0.0; 2];
+    for phase in 0..2 * PHASES {
+        let (stored, is_orderly) = (extend(&mut client, step)?, phase >= PHASES);
+        match is_orderly {
+            true => stop(target, &servers)?,
+            false => servers.iter().for_each(|server| server.process.kill()),
+        }
+        let elapsed;
+        (elapsed, client) = restart(target, &mut servers, stored)?;
+        starts[usize::from(is_orderly)] += elapsed;
+    }
+    let sums = [
+        (RECOVERY, starts[0]),
+        (RESTART, starts[1]),
+        (Metric::Lower("Heap while appending, MiB"), heap),
+        (Metric::Lower("Checkpoint file, KiB"), checkpoint_kib),
+    ];
+    figures.extend(sums.map(|(metric, sum)| (metric, sum / PHASES as f64)));
     figures.push((
-        Metric::Lower("Memory after a restart, MiB"),
-        memory(&servers)?.1,
+        Metric::Lower("Heap after a restart, MiB"),
+        heap_mib(&servers)?,
     ));
 
     let count = |numbers: Range<usize>, matches: fn(usize) -> bool| {
@@ -110,15 +168,13 @@ pub fn large_stream(
     );
     let from_middle = json!({"deliver_policy": "by_start_sequence", "opt_start_seq": middle + 1, "filter_subject": "s.7.*"});
     let counted = create(&servers, &mut client, from_middle, of_group..of_group + 1)?;
-    let time = &client.api("STREAM.MSG.GET.S", &json!({"seq": middle + 1}))?["message"]["time"];
-    let by_time = json!({"deliver_policy": "by_start_time", "opt_start_time": time});
-    // The messages of one batch may have one time.
-    let found = create(
-        &servers,
-        &mut client,
-        by_time,
-        messages - middle..messages - middle + WINDOW + 1,
-    )?;
+    let mut found = 0.0;
+    for (pending, time) in times {
+        let by_time = json!({"deliver_policy": "by_start_time", "opt_start_time": time});
+        // The messages of one batch may have one time.
+        let expected = pending..pending + WINDOW + 1;
+        found += create(&servers, &mut client, by_time, expected)? / PHASES as f64;
+    }
     let replayed = cost(&servers, || pull(&mut client, Reader::Ordered, "", sample))?;
     let filtered = cost(&servers, || {
         pull(&mut client, Reader::Ordered, "s.7.7", of_subject)
