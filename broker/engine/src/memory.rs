@@ -14,6 +14,8 @@ use tokio::time::Instant;
 
 /// Segment reads that wait for the disk at once, each with a buffer and a thread.
 const DISK_READS_MAX: usize = 128;
+/// Streams that write a short backlog at once, each with a thread.
+const DISK_WRITES_MAX: usize = 32;
 /// A larger read counts as several.
 const DISK_READ_BYTES: usize = 256 << 10;
 /// The checkpoints that run at once take at most this part of the pool, unless one alone needs more.
@@ -42,6 +44,7 @@ pub struct Memory {
     pub read_cache: Arc<ReadCache>,
     cache_charge: Holding,
     disk_reads: Arc<Semaphore>,
+    disk_writes: Semaphore,
     checkpoints: Semaphore,
     /// Apart from downloads, since an upload may have to wait for one.
     uploads: Semaphore,
@@ -67,6 +70,7 @@ impl Memory {
             pool,
             read_cache: Arc::new(read_cache),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
+            disk_writes: Semaphore::new(DISK_WRITES_MAX),
             checkpoints: Semaphore::new(CHECKPOINT_UNITS as usize),
             watched: Mutex::default(),
             has_watched: Notify::new(),
@@ -167,6 +171,10 @@ impl Memory {
         let memory = share.holding(Purpose::Queues);
         memory.set(TRANSFER_BYTES.min(self.pool.limit() / POOL_PER_TRANSFER_CHARGE));
         (permit, memory)
+    }
+
+    pub(crate) fn try_admit_disk_write(&self) -> Option<SemaphorePermit<'_>> {
+        self.disk_writes.try_acquire().ok()
     }
 
     /// Waits until a disk read of this size may begin.

@@ -28,6 +28,7 @@ mod snapshot;
 pub(crate) mod traces;
 pub(crate) mod ttls;
 mod unproposed;
+mod writes;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};

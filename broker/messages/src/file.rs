@@ -1,7 +1,7 @@
 //! Messages in segment files.
 //!
 //! A block of the index is a segment file. New records collect in the [`Tail`] and reach the file
-//! in large writes, never synced; [`checkpoint`] makes them durable and writes a manifest, and
+//! through the [`Backlog`] in large writes, never synced; [`checkpoint`] makes them durable and writes a manifest, and
 //! [`open`] returns to what the manifest says. A segment is only ever extended, so whatever was
 //! written after the last checkpoint lies behind what the manifest names and is ignored. A finished segment
 //! may be compressed; [`repack`] does that beside the store. An old one may go elsewhere: [`archive`].
@@ -27,18 +27,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::fs::{File, FileSystem, OpenMode};
+use storage::fs::{FileSystem, OpenMode};
 
 use crate::index::{Block, Index, Located};
 use crate::store::{NewMessage, Records, Store, Totals};
 use crate::{Compression, DamagedMessage, Erase, Error, Place, StoredMessage};
 
+use backlog::SegmentWriter;
 use reader::Reader;
 use segment::{Segment, SegmentName};
 use tables::Tables;
 use tail::Tail;
 
 mod archive;
+mod backlog;
 mod borrow;
 mod catalog;
 mod checkpoint;
@@ -48,6 +50,7 @@ mod live_runs;
 mod manifest;
 mod open;
 mod paging;
+mod read_only;
 mod reader;
 mod record;
 mod repack;
@@ -66,6 +69,7 @@ pub use archive::{
     Assembly, Download, Downloaded, ObjectWriter, Reference, SegmentCopy, Upload, Uploaded,
     Uploading, object_seqs,
 };
+pub use backlog::Backlog;
 pub use checkpoint::{Checkpoint, Checkpointed, PendingIndexes};
 pub use open::Orphans;
 pub use reader::ReadCache;
@@ -128,12 +132,11 @@ pub struct FileRecords {
     /// The end of the last block, not written yet.
     tail: Tail,
     lender: Option<borrow::Lender>,
-    /// The file of the last block, while there is something to write.
-    writer: Option<(u64, Arc<dyn File>)>,
-    /// The last attempt to write failed; the tail has what it had.
-    is_full: bool,
-    /// No attempt to write again before the tail is this large.
-    retry_at_bytes: usize,
+    backlog: Arc<Backlog>,
+    /// See [`MessageStore::defer_writes`](crate::MessageStore::defer_writes).
+    defers_writes: bool,
+    /// The last checkpoint found no space.
+    lacks_checkpoint_space: bool,
     /// A sync failed. What the kernel kept is unknown, so nothing can be made durable any more.
     sync_failed: bool,
     reader: Reader,
@@ -209,9 +212,9 @@ impl FileRecords {
             options,
             tail: Tail::default(),
             lender: None,
-            writer: None,
-            is_full: false,
-            retry_at_bytes: options.write_size_bytes,
+            backlog: Arc::default(),
+            defers_writes: false,
+            lacks_checkpoint_space: false,
             sync_failed: false,
             damaged: Mutex::default(),
             given_up: Mutex::default(),
@@ -232,57 +235,55 @@ impl FileRecords {
         }
     }
 
-    /// Writes the tail to the last block's file. On failure the tail stays.
-    fn flush(&mut self, block: &mut Block<Segment>) -> Result<(), Error> {
+    /// Queues the tail for the last block's file.
+    fn flush(&mut self, block: &mut Block<Segment>) {
         if self.tail.is_empty() {
-            return Ok(());
+            return;
         }
-        let written = self.write_tail(block);
-        self.is_full = written.is_err();
-        if written.is_err() {
-            self.retry_at_bytes = self.tail.len_bytes() + self.options.write_size_bytes;
-        }
-        written
-    }
-
-    fn write_tail(&mut self, block: &mut Block<Segment>) -> Result<(), Error> {
-        assert_eq!(
-            block.data.written + self.tail.len_bytes() as u32,
-            block.end_offset
-        );
+        let (start, records) = (block.data.written, self.tail.concatenated());
+        assert_eq!(start + records.len() as u32, block.end_offset);
         let framed_end = block.data.frames.as_ref().map(|frames| frames.end);
-        let end = framed_end.unwrap_or((block.data.written - block.data.borrowed_bytes()).into());
-        block.data.checkpointed_bytes.get_or_insert(end);
-        let bytes = self.tail.concatenated();
-        match self.fs.clone().keys() {
-            None => self.writer(block)?.write_all_at(&bytes, end)?,
+        let end = framed_end.unwrap_or((start - block.data.borrowed_bytes()).into());
+        let stored = match self.fs.keys() {
+            None => records.clone(),
             keys => {
-                let start = block.data.written;
                 let cuts = frames::cuts(block, start);
-                let at = block.data.frames.as_ref().map_or(0, |frames| frames.end);
                 let (packed, behind) =
-                    frames::pack(&bytes, start, &cuts, at, Compression::None, keys);
-                self.writer(block)?.write_all_at(&packed, at)?;
+                    frames::pack(&records, start, &cuts, end, Compression::None, keys);
                 match &mut block.data.frames {
                     Some(frames) => frames.extend(behind),
                     None => block.data.frames = Some(behind),
                 }
+                packed.into()
             }
-        }
-        self.reader
-            .remember_written(block.id, block.data.written, bytes);
-        block.data.written = block.end_offset;
-        block.data.is_synced = false;
+        };
+        self.queue_tail(block, end, stored);
+        self.reader.remember_written(block.id, start, records);
+    }
+
+    /// Queues the stored form of the records that the last block's file lacks, for the offset `end`.
+    fn queue_tail(&mut self, block: &mut Block<Segment>, end: u64, stored: Bytes) {
+        let name = SegmentName::of(block);
+        let data = &mut block.data;
+        let writer = data.writer.get_or_insert_with(|| {
+            // Files that are open for reading do not see the queue.
+            self.reader.forget(name.block_id);
+            SegmentWriter::new(self.fs.clone(), self.dir.join(name.segment_file()))
+        });
+        self.backlog.push(writer, end, stored);
+        self.names_changed |= !std::mem::replace(&mut data.is_created, true);
+        data.checkpointed_bytes.get_or_insert(end);
+        (data.written, data.is_synced) = (block.end_offset, false);
         self.tail.clear(block.entry_count());
-        self.retry_at_bytes = self.options.write_size_bytes;
-        Ok(())
     }
 
     /// Frees what no manifest names of a dropped segment. The rest goes after the next checkpoint, which needs space itself.
     fn truncate_dropped(&self, name: SegmentName, len: u64) {
         let path = self.dir.join(name.segment_file());
-        let file = self.fs.open(&path, OpenMode::Write);
-        if let Err(error) = file.and_then(|file| file.set_len(len)) {
+        let file = self.fs.open(&path, OpenMode::Update);
+        if let Err(error) = file.and_then(|file| file.set_len(len))
+            && !segment::means_missing(&error)
+        {
             tracing::warn!(%error, path = %path.display(), "cannot truncate a dropped segment");
         }
     }
@@ -292,29 +293,12 @@ impl FileRecords {
         if let Some(times) = &mut block.data.times {
             times.push(time_ns);
         }
-        if self.tail.len_bytes() >= self.retry_at_bytes {
-            // The tail keeps what cannot be written, and `is_full` tells.
-            if let Err(error) = self.flush(block) {
-                tracing::warn!(%error, dir = %self.dir.display(), "cannot write messages");
-            }
+        if self.tail.len_bytes() >= self.options.write_size_bytes {
+            self.flush(block);
         }
-    }
-
-    fn writer(&mut self, block: &mut Block<Segment>) -> Result<Arc<dyn File>, Error> {
-        match &self.writer {
-            Some((id, file)) if *id == block.id => Ok(file.clone()),
-            _ => {
-                let path = self.dir.join(SegmentName::of(block).segment_file());
-                let file = self.fs.open(&path, OpenMode::Write)?;
-                if !block.data.is_created {
-                    // A file of an abandoned future may have had this name.
-                    file.set_len(0)?;
-                    block.data.is_created = true;
-                    self.names_changed = true;
-                }
-                self.writer = Some((block.id, file.clone()));
-                Ok(file)
-            }
+        if !self.defers_writes && self.backlog.bytes() > 0 {
+            // What cannot be written stays queued, and `is_full` tells.
+            self.backlog.write().ok();
         }
     }
 
@@ -369,16 +353,22 @@ impl Records for FileRecords {
 
     fn is_complete(&self, block: &Block<Segment>) -> bool {
         let own_bytes = block.end_offset - block.data.borrowed_bytes();
-        let is_large = own_bytes >= self.options.segment_size_bytes;
-        let may_write = !self.is_full || self.tail.len_bytes() >= self.retry_at_bytes;
-        block.data.is_finished || (is_large && may_write)
+        block.data.is_finished || own_bytes >= self.options.segment_size_bytes
     }
 
-    fn finish(&mut self, block: &mut Block<Segment>) -> Result<(), Error> {
-        self.flush(block)?;
+    fn finish(&mut self, block: &mut Block<Segment>) {
+        self.flush(block);
         block.data.is_finished = true;
         block.data.times.iter_mut().for_each(|times| times.shrink());
-        Ok(())
+        block.data.writer.iter().for_each(|writer| writer.finish());
+    }
+
+    fn defer_writes(&mut self, is_on: bool) {
+        self.defers_writes = is_on;
+    }
+
+    fn backlog(&self) -> Option<&Arc<Backlog>> {
+        (self.backlog.bytes() >= self.options.write_size_bytes).then_some(&self.backlog)
     }
 
     fn write(&mut self, block: &mut Block<Segment>, message: NewMessage<'_>) {
@@ -482,11 +472,19 @@ impl Records for FileRecords {
     }
 
     fn drop_block(&mut self, block: Block<Segment>) {
-        if self.is_full
-            && block.data.is_created
+        if self.is_full()
             && let Some(len) = block.data.checkpointed_bytes
         {
             self.truncate_dropped(SegmentName::of(&block), len);
+        }
+        // A running checkpoint still has its messages.
+        if let Some(writer) = block
+            .data
+            .writer
+            .as_ref()
+            .filter(|_| self.captured.is_none())
+        {
+            self.backlog.discard(writer);
         }
         let seqs = block.base_seq..=block.last_seq();
         self.damaged.get_mut().retain(|seq| !seqs.contains(seq));
@@ -495,13 +493,8 @@ impl Records for FileRecords {
         self.assumed_bytes.retain(|seq, _| !seqs.contains(seq));
         self.reader.forget(block.id);
         self.reader.forget_table(block.id);
-        if self.writer.as_ref().is_some_and(|(id, _)| *id == block.id) {
-            self.writer = None;
-        }
         if block.data.written < block.end_offset {
             self.tail.clear(0);
-            self.is_full = false;
-            self.retry_at_bytes = self.options.write_size_bytes;
         }
         self.leave_archive(&block);
         if block.data.is_created {
@@ -540,7 +533,7 @@ impl Records for FileRecords {
     }
 
     fn memory_bytes(&self, _messages: u64, _bytes: u64) -> u64 {
-        self.segments_bytes
+        self.segments_bytes + self.backlog.bytes() as u64
     }
 
     fn fail_index(&self, error: &Error) {
@@ -552,11 +545,12 @@ impl Records for FileRecords {
         failure.map_or(Ok(()), |reason| Err(Error::Index { reason }))
     }
 
-    fn relax(&mut self) {
+    fn relax(&mut self, index: &Index<Segment>) {
         self.reader.relax();
         self.tables.relax();
         if self.tail.is_empty() {
-            self.writer = None;
+            let last = index.blocks.back().and_then(|it| it.data.writer.as_ref());
+            last.inspect(|writer| writer.close());
             self.tail.shrink();
         }
     }
@@ -574,7 +568,7 @@ impl Records for FileRecords {
     }
 
     fn is_full(&self) -> bool {
-        self.is_full
+        self.lacks_checkpoint_space || self.backlog.has_failed()
     }
 
     fn damaged(&self) -> Vec<u64> {

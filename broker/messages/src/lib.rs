@@ -31,9 +31,9 @@ pub use archival::{Archival, Place};
 pub use cold::{ColdRead, Loaded, collect_cold, without_waiting};
 pub use error::Error;
 pub use file::{
-    Assembly, Checkpoint, Checkpointed, Download, Downloaded, FileOptions, FileStore, ObjectWriter,
-    Orphans, PendingIndexes, ReadCache, Reference, Repack, Repacked, Rewrite, Rewritten,
-    SegmentCopy, Upload, Uploaded, Uploading, is_repacked, object_seqs,
+    Assembly, Backlog, Checkpoint, Checkpointed, Download, Downloaded, FileOptions, FileStore,
+    ObjectWriter, Orphans, PendingIndexes, ReadCache, Reference, Repack, Repacked, Rewrite,
+    Rewritten, SegmentCopy, Upload, Uploaded, Uploading, is_repacked, object_seqs,
 };
 pub use filters::Filters;
 pub use index::SeqList;

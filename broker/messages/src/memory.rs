@@ -96,9 +96,8 @@ impl Records for MemoryRecords {
         block.entry_count() >= BLOCK_MESSAGES_MAX
     }
 
-    fn finish(&mut self, block: &mut Block<Self::Data>) -> Result<(), Error> {
+    fn finish(&mut self, block: &mut Block<Self::Data>) {
         block.data.shrink_to_fit();
-        Ok(())
     }
 
     fn write(&mut self, block: &mut Block<Self::Data>, message: NewMessage<'_>) {

@@ -1,13 +1,14 @@
 //! The trait both stores implement.
 
 use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::{
-    Archival, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, Filters,
-    Journal, PendingIndexes, Purge, ReadLimits, Repack, Repacked, Rewrite, Rewritten, State,
-    StoredMessage,
+    Archival, Backlog, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error,
+    Filters, Journal, PendingIndexes, Purge, ReadLimits, Repack, Repacked, Rewrite, Rewritten,
+    State, StoredMessage,
 };
 
 /// The messages of one stream.
@@ -35,6 +36,12 @@ pub trait MessageStore: Archival + Send + Sync {
     /// Names the command that is being applied, with its index in the log, and `None` afterwards. A large payload that
     /// is a slice of it need not be written again; see [`FileStore::borrow_from`](crate::FileStore::borrow_from).
     fn set_command(&mut self, command: Option<(u64, Bytes)>);
+
+    /// While this is on, appends do not wait for the disk. The caller then has to write the [backlog](Self::backlog).
+    fn defer_writes(&mut self, is_on: bool);
+
+    /// The writes that wait, if they are worth a system call.
+    fn backlog(&self) -> Option<&Arc<Backlog>>;
 
     /// Takes over what another store knows of a damaged message, which is then damaged here as well. Stores in
     /// memory refuse it.

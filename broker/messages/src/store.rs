@@ -1,6 +1,7 @@
 //! What both stores have in common: everything but where the bytes of the messages are.
 
 use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -9,9 +10,9 @@ use crate::cold::waiting;
 use crate::index::table::ENTRIES_PER_PAGE;
 use crate::index::{Index, Located};
 use crate::{
-    Archival, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, Filters,
-    Journal, MESSAGE_SIZE_BYTES_MAX, MessageStore, PendingIndexes, Purge, ReadLimits, Repack,
-    Repacked, Rewrite, Rewritten, State, StoredMessage,
+    Archival, Backlog, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error,
+    Filters, Journal, MESSAGE_SIZE_BYTES_MAX, MessageStore, PendingIndexes, Purge, ReadLimits,
+    Repack, Repacked, Rewrite, Rewritten, State, StoredMessage,
 };
 
 mod records;
@@ -62,22 +63,16 @@ impl<R: Records> Store<R> {
     }
 
     /// Makes sure that the last block takes a message of this size.
-    fn make_room(&mut self, seq: u64, size_bytes: u32) -> Result<(), Error> {
+    fn make_room(&mut self, seq: u64, size_bytes: u32) {
         if let Some(block) = self.index.blocks.back_mut() {
-            let fits = block.can_take(seq, size_bytes);
-            if fits && !self.records.is_complete(block) {
-                return Ok(());
+            if block.can_take(seq, size_bytes) && !self.records.is_complete(block) {
+                return;
             }
-            match self.records.finish(block) {
-                Ok(()) => block.shrink(),
-                // The block grows beyond its usual size until the device takes it.
-                Err(_) if fits => return Ok(()),
-                Err(error) => return Err(error),
-            }
+            self.records.finish(block);
+            block.shrink();
         }
         let data = self.records.new_data();
         self.index.open_block(seq, data);
-        Ok(())
     }
 
     fn read(&self, found: Located) -> Result<StoredMessage, Error> {
@@ -217,7 +212,7 @@ where
         if let Some(last) = self.index.blocks.back_mut() {
             self.records.before_append(last, payload);
         }
-        self.make_room(seq, size_bytes as u32)?;
+        self.make_room(seq, size_bytes as u32);
         self.index.append(seq, subject, size_bytes as u32);
         if let Some(journal) = self.journal.get_mut() {
             journal.record(seq, Some(subject), false);
@@ -246,6 +241,14 @@ where
         self.records.set_command(command);
     }
 
+    fn defer_writes(&mut self, is_on: bool) {
+        self.records.defer_writes(is_on);
+    }
+
+    fn backlog(&self) -> Option<&Arc<Backlog>> {
+        self.records.backlog()
+    }
+
     fn append_damaged(&mut self, message: &DamagedMessage) -> Result<(), Error> {
         let DamagedMessage { seq, time_ns, .. } = *message;
         if !R::TAKES_DAMAGED {
@@ -256,7 +259,7 @@ where
             return Err(Error::OutOfOrder { seq, last_seq });
         }
         let size_bytes = message.size_bytes.min(MESSAGE_SIZE_BYTES_MAX) as u32;
-        self.make_room(seq, size_bytes)?;
+        self.make_room(seq, size_bytes);
         match &message.subject {
             Some(subject) => self.index.append(seq, subject, size_bytes),
             None => self.index.append_unknown(seq, size_bytes),
@@ -549,7 +552,7 @@ where
     }
 
     fn relax(&mut self) {
-        self.records.relax();
+        self.records.relax(&self.index);
     }
 
     fn repack(&self, compression: Compression) -> Option<Repack> {

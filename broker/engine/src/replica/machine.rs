@@ -14,7 +14,7 @@ use jetstream::consumer::config::DeliverPolicy;
 use jetstream::stream::BatchReply;
 use jetstream::stream::{Answer, ApplyError};
 use jetstream::{ApiError, Command, Effect, StreamMachine};
-use messages::ColdRead;
+use messages::{Backlog, ColdRead};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -22,6 +22,7 @@ use super::acks::{PUBLISH_ACK_BYTES, publish_reply};
 use super::batch::{PublishBatch, Unanswered};
 use super::events::ChangeEvent;
 use super::reads::Preload;
+use super::writes::is_long_backlog;
 use super::{Replica, State, is_large, snapshot};
 use crate::bus::Outgoing;
 use crate::executions::RequestId;
@@ -211,18 +212,25 @@ impl State {
 impl Replica {
     pub(super) fn apply_commands(&self, commands: impl Iterator<Item = Committed>) {
         let (mut commands, mut preload) = (commands.peekable(), Preload::default());
-        while let Some(reads) = self.apply_until_cold(&mut commands, &mut preload) {
-            preload.load(&self.env.memory, reads);
+        while commands.peek().is_some() {
+            let (reads, backlog) = self.apply_in_memory(&mut commands, &mut preload);
+            if let Some(backlog) = backlog {
+                self.write_backlog(&backlog);
+            }
+            if let Some(reads) = reads {
+                preload.load(&self.env.memory, reads);
+            }
         }
     }
 
-    /// Stops before a command that would wait for the disk, and returns its reads.
-    fn apply_until_cold(
+    /// Stops when there is work for the disk, and returns that: the reads of the next command, and the queued writes.
+    fn apply_in_memory(
         &self,
         commands: &mut Peekable<impl Iterator<Item = Committed>>,
         preload: &mut Preload,
-    ) -> Option<Vec<ColdRead>> {
+    ) -> (Option<Vec<ColdRead>>, Option<Arc<Backlog>>) {
         let mut cold = None;
+        let backlog;
         let mut outcome = Outcome::default();
         let is_leader = self.is_leader();
         {
@@ -240,6 +248,7 @@ impl Replica {
             };
             let sizes_before = sizes(&state.machine);
             let mut effects = Vec::new();
+            state.machine.store_mut().defer_writes(true);
             while let Some((index, command, logged)) = commands.next_if(|next| {
                 cold = state.cold_reads(next).filter(|_| preload.may_continue());
                 cold.is_none()
@@ -316,7 +325,17 @@ impl Replica {
                     traces.tell(&state.machine, &command.action, &effects);
                 }
                 outcome.take(&self.acks, waiter, is_leader, &mut effects);
+                if state
+                    .machine
+                    .store()
+                    .backlog()
+                    .is_some_and(|it| is_long_backlog(it))
+                {
+                    break;
+                }
             }
+            state.machine.store_mut().defer_writes(false);
+            backlog = state.machine.store().backlog().cloned();
             let now = self.env.clock.read();
             self.clock.lock().applied(state.machine.timeline(), now);
             if !outcome.purges.is_empty()
@@ -364,7 +383,7 @@ impl Replica {
             requester.send(Ok(answer)).ok();
         }
         self.applied.notify_waiters();
-        cold
+        (cold, backlog)
     }
 
     pub(crate) fn take_out_of_service(&self, reason: String) {

@@ -14,6 +14,8 @@ use parking_lot::RwLock;
 use storage::fs::{File, FileSystem, OpenMode};
 use storage::wal::{Claim, Loan, Log};
 
+use super::backlog::{Overlay, SegmentWriter};
+use super::read_only::ReadOnly;
 use super::segment::{Segment, SegmentName};
 use super::{FileRecords, FileStore, record};
 use crate::Error;
@@ -54,6 +56,7 @@ pub(super) struct SegmentFile {
     dir: PathBuf,
     name: SegmentName,
     borrowed: Option<Borrowed>,
+    writer: Option<Arc<SegmentWriter>>,
 }
 
 impl SegmentFile {
@@ -62,6 +65,7 @@ impl SegmentFile {
             dir: dir.to_owned(),
             name: SegmentName::of(block),
             borrowed: block.data.borrowed.clone(),
+            writer: block.data.writer.clone(),
         }
     }
 
@@ -70,7 +74,10 @@ impl SegmentFile {
     }
 
     pub(super) fn open(&self, fs: &dyn FileSystem) -> io::Result<Arc<dyn File>> {
-        let own = fs.open(&self.path(), OpenMode::Read)?;
+        let own = match &self.writer {
+            Some(writer) => Arc::new(ReadOnly(Overlay::new(writer.clone()))),
+            None => fs.open(&self.path(), OpenMode::Read)?,
+        };
         let Some(borrowed) = &self.borrowed else {
             return Ok(own);
         };
@@ -78,7 +85,7 @@ impl SegmentFile {
         let open = |link| fs.open(&self.dir.join(self.name.link_file(link)), OpenMode::Read);
         let count = map.read().links();
         let links = (0..count).map(open).collect::<io::Result<_>>()?;
-        Ok(Arc::new(Joined { own, links, map }))
+        Ok(Arc::new(ReadOnly(Joined { own, links, map })))
     }
 }
 
@@ -177,7 +184,7 @@ impl FileStore {
 
 impl FileRecords {
     fn locate_in_wal(&mut self, payload: &[u8]) -> Option<(&Loan, Range<u32>)> {
-        if payload.len() < self.options.borrow_bytes_min || self.is_full {
+        if payload.len() < self.options.borrow_bytes_min || self.is_full() {
             return None;
         }
         self.lender.as_mut()?.locate(payload)
@@ -192,7 +199,7 @@ impl FileRecords {
                 .locate_in_wal(payload)
                 .is_some_and(|(loan, _)| !borrowed.is_linked_to(loan))
         {
-            self.finish(block).ok();
+            self.finish(block);
         }
     }
 
@@ -209,11 +216,7 @@ impl FileRecords {
         if link == LINKS_MAX {
             return None;
         }
-        // If anything fails, the tail is written over this.
-        let own = [self.tail.concatenated(), record::encode_head(message)].concat();
         let end = u64::from(block.data.written - block.data.borrowed_bytes());
-        block.data.checkpointed_bytes.get_or_insert(end);
-        self.writer(block).ok()?.write_all_at(&own, end).ok()?;
         let (loan, in_wal) = self.lender.as_mut()?.locate(message.payload)?;
         if !is_linked {
             let path = self.dir.join(SegmentName::of(block).link_file(link));
@@ -233,8 +236,8 @@ impl FileRecords {
             link,
             in_wal,
         );
-        (block.data.written, block.data.is_synced) = (block.end_offset, false);
-        self.tail.clear(block.entry_count());
+        let own = [self.tail.concatenated(), record::encode_head(message)].concat();
+        self.queue_tail(block, end, own.into());
         Some(())
     }
 }

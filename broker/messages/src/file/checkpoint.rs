@@ -146,7 +146,7 @@ impl FileRecords {
         }
         self.check_index()?;
         if let Some(block) = index.blocks.back_mut() {
-            self.flush(block)?;
+            self.flush(block);
         }
         self.generation += 1;
         // A segment that was dropped or rewritten takes its records along.
@@ -154,6 +154,7 @@ impl FileRecords {
             .retain(|erasure| position(index, erasure.segment).is_some());
         let (catalog, catalog_part) = self.catalog.capture(index, self.options.segment_size_bytes);
         let files = Files {
+            backlog: self.backlog.clone(),
             tables: self.tables.clone(),
             to_page_out: self.over_budget(index, |_| true),
             catalog_part,
@@ -218,11 +219,13 @@ impl FileRecords {
             }
             return Err(error);
         }
-        let is_tail_stuck = self.retry_at_bytes > self.options.write_size_bytes;
-        self.is_full &= is_tail_stuck;
+        self.lacks_checkpoint_space = false;
         for block in &mut index.blocks {
             if captured.written.get(&SegmentName::of(block)) == Some(&block.data.written) {
                 block.data.is_synced = true;
+            }
+            if block.data.is_synced && block.data.is_finished {
+                block.data.writer = None;
             }
             if block.data.index == IndexPlace::NewSidecar {
                 block.data.index = IndexPlace::Sidecar;
@@ -238,12 +241,12 @@ impl FileRecords {
         ];
         self.release_archived();
         self.measure_segments(index);
-        self.relax();
+        self.relax(index);
         Ok(())
     }
 
     fn note_full(&mut self, index: &mut Index<Segment>, captured: Captured) {
-        self.is_full = true;
+        self.lacks_checkpoint_space = true;
         for (name, len) in captured.checkpointed_bytes {
             match position(index, name) {
                 Some(at) => index.blocks[at].data.checkpointed_bytes = Some(len),
@@ -282,15 +285,12 @@ impl FileRecords {
         let segments = blocks().filter(|block| block.data.is_created && !block.data.is_synced);
         let segments = segments.map(|block| Unsynced {
             path: self.dir.join(SegmentName::of(block).segment_file()),
-            file: match &self.writer {
-                Some((id, file)) if *id == block.id => Some(file.clone()),
-                _ => None,
-            },
+            writer: block.data.writer.clone(),
         });
         let sidecars = blocks().filter(|block| block.data.index == IndexPlace::NewSidecar);
         let sidecars = sidecars.map(|block| Unsynced {
             path: self.dir.join(SegmentName::of(block).sidecar_file()),
-            file: None,
+            writer: None,
         });
         let links = blocks()
             .filter(|block| !block.data.is_synced)
@@ -299,7 +299,7 @@ impl FileRecords {
             });
         let links = links.map(|link| Unsynced {
             path: self.dir.join(link),
-            file: None,
+            writer: None,
         });
         segments.chain(links).chain(sidecars).collect()
     }

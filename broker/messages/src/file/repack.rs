@@ -12,6 +12,7 @@ use std::sync::Arc;
 use storage::fs::{FileSystem, OpenMode, read_exact_at};
 
 use crate::index::{Block, Index};
+use crate::store::Records;
 use crate::{Compression, Error};
 
 use super::FileRecords;
@@ -103,7 +104,7 @@ impl FileRecords {
         index: &Index<Segment>,
         compression: Compression,
     ) -> Option<Repack> {
-        if self.is_full {
+        if self.is_full() {
             return None;
         }
         let mut blocks = index.blocks.iter();
@@ -168,11 +169,10 @@ impl FileRecords {
         self.names_changed = true;
         self.reader.forget(block.id);
         self.reader.forget_table(block.id);
-        self.writer.take_if(|(writing, _)| *writing == block.id);
         self.replaced.push((self.generation + 1, done.segment));
         block.id = id;
         (block.data.frames, block.data.borrowed) = (done.frames, None);
-        block.data.is_synced = true;
+        (block.data.is_synced, block.data.writer) = (true, None);
         block.data.index = IndexPlace::Manifest;
         block.data.erasures = 0;
         Ok(true)

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use storage::fs::{FileSystem, OpenMode};
 
 use crate::index::{Block, Index, Located};
+use crate::store::Records;
 use crate::{Compression, Error};
 
 use super::frames::{self, Frames};
@@ -191,9 +192,10 @@ impl Rewritten {
 impl FileRecords {
     pub(super) fn find_rewrites(&mut self, index: &mut Index<Segment>) -> Vec<Rewrite> {
         let mut rewrites = Vec::new();
-        if self.sync_failed || self.finish_for_rewrite(index).is_err() {
+        if self.sync_failed {
             return rewrites;
         }
+        self.finish_for_rewrite(index);
         let (mut at, mut bytes, mut sources) = (0, 0, 0);
         while at < index.blocks.len() && bytes < REWRITE_BYTES_MAX && sources < SOURCES_MAX {
             let Some(run) = self.run_worth_rewriting(index, at) else {
@@ -209,17 +211,15 @@ impl FileRecords {
     }
 
     /// Only finished segments are rewritten, so one that is mostly dead or has a repaired message has to be.
-    fn finish_for_rewrite(&mut self, index: &mut Index<Segment>) -> Result<(), Error> {
+    fn finish_for_rewrite(&mut self, index: &mut Index<Segment>) {
         let is_wasteful = is_open_segment_wasteful(index);
         let Some(block) = index.blocks.back_mut() else {
-            return Ok(());
+            return;
         };
         let has_erased = block.data.borrowed.is_some() && block.data.erasures > 0;
         if is_wasteful || has_erased || self.repaired.range(block.base_seq..).next().is_some() {
-            self.flush(block)?;
-            block.data.is_finished = true;
+            self.finish(block);
         }
-        Ok(())
     }
 
     /// The neighbouring blocks from `at` on that should become one.
@@ -290,6 +290,7 @@ impl FileRecords {
                 written: old.data.written,
                 frames: self.frames_of(index, old)?,
                 borrowed: old.data.borrowed.clone(),
+                writer: old.data.writer.clone(),
                 archived: old.data.archived,
                 ..Segment::default()
             };

@@ -1,11 +1,13 @@
 //! A segment file, as the store knows it beside its index.
 
 use std::io;
+use std::sync::Arc;
 
 use crate::Place;
 use crate::index::Block;
 
 use super::archive::Object;
+use super::backlog::SegmentWriter;
 use super::borrow::{Borrowed, LINKS_MAX};
 use super::frames::Frames;
 use super::times::Times;
@@ -13,8 +15,10 @@ use super::times::Times;
 /// The file of a block.
 #[derive(Debug, Default)]
 pub struct Segment {
-    /// How much of the block is in the file.
+    /// How much of the block is in the file, or queued for it.
     pub(super) written: u32,
+    /// From its first write until it is finished and synced.
+    pub(super) writer: Option<Arc<SegmentWriter>>,
     /// `None` if the records lie in the file one behind the other.
     pub(super) frames: Option<Frames>,
     /// Present if the file lacks payloads that are in WAL segments. Never together with frames.

@@ -1,11 +1,13 @@
 //! The part of a store that keeps the bytes of its messages.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::index::{Block, Index, Located};
 use crate::{
-    Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, PendingIndexes, Repack,
-    Repacked, Rewrite, Rewritten, StoredMessage,
+    Backlog, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, PendingIndexes,
+    Repack, Repacked, Rewrite, Rewritten, StoredMessage,
 };
 
 /// What a store knows apart from its index.
@@ -59,7 +61,13 @@ pub trait Records: Send + Sync {
     fn is_complete(&self, block: &Block<Self::Data>) -> bool;
 
     /// Prepares the last block for not being the last one any more.
-    fn finish(&mut self, block: &mut Block<Self::Data>) -> Result<(), Error>;
+    fn finish(&mut self, block: &mut Block<Self::Data>);
+
+    fn defer_writes(&mut self, _is_on: bool) {}
+
+    fn backlog(&self) -> Option<&Arc<Backlog>> {
+        None
+    }
 
     /// Keeps a message that the index just added to the end of this block.
     fn write(&mut self, block: &mut Block<Self::Data>, message: NewMessage<'_>);
@@ -115,7 +123,7 @@ pub trait Records: Send + Sync {
         done: Checkpointed,
     ) -> Result<(), Error>;
 
-    fn relax(&mut self) {}
+    fn relax(&mut self, _index: &Index<Self::Data>) {}
 
     fn fail_index(&self, _error: &Error) {}
 

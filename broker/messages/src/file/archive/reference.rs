@@ -152,7 +152,7 @@ pub(super) fn append(store: &mut FileStore, encoded: &[u8]) -> Result<(), Error>
     };
     let (index, records) = (&mut store.index, &mut store.records);
     if let Some(block) = index.blocks.back_mut() {
-        records.finish(block)?;
+        records.finish(block);
         block.shrink();
     }
     let record_bytes: u32 = rows.iter().map(|row| row.size_bytes).sum();

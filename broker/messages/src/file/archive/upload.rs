@@ -284,7 +284,7 @@ impl FileRecords {
         };
         let block = &mut index.blocks[at];
         self.leave_archive(block);
-        block.data.archived = Some(done.object);
+        (block.data.archived, block.data.writer) = (Some(done.object), None);
         // What was erased before is not in the object.
         block.data.erasures = 0;
         block.data.index = IndexPlace::Sidecar;

@@ -1,13 +1,13 @@
 //! Shows a segment with borrowed payloads as the plain file that it would otherwise be.
 
-use std::io::{self, IoSlice};
-use std::ops::Range;
+use std::io;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use storage::fs::{File, Inode};
+use storage::fs::File;
 
 use super::map::Map;
+use crate::file::read_only::Source;
 
 /// Read-only and endless: what a truncated file lacks reads as zeros, which fail their record's checksum.
 pub(super) struct Joined {
@@ -37,11 +37,7 @@ impl Joined {
     }
 }
 
-fn unsupported<T>() -> io::Result<T> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
-impl File for Joined {
+impl Source for Joined {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         for (file, part, offset) in self.pieces(buf, offset) {
             let len = file.map_or(Ok(0), |file| file.read_at(part, offset))?;
@@ -57,37 +53,5 @@ impl File for Joined {
 
     fn len(&self) -> io::Result<u64> {
         Ok(u64::MAX)
-    }
-
-    fn data_end(&self) -> io::Result<u64> {
-        self.len()
-    }
-
-    fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-        unsupported()
-    }
-
-    fn write_all_vectored_at(&self, _: &[IoSlice<'_>], _: u64) -> io::Result<()> {
-        unsupported()
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        unsupported()
-    }
-
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        unsupported()
-    }
-
-    fn allocate(&self, _: u64) -> io::Result<()> {
-        unsupported()
-    }
-
-    fn punch_hole(&self, _: Range<u64>) -> io::Result<()> {
-        unsupported()
-    }
-
-    fn inode(&self) -> io::Result<Inode> {
-        unsupported()
     }
 }

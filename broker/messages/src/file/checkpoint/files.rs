@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use storage::fs::{File, FileSystem, OpenMode, replace_file_twice};
+use storage::fs::{FileSystem, OpenMode, replace_file_twice};
 
 use crate::Error;
+use crate::file::backlog::{Backlog, SegmentWriter};
 use crate::file::catalog::NewPart;
 use crate::file::manifest::Manifest;
 use crate::file::segment::{SegmentName, TableId, means_missing};
@@ -16,6 +17,7 @@ use crate::file::{Erasure, sidecar};
 pub(super) struct Files {
     pub fs: Arc<dyn FileSystem>,
     pub dir: PathBuf,
+    pub backlog: Arc<Backlog>,
     pub tables: Tables,
     pub catalog_part: Option<NewPart>,
     pub unsynced: Vec<Unsynced>,
@@ -30,8 +32,8 @@ pub(super) struct Files {
 
 pub(super) struct Unsynced {
     pub path: PathBuf,
-    /// The file, if it is open.
-    pub file: Option<Arc<dyn File>>,
+    /// It may have the file open.
+    pub writer: Option<Arc<SegmentWriter>>,
 }
 
 /// What was done after the manifest. None of it has to succeed.
@@ -47,6 +49,7 @@ pub(super) struct Cleanup {
 
 impl Files {
     pub(super) fn run(mut self) -> Result<Cleanup, Error> {
+        self.backlog.write()?;
         let lacks_catalog = !self.write_catalog();
         self.make_durable()?;
         self.obsolete.iter().for_each(|file| self.remove(file));
@@ -84,8 +87,8 @@ impl Files {
 
     fn make_durable(&self) -> Result<(), Error> {
         for unsynced in &self.unsynced {
-            let file = match &unsynced.file {
-                Some(file) => file.clone(),
+            let file = match &unsynced.writer {
+                Some(writer) => writer.file()?,
                 None => self.fs.open(&unsynced.path, OpenMode::Write)?,
             };
             if let Err(error) = file.sync_data() {

@@ -358,6 +358,38 @@ fn a_search_by_time_reads_three_pages_and_no_record() {
 }
 
 #[test]
+fn deferred_writes_touch_no_file_and_can_be_read_at_once() {
+    for is_encrypted in [false, true] {
+        let fs = SimFs::new(1);
+        let disk: Arc<dyn FileSystem> = match is_encrypted {
+            true => encrypted(&fs, "key", None, 1),
+            false => Arc::new(fs.clone()),
+        };
+        let mut pair = Pair::new(disk, LARGE);
+        for round in 0..12 {
+            pair.store.defer_writes(true);
+            let (before, messages) = (fs.counters(), 1 + pair.below(4000));
+            pair.append(messages, 20, false);
+            let after = fs.counters();
+            assert_eq!((after.writes, after.opens), (before.writes, before.opens));
+            for seq in 1..=pair.model.last_seq() {
+                assert_eq!(pair.store.get(seq).unwrap(), pair.model.get(seq).unwrap());
+            }
+            match (round % 4, pair.store.backlog()) {
+                (1, Some(backlog)) => backlog.write().unwrap(),
+                (3, _) => {
+                    pair.store.checkpoint(b"").unwrap();
+                    pair.reopen();
+                    pair.store.get(pair.model.last_seq()).unwrap();
+                }
+                _ => {}
+            }
+        }
+        assert!(pair.store.damaged().is_empty());
+    }
+}
+
+#[test]
 fn a_corrupt_record_in_a_paged_segment_is_repaired() {
     let fs = SimFs::new(1);
     let mut pair = Pair::filled(&fs, 3000);

@@ -1,0 +1,214 @@
+//! Bytes of segments that wait to be written, so that nothing has to wait for the disk while it has the store locked.
+//!
+//! The store only queues. Whoever has a [`Backlog`] writes, and readers see queued bytes through an [`Overlay`]. What
+//! cannot be written stays queued.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use storage::fs::{File, FileSystem, OpenMode, read_exact_at};
+
+use super::read_only::Source;
+use crate::Error;
+
+/// The queued writes of one store. It needs no access to the store.
+#[derive(Default)]
+pub struct Backlog {
+    /// The segments with queued bytes, oldest first.
+    segments: Mutex<VecDeque<Arc<SegmentWriter>>>,
+    bytes: AtomicUsize,
+    has_failed: AtomicBool,
+    /// Held while it writes.
+    turn: Mutex<()>,
+}
+
+/// Appends to the file of one segment.
+pub(super) struct SegmentWriter {
+    fs: Arc<dyn FileSystem>,
+    path: PathBuf,
+    queue: Mutex<Queue>,
+}
+
+#[derive(Default)]
+struct Queue {
+    /// With their offsets. They follow each other, and everything before them is in the file.
+    parts: VecDeque<(u64, Bytes)>,
+    file: Option<Arc<dyn File>>,
+    /// Nothing more is queued, so the file is not kept open.
+    is_finished: bool,
+}
+
+impl std::fmt::Debug for SegmentWriter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.path.fmt(f)
+    }
+}
+
+impl Backlog {
+    pub fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
+    /// Writes what is queued. After an error the store [is full](crate::MessageStore::is_full), until this succeeds.
+    pub fn write(&self) -> Result<(), Error> {
+        let _turn = self.turn.lock();
+        let segments = self.segments.lock().clone();
+        let written = segments.iter().try_for_each(|segment| {
+            self.bytes.fetch_sub(segment.write()?, Relaxed);
+            Ok(())
+        });
+        self.segments
+            .lock()
+            .retain(|segment| !segment.queue.lock().parts.is_empty());
+        let had_failed = self.has_failed.swap(written.is_err(), Relaxed);
+        written.inspect_err(|error| {
+            if !had_failed && let Some(segment) = self.segments.lock().front() {
+                tracing::warn!(%error, file = %segment.path.display(), "cannot write messages");
+            }
+        })
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed.load(Relaxed)
+    }
+
+    pub(super) fn push(&self, segment: &Arc<SegmentWriter>, offset: u64, bytes: Bytes) {
+        let mut segments = self.segments.lock();
+        self.bytes.fetch_add(bytes.len(), Relaxed);
+        segment.queue.lock().parts.push_back((offset, bytes));
+        if !segments.iter().rev().any(|it| Arc::ptr_eq(it, segment)) {
+            segments.push_back(segment.clone());
+        }
+    }
+
+    /// Drops what is queued for a segment that has no messages any more, unless a write is running.
+    pub(super) fn discard(&self, segment: &SegmentWriter) {
+        let Some(_turn) = self.turn.try_lock() else {
+            return;
+        };
+        for (_, bytes) in std::mem::take(&mut segment.queue.lock().parts) {
+            self.bytes.fetch_sub(bytes.len(), Relaxed);
+        }
+        self.has_failed.fetch_and(self.bytes() > 0, Relaxed);
+    }
+}
+
+impl SegmentWriter {
+    pub(super) fn new(fs: Arc<dyn FileSystem>, path: PathBuf) -> Arc<SegmentWriter> {
+        let queue = Mutex::default();
+        Arc::new(SegmentWriter { fs, path, queue })
+    }
+
+    /// The file, which is created if necessary.
+    pub(super) fn file(&self) -> io::Result<Arc<dyn File>> {
+        let open = self.queue.lock().file.clone();
+        open.map_or_else(|| self.fs.open(&self.path, OpenMode::Write), Ok)
+    }
+
+    pub(super) fn finish(&self) {
+        self.queue.lock().is_finished = true;
+        self.close();
+    }
+
+    /// Closes the file until the next write.
+    pub(super) fn close(&self) {
+        let mut queue = self.queue.lock();
+        queue.file = None;
+        queue.parts.shrink_to_fit();
+    }
+
+    /// Returns how many bytes it wrote.
+    fn write(&self) -> io::Result<usize> {
+        let parts = self.queue.lock().parts.clone();
+        let Some(&(offset, _)) = parts.front() else {
+            return Ok(0);
+        };
+        let file = self.file()?;
+        if offset == 0 {
+            // A file of an abandoned future may have had this name.
+            file.set_len(0)?;
+        }
+        let slices = Vec::from_iter(parts.iter().map(|(_, bytes)| IoSlice::new(bytes)));
+        file.write_all_vectored_at(&slices, offset)?;
+        let mut queue = self.queue.lock();
+        queue.parts.drain(..parts.len());
+        queue.file = Some(file).filter(|_| !queue.is_finished);
+        Ok(slices.iter().map(|slice| slice.len()).sum())
+    }
+}
+
+/// A segment's file as it will be when its queue is written.
+pub(super) struct Overlay {
+    writer: Arc<SegmentWriter>,
+    /// It may not exist yet.
+    file: OnceLock<Arc<dyn File>>,
+}
+
+impl Overlay {
+    pub(super) fn new(writer: Arc<SegmentWriter>) -> Overlay {
+        let file = OnceLock::new();
+        Overlay { writer, file }
+    }
+
+    fn file(&self) -> io::Result<&Arc<dyn File>> {
+        if let Some(file) = self.file.get() {
+            return Ok(file);
+        }
+        let file = self.writer.fs.open(&self.writer.path, OpenMode::Read)?;
+        Ok(self.file.get_or_init(|| file))
+    }
+
+    /// Copies the queued part of a read. Returns how many bytes before it are in the file, and the length of the whole;
+    /// `None` if the read ends before the queue.
+    fn copy_queued(&self, buf: &mut [u8], offset: u64) -> Option<(usize, usize)> {
+        let parts = &self.writer.queue.lock().parts;
+        let in_file = parts.front()?.0.saturating_sub(offset);
+        let in_file = usize::try_from(in_file).ok().filter(|it| *it < buf.len())?;
+        let first = parts.partition_point(|(start, bytes)| start + bytes.len() as u64 <= offset);
+        let mut filled = in_file;
+        for (start, bytes) in parts.range(first..) {
+            let bytes = &bytes[(offset + filled as u64 - start) as usize..];
+            let len = bytes.len().min(buf.len() - filled);
+            buf[filled..filled + len].copy_from_slice(&bytes[..len]);
+            filled += len;
+            if filled == buf.len() {
+                break;
+            }
+        }
+        Some((in_file, filled))
+    }
+}
+
+impl Source for Overlay {
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        match self.copy_queued(buf, offset) {
+            None => self.file()?.read_at(buf, offset),
+            Some((0, len)) => Ok(len),
+            Some((in_file, len)) => {
+                read_exact_at(&**self.file()?, &mut buf[..in_file], offset).map(|()| len)
+            }
+        }
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool {
+        let (in_file, len) = self
+            .copy_queued(buf, offset)
+            .unwrap_or((buf.len(), buf.len()));
+        let is_complete = len == buf.len();
+        let mut read = |file: &Arc<dyn File>| file.read_cached_at(&mut buf[..in_file], offset);
+        is_complete && (in_file == 0 || self.file.get().is_some_and(&mut read))
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        let last = self.writer.queue.lock().parts.back().cloned();
+        match last {
+            Some((offset, bytes)) => Ok(offset + bytes.len() as u64),
+            None => self.file()?.len(),
+        }
+    }
+}
