@@ -58,6 +58,9 @@ use settings::{Options, Source};
 /// The nats-server version whose behaviour this server has.
 pub const NATS_VERSION: &str = ::jetstream::level::VERSION;
 
+/// One worker may be stuck in a small write to the WAL.
+const WORKERS_MIN: usize = 2;
+
 /// Runs the server with the given command line (without the program's name) until it is stopped.
 pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
     let action = match flags::parse(arguments) {
@@ -116,9 +119,12 @@ fn serve(flags: Flags, options: Options) -> ExitCode {
     }));
     allocator::fit_to_limit(memory::limit_bytes());
     storage::fs::set_blocking_hook(engine::hand_off);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build();
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    if cores < WORKERS_MIN && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        builder.worker_threads(WORKERS_MIN);
+    }
+    let runtime = builder.enable_all().build();
     let outcome = match runtime {
         Ok(runtime) => runtime.block_on(start::serve(flags, options, log)),
         Err(error) => Err(error.into()),

@@ -15,6 +15,7 @@ mod encrypted;
 mod sim;
 mod twice;
 
+pub(crate) use blocking::inline;
 pub use blocking::{BlockingHook, blocking, set_blocking_hook};
 pub use disk::DiskFs;
 pub use encrypted::EncryptedFs;
@@ -264,7 +265,7 @@ pub(crate) fn write_plain_atomic(fs: &dyn FileSystem, path: &Path, bytes: &[u8])
 fn replace_file(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let tmp = temporary_path(path);
     let file = write_plain(fs, &tmp, parts)?;
-    blocking(|| file.sync_data())?;
+    file.sync_data()?;
     drop(file);
     fs.rename(&tmp, path)
 }

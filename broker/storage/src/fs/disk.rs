@@ -59,10 +59,10 @@ impl FileSystem for DiskFs {
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         let missing: Vec<_> = path.ancestors().take_while(|dir| !dir.exists()).collect();
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(ONLY_FOR_OWNER)
-            .create(path)?;
+        if !missing.is_empty() || !path.is_dir() {
+            let mut builder = fs::DirBuilder::new();
+            blocking(|| builder.recursive(true).mode(ONLY_FOR_OWNER).create(path))?;
+        }
         missing
             .into_iter()
             .try_for_each(|dir| self.sync_dir(parent(dir)))
@@ -140,18 +140,18 @@ impl File for DiskFile {
     }
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
-        self.file.write_all_at(buf, offset)
+        blocking(|| self.file.write_all_at(buf, offset))
     }
 
     fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], mut offset: u64) -> io::Result<()> {
         for chunk in bufs.chunks(MAX_BUFFERS_PER_CALL) {
-            offset += self.write_chunk(chunk, offset)?;
+            offset += blocking(|| self.write_chunk(chunk, offset))?;
         }
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        blocking(|| self.file.sync_data())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -163,7 +163,7 @@ impl File for DiskFile {
         if cfg!(not(target_os = "linux")) {
             return self.fill_with_zeros(len);
         }
-        match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len) {
+        match blocking(|| rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len)) {
             Ok(()) => Ok(()),
             // Some file systems cannot reserve: zeros reserve just as well, only slower.
             Err(Errno::OPNOTSUPP) => self.fill_with_zeros(len),

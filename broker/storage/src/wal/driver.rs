@@ -140,7 +140,8 @@ impl Core {
         }
         shared.queue.hurry();
         drop(shared);
-        self.write_at_once();
+        // The writer's lock admits one thread.
+        crate::fs::inline(|| self.write_at_once());
         self.hand_back();
     }
 
