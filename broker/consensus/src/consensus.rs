@@ -172,6 +172,13 @@ impl Consensus {
             .store(is_on, Ordering::Relaxed);
     }
 
+    /// Lets leaders that use no lease say so, which every other server must understand. Their successors need not wait
+    /// then. There is no way back.
+    pub fn allow_waiving_leases(&self) {
+        let may_waive = &self.shared.resources.may_waive_leases;
+        may_waive.store(true, Ordering::SeqCst);
+    }
+
     /// Says whether a server is worth handing leaderships to: not when it is gone, nor when it said
     /// that it is about to stop. All are until told otherwise.
     pub fn set_reachable(&self, node: NodeId, is_reachable: bool) {
@@ -183,8 +190,8 @@ impl Consensus {
         }
     }
 
-    /// Says that the process of a server has ended: what it led is led by nobody, whatever leases it had.
-    /// Holds until the server is reachable again.
+    /// Says that the process of a server seems to have ended, so that it is sent little until it is reachable again. No
+    /// lease depends on this.
     pub fn set_ended(&self, node: NodeId) {
         self.shared.resources.reachable.end(node);
     }
@@ -226,8 +233,8 @@ impl Consensus {
         Box::pin(std::future::ready(answer))
     }
 
-    /// Has other members elected in the groups that `lost` led, sooner than they would notice by themselves: at
-    /// once if its process has ended ([`Consensus::set_ended`]), else when its lease has ([`Group::lease`]).
+    /// Has other members elected in the groups that `lost` led, sooner than they would notice by themselves: as
+    /// soon as its lease has expired, if it used one ([`Group::lease`]).
     /// To be called on each server when a majority of them agrees that `lost` is gone; whoever is
     /// wrong about that costs a group a change of its leader, never an entry.
     pub fn take_over_from(&self, lost: NodeId) {

@@ -12,6 +12,7 @@ mod continuity;
 mod follower_lease;
 mod frame;
 mod invariants;
+mod lease_claim;
 mod log_store;
 mod network;
 mod receive;

@@ -46,11 +46,6 @@ impl Reachable {
         self.until(|| !self.is(node)).await;
     }
 
-    /// Returns once the process of a server has ended.
-    pub(crate) async fn ended(&self, node: NodeId) {
-        self.until(|| self.has_ended(node)).await;
-    }
-
     pub(crate) fn has_ended(&self, node: NodeId) -> bool {
         self.0.out_of_reach.lock().get(&node) == Some(&true)
     }

@@ -196,7 +196,7 @@ impl Engine {
         }
     }
 
-    /// Reports that the process of a disconnected peer has exited.
+    /// Reports that the process of a disconnected peer seems to have exited.
     pub fn peer_ended(&self, node: NodeId) {
         self.env().consensus.set_ended(node);
     }

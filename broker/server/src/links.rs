@@ -296,7 +296,7 @@ impl Links {
         }
     }
 
-    /// Notifies JetStream if a peer's process has exited, so that it need not wait for that peer's timeouts.
+    /// Notifies JetStream if a peer's process seems to have exited, so that it stops retrying. A firewall looks the same.
     async fn notify_if_exited(self, node: NodeId, address: String, engine: Engine) {
         if !has_exited(&address).await {
             return;

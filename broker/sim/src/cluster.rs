@@ -22,6 +22,7 @@ use crate::plan::{Plan, Workload};
 use crate::topology;
 use crate::trace::Trace;
 
+const FIREWALL_PERIOD_S: u64 = 7;
 /// How often connections between brokers are looked at, and brokers whose log failed.
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -287,7 +288,7 @@ impl Drop for Cluster {
 async fn watch(world: World, running: Engines, observer: Option<Observer>) {
     // By the start of the asking broker, so that one that was started again is told anew.
     let mut links: BTreeMap<(u64, NodeId, NodeId), bool> = BTreeMap::new();
-    let mut known = BTreeSet::new();
+    let (mut known, started) = (BTreeSet::new(), tokio::time::Instant::now());
     loop {
         tokio::time::sleep(LOOK).await;
         let engines: Vec<Engine> = running.lock().values().cloned().collect();
@@ -303,7 +304,10 @@ async fn watch(world: World, running: Engines, observer: Option<Observer>) {
                 let was_up = links.insert((life, here, other), is_up).unwrap_or(false);
                 if is_up != was_up {
                     engine.peer_changed(other, is_up);
-                    if world.network.sees_ended(here, other) {
+                    // Firewalls drop packets in some periods, and send resets in the others.
+                    let resets =
+                        (started.elapsed().as_secs() / FIREWALL_PERIOD_S).is_multiple_of(2);
+                    if !is_up && world.network.is_refused(here, other, resets) {
                         engine.peer_ended(other);
                     }
                 }

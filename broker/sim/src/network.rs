@@ -236,10 +236,13 @@ impl Network {
         both_up && (a == b || !wires.cut.contains(&(a, b)) && !wires.cut.contains(&(b, a)))
     }
 
-    /// Whether a broker sees that the process of another one has ended: it refuses connections, while a
-    /// cut link just keeps silent.
-    pub fn sees_ended(&self, from: NodeId, to: NodeId) -> bool {
-        !self.is_up(to) && !self.is_cut(from, to) && !self.is_cut(to, from)
+    /// Whether a broker's connections to another are refused, rather than dropped. So they are if its process has ended,
+    /// and also in a partition that `resets`, as by a firewall that sends resets.
+    pub fn is_refused(&self, from: NodeId, to: NodeId, resets: bool) -> bool {
+        match self.is_cut(from, to) || self.is_cut(to, from) {
+            true => resets,
+            false => !self.is_up(to),
+        }
     }
 
     fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
@@ -417,7 +420,7 @@ impl Transport for Port {
         request: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        if self.network.sees_ended(self.node, to) {
+        if self.network.is_refused(self.node, to, false) {
             return Box::pin(async move { Err(TransportError::Unreachable { to }) });
         }
         let way = self.way(

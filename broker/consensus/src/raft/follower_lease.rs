@@ -34,8 +34,8 @@ impl FollowerLease {
         granted
     }
 
-    /// Renews the lease of the leader of `term`. Returns false if that leader must not be answered.
-    pub(crate) fn grant(&self, term: u64) -> bool {
+    /// Renews the lease of the leader of `term`, if that `claims` it. Returns false if it must not be answered.
+    pub(crate) fn grant(&self, term: u64, claims: bool) -> bool {
         let now = Instant::now();
         let mut state = self.state.lock();
         if let Some((refused, until)) = state.refused
@@ -44,7 +44,7 @@ impl FollowerLease {
         {
             return false;
         }
-        if term > state.released {
+        if claims && term > state.released {
             state.granted_at = Some(now);
         }
         true
@@ -96,28 +96,29 @@ mod tests {
     async fn a_follower_waits_for_the_lease_to_expire() {
         let granted = FollowerLease::default();
         let begun = Instant::now();
+        assert!(granted.grant(3, false));
         granted.expire(3, LEASE).await;
         assert_eq!(begun.elapsed(), Duration::ZERO, "there was none");
 
         let granted = FollowerLease::default();
-        assert!(granted.grant(3));
+        assert!(granted.grant(3, true));
         tokio::time::sleep(LEASE / 3).await;
         let expiring = granted.expire(3, LEASE);
         let appending = async {
-            assert!(!granted.grant(3), "it would have a lease again");
-            assert!(granted.grant(4), "that is the next one");
+            assert!(!granted.grant(3, true), "it would have a lease again");
+            assert!(granted.grant(4, true), "that is the next one");
         };
         tokio::join!(expiring, appending);
         assert!(begun.elapsed() >= LEASE);
         tokio::time::sleep(2 * LEASE).await;
-        assert!(granted.grant(3), "nobody was elected");
+        assert!(granted.grant(3, true), "nobody was elected");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_leadership_transfer_releases_the_lease_at_once() {
         let granted = FollowerLease::default();
         let begun = Instant::now();
-        assert!(granted.grant(3));
+        assert!(granted.grant(3, true));
         tokio::join!(granted.expire(3, LEASE), async {
             granted.release(3);
         });

@@ -19,6 +19,8 @@ use crate::{GroupId, NodeId};
 #[derive(Debug)]
 pub(crate) enum Request {
     Append(AppendEntriesRequest<Types>),
+    /// An append that claims no lease, from feature level 4 on.
+    LeaselessAppend(AppendEntriesRequest<Types>),
     Vote(VoteRequest<Types>),
     PreVote(VoteRequest<Types>),
     Transfer(TransferLeaderRequest<Types>),
@@ -97,6 +99,7 @@ const TRANSFER: u8 = 4;
 const SNAPSHOT: u8 = 5;
 const RESUME_POINT: u8 = 6;
 const IDLE: u8 = 7;
+const LEASELESS_APPEND: u8 = 8;
 
 /// Room for the fixed parts of a request.
 const HEADER_BYTES: usize = 64;
@@ -108,7 +111,8 @@ const PREALLOCATED_ENTRIES_MAX: usize = 1024;
 impl Request {
     pub(crate) fn encode(&self, group: GroupId) -> Bytes {
         match self {
-            Request::Append(append) => encode_append(group, append),
+            Request::Append(append) => encode_append(APPEND, group, append),
+            Request::LeaselessAppend(append) => encode_append(LEASELESS_APPEND, group, append),
             Request::ResumePoint => start(RESUME_POINT, group, 0).freeze(),
             Request::Idle(groups) => {
                 let mut to = start(IDLE, group, 0);
@@ -150,6 +154,7 @@ impl Request {
         let group = GroupId(take_varint(from)?);
         let request = match kind {
             APPEND => Request::Append(take_append(from)?),
+            LEASELESS_APPEND => Request::LeaselessAppend(take_append(from)?),
             VOTE => Request::Vote(take_vote_request(from)?),
             PRE_VOTE => Request::PreVote(take_vote_request(from)?),
             TRANSFER => {
@@ -175,13 +180,13 @@ fn start(kind: u8, group: GroupId, body: usize) -> BytesMut {
     to
 }
 
-fn encode_append(group: GroupId, append: &AppendEntriesRequest<Types>) -> Bytes {
+fn encode_append(kind: u8, group: GroupId, append: &AppendEntriesRequest<Types>) -> Bytes {
     let records: Vec<Bytes> = append.entries.iter().map(encode_entry).collect();
     let body = records
         .iter()
         .map(|record| record.len() + LENGTH_BYTES)
         .sum();
-    let mut to = start(APPEND, group, body);
+    let mut to = start(kind, group, body);
     put_vote(&mut to, &append.vote);
     put_log_id_option(&mut to, append.prev_log_id.as_ref());
     put_log_id_option(&mut to, append.leader_commit.as_ref());

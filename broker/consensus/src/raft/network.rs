@@ -27,6 +27,7 @@ use super::frame::{
     read_vote_answer,
 };
 
+use super::lease_claim::LeaseClaim;
 use super::state::{SnapshotData, SnapshotOf};
 use super::types::{LogId, Types, Vote};
 
@@ -52,6 +53,7 @@ pub(crate) struct Network {
     pub unanswered: Unanswered,
     /// See [`crate::Group::announced_commit`].
     pub announced_commit: Arc<AtomicU64>,
+    pub lease_claim: Arc<LeaseClaim>,
     /// See [`crate::Machine::may_lag_on_followers`].
     pub coalesces_commits: bool,
     /// Numbers the snapshot transfers of this replica.
@@ -112,11 +114,6 @@ impl Peer {
     ) -> BoxFuture<'static, Result<T, RPCError<Types>>> {
         let (node, to) = (self.network.node, self.to);
         let action = action(request);
-        if let Request::Append(append) = request
-            && let Some(commit) = append.leader_commit
-        {
-            (self.network.announced_commit).fetch_max(commit.index, Ordering::SeqCst);
-        }
         let bytes = request.encode(self.network.group);
         let answer = self.network.transport.call(to, lane, bytes, timeout);
         Box::pin(async move {
@@ -144,6 +141,16 @@ impl Peer {
         })
     }
 
+    fn append_request(&self, rpc: AppendEntriesRequest<Types>) -> Request {
+        if let Some(commit) = rpc.leader_commit {
+            (self.network.announced_commit).fetch_max(commit.index, Ordering::SeqCst);
+        }
+        match self.network.lease_claim.is_waived() {
+            true => Request::LeaselessAppend(rpc),
+            false => Request::Append(rpc),
+        }
+    }
+
     /// An append waits for the peer's disk. That it takes long is no reason to send it again.
     fn append_timeout(&self) -> Duration {
         match self.lane {
@@ -168,7 +175,7 @@ impl RaftNetworkV2<Types> for Peer {
         _: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let (timeout, (prev, last)) = (self.append_timeout(), range(&rpc));
-        let request = Request::Append(rpc);
+        let request = self.append_request(rpc);
         let response = self.call(self.lane, &request, timeout, read_append_answer);
         append_result(response.await?, prev, last)
     }
@@ -199,7 +206,7 @@ impl RaftNetworkV2<Types> for Peer {
                 }
                 let answer = this.call(
                     this.lane,
-                    &Request::Append(rpc),
+                    &this.append_request(rpc),
                     timeout,
                     read_append_answer,
                 );
@@ -327,7 +334,9 @@ fn append_result(
 
 fn action(request: &Request) -> RPCTypes {
     match request {
-        Request::Append(_) | Request::Idle(_) => RPCTypes::AppendEntries,
+        Request::Append(_) | Request::LeaselessAppend(_) | Request::Idle(_) => {
+            RPCTypes::AppendEntries
+        }
         Request::Vote(_) | Request::PreVote(_) => RPCTypes::Vote,
         Request::Transfer(_) => RPCTypes::TransferLeader,
         Request::Snapshot(_) | Request::ResumePoint => RPCTypes::InstallSnapshot,

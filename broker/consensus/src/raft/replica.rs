@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
-use openraft::raft::AppendError;
 use openraft::raft::linearizable_read::LinearizerOption;
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft::{Raft, ServerState};
 use storage::wal::Log;
 use tokio::sync::{Mutex, Notify};
@@ -22,6 +22,7 @@ use super::frame::{
     AppendResponse, IdleGroup, Refused, Request, append_answer, refuse, transfer_answer,
     vote_answer,
 };
+use super::lease_claim::LeaseClaim;
 use super::network::Unanswered;
 use super::receive::Receiver;
 use super::state::{Applied, State};
@@ -60,6 +61,7 @@ pub(crate) struct Replica {
     log: Log,
     reachable: Reachable,
     follower_lease: FollowerLease,
+    lease_claim: Arc<LeaseClaim>,
     unanswered: Unanswered,
     announced_commit: Arc<AtomicU64>,
     /// The term in which a majority last said that this replica leads, and when it was asked to.
@@ -203,38 +205,8 @@ impl Replica {
             self.resume_election_timer();
         }
         match request {
-            Request::Append(rpc) if !self.follower_lease.grant(rpc.vote.leader_id.term) => {
-                refuse(Refused::Busy)
-            }
-            Request::Append(rpc) if !rpc.entries.is_empty() && self.options.wal.is_full() => {
-                refuse(Refused::Busy)
-            }
-            Request::Append(rpc) => {
-                self.heard.notify_one();
-                self.taken
-                    .fetch_add(rpc.entries.len() as u64, Ordering::AcqRel);
-                let outcome = tokio::select! {
-                    biased;
-                    outcome = raft.append_entries(rpc) => outcome,
-                    // The leader cannot purge its log while it waits for an answer.
-                    () = self.disk_full.notified() => return refuse(Refused::Busy),
-                };
-                match outcome {
-                    Ok(Ok(_)) => {
-                        if !self.is_led.swap(true, Ordering::Relaxed) {
-                            self.set_election_timer(false);
-                        }
-                        append_answer(&AppendResponse::Success)
-                    }
-                    Ok(Err(AppendError::Conflict { .. })) => {
-                        append_answer(&AppendResponse::Conflict)
-                    }
-                    Ok(Err(AppendError::HigherVote(vote))) => {
-                        append_answer(&AppendResponse::HigherVote(vote))
-                    }
-                    Err(_) => stopped(),
-                }
-            }
+            Request::Append(rpc) => self.append(rpc, true).await,
+            Request::LeaselessAppend(rpc) => self.append(rpc, false).await,
             Request::Vote(rpc) | Request::PreVote(rpc) if rpc.last_log_id < self.former_end => {
                 refuse(Refused::Busy)
             }
@@ -268,13 +240,47 @@ impl Replica {
             }
             Request::Idle(_) => refuse(Refused::Malformed),
             Request::ResumePoint => self.resume_point().await,
-            Request::Snapshot(part) if !self.follower_lease.grant(part.vote.leader_id.term) => {
+            Request::Snapshot(part)
+                if !self.follower_lease.grant(part.vote.leader_id.term, true) =>
+            {
                 refuse(Refused::Busy)
             }
             Request::Snapshot(part) => {
                 self.taken.fetch_add(1, Ordering::AcqRel);
                 self.receive(part).await
             }
+        }
+    }
+
+    async fn append(&self, rpc: AppendEntriesRequest<Types>, claims_lease: bool) -> Bytes {
+        if !self
+            .follower_lease
+            .grant(rpc.vote.leader_id.term, claims_lease)
+            || !rpc.entries.is_empty() && self.options.wal.is_full()
+        {
+            return refuse(Refused::Busy);
+        }
+        self.heard.notify_one();
+        self.taken
+            .fetch_add(rpc.entries.len() as u64, Ordering::AcqRel);
+        let outcome = tokio::select! {
+            biased;
+            outcome = self.raft.append_entries(rpc) => outcome,
+            // The leader cannot purge its log while it waits for an answer.
+            () = self.disk_full.notified() => return refuse(Refused::Busy),
+        };
+        match outcome {
+            Ok(Ok(_)) => {
+                if !self.is_led.swap(true, Ordering::Relaxed) {
+                    self.set_election_timer(false);
+                }
+                append_answer(&AppendResponse::Success)
+            }
+            Ok(Err(AppendError::Conflict { .. })) => append_answer(&AppendResponse::Conflict),
+            Ok(Err(AppendError::HigherVote(vote))) => {
+                append_answer(&AppendResponse::HigherVote(vote))
+            }
+            Err(_) => refuse(Refused::Stopped),
         }
     }
 

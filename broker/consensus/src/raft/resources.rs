@@ -1,6 +1,7 @@
 //! What all replicas of a server share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use tokio::sync::Semaphore;
 
@@ -12,6 +13,7 @@ const ELECTIONS_MAX: usize = 32;
 
 pub(crate) struct Resources {
     pub(crate) reachable: Reachable,
+    pub(crate) may_waive_leases: Arc<AtomicBool>,
     pub(super) snapshot_window: Arc<Semaphore>,
     pub(super) election_slots: Arc<Semaphore>,
 }
@@ -20,6 +22,7 @@ impl Resources {
     pub(crate) fn new(limits: &Limits) -> Self {
         Self {
             reachable: Reachable::default(),
+            may_waive_leases: Arc::default(),
             snapshot_window: Arc::new(Semaphore::new(limits.snapshot_window)),
             election_slots: Arc::new(Semaphore::new(ELECTIONS_MAX)),
         }

@@ -40,6 +40,9 @@ pub(super) fn activate(cluster: &Arc<Cluster>) {
     if env.level.get() >= Level::V3 {
         env.wal.allow_provisional_segments();
     }
+    if env.level.get() >= Level::V4 {
+        env.consensus.allow_waiving_leases();
+    }
     env.consensus
         .coalesce_heartbeats(env.level.get() >= Level::V3);
 }

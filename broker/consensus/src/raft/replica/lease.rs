@@ -23,10 +23,11 @@ impl Replica {
         if voters.all(|voter| voter == self.options.node) {
             return Lease::Endless;
         }
+        let has_claimed = self.lease_claim.claim();
         let acked = quorum_acked_at(&metrics);
         let confirmed = *self.confirmed.lock();
         let confirmed = confirmed.and_then(|(of, at)| (of == term).then_some(at));
-        match acked.max(confirmed) {
+        match acked.max(confirmed).filter(has_claimed) {
             Some(sent) => Lease::Until(sent + self.options.timing.lease()),
             None => Lease::Over,
         }
@@ -38,6 +39,7 @@ impl Replica {
 
     /// Renews the lease by confirming the leadership with a quorum.
     pub(crate) async fn renew_lease(&self) -> bool {
+        let _ = self.lease_claim.claim();
         let (role, asked) = (self.role(), Instant::now());
         let Role::Leader { term } = role else {
             return false;
@@ -92,18 +94,14 @@ impl Replica {
         }
     }
 
-    /// Stops answering a leader, and waits until its lease has expired, it has released the lease, or its
-    /// process has ended.
+    /// Stops answering a leader, and waits until its lease has expired or it has released the lease. That it seems to have
+    /// ended is no reason not to: a firewall can refuse connections to a server that still serves reads.
     pub(super) async fn expire_lease(&self, followed: Followed) {
         let lease = self.options.timing.lease_of_others();
         match followed.leader {
             // A leader steps down when it votes in a later term.
             Some(leader) if leader == self.options.node => {}
-            Some(leader) => tokio::select! {
-                biased;
-                () = self.follower_lease.expire(followed.term, lease) => {}
-                () = self.reachable.ended(leader) => {}
-            },
+            Some(_) => self.follower_lease.expire(followed.term, lease).await,
             // The candidate that it last voted for may be about to lead, and is still answered.
             None => {
                 let before = followed.term.saturating_sub(1);

@@ -63,6 +63,7 @@ impl Replica {
         };
         let unanswered = Unanswered::default();
         let announced_commit = Arc::<AtomicU64>::default();
+        let lease_claim = LeaseClaim::new(resources.may_waive_leases.clone());
         let network = Network {
             group,
             node: options.node,
@@ -74,6 +75,7 @@ impl Replica {
             reachable: resources.reachable.clone(),
             unanswered: unanswered.clone(),
             announced_commit: announced_commit.clone(),
+            lease_claim: lease_claim.clone(),
             coalesces_commits: state.may_lag_on_followers(),
             snapshot_window: resources.snapshot_window.clone(),
             transfers: Arc::new(AtomicU64::new(0)),
@@ -96,6 +98,7 @@ impl Replica {
             reachable: resources.reachable.clone(),
             election_slots: resources.election_slots.clone(),
             follower_lease,
+            lease_claim,
             unanswered,
             announced_commit,
             confirmed: parking_lot::Mutex::default(),
