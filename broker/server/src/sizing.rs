@@ -29,6 +29,7 @@ impl Sizing {
         let segment = (self.volume_bytes / 32).clamp(MIB / 4, options.segment_size_bytes);
         // A power of two, so that segments are reused although the reported size of the volume varies.
         options.segment_size_bytes = 1 << segment.ilog2();
+        options.free_bytes_min = options.segment_size_bytes;
         let by_store = self.max_file_store.map_or(u64::MAX, |bytes| bytes / 4);
         options.size_limit_bytes = by_store
             .min(self.volume_bytes / 16)

@@ -377,6 +377,7 @@ impl Broker {
         let mut options = wal::Options::new(Arc::new(move || started.elapsed()));
         options.segment_size_bytes = WAL_SEGMENT_BYTES;
         options.size_limit_bytes = WAL_SIZE_LIMIT_BYTES;
+        options.free_bytes_min = WAL_SEGMENT_BYTES;
         options.sync = self.setup.sync;
         options.store_id = self.setup.node.0;
         let (world, node, is_broken) = (self.world.clone(), self.setup.node, is_broken.clone());

@@ -54,6 +54,9 @@ pub use open::LOCK_NAME;
 pub use options::{Now, OnFatal, Options, SyncPolicy, monotonic_clock};
 pub use stats::{BUCKETS, Histogram, Stats};
 
+/// What its owner and encryption add to an entry at most.
+const ENTRY_OVERHEAD_BYTES: usize = 96;
+
 /// Names one log among those that share the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u64);
@@ -277,9 +280,16 @@ impl Wal {
         self.core.shared.lock().groups_above(bytes)
     }
 
-    /// Whether appends are refused with [`Error::Full`] at present.
+    /// Whether only the reserve of the volume is left. It is for votes, deletions and checkpoints, so the log's owner
+    /// should append nothing that stores more. Appends fail only when they have no [room](Wal::has_room).
     pub fn is_full(&self) -> bool {
         self.core.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Whether entries of this size would not be refused with [`Error::Full`] at present.
+    pub fn has_room(&self, entries: usize, bytes: usize) -> bool {
+        let need = || (bytes + entries * record::record_len(ENTRY_OVERHEAD_BYTES)) as u64;
+        !self.is_full() || self.core.shared.lock().has_room(need())
     }
 
     /// Gives back to the disk what the log holds ready for itself, for others that have no room; `false` if that is

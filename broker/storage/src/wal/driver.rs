@@ -213,7 +213,8 @@ impl Core {
         let limit_bytes = shared.reviewed_bytes + self.options.size_limit_bytes;
         self.is_ahead_of_checkpoints
             .store(shared.segments.size() > limit_bytes, Ordering::Relaxed);
-        self.is_full.store(shared.full, Ordering::Relaxed);
+        self.is_full
+            .store(shared.is_low_on_space(), Ordering::Relaxed);
     }
 
     /// Runs all three threads until the log is closed or has failed.

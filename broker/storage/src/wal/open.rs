@@ -57,6 +57,7 @@ pub(super) fn open(
     continue_last_segment(&store, &recovered)?;
     let core = assemble(store, Arc::new(options), lock, recovered, writer);
     while core.maintain(&mut core.upkeep.lock())? {}
+    core.publish_limits(&core.shared.lock());
     Ok(core)
 }
 

@@ -37,6 +37,8 @@ pub struct Options {
     pub entry_limit_bytes: u64,
     /// Above this size of all segments together [`super::Wal::groups_to_checkpoint`] names groups.
     pub size_limit_bytes: u64,
+    /// With less free space on the volume, the log [is full](super::Wal::is_full).
+    pub free_bytes_min: u64,
     /// Memory for recent entries, over all groups.
     pub cache_limit_bytes: u64,
     /// Memory for what waits to be written; above it appends fail with [`Error::Busy`].
@@ -61,6 +63,7 @@ impl Options {
             segment_size_bytes: 16 << 20,
             entry_limit_bytes: 0,
             size_limit_bytes: 1 << 30,
+            free_bytes_min: 0,
             cache_limit_bytes: 16 << 20,
             queue_limit_bytes: 256 << 20,
             batch_limit_bytes: 4 << 20,

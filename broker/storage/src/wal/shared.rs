@@ -16,7 +16,9 @@ use super::{Damage, Error, GroupId, Loss, Options, Stats};
 use crate::fs::File;
 
 /// Kept free for values, truncations and purges when the disk is full: they make room.
-const RESERVE_BYTES: u64 = 1 << 20;
+pub(super) const RESERVE_BYTES: u64 = 1 << 20;
+/// An append of up to this size, such as a deletion or a new leader's first entry, may use half of that.
+const SMALL_APPEND_BYTES: u64 = 1 << 10;
 
 const QUEUE_SHARE_OF_FREE: u64 = 8;
 /// Key of the value that tells what a group lost to damage in segments that are gone.
@@ -62,7 +64,7 @@ pub(super) struct Shared {
     pub provisional: usize,
     /// See [`Wal::allow_provisional_segments`](super::Wal::allow_provisional_segments).
     pub allows_provisional: bool,
-    /// Whether the disk has no space for a spare.
+    /// Whether the disk has no space for a spare of the usual size.
     pub full: bool,
     /// Free space of the volume when a segment was last begun or the log was last reviewed.
     pub free_bytes: u64,
@@ -141,10 +143,27 @@ impl Shared {
         self.full || self.free_bytes / QUEUE_SHARE_OF_FREE < self.options.segment_size_bytes
     }
 
-    pub(super) fn check_room(&mut self, need: u64) -> Result<(), Error> {
-        let queued_bytes = self.queue.bytes();
+    /// See [`Wal::is_full`](super::Wal::is_full).
+    pub(super) fn is_low_on_space(&self) -> bool {
+        self.full || self.free_bytes < self.options.free_bytes_min
+    }
+
+    fn reserve(&self, need: u64) -> u64 {
         let reserve = RESERVE_BYTES.min(self.options.segment_size_bytes / 8);
-        if self.full && queued_bytes + need + reserve > self.room {
+        match need <= SMALL_APPEND_BYTES {
+            true => reserve / 2,
+            false => reserve,
+        }
+    }
+
+    pub(super) fn has_room(&self, need: u64) -> bool {
+        let allocated = self.room.max(self.spare.room());
+        !self.full || self.queue.bytes() + need + self.reserve(need) <= allocated
+    }
+
+    pub(super) fn check_room(&mut self, need: u64) -> Result<(), Error> {
+        let (queued_bytes, reserve) = (self.queue.bytes(), self.reserve(need));
+        if !self.has_room(need) {
             self.stats.appends_refused_full += 1;
             return Err(Error::Full);
         }
@@ -491,7 +510,8 @@ impl Shared {
     /// The groups with entries in the oldest segment, when it should be given up.
     pub(super) fn groups_to_checkpoint(&self) -> Vec<GroupId> {
         let oldest = self.segments.0.keys().next().copied().unwrap_or(u32::MAX);
-        let pressed = self.full || self.segments.size() > self.options.size_limit_bytes;
+        let pressed =
+            self.is_low_on_space() || self.segments.size() > self.options.size_limit_bytes;
         if !pressed && oldest > self.retire_to {
             return Vec::new();
         }
@@ -541,7 +561,7 @@ impl Shared {
             queued_bytes: self.queue.bytes(),
             cached_bytes: self.cache.bytes(),
             groups: self.groups.len() as u64,
-            full: self.full,
+            full: self.is_low_on_space(),
             ..self.stats
         }
     }

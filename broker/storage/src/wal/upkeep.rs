@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::segment::OVERHEAD_BYTES;
-use super::shared::Shared;
+use super::shared::{RESERVE_BYTES, Shared};
 use super::writer::Core;
 use super::{Damage, Error};
 use crate::fs::File;
@@ -78,7 +78,11 @@ impl Shared {
     fn needs_spare(&self) -> bool {
         match self.spare {
             Spare::Missing => true,
-            Spare::Ready(..) => self.queue.front_bytes() > self.room.max(self.spare.room()),
+            // A small one is replaced when there is space for the usual size.
+            Spare::Ready(..) => {
+                self.queue.front_bytes() > self.room.max(self.spare.room())
+                    || self.full && self.free_bytes >= self.options.segment_size_bytes
+            }
             Spare::Taken => false,
         }
     }
@@ -166,11 +170,23 @@ impl Core {
         let size = self.store.segment_size.max(needed.next_multiple_of(4096));
         let Some(file) = self.store.make_spare(size)? else {
             upkeep.next_try = now + RETRY_INTERVAL;
-            self.set_spare(Spare::Missing);
+            self.set_spare(self.make_small_spare()?);
             return Ok(false);
         };
         self.set_spare(Spare::Ready(file, size));
         Ok(true)
+    }
+
+    /// A spare for the entries that free space, if the active segment is about to have no room for them.
+    fn make_small_spare(&self) -> Result<Spare, Error> {
+        let size = (self.store.segment_size / 8)
+            .min(RESERVE_BYTES as u32)
+            .next_multiple_of(4096);
+        if self.shared.lock().room >= u64::from(size) {
+            return Ok(Spare::Missing);
+        }
+        let file = self.store.make_spare(size)?;
+        Ok(file.map_or(Spare::Missing, |file| Spare::Ready(file, size)))
     }
 
     /// Syncs what only helps to tell corruption from a torn write, and which no commit waits for.
@@ -220,7 +236,7 @@ impl Core {
 
     /// Records the outcome of an attempt to provide a spare.
     fn set_spare(&self, spare: Spare) {
-        let full = matches!(spare, Spare::Missing);
+        let full = !matches!(spare, Spare::Ready(_, size) if size >= self.store.segment_size);
         let mut shared = self.shared.lock();
         if shared.full != full {
             tracing::warn!(full, "WAL disk-full state changed");
@@ -228,7 +244,7 @@ impl Core {
         }
         (shared.spare, shared.full) = (spare, full);
         self.publish_limits(&shared);
-        let is_awaited = !full && shared.queue.is_urgent();
+        let is_awaited = shared.spare.room() > 0 && shared.queue.is_urgent();
         self.signal(shared, is_awaited);
     }
 }
