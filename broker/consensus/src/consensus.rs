@@ -11,8 +11,8 @@ use crate::local::Local;
 use crate::raft::{self, Replica, Request};
 use crate::registry::{Driver, Shared};
 use crate::{
-    BoxFuture, Group, GroupId, Limits, Machine, MachineError, NodeId, OpenError, Options, Start,
-    StorageError, blocking, pacer,
+    BoxFuture, DiskFault, Group, GroupId, Limits, Machine, MachineError, NodeId, OpenError,
+    Options, Start, StorageError, blocking, pacer,
 };
 
 /// The groups of one server: cheap to clone. Must be used inside a tokio runtime.
@@ -194,6 +194,18 @@ impl Consensus {
     /// lease depends on this.
     pub fn set_ended(&self, node: NodeId) {
         self.shared.resources.reachable.end(node);
+    }
+
+    /// Says whether the disk of a server works, which may be this one; see [`Group::may_lead`].
+    pub fn set_disk_fault(&self, node: NodeId, fault: Option<DiskFault>) {
+        self.shared.resources.reachable.set_fault(node, fault);
+    }
+
+    /// As [`Consensus::take_over_from`], for the groups that a server [should not lead](Group::may_lead). It need not help.
+    pub fn replace_faulty_leader(&self, node: NodeId) {
+        for replica in self.shared.led_by(node) {
+            replica.replace_faulty_leader(node);
+        }
     }
 
     /// The open group of this id.

@@ -117,6 +117,14 @@ impl Group {
         }
     }
 
+    /// False for a member whose disk is faulty, while the others can do without it.
+    pub fn may_lead(&self, node: NodeId) -> bool {
+        match &self.driver {
+            Driver::Local(_) => true,
+            Driver::Replicated(replica) => replica.may_lead(node),
+        }
+    }
+
     /// Whether a majority answered lately, without which nothing is committed. `None` unless this
     /// replica leads.
     pub fn hears_majority(&self) -> Option<bool> {

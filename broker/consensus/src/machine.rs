@@ -33,7 +33,8 @@ pub trait Machine: Send + Sync + 'static {
         }
     }
 
-    /// Says what this replica is from now on; called on each change, in order with `apply`.
+    /// Says what this replica is from now on; called on each change, in order with `apply`. Only while the disk
+    /// hangs, the end of a leadership may be told from another task, during an `apply`.
     ///
     /// When a leader becomes a follower, or becomes leader of a *later* term, the fate of its
     /// commands in flight is unknown: they may still be applied, or never.
@@ -42,6 +43,11 @@ pub trait Machine: Send + Sync + 'static {
     /// Tells that a command which `propose` had taken will never be applied, because this replica
     /// stopped accepting before the command reached the log. May come from any task, at any time.
     fn refused(&self, _command: Bytes) {}
+
+    /// Whether a command adds to what is stored. The others pass on a full disk, since they may free space.
+    fn takes_space(&self, _command: &Bytes) -> bool {
+        true
+    }
 
     /// Whether followers may apply commands a few milliseconds later, which saves a busy group half of its messages.
     fn may_lag_on_followers(&self) -> bool {

@@ -2,13 +2,27 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::NodeId;
 
-/// Servers that are gone or about to stop; shared by all groups of this server.
+/// Why a server that is running cannot store entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DiskFault {
+    /// An operation does not return.
+    Hung,
+    /// Only the reserve for votes and deletions is left.
+    Full,
+    /// Writes return errors.
+    Failing,
+}
+
+/// Servers that are gone or about to stop, or whose disks do not work; shared by all groups of this server.
 #[derive(Clone, Default)]
 pub(crate) struct Reachable(Arc<Inner>);
 
@@ -17,6 +31,9 @@ struct Inner {
     /// With whether their processes have ended.
     out_of_reach: Mutex<BTreeMap<NodeId, bool>>,
     changed: Notify,
+    faults: Mutex<BTreeMap<NodeId, DiskFault>>,
+    /// Spares each proposal the lock.
+    has_faults: AtomicBool,
 }
 
 impl Reachable {
@@ -39,6 +56,24 @@ impl Reachable {
 
     pub(crate) fn is(&self, node: NodeId) -> bool {
         !self.0.out_of_reach.lock().contains_key(&node)
+    }
+
+    pub(crate) fn set_fault(&self, node: NodeId, fault: Option<DiskFault>) {
+        let mut faults = self.0.faults.lock();
+        faults.remove(&node);
+        faults.extend(fault.map(|fault| (node, fault)));
+        self.0
+            .has_faults
+            .store(!faults.is_empty(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_faults(&self) -> bool {
+        self.0.has_faults.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn fault(&self, node: NodeId) -> Option<DiskFault> {
+        self.has_faults()
+            .then(|| self.0.faults.lock().get(&node).copied())?
     }
 
     /// Returns once a server is out of reach.

@@ -25,7 +25,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use consensus::formation::Event;
-use consensus::{Group, NodeId, Role};
+use consensus::{DiskFault, Group, NodeId, Role};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -238,12 +238,8 @@ impl Cluster {
 
     /// Whether this server's disk is full.
     pub(crate) fn is_full(&self) -> bool {
-        self.env.wal.is_full()
-            || self
-                .registry
-                .all()
-                .iter()
-                .any(|local| local.replica.is_full())
+        let problem = self.env.disk.problem();
+        self.env.wal.is_full() || problem.is_some_and(|it| it.fault == DiskFault::Full)
     }
 
     /// Tells the meta leader that the stream cannot be restored.

@@ -8,6 +8,7 @@ mod clocks;
 mod convergence;
 mod copied;
 mod dead_letters;
+mod disk_health;
 mod federation;
 mod formation;
 mod holders;
@@ -106,9 +107,15 @@ impl Engine {
         Ok((engine, Start { changes }))
     }
 
+    fn begin_serving(&self) {
+        api::serve_requests(&self.api);
+        let env = self.cluster.env.clone();
+        self.cluster.tasks.spawn(disk_health::run(env));
+    }
+
     /// Starts JetStream on a standalone server.
     pub async fn start_alone(&self, start: Start) -> Result<(), consensus::OpenError> {
-        api::serve_requests(&self.api);
+        self.begin_serving();
         standalone::convert_group(&self.cluster.env, META_GROUP, self.cluster.meta.clone()).await?;
         let group = self
             .cluster
@@ -128,7 +135,7 @@ impl Engine {
 
     /// Starts JetStream on a server of a cluster. It is ready once the cluster is formed.
     pub fn start_clustered(&self, start: Start, founding: Founding, identity: Identity) {
-        api::serve_requests(&self.api);
+        self.begin_serving();
         standalone::revoke_permit(self.env());
         self.cluster.lineage.send_replace(Lineage::of(&identity));
         *self.cluster.formation.lock() = Some(founding.events.clone());

@@ -15,6 +15,7 @@ use crate::archive::Archive;
 use crate::batches::Batches;
 use crate::bus::Bus;
 use crate::clock::SteadyClock;
+use crate::disk::Disk;
 use crate::executions::Executions;
 use crate::foreign::ForeignStore;
 use crate::level::{ActiveLevel, Level};
@@ -144,6 +145,7 @@ pub struct Env {
     pub bus: Arc<dyn Bus>,
     pub clock: SteadyClock,
     pub fs: Arc<dyn FileSystem>,
+    pub disk: Disk,
     pub wal: Wal,
     pub consensus: Consensus,
     pub peers: Arc<dyn PeerCalls>,

@@ -21,6 +21,7 @@ mod blocking;
 pub mod bus;
 pub mod clock;
 mod cluster;
+pub mod disk;
 mod encrypt;
 mod engine;
 pub mod env;

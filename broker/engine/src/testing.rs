@@ -12,6 +12,7 @@ use consensus::{
 };
 use jetstream::StreamConfig;
 use parking_lot::{Mutex, RwLock};
+use storage::fs::DiskWatch;
 use storage::fs::{FileSystem, OpenMode, SimFs};
 use storage::wal::{self, Wal};
 
@@ -19,6 +20,7 @@ use crate::archive::{self, Archive, ObjectStorage};
 use crate::batches::Batches;
 use crate::bus::{Bus, Handler, Outgoing, SubscriptionId};
 use crate::clock::SteadyClock;
+use crate::disk::Disk;
 use crate::env::{Ceilings, Env, Offer, Options, PeerCalls};
 use crate::meta::{Assignment, MetaCommand};
 use crate::random::Random;
@@ -95,6 +97,7 @@ pub(crate) fn server(
         bus,
         clock: SteadyClock::of_system(),
         fs,
+        disk: Disk::new(DiskWatch::new(wal::monotonic_clock())),
         wal,
         consensus,
         peers: Arc::new(Nobody),

@@ -1,5 +1,6 @@
 //! `healthz`: whether the server, the meta group and the streams are in order.
 
+use engine::disk::DiskFault;
 use engine::{APPLY_LAG_MAX, Engine, ReplicaProblem};
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
@@ -152,6 +153,7 @@ fn look(sources: &Sources, options: &HealthzOptions, found: &mut Found) {
     if options.js_enabled || options.js_enabled_only {
         return;
     }
+    look_at_disk(&engine, options.js_meta_only, found);
     look_at_meta(&engine, found);
     if options.js_meta_only || !found.problems.is_empty() {
         return;
@@ -213,6 +215,20 @@ fn invalid_operators(operators: &[Value], now_s: i64) -> Option<String> {
     ))
 }
 
+fn look_at_disk(engine: &Engine, is_readiness: bool, found: &mut Found) {
+    let Some(problem) = engine.env().disk.problem() else {
+        return;
+    };
+    // Clients have to reach some server to delete streams.
+    let group = engine.meta().group();
+    let is_needed = problem.fault == DiskFault::Full
+        && group.is_some_and(|group| group.may_lead(engine.env().node()));
+    if !(is_readiness && is_needed) {
+        let error = format!("JetStream cannot store messages: {problem}");
+        found.add_plain(UNAVAILABLE, ProblemKind::Jetstream, error);
+    }
+}
+
 fn look_at_meta(engine: &Engine, found: &mut Found) {
     let kind = ProblemKind::Jetstream;
     if let Some(exclusion) = engine.exclusion() {
@@ -227,7 +243,8 @@ fn look_at_meta(engine: &Engine, found: &mut Found) {
     let Some(meta) = jsz::meta_cluster(engine) else {
         return;
     };
-    if meta.leader.is_empty() {
+    let group = engine.meta().group();
+    if meta.leader.is_empty() || group.is_some_and(|group| !engine.reaches_quorum(&group)) {
         let error = "JetStream has not established contact with a meta leader";
         return found.add_plain(UNAVAILABLE, kind, error);
     }

@@ -6,6 +6,7 @@
 
 mod connections;
 mod definitions;
+mod disk;
 mod jetstream;
 mod limits;
 mod links;
@@ -65,6 +66,7 @@ impl Collector for ServerCollector {
             if let Some(engine) = sources.engine() {
                 jetstream::fill(&engine, &mut sheet);
                 mqtt::fill(engine.mqtt_stats(), &mut sheet);
+                disk::fill(&engine.env().disk, &mut sheet);
                 wal::fill(&engine.env().wal, &mut sheet);
             }
         }

@@ -10,6 +10,7 @@ use consensus::formation::{ClusterId, Identity};
 use consensus::{Blocking, Consensus, Timing};
 use engine::batches::{BatchLimits, Batches};
 use engine::clock::SteadyClock;
+use engine::disk::Disk;
 use engine::env::{Ceilings, Env, OFFERED_PERCENT, Offer, Options as EngineOptions};
 use engine::level::{ActiveLevel, Level};
 use engine::peer::Lineage;
@@ -21,7 +22,7 @@ use peers::Peers;
 use settings::Options;
 use settings::options::{self, SyncInterval};
 use storage::encryption::Cipher;
-use storage::fs::{DiskFs, EncryptedFs, FileSystem};
+use storage::fs::{DiskFs, DiskWatch, EncryptedFs, FileSystem, WatchedFs};
 use storage::key_file::{self, STRETCHING_ROUNDS, Secrets};
 use storage::wal::{self, SyncPolicy, Wal};
 
@@ -37,6 +38,7 @@ mod federation;
 mod foreign;
 mod incomplete;
 mod recovery;
+mod stuck_worker;
 
 pub use default_store::DefaultStore;
 pub use federation::federate;
@@ -87,6 +89,9 @@ impl JetStream {
             (fs, identity) = open_store(options, &store_dir)?;
         }
         let step = step(&identity);
+        let watch = DiskWatch::new(wal::monotonic_clock());
+        let fs: Arc<dyn FileSystem> = Arc::new(WatchedFs::new(fs, watch.clone()));
+        stuck_worker::guard(&watch)?;
         let volume = fs.space(&store_dir).ok().filter(|space| space.total > 0);
         let sizing = Sizing {
             memory_bytes: memory::limit_bytes(),
@@ -123,6 +128,7 @@ impl JetStream {
             bus: Arc::new(HubBus::new(hub.clone())),
             clock: SteadyClock::of_system(),
             fs,
+            disk: Disk::new(watch),
             wal: log.wal.clone(),
             consensus,
             peers: Arc::new(RpcClient {
@@ -242,7 +248,7 @@ impl OpenLog {
     }
 
     async fn close(mut self) {
-        if let Err(error) = self.wal.close() {
+        if let Err(error) = storage::fs::blocking(|| self.wal.close()) {
             tracing::error!(%error, "cannot close the WAL cleanly");
         }
         if let Some(writer) = self.writer.take() {

@@ -60,6 +60,8 @@ pub const NATS_VERSION: &str = ::jetstream::level::VERSION;
 
 /// One worker may be stuck in a small write to the WAL.
 const WORKERS_MIN: usize = 2;
+/// How long an exit waits for threads, which a hung disk may hold.
+const THREADS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Runs the server with the given command line (without the program's name) until it is stopped.
 pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
@@ -126,7 +128,11 @@ fn serve(flags: Flags, options: Options) -> ExitCode {
     }
     let runtime = builder.enable_all().build();
     let outcome = match runtime {
-        Ok(runtime) => runtime.block_on(start::serve(flags, options, log)),
+        Ok(runtime) => {
+            let outcome = runtime.block_on(start::serve(flags, options, log));
+            runtime.shutdown_timeout(THREADS_TIMEOUT);
+            outcome
+        }
         Err(error) => Err(error.into()),
     };
     match outcome {

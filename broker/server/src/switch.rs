@@ -159,12 +159,20 @@ impl Switch {
         }
     }
 
-    /// Stops JetStream permanently, as quickly as an orderly shutdown allows.
+    /// Stops JetStream permanently, as quickly as an orderly shutdown allows. It does not wait for a hung disk: whatever
+    /// was acknowledged is in the WAL.
     pub async fn shutdown(&self) {
         let mut state = self.state.lock().await;
         state.is_shut_down = true;
-        if let Some(jetstream) = state.jetstream.take() {
-            jetstream.shutdown().await;
+        let Some(jetstream) = state.jetstream.take() else {
+            return;
+        };
+        let hung = jetstream.engine.env().disk.hung();
+        // It may block its thread.
+        let orderly = tokio::spawn(jetstream.shutdown());
+        tokio::select! {
+            _ = orderly => {}
+            () = hung => tracing::error!("the disk is hung; stopping without a checkpoint"),
         }
     }
 }

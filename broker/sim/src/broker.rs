@@ -13,6 +13,7 @@ use consensus::{Blocking, Consensus, GroupId, Limits, NodeId, Timing};
 use engine::archive::{Archive, Rules};
 use engine::batches::Batches;
 use engine::clock::SteadyClock;
+use engine::disk::Disk;
 use engine::env::{Ceilings, Env, Offer, Options};
 use engine::level::Level;
 use engine::random::Random;
@@ -21,7 +22,9 @@ use jetstream::api::account::AccountLimits;
 use messages::FileOptions;
 use parking_lot::RwLock;
 use storage::encryption::Cipher;
-use storage::fs::{EncryptedFs, FileSystem, SimFs, SimOptions, write_file_atomic};
+use storage::fs::{
+    DiskWatch, EncryptedFs, FileSystem, SimFs, SimOptions, WatchedFs, write_file_atomic,
+};
 use storage::key_file::{self, Secrets};
 use storage::wal::{self, SyncPolicy, Wal};
 use tokio::task::JoinHandle;
@@ -224,7 +227,9 @@ impl Broker {
         self.lives += 1;
         let (store, node) = (Path::new(STORE), self.setup.node);
         self.fs.create_dir_all(store)?;
-        let fs = self.file_system()?;
+        let started = Instant::now();
+        let watch = DiskWatch::new(Arc::new(move || started.elapsed()));
+        let fs: Arc<dyn FileSystem> = Arc::new(WatchedFs::new(self.file_system()?, watch.clone()));
         if self.setup.is_founded && !fs.exists(&store.join("identity"))? {
             let identity = self.ready_made_identity();
             write_file_atomic(&*fs, &store.join("identity"), &identity.encode())?;
@@ -265,6 +270,7 @@ impl Broker {
             bus: self.world.bus.plug(node),
             clock: SteadyClock::new(self.clock.clone()),
             fs,
+            disk: Disk::new(watch.clone()),
             wal: wal.clone(),
             consensus: consensus.clone(),
             peers: port,
@@ -280,7 +286,7 @@ impl Broker {
         self.world.network.plug(consensus, engine.clone());
         engine.enable_system_account(SYSTEM_ACCOUNT);
         engine.enable_account(ACCOUNT, AccountLimits::default());
-        let writer = tokio::spawn(disk::write(wal.clone(), self.pace.clone()));
+        let writer = tokio::spawn(disk::write(wal.clone(), self.pace.clone(), watch));
         self.up = Some(Up {
             engine: engine.clone(),
             wal,

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use storage::fs::DiskWatch;
 use storage::wal::Wal;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::dice::Dice;
 
@@ -16,30 +17,54 @@ pub const QUICK: Duration = Duration::from_millis(2);
 
 /// How long syncs take. A handle: clones mean the same disk.
 #[derive(Clone)]
-pub struct Pace(Arc<Mutex<(Dice, Duration)>>);
+pub struct Pace {
+    delays: Arc<Mutex<(Dice, Duration)>>,
+    is_hung: watch::Sender<bool>,
+}
 
 impl Pace {
     pub fn new(dice: Dice) -> Self {
-        Pace(Arc::new(Mutex::new((dice, QUICK))))
+        Pace {
+            delays: Arc::new(Mutex::new((dice, QUICK))),
+            is_hung: watch::Sender::new(false),
+        }
     }
 
+    /// Also ends a hang.
     pub fn set_longest(&self, longest: Duration) {
-        self.0.lock().1 = longest;
+        self.delays.lock().1 = longest;
+        self.is_hung.send_replace(false);
     }
 
-    fn next(&self) -> Duration {
-        let (dice, longest) = &mut *self.0.lock();
-        Duration::from_micros(dice.between(50, longest.as_micros().max(50) as u64))
+    /// No further sync of the log ends.
+    pub fn hang(&self) {
+        self.is_hung.send_replace(true);
+    }
+
+    async fn wait_for_sync(&self) {
+        let micros = {
+            let (dice, longest) = &mut *self.delays.lock();
+            dice.between(50, longest.as_micros().max(50) as u64)
+        };
+        tokio::time::sleep(Duration::from_micros(micros)).await;
+        self.is_hung
+            .subscribe()
+            .wait_for(|is_hung| !is_hung)
+            .await
+            .ok();
     }
 }
 
 /// Commits what waits in the log, one batch after the other, until the task is ended.
-pub async fn write(wal: Wal, pace: Pace) {
+pub async fn write(wal: Wal, pace: Pace, watch: Arc<DiskWatch>) {
     let wake = Arc::new(Notify::new());
     let notify = wake.clone();
     wal.set_wakeup(Arc::new(move || notify.notify_one()));
     loop {
-        tokio::time::sleep(pace.next()).await;
+        // The simulated file system never waits, so the time of an operation passes before it.
+        let operation = watch.begin();
+        pace.wait_for_sync().await;
+        drop(operation);
         wal.flush_interval_due();
         if !wal.commit_pending() {
             let _ = tokio::time::timeout(LOOK_AGAIN, wake.notified()).await;

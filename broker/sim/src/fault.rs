@@ -19,6 +19,8 @@ pub enum Fault {
     BadWeather,
     SlowLink,
     SlowDisk,
+    /// Until the next [`Fault::SlowDisk`] of that broker.
+    HungDisk,
     ClockJump,
     StepDown,
     Usurp,
@@ -41,6 +43,7 @@ pub const ALL: &[(Fault, u64)] = &[
     (Fault::BadWeather, 2),
     (Fault::SlowLink, 2),
     (Fault::SlowDisk, 2),
+    (Fault::HungDisk, 1),
     (Fault::ClockJump, 2),
     (Fault::StepDown, 3),
     (Fault::Usurp, 1),

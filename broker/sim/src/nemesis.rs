@@ -96,7 +96,11 @@ pub(crate) async fn strike(cluster: &mut Cluster, fault: Fault, dice: &mut Dice)
         Fault::Usurp => usurp(cluster).await,
         Fault::Checkpoint => checkpoint(cluster, victim),
         Fault::Rot | Fault::FlipBit => rot(cluster, fault, victim, dice).await,
-        Fault::SlowDisk | Fault::ClockJump | Fault::DiskFull | Fault::SyncFailure => {
+        Fault::SlowDisk
+        | Fault::HungDisk
+        | Fault::ClockJump
+        | Fault::DiskFull
+        | Fault::SyncFailure => {
             hurt_machine(cluster, fault, victim, dice);
         }
     }
@@ -124,6 +128,7 @@ fn hurt_machine(cluster: &mut Cluster, fault: Fault, victim: NodeId, dice: &mut 
         Fault::SlowDisk => broker
             .pace
             .set_longest(Duration::from_millis(dice.between(10, 800))),
+        Fault::HungDisk => broker.pace.hang(),
         Fault::ClockJump => {
             let jump_ns = dice.between(0, 2 * JUMP_MAX_S * 1_000_000_000) as i64;
             broker

@@ -14,6 +14,7 @@ mod disk;
 mod encrypted;
 mod sim;
 mod twice;
+mod watched;
 
 pub(crate) use blocking::inline;
 pub use blocking::{BlockingHook, blocking, set_blocking_hook};
@@ -21,6 +22,7 @@ pub use disk::DiskFs;
 pub use encrypted::EncryptedFs;
 pub use sim::{SimCounters, SimFs, SimOp, SimOptions};
 pub use twice::{read_either_copy, replace_file_twice, write_file_twice, write_parts_twice};
+pub use watched::{DiskWatch, Operation, Symptoms, WatchedFs};
 
 /// How [`FileSystem::open`] treats a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,13 +32,14 @@ use crate::in_flight::InFlight;
 use crate::reachable::Reachable;
 use crate::stop::Stop;
 use crate::{
-    Blocking, BoxFuture, ChangeError, GroupId, Machine, Members, NodeId, Options, Progress,
-    ProposeError, Release, ReplicaStatus, Role, StorageError, Support,
+    Blocking, BoxFuture, ChangeError, DiskFault, GroupId, Machine, Members, NodeId, Options,
+    Progress, ProposeError, Release, ReplicaStatus, Role, StorageError, Support,
 };
 
 mod campaigns;
 mod change;
 mod config;
+mod disks;
 mod lease;
 mod open;
 mod pacing;
@@ -84,6 +85,8 @@ pub(crate) struct Replica {
     is_led: AtomicBool,
     /// Whether [`Self::wake`] runs.
     is_waking: AtomicBool,
+    /// Whether a leader with a faulty disk is being replaced.
+    is_replacing: AtomicBool,
     contact: parking_lot::Mutex<quiescence::Contact>,
     /// `Some` while a quiescent group resumes. They count as in flight, which bounds them.
     deferred: parking_lot::Mutex<Option<quiescence::Deferred>>,
@@ -146,11 +149,11 @@ impl Replica {
                 limit: limits.command_bytes_max,
             });
         }
-        if self.options.wal.is_full() {
+        let machine = self.machine().ok_or(ProposeError::Closed)?;
+        if !self.has_room_to_propose(&*machine, &command) {
             return Err(ProposeError::Full);
         }
         let permit = self.in_flight.enter(size).ok_or(ProposeError::Busy)?;
-        let machine = self.machine().ok_or(ProposeError::Closed)?;
         let continuity = self.continuity.clone();
         let proposal = Proposal::new(command, machine, continuity, stretch, permit);
         let proposal = Arc::new(proposal);
@@ -253,10 +256,11 @@ impl Replica {
     }
 
     async fn append(&self, rpc: AppendEntriesRequest<Types>, claims_lease: bool) -> Bytes {
+        self.follow_without_disk(&rpc.vote);
         if !self
             .follower_lease
             .grant(rpc.vote.leader_id.term, claims_lease)
-            || !rpc.entries.is_empty() && self.options.wal.is_full()
+            || !self.has_room_to_append(&rpc)
         {
             return refuse(Refused::Busy);
         }
@@ -348,7 +352,11 @@ impl Replica {
                 let lately = silent.is_some_and(|silent| silent <= lease);
                 let matched_next = matched.map_or(0, |log_id| log_id.index + 1);
                 let lag = next.saturating_sub(matched_next);
-                let answers = lately && !self.is_stalled(*node, lag);
+                let is_stuck = self
+                    .reachable
+                    .fault(*node)
+                    .is_some_and(|it| it != DiskFault::Full);
+                let answers = lately && !is_stuck && !self.is_stalled(*node, lag);
                 ReplicaStatus {
                     node: *node,
                     is_responsive: answers && self.reachable.is(*node),
@@ -372,7 +380,12 @@ impl Replica {
             return None;
         }
         let mut carrying = self.carrying();
-        carrying.remove(&node);
+        // Full servers still vote and delete, and may need a restart to get more space.
+        let is_full = |node| self.reachable.fault(node) == Some(DiskFault::Full);
+        carrying.retain(|other| {
+            *other != node
+                && (self.reachable.fault(*other).is_none() || is_full(*other) && is_full(node))
+        });
         self.least_support(&carrying)
     }
 

@@ -34,6 +34,8 @@ const APPLY_BATCH_MAX: usize = 256;
 pub(crate) struct Applied {
     seal: Mutex<Seal>,
     role: Mutex<Option<Role>>,
+    /// The latest term and leader of which openraft may not know. Locked while the machine is told its role.
+    superseded: Mutex<Option<(u64, NodeId)>>,
     /// Until openraft runs, it asks for snapshots only to see their position.
     running: AtomicBool,
 }
@@ -51,9 +53,27 @@ impl Applied {
 
     /// Tells the machine its role, if that is news.
     pub(crate) fn report(&self, machine: &dyn Machine, role: Role) {
+        let superseded = self.superseded.lock();
+        let role = match (role, *superseded) {
+            (Role::Leader { term }, Some((later, leader))) if term < later => Role::Follower {
+                leader: Some(leader),
+            },
+            _ => role,
+        };
         let changed = self.role.lock().replace(role) != Some(role);
         if changed {
             machine.role(role);
+        }
+    }
+
+    /// Tells the machine that another replica leads in this term, and that no leadership before it counts any more.
+    pub(super) fn supersede(&self, machine: &dyn Machine, term: u64, leader: NodeId) {
+        let mut superseded = self.superseded.lock();
+        if *superseded < Some((term, leader)) {
+            *superseded = Some((term, leader));
+            drop(superseded);
+            let leader = Some(leader);
+            self.report(machine, Role::Follower { leader });
         }
     }
 

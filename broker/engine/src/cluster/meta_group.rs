@@ -336,6 +336,13 @@ impl Machine for MetaGroup {
         self.changes.send(Change::Refused(command)).ok();
     }
 
+    fn takes_space(&self, command: &Bytes) -> bool {
+        matches!(
+            MetaCommand::decode(command),
+            Ok(MetaCommand::AddStream { .. })
+        )
+    }
+
     fn role(&self, role: Role) {
         self.underway.lock().clear();
         self.refused.lock().clear();

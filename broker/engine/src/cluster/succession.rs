@@ -80,6 +80,7 @@ pub fn any_successor(
         .replicas()
         .into_iter()
         .filter(|replica| voters.contains(&replica.node) && accepted(replica.node))
+        .filter(|replica| group.may_lead(replica.node))
         .filter(|replica| cluster.is_online(replica.node) && replica.last_seen_ns.is_some())
         .collect();
     if able.iter().any(|replica| replica.current) {

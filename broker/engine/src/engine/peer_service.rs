@@ -59,6 +59,11 @@ impl Engine {
                 env.memory.set_report(from, rpc.accounts.clone());
                 rpc.reply(())
             }
+            Request::ReportDisk(rpc) => {
+                env.disk.set_report(from, rpc.fault);
+                env.consensus.set_disk_fault(from, rpc.fault);
+                rpc.reply(())
+            }
             Request::ReportSpace(rpc) => rpc.reply(usage::space(cluster, &rpc.groups)),
             Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(
                 &cluster.registry,

@@ -77,6 +77,11 @@ impl Engine {
         self.cluster.has_leader(group)
     }
 
+    /// Whether a quorum of a group's voters is connected.
+    pub fn reaches_quorum(&self, group: &Group) -> bool {
+        self.cluster.reaches_quorum(group)
+    }
+
     pub fn is_evacuating(&self) -> bool {
         self.cluster.is_evacuating()
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::formation::ClusterId;
-use consensus::{NodeId, Release};
+use consensus::{DiskFault, NodeId, Release};
 use jetstream::codec::{Damaged, Reader, Writer};
 use jetstream::command::{DeadLetterBatch, MAX_BATCH_MESSAGES};
 use jetstream::config;
@@ -153,6 +153,8 @@ rpcs! {
     } -> bool;
     /// Reports the accounts that are short of memory on the caller, in place of its last such report.
     "pressure": ReportPressure { accounts: PressureReport } -> ();
+    /// Reports the fault of the caller's disk. It is repeated while it lasts.
+    "disk": ReportDisk { fault: Option<DiskFault> } -> ();
     /// The callee's free space, and the size of its replicas of these groups. Only from feature level 3.
     "space": ReportSpace { groups: Vec<u64> } -> Space;
     /// Checks a stream's existing consumers against new limits.

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use super::acks::{PUBLISH_ACK_BYTES, publish_reply};
 use super::batch::{PublishBatch, Unanswered};
 use super::events::ChangeEvent;
+use super::log_gate::LogGate;
 use super::reads::Preload;
 use super::writes::is_long_backlog;
 use super::{Replica, State, is_large, snapshot};
@@ -98,6 +99,10 @@ impl Machine for Replica {
             }
         }
         self.applied.notify_waiters();
+    }
+
+    fn takes_space(&self, command: &Bytes) -> bool {
+        Command::decode(command.clone()).is_ok_and(|it| LogGate::applies_to(&it.action))
     }
 
     /// Clients are served by the leader.

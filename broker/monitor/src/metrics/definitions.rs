@@ -307,11 +307,15 @@ definitions! {
     WAL_GROUPS: GAUGE "weir_wal_groups" []
         "Raft groups with records in the WAL.";
     WAL_FULL: GAUGE "weir_wal_full" []
-        "1 while the disk is full and WAL appends are rejected, else 0.";
+        "1 while the disk is full and messages are rejected, else 0.";
     WAL_DAMAGED: GAUGE "weir_wal_damaged_places" []
         "Corrupt WAL regions from which at least one replica has not yet recovered.";
     WAL_REFUSED: COUNTER "weir_wal_refused_appends_total" ["reason"]
         "WAL appends rejected because the disk or the write queue was full.";
+    DISK_FAULT: GAUGE "weir_disk_fault" ["fault"]
+        "1 while the disk is hung, full or failing, else 0.";
+    DISK_STALLED: GAUGE "weir_disk_oldest_operation_seconds" []
+        "How long the oldest unfinished disk operation has been running.";
 }
 
 static DESCRIPTIONS: LazyLock<Vec<Desc>> = LazyLock::new(|| {

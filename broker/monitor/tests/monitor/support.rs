@@ -186,6 +186,7 @@ async fn start_engine(hub: &Arc<Hub>, fs: Arc<SimFs>, wal: Wal) -> Engine {
         bus: Arc::new(HubBus(hub.clone())),
         clock: engine::clock::SteadyClock::of_system(),
         fs,
+        disk: engine::disk::Disk::new(storage::fs::DiskWatch::new(storage::wal::monotonic_clock())),
         wal,
         consensus,
         peers: Arc::new(Alone),

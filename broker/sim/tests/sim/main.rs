@@ -23,6 +23,7 @@ mod pull_handover;
 mod readers;
 mod requests;
 mod scale;
+mod sick_disks;
 mod simulation;
 mod to_cluster;
 mod to_standalone;

@@ -41,7 +41,7 @@ impl Replica {
         if target == node {
             return Ok(node);
         }
-        if !self.reachable.is(target) {
+        if !self.reachable.is(target) || !self.may_lead(target) {
             return Err(ChangeError::NoTarget);
         }
         // The proposer of a command that is not applied before the transfer never learns its outcome.
@@ -85,7 +85,7 @@ impl Replica {
         }
         self.heard_lately()
             .into_iter()
-            .filter(|replica| voters.contains(&replica.node))
+            .filter(|replica| voters.contains(&replica.node) && self.may_lead(replica.node))
             .min_by_key(|replica| (replica.lag, replica.node))
             .map(|replica| replica.node)
             .ok_or(ChangeError::NoTarget)

@@ -108,6 +108,7 @@ impl Replica {
             changing: Mutex::default(),
             heard: Notify::new(),
             is_waking: AtomicBool::new(false),
+            is_replacing: AtomicBool::new(false),
             is_led: AtomicBool::new(false),
             contact: parking_lot::Mutex::new(quiescence::Contact::new(None)),
             deferred: parking_lot::Mutex::default(),

@@ -67,7 +67,7 @@ impl Replica {
 
     /// After a start, the election timeout must not bypass the bound on simultaneous elections.
     pub(super) fn set_election_timer(&self, is_needed: bool) {
-        let is_on = is_needed && !self.is_waking.load(Ordering::Relaxed) && self.may_campaign();
+        let is_on = is_needed && !self.is_waking.load(Ordering::Relaxed) && self.is_eligible();
         let config = self.raft.runtime_config();
         // Setting it wakes the group's task, even if nothing changes.
         if config.is_elect_enabled() != is_on {

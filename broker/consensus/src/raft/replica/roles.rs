@@ -32,6 +32,9 @@ impl Replica {
             () = self.stop.stopped() => return,
             () = self.founding_turn(&members) => {}
         }
+        if !self.may_lead(self.options.node) {
+            return;
+        }
         // Once openraft answers, it has published its vote.
         if self.raft.is_initialized().await.is_err() || self.term() > 0 {
             return;
@@ -53,7 +56,9 @@ impl Replica {
 
     /// A replica that is handing over knows no leader either, but must not run against its successor.
     async fn campaign_after_start(&self, with_pre_vote: bool) {
-        if self.handed_over.load(std::sync::atomic::Ordering::Acquire) == 0 {
+        if self.handed_over.load(std::sync::atomic::Ordering::Acquire) == 0
+            && self.may_lead(self.options.node)
+        {
             // An error means that the group stops, which is noticed elsewhere.
             self.raft.trigger().elect(with_pre_vote).await.ok();
         }
@@ -80,7 +85,7 @@ impl Replica {
         let waited_for = || {
             before
                 .iter()
-                .filter(|node| self.reachable.is(**node))
+                .filter(|node| self.reachable.is(**node) && self.may_lead(**node))
                 .count()
         };
         let begun = Instant::now();
@@ -157,6 +162,10 @@ impl Replica {
             || self.raft.data_metrics().borrow_watched().last_log >= self.former_end
     }
 
+    pub(super) fn is_eligible(&self) -> bool {
+        self.may_campaign() && self.may_lead(self.options.node)
+    }
+
     /// Campaigns again soon after a split vote, which would otherwise last for a whole election timeout.
     pub(super) async fn resolve_split_votes(self: Arc<Self>) {
         loop {
@@ -188,12 +197,12 @@ impl Replica {
     /// does so as if `lost` had asked for it, which the other members do not take for a disturbance.
     pub(crate) async fn take_over_from(self: Arc<Self>, lost: NodeId) {
         let mut voters = self.members().voters;
-        voters.remove(&lost);
+        voters.retain(|voter| *voter != lost && self.may_lead(*voter));
         let Some(turn) = turn(self.group, self.options.node, &voters) else {
             return;
         };
         let followed = self.followed();
-        if followed.leader != Some(lost) || !self.may_campaign() {
+        if followed.leader != Some(lost) || !self.is_eligible() {
             return;
         }
         let ready = async {

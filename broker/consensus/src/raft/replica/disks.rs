@@ -1,0 +1,91 @@
+//! What a group does when the disks of its members are hung, full or failing.
+//!
+//! A member with a faulty disk does not lead while the others have a healthy quorum. Without one, another leader would do
+//! no better, so the present one stays.
+
+use openraft::EntryPayload;
+
+use super::*;
+
+impl Replica {
+    /// Whether a quorum is reachable and has none of the faults that `counts` selects.
+    fn has_quorum_without(&self, counts: impl Fn(DiskFault) -> bool) -> bool {
+        let mut able = self.members().voters;
+        able.retain(|node| {
+            self.reachable.is(*node) && !self.reachable.fault(*node).is_some_and(&counts)
+        });
+        self.least_support(&able).is_some_and(|it| it.holds())
+    }
+
+    pub(crate) fn may_lead(&self, node: NodeId) -> bool {
+        match self.reachable.fault(node) {
+            None => true,
+            // With a quorum of full disks, a group can still delete.
+            Some(DiskFault::Full) => !self.has_quorum_without(|_| true),
+            Some(_) => !self.has_quorum_without(|fault| fault != DiskFault::Full),
+        }
+    }
+
+    /// Whether entries can be committed only with the help of a full disk.
+    fn depends_on_full_disk(&self) -> bool {
+        let is_full = |node: &NodeId| self.reachable.fault(*node) == Some(DiskFault::Full);
+        self.reachable.has_faults()
+            && self.members().voters.iter().any(is_full)
+            && !self.has_quorum_without(|_| true)
+    }
+
+    pub(super) fn has_room_to_propose(&self, machine: &dyn Machine, command: &Bytes) -> bool {
+        let wal = &self.options.wal;
+        let is_full = wal.is_full() || self.depends_on_full_disk();
+        !is_full || wal.has_room(1, command.len()) && !machine.takes_space(command)
+    }
+
+    /// A full follower spends its reserve on entries that take space only if they cannot be committed without it. Deletions
+    /// may wait behind them, and the leader proposes no more of them.
+    pub(super) fn has_room_to_append(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
+        let wal = &self.options.wal;
+        let Some(machine) = wal.is_full().then(|| self.machine()).flatten() else {
+            return true;
+        };
+        let mut bytes = 0;
+        for entry in &rpc.entries {
+            let EntryPayload::Normal(command) = &entry.payload else {
+                continue;
+            };
+            let is_needed =
+                || Some(entry.log_id) > rpc.leader_commit && self.depends_on_full_disk();
+            if entry.log_id.index >= self.log.next_index()
+                && machine.takes_space(&command.bytes)
+                && !is_needed()
+            {
+                return false;
+            }
+            bytes += command.bytes.len();
+        }
+        rpc.entries.is_empty() || wal.has_room(rpc.entries.len(), bytes)
+    }
+
+    /// Has another leader elected, if `node` should not lead and that is not under way already.
+    pub(crate) fn replace_faulty_leader(self: &Arc<Self>, node: NodeId) {
+        if !self.may_lead(node) && !self.is_replacing.swap(true, Ordering::AcqRel) {
+            let this = self.clone();
+            self.stop.spawn(async move {
+                this.clone().take_over_from(node).await;
+                this.is_replacing.store(false, Ordering::Release);
+            });
+        }
+    }
+
+    /// openraft follows a new leader only once it has stored its vote, and the machine's task may be stuck too. Until it is
+    /// told, the machine of a hung server would take requests that it never answers.
+    pub(super) fn follow_without_disk(&self, vote: &Vote) {
+        let (term, leader) = (vote.leader_id.term, vote.leader_id.voted_for);
+        if self.reachable.fault(self.options.node) == Some(DiskFault::Hung)
+            && term > self.term()
+            && let Some(machine) = self.machine()
+        {
+            self.handed_over.fetch_max(term - 1, Ordering::AcqRel);
+            self.applied.supersede(&*machine, term, leader);
+        }
+    }
+}
