@@ -56,7 +56,7 @@ pub enum Error {
     #[error("message {seq} is not corrupt, so there is nothing to repair")]
     NotDamaged { seq: u64 },
     /// The device failed to sync, so nothing written since can be trusted. The log has it all.
-    #[error("message store fsync failed; check the disk and restart the server to replay the WAL")]
+    #[error("message store fsync failed; check the disk")]
     SyncFailed,
     #[error("message store I/O error: {0}")]
     Io(io::Error),

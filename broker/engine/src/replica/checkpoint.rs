@@ -92,6 +92,10 @@ impl Replica {
             Err(error) => captured.store.fail(error.into()),
         };
         let ended = self.state.write().machine.store_mut().end_checkpoint(done);
+        if let Err(error @ messages::Error::SyncFailed) = &ended {
+            // No later checkpoint can succeed. It is reopened from the last one, and the log writes the rest again.
+            self.take_out_of_service(error.to_string());
+        }
         ended.map_err(store_error)?;
         self.update_memory();
         directory.pages.checkpointed(fs, captured.pages);
