@@ -14,6 +14,7 @@ mod cluster_choice;
 mod consumer_info;
 mod consumers;
 mod dead_letters;
+mod deletion;
 pub(crate) mod departures;
 pub(crate) mod federated;
 mod leaders;
@@ -404,7 +405,7 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
         AccountInfo => account::info(api, job).await,
         StreamCreate => changes::create(&api.cluster, &api.accounts, job, request).await,
         StreamUpdate => changes::update(&api.cluster, &api.accounts, job, request).await,
-        StreamDelete => changes::delete(&api.cluster.meta, job, request),
+        StreamDelete => deletion::delete(&api.cluster.env, &api.cluster.meta, job, request).await,
         StreamRestore => backups::restore(&api.cluster, &api.accounts, job, request).await,
         StreamNames => streams::names(&api.cluster, &api.federation, job).await,
         StreamList => streams::list(&api.cluster, &api.federation, job).await,
@@ -413,7 +414,7 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
         ServerRemove => servers::remove(&api.cluster, job).await,
         ServerEvacuate => servers::evacuate(&api.cluster, job).await,
         ServerFence => servers::fence(&api.cluster, &api.losses, job).await,
-        AccountPurge => servers::purge_account(&api.cluster.meta, request).await,
+        AccountPurge => deletion::purge_account(&api.cluster.env, &api.cluster.meta, request).await,
         AccountStreamMove => moves::move_stream(&api.cluster, &api.accounts, job, request),
         AccountStreamCancelMove => {
             moves::cancel_move(&api.cluster, &api.accounts, request.rest, request).await

@@ -19,7 +19,6 @@ use super::{Job, Outcome, account, admission, assignment, offline};
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
 use crate::cluster::accounts::Accounts;
-use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::meta_plan::{Commit, Plan};
 use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, MetaCommand, Move, Origin};
@@ -288,26 +287,6 @@ pub fn check_consumers_here(
         let configs = consumers.map(|(name, consumer)| (name.as_str(), &consumer.config));
         check_consumers(limits, configs).err()
     })
-}
-
-pub fn delete(meta: &MetaGroup, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !meta.is_leader() {
-        return Outcome::Silent;
-    }
-    if !jetstream::json::says_nothing(&job.payload) {
-        return ApiError::NOT_EMPTY_REQUEST.into();
-    }
-    let mut plan = meta.plan();
-    let (account, name) = (job.account.clone(), request.stream.to_owned());
-    if plan.stream(&account, &name).is_none() {
-        return ApiError::STREAM_NOT_FOUND.into();
-    }
-    let command = MetaCommand::RemoveStream {
-        account,
-        name,
-        reply: Some(job.reply_to()),
-    };
-    propose(&mut plan, &command)
 }
 
 /// Proposes a change that is answered once it is applied.

@@ -3,23 +3,18 @@
 use consensus::{ChangeError, NodeId};
 use jetstream::ApiError;
 use jetstream::api::{
-    ApiRequest, EvacuateRequest, FenceRequest, Initiated, PeerRequest, RescueResponse, SUCCESS,
-    Verb,
+    EvacuateRequest, FenceRequest, Initiated, PeerRequest, RescueResponse, SUCCESS, Verb,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Job, Outcome, changes, moves};
 use crate::cluster::candidates::Candidates;
-use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::{Cluster, membership, succession};
 use crate::level::Level;
 use crate::meta::{Assignment, MetaCommand};
 use crate::recovery::rescue;
 use crate::recovery::streams::Losses;
-
-/// Streams that an account purge removes at a time.
-const PURGE_BATCH: usize = 64;
 
 /// Removes a server from the cluster. One that runs gives up its replicas first.
 pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
@@ -213,36 +208,6 @@ fn check_movable(
         })?;
     }
     Ok(())
-}
-
-/// Deletes all streams of an account.
-pub async fn purge_account(meta: &MetaGroup, request: &ApiRequest<'_>) -> Outcome {
-    if !meta.is_leader() {
-        return Outcome::Silent;
-    }
-    let account = request.rest;
-    if account.contains(['/', '\\']) {
-        let text = "account name can not contain path separators";
-        return ApiError::stream_general_error(text).into();
-    }
-    let streams = meta.plan().streams(|stream| stream.account == account);
-    for batch in streams.chunks(PURGE_BATCH) {
-        let remove = |stream: &Assignment| {
-            let (account, name) = stream.key();
-            let reply = None;
-            let commit = meta.plan().commit(&MetaCommand::RemoveStream {
-                account,
-                name,
-                reply,
-            });
-            changes::committed(commit)
-        };
-        let removals: Vec<_> = batch.iter().map(remove).collect();
-        if let Err(error) = futures::future::try_join_all(removals).await {
-            return error.into();
-        }
-    }
-    Outcome::respond(Verb::AccountPurge, &Initiated { initiated: true })
 }
 
 /// The server that a request names; its id counts more than its name.

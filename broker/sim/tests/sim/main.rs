@@ -7,6 +7,7 @@ mod clocks;
 mod copying;
 mod damage;
 mod dead_letters;
+mod deletion;
 mod disk_work;
 mod exclusion;
 mod founders;
