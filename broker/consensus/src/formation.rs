@@ -188,6 +188,12 @@ impl Formation {
         }
         let connected = self.candidates().len();
         let expected = self.expected();
+        if expected == 1 {
+            let seconds = attempt::ALONE_WAIT_MS / 1000;
+            return format!(
+                "the routes name no other server; founding a cluster of one unless one connects within {seconds} s"
+            );
+        }
         let needed = expected / 2 + 1;
         format!("{connected} of {expected} servers are connected, quorum is {needed}")
     }

@@ -258,6 +258,9 @@ fn look_at_meta(engine: &Engine, found: &mut Found) {
 }
 
 fn look_at_all_streams(engine: &Engine, found: &mut Found) {
+    for conflict in engine.cluster_conflicts() {
+        found.add_plain(UNAVAILABLE, ProblemKind::Jetstream, conflict);
+    }
     if let Some(problem) = engine.membership_problem() {
         let error = format!("JetStream is not current with the meta leader: {problem}");
         found.add_plain(UNAVAILABLE, ProblemKind::Jetstream, error);

@@ -8,6 +8,10 @@ use crate::NodeId;
 /// How long founders may take to grant before the initiator gives up and picks anew.
 const ATTEMPT_MAX_MS: u64 = 5_000;
 
+/// How long a server that expects no others waits before it founds a cluster alone. It may be the seed of an existing
+/// cluster that has lost its store, and that cluster's servers redial it each second.
+pub(super) const ALONE_WAIT_MS: u64 = 10_000;
+
 /// When JetStream is enabled on all servers at once, each may briefly take itself for the only one.
 const REDUCED_EXPECTED_MIN: usize = 2;
 
@@ -71,7 +75,13 @@ impl Formation {
             return;
         }
         let since_ms = *self.majority_since_ms.get_or_insert(self.now_ms);
-        let settled = self.now_ms.saturating_sub(since_ms) >= self.settings.settle_ms;
+        let waited_ms = self.now_ms.saturating_sub(since_ms);
+        // A peer that has not introduced itself yet may be a member.
+        let has_strangers = self.peers.values().any(Option::is_none);
+        if candidates.len() == 1 && (waited_ms < ALONE_WAIT_MS || has_strangers) {
+            return;
+        }
+        let settled = waited_ms >= self.settings.settle_ms;
         let lowest = candidates.keys().next() == Some(&self.settings.name);
         // A server that was left out may be enabling JetStream at this moment.
         let is_complete = candidates.len() >= expected && self.reduced_expected.is_none();

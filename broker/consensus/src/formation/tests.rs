@@ -8,6 +8,7 @@ use super::*;
 
 /// Milliseconds between two ticks.
 const TICK_MS: u64 = 250;
+const ALONE_ROUNDS: usize = (attempt::ALONE_WAIT_MS / TICK_MS) as usize;
 
 struct World {
     now_ms: u64,
@@ -278,8 +279,29 @@ fn three_servers_found_one_cluster_of_all() {
 
 #[test]
 fn one_expected_server_founds_alone() {
-    let world = World::new(1, 1000);
+    let mut world = World::new(1, 1000);
+    world.settle(ALONE_ROUNDS - 1);
+    assert_eq!(world.started(), 0);
+    world.settle(1);
     assert_eq!(world.started(), 1);
+}
+
+#[test]
+fn a_seed_that_returns_empty_joins_the_cluster_that_redials_it() {
+    let mut world = World::new(0, 1000);
+    for (id, expected) in [(1, 1), (2, 2), (3, 2)] {
+        world.add(id, &format!("n{id}"), expected);
+    }
+    world.connect_all();
+    world.settle(20);
+    let cluster = world.members()[0].1;
+    world.crash(1);
+    world.servers.remove(&1);
+    world.add(4, "n1", 1);
+    world.settle(ALONE_ROUNDS - 1);
+    world.connect_all();
+    world.settle(20);
+    assert_eq!(world.members(), [2, 3, 4].map(|id| (id, cluster)));
 }
 
 /// Servers with JetStream that know that the rest of `listed` servers has none.
@@ -378,6 +400,7 @@ fn a_second_server_of_a_name_is_refused() {
 #[test]
 fn a_store_of_another_cluster_is_refused() {
     let mut world = World::new(1, 0);
+    world.settle(ALONE_ROUNDS);
     let cluster = world.members()[0].1;
     let foreign = Membership::new(ClusterId(5), [NodeId(7)].into(), BTreeSet::new());
     let hello = Hello {
