@@ -420,14 +420,14 @@ impl Records for FileRecords {
 
     fn time(&self, index: &Index<Segment>, found: Located) -> Result<i64, Error> {
         match times::indexed(index, found)? {
-            Some(time_ns) => Ok(time_ns),
-            None => Ok(self.read(index, found)?.time_ns),
+            Some(time_ns) if !self.repaired.contains_key(&found.seq) => Ok(time_ns),
+            _ => Ok(self.read(index, found)?.time_ns),
         }
     }
 
     fn last_time(&self, block: &Block<Segment>) -> Option<i64> {
-        // The index may have only a guess for a repaired message.
-        times::last_indexed(block).filter(|_| self.repaired.range(block.seqs()).next().is_none())
+        // The index may have only a guess for a message that is or was corrupt.
+        times::last_indexed(block).filter(|_| !self.has_corruption(block))
     }
 
     fn accounted_size(&self, found: Located) -> u64 {

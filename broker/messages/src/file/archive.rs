@@ -218,7 +218,7 @@ impl FileRecords {
     }
 
     /// Whether a block has messages that are corrupt, or were until a moment ago.
-    fn has_corruption(&self, block: &Block<Segment>) -> bool {
+    pub(super) fn has_corruption(&self, block: &Block<Segment>) -> bool {
         self.damaged.lock().range(block.seqs()).next().is_some()
             || self.repaired.range(block.seqs()).next().is_some()
             || self.assumed_bytes.range(block.seqs()).next().is_some()

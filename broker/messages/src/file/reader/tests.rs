@@ -206,6 +206,24 @@ fn a_lost_segment_does_not_make_those_before_it_look_old() {
 }
 
 #[test]
+fn a_segment_that_was_lost_before_the_start_hides_no_earlier_time() {
+    let fs = SimFs::new(1);
+    let mut store = filled(open(&fs));
+    store.checkpoint(b"").unwrap();
+    let lost = &store.index.blocks[store.index.blocks.len() / 2];
+    let (name, seqs) = (crate::file::SegmentName::of(lost), lost.seqs());
+    for file in [name.segment_file(), name.sidecar_file()] {
+        fs.remove_file(&store.records.dir.join(file)).unwrap();
+    }
+    drop(store);
+    let store = open(&fs);
+    assert!(store.damaged().into_iter().eq(seqs.clone()));
+    for seq in (1..seqs.start).chain(seqs.end..=MESSAGES) {
+        assert_eq!(store.seq_at_time(seq as i64 * 1_000_000_000).unwrap(), seq);
+    }
+}
+
+#[test]
 fn the_recent_chunks_of_all_stores_have_one_limit() {
     let (budget, bytes) = (
         buffers::ChunkBudget::new(8 << 20),
