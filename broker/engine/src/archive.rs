@@ -282,20 +282,26 @@ impl Archive {
         Ok(outcome?)
     }
 
-    /// Notes a copy that was brought back, and gives up the oldest ones for it.
+    /// Notes a downloaded copy, for which [room was made](Archive::make_room).
     pub(crate) fn note_copy(&self, replica: Weak<dyn CopyHolder>, seq: u64, size_bytes: u64) {
-        let limit_bytes = self.rules().max_cache_bytes;
+        let mut copies = self.copies.lock();
+        copies.list.push_back((replica, seq, size_bytes));
+        copies.bytes += size_bytes;
+    }
+
+    /// Deletes the oldest copies, so that with `needed_bytes` more they take neither more than the cache may nor more than
+    /// they leave free on the volume.
+    pub(crate) fn make_room(&self, needed_bytes: u64, free_bytes: u64) {
         let mut given_up = Vec::new();
         {
             let mut copies = self.copies.lock();
-            copies.list.push_back((replica, seq, size_bytes));
-            copies.bytes += size_bytes;
-            // Somebody waits for the newest one.
-            while copies.bytes > limit_bytes && copies.list.len() > 1 {
-                if let Some((replica, seq, size_bytes)) = copies.list.pop_front() {
-                    copies.bytes -= size_bytes;
-                    given_up.push((replica, seq));
-                }
+            let by_volume = free_bytes.midpoint(copies.bytes);
+            let limit_bytes = self.rules().max_cache_bytes.min(by_volume);
+            while copies.bytes + needed_bytes > limit_bytes
+                && let Some((replica, seq, size_bytes)) = copies.list.pop_front()
+            {
+                copies.bytes -= size_bytes;
+                given_up.push((replica, seq));
             }
         }
         for (replica, seq) in given_up {
@@ -326,6 +332,28 @@ impl Archive {
 mod tests {
     use super::*;
     use crate::testing::Objects;
+
+    #[test]
+    fn copies_leave_half_of_the_free_space() {
+        struct Dropped(Mutex<Vec<u64>>);
+        impl CopyHolder for Dropped {
+            fn drop_copy(&self, seq: u64) {
+                self.0.lock().push(seq);
+            }
+        }
+        let rules = Rules {
+            after: Duration::ZERO,
+            max_cache_bytes: 100,
+        };
+        let archive = Archive::new(Arc::new(Objects::default()), rules);
+        let dropped = Arc::new(Dropped(Mutex::default()));
+        let holder: Arc<dyn CopyHolder> = dropped.clone();
+        (1..=10).for_each(|seq| archive.note_copy(Arc::downgrade(&holder), seq, 10));
+        for (needed_bytes, free_bytes, count) in [(0, 1000, 0), (10, 1000, 1), (10, 30, 5)] {
+            archive.make_room(needed_bytes, free_bytes);
+            assert!(dropped.0.lock().iter().copied().eq(1..=count));
+        }
+    }
 
     #[test]
     fn streams_choose_when_they_are_archived() {

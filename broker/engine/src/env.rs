@@ -179,6 +179,14 @@ impl Env {
         *self.offer.read()
     }
 
+    /// The free space of the store's volume; unlimited if that is not known.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        let space = self.fs.space(&self.options.store_dir).ok();
+        space
+            .filter(|it| it.total > 0)
+            .map_or(u64::MAX, |it| it.free)
+    }
+
     pub fn node(&self) -> NodeId {
         self.consensus.node()
     }

@@ -26,6 +26,11 @@ pub(super) async fn run(cluster: Arc<Cluster>, quotas: Arc<Quotas>) {
         }
         if tick.is_multiple_of(TICKS_PER_SECOND) {
             stalls.look(&cluster);
+            if let Some(archive) = &cluster.env.archive
+                && cluster.env.wal.is_full()
+            {
+                archive.make_room(0, cluster.env.free_bytes());
+            }
             for local in cluster.registry.due(Duty::CountMemory) {
                 local.replica.update_memory();
             }

@@ -82,6 +82,11 @@ impl Download {
         self.version.object.is_shared
     }
 
+    /// The size of its records, which a copy does not exceed by much.
+    pub fn size_bytes(&self) -> u64 {
+        self.size_bytes.into()
+    }
+
     /// No message of the segment is before this.
     pub fn base_seq(&self) -> u64 {
         self.version.segment.base_seq
