@@ -6,6 +6,9 @@ use super::{Pass, SEGMENTS_PER_STAGE, compression, own_folder, with_files};
 use crate::archive::{Archive, ArchiveError};
 use crate::replica::Replica;
 
+/// Both copies of the index of a segment of tiny messages take about this part of it.
+const INDEX_PARTS: u64 = 4;
+
 impl Pass<'_> {
     pub(super) async fn upload_own_segments(&mut self, before_ns: i64) -> Result<(), ArchiveError> {
         let replica = self.replica;
@@ -40,6 +43,10 @@ impl Pass<'_> {
         let object = work.object();
         let uploaded = async {
             let stored = self.archive.put(folder, &object, work.content()).await?;
+            // Its index has to be written before its file can go.
+            if replica.env.free_bytes() < stored.len() as u64 / INDEX_PARTS {
+                replica.take_room_of_log().await;
+            }
             let done = with_files(replica, move || work.confirm(&stored)).await?;
             Ok(self.note_archived(done.ok_or_else(|| ArchiveError::Damaged(object.clone()))?))
         };
