@@ -176,12 +176,38 @@ fn may_visit_many(action: &Action, machine: &StreamMachine) -> bool {
 const MEMORY_REPORT_MESSAGES: u64 = 4096;
 const MEMORY_REPORT_BYTES: u64 = 1 << 20;
 
+/// What decides whether a stream reports its memory and its storage.
+#[derive(Clone, Copy)]
+struct Sizes {
+    bytes: u64,
+    /// Any change of these is worth a report.
+    steps: [u64; 4],
+}
+
+impl Sizes {
+    fn of(machine: &StreamMachine) -> Sizes {
+        let (store, consumers) = (machine.store(), machine.consumers());
+        Sizes {
+            bytes: store.bytes(),
+            steps: [
+                store.last_seq() / MEMORY_REPORT_MESSAGES,
+                machine.assignment_version(),
+                consumers.config_bytes(),
+                consumers.state_bytes() / MEMORY_REPORT_BYTES,
+            ],
+        }
+    }
+}
+
 /// Who waits for the outcome of a request.
 type Requester = oneshot::Sender<Decision>;
 
 /// What applying a run of commands leaves to do once the state is unlocked.
 #[derive(Default)]
 struct Outcome {
+    is_leader: bool,
+    /// Of the command that is being applied.
+    effects: Vec<Effect>,
     messages: Vec<Outgoing>,
     republished: Vec<Outgoing>,
     unanswered: Vec<Unanswered>,
@@ -235,143 +261,138 @@ impl Replica {
         preload: &mut Preload,
     ) -> (Option<Vec<ColdRead>>, Option<Arc<Backlog>>) {
         let mut cold = None;
-        let backlog;
-        let mut outcome = Outcome::default();
-        let is_leader = self.is_leader();
-        {
-            let mut state = crate::blocking::write(&self.state);
-            let seq_before = state.machine.store().last_seq();
-            let bytes_before = state.machine.store().bytes();
-            let sizes = |it: &StreamMachine| {
-                let consumers = it.consumers();
-                let state_steps = consumers.state_bytes() / MEMORY_REPORT_BYTES;
-                (
-                    it.assignment_version(),
-                    consumers.config_bytes(),
-                    state_steps,
-                )
-            };
-            let sizes_before = sizes(&state.machine);
-            let mut effects = Vec::new();
-            state.machine.store_mut().defer_writes(true);
-            while let Some((index, command, logged)) = commands.next_if(|next| {
-                cold = state.cold_reads(next).filter(|_| preload.may_continue());
-                cold.is_none()
-            }) {
-                let _preloaded = std::mem::take(preload);
-                if state.skips(index) {
-                    continue;
-                }
-                let command = match command {
-                    Ok(command) => command,
-                    Err(error) => {
-                        // Every replica reads the same bytes: going on would make replicas differ
-                        // from what a newer version would have done.
-                        self.fail(
-                            &mut state,
-                            format!("cannot decode command at index {index}: {error}"),
-                        );
-                        break;
-                    }
-                };
-                if let Action::DeleteMsg {
-                    no_erase: false, ..
-                } = command.action
-                {
-                    state.erased_until = index;
-                }
-                let is_long = may_visit_many(&command.action, &state.machine);
-                if let Err(error) = crate::blocking::run(is_long, || {
-                    let machine = &mut state.machine;
-                    // Only finished segments are compressed, and one that borrows can stay open for three times as long.
-                    let logged =
-                        logged.filter(|_| machine.config().compression == Compression::None);
-                    machine
-                        .store_mut()
-                        .set_command(logged.map(|bytes| (index, bytes)));
-                    let applied = machine.apply(index, &command, &mut effects);
-                    machine.store_mut().set_command(None);
-                    applied
-                }) {
-                    if let (ApplyError::Store(messages::Error::Archived { .. }), Some(archive)) =
-                        (&error, &self.env.archive)
-                    {
-                        // It is opened again with all its messages here.
-                        archive.keep_home(self.assignment.read().group);
-                    }
-                    if let ApplyError::Store(messages::Error::Damaged { seq }) = &error {
-                        *self.missing.lock() = Some(*seq);
-                    }
-                    let reason = match error {
-                        ApplyError::Store(_) => error.to_string(),
-                        ApplyError::Invariant(_) => format!("command at index {index}: {error}"),
-                    };
-                    self.fail(&mut state, reason);
-                    break;
-                }
-                if let Some(id) = command.proposal
-                    && let Some(request) = RequestId::from_proposal_number(id.number)
-                    && let Some(recorder) = self.recorder.get()
-                {
-                    recorder.applied(index, request);
-                }
-                let mut waiter = command
-                    .proposal
-                    .and_then(|id| self.proposals.lock().take(id));
-                if state.machine.config().no_ack
-                    && let Some(Waiter::Publishers(replies, ..)) = &mut waiter
-                {
-                    // Publishers to such a stream may have used a reply subject of their own.
-                    replies.fill(None);
-                }
-                if let Some(Waiter::Publishers(_, _, traces)) = &waiter
-                    && !traces.is_empty()
-                {
-                    traces.tell(&state.machine, &command.action, &effects);
-                }
-                outcome.take(&self.acks, waiter, is_leader, &mut effects);
-                if state
-                    .machine
-                    .store()
-                    .backlog()
-                    .is_some_and(|it| is_long_backlog(it))
-                {
-                    break;
-                }
+        let mut outcome = Outcome {
+            is_leader: self.is_leader(),
+            ..Outcome::default()
+        };
+        let mut state = crate::blocking::write(&self.state);
+        let before = Sizes::of(&state.machine);
+        state.machine.store_mut().defer_writes(true);
+        while let Some(committed) = commands.next_if(|next| {
+            cold = state.cold_reads(next).filter(|_| preload.may_continue());
+            cold.is_none()
+        }) {
+            let _preloaded = std::mem::take(preload);
+            if let Err(reason) = self.apply_one(&mut state, committed, &mut outcome) {
+                self.fail(&mut state, reason);
+                break;
             }
-            state.machine.store_mut().defer_writes(false);
-            backlog = state.machine.store().backlog().cloned();
-            let now = self.env.clock.read();
-            self.clock.lock().applied(state.machine.timeline(), now);
-            if !outcome.purges.is_empty()
-                && let Some(mailbox) = self.mailbox()
-            {
-                mailbox.purges.lock().append(&mut outcome.purges);
-            }
-            if state.machine.store().last_seq() / MEMORY_REPORT_MESSAGES
-                != seq_before / MEMORY_REPORT_MESSAGES
-                || state.machine.store().bytes() / MEMORY_REPORT_BYTES
-                    > bytes_before / MEMORY_REPORT_BYTES
-                || sizes(&state.machine) != sizes_before
-            {
-                self.charge_memory(&state.machine);
-            }
-            self.batches.set(state.machine.open_batch_count());
-            let bytes = state.machine.store().bytes();
-            if bytes != bytes_before {
-                let share = self.share.read();
-                share.count_here(bytes_before, bytes);
-                if is_leader {
-                    share.count(bytes_before, bytes);
-                }
+            let backlog = state.machine.store().backlog();
+            if backlog.is_some_and(|it| is_long_backlog(it)) {
+                break;
             }
         }
-        // First: who is told of something here may ask at once what consumers make of it.
+        state.machine.store_mut().defer_writes(false);
+        let backlog = state.machine.store().backlog().cloned();
+        self.account_for(&state.machine, before, &mut outcome);
+        drop(state);
+        self.deliver(outcome);
+        (cold, backlog)
+    }
+
+    /// An error is the reason to stop the replica.
+    fn apply_one(
+        &self,
+        state: &mut State,
+        (index, command, logged): Committed,
+        outcome: &mut Outcome,
+    ) -> Result<(), String> {
+        if state.skips(index) {
+            return Ok(());
+        }
+        // Every replica reads the same bytes. To go on would make them differ from what a newer version would have done.
+        let command =
+            command.map_err(|error| format!("cannot decode command at index {index}: {error}"))?;
+        if let Action::DeleteMsg {
+            no_erase: false, ..
+        } = command.action
+        {
+            state.erased_until = index;
+        }
+        let machine = &mut state.machine;
+        let applied = crate::blocking::run(may_visit_many(&command.action, machine), || {
+            // Only finished segments are compressed, and one that borrows can stay open for three times as long.
+            let logged = logged.filter(|_| machine.config().compression == Compression::None);
+            machine
+                .store_mut()
+                .set_command(logged.map(|bytes| (index, bytes)));
+            let applied = machine.apply(index, &command, &mut outcome.effects);
+            machine.store_mut().set_command(None);
+            applied
+        });
+        applied.map_err(|error| self.note_failure(index, &error))?;
+        if let Some(id) = command.proposal
+            && let Some(request) = RequestId::from_proposal_number(id.number)
+            && let Some(recorder) = self.recorder.get()
+        {
+            recorder.applied(index, request);
+        }
+        let mut waiter = command
+            .proposal
+            .and_then(|id| self.proposals.lock().take(id));
+        if let Some(Waiter::Publishers(replies, _, traces)) = &mut waiter {
+            if machine.config().no_ack {
+                // Publishers to such a stream may have used a reply subject of their own.
+                replies.fill(None);
+            }
+            if !traces.is_empty() {
+                traces.tell(machine, &command.action, &outcome.effects);
+            }
+        }
+        outcome.take(&self.acks, waiter);
+        Ok(())
+    }
+
+    /// Records what the next opening has to repair, and returns the reason for stopping.
+    fn note_failure(&self, index: u64, error: &ApplyError) -> String {
+        match (error, &self.env.archive) {
+            // It is opened again with all its messages here.
+            (ApplyError::Store(messages::Error::Archived { .. }), Some(archive)) => {
+                archive.keep_home(self.assignment.read().group);
+            }
+            (ApplyError::Store(messages::Error::Damaged { seq }), _) => {
+                *self.missing.lock() = Some(*seq);
+            }
+            _ => {}
+        }
+        match error {
+            ApplyError::Store(_) => error.to_string(),
+            ApplyError::Invariant(_) => format!("command at index {index}: {error}"),
+        }
+    }
+
+    /// Updates what has to change together with the state.
+    fn account_for(&self, machine: &StreamMachine, before: Sizes, outcome: &mut Outcome) {
+        let now = self.env.clock.read();
+        self.clock.lock().applied(machine.timeline(), now);
+        if !outcome.purges.is_empty()
+            && let Some(mailbox) = self.mailbox()
+        {
+            mailbox.purges.lock().append(&mut outcome.purges);
+        }
+        let after = Sizes::of(machine);
+        if after.steps != before.steps
+            || after.bytes / MEMORY_REPORT_BYTES > before.bytes / MEMORY_REPORT_BYTES
+        {
+            self.charge_memory(machine);
+        }
+        self.batches.set(machine.open_batch_count());
+        if after.bytes != before.bytes {
+            let share = self.share.read();
+            share.count_here(before.bytes, after.bytes);
+            if outcome.is_leader {
+                share.count(before.bytes, after.bytes);
+            }
+        }
+    }
+
+    fn deliver(&self, mut outcome: Outcome) {
+        // First: a client that gets its response may look at the consumers at once.
         let mailbox = self.mailbox().filter(|_| !outcome.events.is_empty());
         if let Some(mailbox) = &mailbox {
             mailbox.events.lock().append(&mut outcome.events);
         }
-        // Whoever hears that a message is stored may look for its copy at once.
+        // Likewise, it may look for the republished copy.
         outcome.republished.append(&mut outcome.messages);
         if !outcome.republished.is_empty() {
             self.env.bus.publish(&self.account(), &outcome.republished);
@@ -388,7 +409,6 @@ impl Replica {
             requester.send(Ok(answer)).ok();
         }
         self.applied.notify_waiters();
-        (cold, backlog)
     }
 
     pub(crate) fn take_out_of_service(&self, reason: String) {
@@ -403,13 +423,7 @@ impl Replica {
 }
 
 impl Outcome {
-    fn take(
-        &mut self,
-        acks: &PubAckWriter,
-        waiter: Option<Waiter>,
-        is_leader: bool,
-        effects: &mut Vec<Effect>,
-    ) {
+    fn take(&mut self, acks: &PubAckWriter, waiter: Option<Waiter>) {
         let mut publishers = Vec::new();
         let mut request = None;
         match waiter {
@@ -422,8 +436,8 @@ impl Outcome {
             None => {}
         }
         // Nobody waits for what schedules make and other streams bring.
-        let republishes = is_leader || !publishers.is_empty() || request.is_some();
-        for effect in effects.drain(..) {
+        let republishes = self.is_leader || !publishers.is_empty() || request.is_some();
+        for effect in self.effects.drain(..) {
             match effect {
                 Effect::Published { position, outcome } => {
                     if let Some(requester) = request.take() {

@@ -62,7 +62,7 @@ const EXCEPTIONS: List<'_> = &[
     ("jetstream", "answer=10 ask=8 damage=13 hear=3 judge=33 nobody=21 patience=2 rehearse=1 room=3 say=1 somebody=4 tell=2 \
          wanted=7"),
     ("kubernetes", "answer=2 ask=1 hear=1 judge=1 nobody=7 room=1 say=2 somebody=5 tell=3 wanted=3"),
-    ("messages", "damage=52 nobody=6 room=4 somebody=1 wanted=1"),
+    ("messages", "damage=52 nobody=4 room=4 somebody=1 wanted=1"),
     ("migrate", "say=1 somebody=1 wanted=1"),
     ("monitor", "answer=2 ask=1 damage=2 hear=3 nobody=5 room=1 say=1 somebody=1 wanted=3"),
     ("mqtt", "answer=8 ask=1 hear=1 nobody=4 room=1 somebody=2 tell=1 wanted=1"),
