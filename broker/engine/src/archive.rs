@@ -282,7 +282,7 @@ impl Archive {
         Ok(outcome?)
     }
 
-    /// Notes a downloaded copy, for which [room was made](Archive::make_room).
+    /// Notes a downloaded copy, for which the cache was [trimmed](Archive::trim_cache).
     pub(crate) fn note_copy(&self, replica: Weak<dyn CopyHolder>, seq: u64, size_bytes: u64) {
         let mut copies = self.copies.lock();
         copies.list.push_back((replica, seq, size_bytes));
@@ -291,7 +291,7 @@ impl Archive {
 
     /// Deletes the oldest copies, so that with `needed_bytes` more they take neither more than the cache may nor more than
     /// they leave free on the volume.
-    pub(crate) fn make_room(&self, needed_bytes: u64, free_bytes: u64) {
+    pub(crate) fn trim_cache(&self, needed_bytes: u64, free_bytes: u64) {
         let mut given_up = Vec::new();
         {
             let mut copies = self.copies.lock();
@@ -350,7 +350,7 @@ mod tests {
         let holder: Arc<dyn CopyHolder> = dropped.clone();
         (1..=10).for_each(|seq| archive.note_copy(Arc::downgrade(&holder), seq, 10));
         for (needed_bytes, free_bytes, count) in [(0, 1000, 0), (10, 1000, 1), (10, 30, 5)] {
-            archive.make_room(needed_bytes, free_bytes);
+            archive.trim_cache(needed_bytes, free_bytes);
             assert!(dropped.0.lock().iter().copied().eq(1..=count));
         }
     }

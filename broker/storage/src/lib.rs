@@ -19,3 +19,6 @@ pub mod format;
 pub mod fs;
 pub mod key_file;
 pub mod wal;
+
+/// Monotonic time since any fixed moment. This crate reads no clock of its own.
+pub type Now = std::sync::Arc<dyn Fn() -> std::time::Duration + Send + Sync>;

@@ -51,7 +51,7 @@ pub use claims::Claim;
 pub use error::Error;
 pub use lending::Loan;
 pub use open::LOCK_NAME;
-pub use options::{Now, OnFatal, Options, SyncPolicy, monotonic_clock};
+pub use options::{OnFatal, Options, SyncPolicy, monotonic_clock};
 pub use stats::{BUCKETS, Histogram, Stats};
 
 /// What its owner and encryption add to an entry at most.
@@ -281,15 +281,15 @@ impl Wal {
     }
 
     /// Whether only the reserve of the volume is left. It is for votes, deletions and checkpoints, so the log's owner
-    /// should append nothing that stores more. Appends fail only when they have no [room](Wal::has_room).
+    /// should append nothing that stores more. Appends fail only when they have no [space](Wal::has_space).
     pub fn is_full(&self) -> bool {
         self.core.is_full.load(Ordering::Relaxed)
     }
 
     /// Whether entries of this size would not be refused with [`Error::Full`] at present.
-    pub fn has_room(&self, entries: usize, bytes: usize) -> bool {
+    pub fn has_space(&self, entries: usize, bytes: usize) -> bool {
         let need = || (bytes + entries * record::record_len(ENTRY_OVERHEAD_BYTES)) as u64;
-        !self.is_full() || self.core.shared.lock().has_room(need())
+        !self.is_full() || self.core.shared.lock().has_space(need())
     }
 
     /// Gives back to the disk what the log holds ready for itself, for others that have no room; `false` if that is

@@ -150,7 +150,7 @@ impl Replica {
             });
         }
         let machine = self.machine().ok_or(ProposeError::Closed)?;
-        if !self.has_room_to_propose(&*machine, &command) {
+        if !self.has_space_to_propose(&*machine, &command) {
             return Err(ProposeError::Full);
         }
         let permit = self.in_flight.enter(size).ok_or(ProposeError::Busy)?;
@@ -260,7 +260,7 @@ impl Replica {
         if !self
             .follower_lease
             .grant(rpc.vote.leader_id.term, claims_lease)
-            || !self.has_room_to_append(&rpc)
+            || !self.has_space_to_append(&rpc)
         {
             return refuse(Refused::Busy);
         }

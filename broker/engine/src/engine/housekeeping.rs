@@ -29,7 +29,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, quotas: Arc<Quotas>) {
             if let Some(archive) = &cluster.env.archive
                 && cluster.env.wal.is_full()
             {
-                archive.make_room(0, cluster.env.free_bytes());
+                archive.trim_cache(0, cluster.env.free_bytes());
             }
             for local in cluster.registry.due(Duty::CountMemory) {
                 local.replica.update_memory();

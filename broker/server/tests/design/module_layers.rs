@@ -11,7 +11,7 @@ use crate::workspace::{CRATES, Crate};
 const LAYERS: [(&str, &str); 4] = [
     (
         "engine",
-        "activity blocking memory bus clock encrypt executions foreign format level random tasks turns batches archive env meta peer replica \
+        "activity blocking memory bus clock disk encrypt executions foreign format level random tasks turns batches archive env meta peer replica \
          leader identity cluster recovery health federation router api engine",
     ),
     (

@@ -174,6 +174,9 @@ fn steady_reads_at_the_leader_never_wait_for_a_quorum() {
         play(async |cluster| {
             let mut client = client(cluster, "one");
             let (leader, _) = prepare(cluster, &mut client, json!({}), "first").await;
+            // The first read of a stream makes its leader claim a lease.
+            let first = Outgoing::new(subject, r#"{"seq":1}"#);
+            request(&mut client, leader, first, 1).await;
             slow_down_all(cluster, Duration::from_millis(100));
             put(&mut client, leader, "second").await;
             for _ in 0..100 {

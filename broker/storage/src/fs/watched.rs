@@ -9,8 +9,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::{DirEntry, File, FileSystem, Inode, LockGuard, OpenMode, Space};
+use crate::Now;
 use crate::encryption::Keys;
-use crate::wal::Now;
 
 /// What is known of one disk.
 pub struct DiskWatch {

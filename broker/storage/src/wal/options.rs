@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Error;
-
-/// Monotonic time since any fixed moment. The log reads no clock of its own.
-pub type Now = Arc<dyn Fn() -> Duration + Send + Sync>;
+use crate::Now;
 
 /// Called once, with the reason, when a write or sync fails: the process must stop.
 pub type OnFatal = Arc<dyn Fn(&Error) + Send + Sync>;

@@ -156,14 +156,14 @@ impl Shared {
         }
     }
 
-    pub(super) fn has_room(&self, need: u64) -> bool {
+    pub(super) fn has_space(&self, need: u64) -> bool {
         let allocated = self.room.max(self.spare.room());
         !self.full || self.queue.bytes() + need + self.reserve(need) <= allocated
     }
 
     pub(super) fn check_room(&mut self, need: u64) -> Result<(), Error> {
         let (queued_bytes, reserve) = (self.queue.bytes(), self.reserve(need));
-        if !self.has_room(need) {
+        if !self.has_space(need) {
             self.stats.appends_refused_full += 1;
             return Err(Error::Full);
         }

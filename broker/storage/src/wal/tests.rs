@@ -29,7 +29,7 @@ impl TestClock {
         self.0.fetch_add(by.as_micros() as u64, Ordering::Relaxed);
     }
 
-    fn now(&self) -> Now {
+    fn now(&self) -> crate::Now {
         let micros = self.0.clone();
         Arc::new(move || Duration::from_micros(micros.load(Ordering::Relaxed)))
     }

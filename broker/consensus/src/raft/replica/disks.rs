@@ -34,15 +34,15 @@ impl Replica {
             && !self.has_quorum_without(|_| true)
     }
 
-    pub(super) fn has_room_to_propose(&self, machine: &dyn Machine, command: &Bytes) -> bool {
+    pub(super) fn has_space_to_propose(&self, machine: &dyn Machine, command: &Bytes) -> bool {
         let wal = &self.options.wal;
         let is_full = wal.is_full() || self.depends_on_full_disk();
-        !is_full || wal.has_room(1, command.len()) && !machine.takes_space(command)
+        !is_full || wal.has_space(1, command.len()) && !machine.takes_space(command)
     }
 
     /// A full follower spends its reserve on entries that take space only if they cannot be committed without it. Deletions
     /// may wait behind them, and the leader proposes no more of them.
-    pub(super) fn has_room_to_append(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
+    pub(super) fn has_space_to_append(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
         let wal = &self.options.wal;
         let Some(machine) = wal.is_full().then(|| self.machine()).flatten() else {
             return true;
@@ -62,7 +62,7 @@ impl Replica {
             }
             bytes += command.bytes.len();
         }
-        rpc.entries.is_empty() || wal.has_room(rpc.entries.len(), bytes)
+        rpc.entries.is_empty() || wal.has_space(rpc.entries.len(), bytes)
     }
 
     /// Has another leader elected, if `node` should not lead and that is not under way already.

@@ -121,7 +121,7 @@ async fn fetch(replica: &Replica, seq: u64) -> Result<(), ArchiveError> {
     let Some(work) = work else { return Ok(()) };
     let fetched = async {
         let _admitted = replica.env.memory.admit_download().await;
-        archive.make_room(work.size_bytes(), replica.env.free_bytes());
+        archive.trim_cache(work.size_bytes(), replica.env.free_bytes());
         let copy = if work.is_shared() {
             let assembly = assemble(replica, archive, work, seq..=seq).await?;
             with_files(replica, move || assembly.copy()).await?

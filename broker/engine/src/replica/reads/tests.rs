@@ -156,10 +156,11 @@ async fn schedules_and_their_sources_are_read_without_the_lock() {
 }
 
 #[tokio::test]
-async fn the_first_time_and_a_start_time_are_read_without_the_lock() {
+async fn the_first_time_and_a_start_time_take_no_read() {
     let stream = ColdStream::padded(StreamConfig::default());
     let info = |machine: &StreamMachine| machine.info_state(&InfoRequest::default()).1;
-    let state = stream.reads_unlocked(|| stream.replica.query(info));
+    let reads = stream.disk.counters().reads;
+    let state = stream.replica.query(info);
     assert_eq!(state.first_ts, Timestamp(stream.time_ns(1)));
 
     let config = Box::new(ConsumerConfig {
@@ -168,7 +169,8 @@ async fn the_first_time_and_a_start_time_are_read_without_the_lock() {
         ..ConsumerConfig::default()
     });
     let name = "C".to_owned();
-    stream.reads_unlocked(|| stream.apply(200, Action::CreateConsumer { name, config }));
+    stream.apply(200, Action::CreateConsumer { name, config });
+    assert_eq!(stream.disk.counters().reads, reads);
     let start = |machine: &StreamMachine| machine.consumers().get("C").unwrap().state.next_seq();
     assert_eq!(stream.replica.read(start), 33);
 }

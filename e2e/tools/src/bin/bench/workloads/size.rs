@@ -110,7 +110,7 @@ pub fn large_stream(
         ..Setup::jetstream(LAZY)
     };
     let (mut servers, mut client) = deploy(target, setup, replicas, json!({}))?;
-    let (sample, middle) = (target.size(SAMPLE), messages / 2);
+    let sample = target.size(SAMPLE);
     let step = sample / PHASES;
     let mut stored = messages - 2 * sample - 2 * PHASES * step;
     append(&mut client, 0..stored, subjects)?;
@@ -159,6 +159,30 @@ pub fn large_stream(
         heap_mib(&servers)?,
     ));
 
+    figures.push((
+        Metric::Lower("Bytes written per message"),
+        written / sample as f64,
+    ));
+    figures.extend(reads(
+        &servers,
+        &mut client,
+        (messages, subjects),
+        sample,
+        times,
+    )?);
+    Ok(figures)
+}
+
+/// Measures consumers of a stream with so many messages and subjects. `times` are start times, each with the number of
+/// messages from there on.
+fn reads(
+    servers: &[Server],
+    client: &mut Client,
+    (messages, subjects): (usize, usize),
+    sample: usize,
+    times: Vec<(usize, Value)>,
+) -> Outcome<Figures> {
+    let middle = messages / 2;
     let count = |numbers: Range<usize>, matches: fn(usize) -> bool| {
         numbers.filter(|it| matches(draw(*it, subjects))).count()
     };
@@ -167,23 +191,19 @@ pub fn large_stream(
         count(middle..messages, |it| it % GROUPS == 7),
     );
     let from_middle = json!({"deliver_policy": "by_start_sequence", "opt_start_seq": middle + 1, "filter_subject": "s.7.*"});
-    let counted = create(&servers, &mut client, from_middle, of_group..of_group + 1)?;
+    let counted = create(servers, client, from_middle, of_group..of_group + 1)?;
     let mut found = 0.0;
     for (pending, time) in times {
         let by_time = json!({"deliver_policy": "by_start_time", "opt_start_time": time});
         // The messages of one batch may have one time.
         let expected = pending..pending + WINDOW + 1;
-        found += create(&servers, &mut client, by_time, expected)? / PHASES as f64;
+        found += create(servers, client, by_time, expected)? / PHASES as f64;
     }
-    let replayed = cost(&servers, || pull(&mut client, Reader::Ordered, "", sample))?;
-    let filtered = cost(&servers, || {
-        pull(&mut client, Reader::Ordered, "s.7.7", of_subject)
+    let replayed = cost(servers, || pull(client, Reader::Ordered, "", sample))?;
+    let filtered = cost(servers, || {
+        pull(client, Reader::Ordered, "s.7.7", of_subject)
     })?;
-    figures.extend([
-        (
-            Metric::Lower("Bytes written per message"),
-            written / sample as f64,
-        ),
+    Ok(vec![
         (
             Metric::Lower("Pending count from the middle, CPU ms"),
             counted,
@@ -196,8 +216,7 @@ pub fn large_stream(
         ),
         (
             Metric::Lower("Memory after the reads, MiB"),
-            memory(&servers)?.1,
+            memory(servers)?.1,
         ),
-    ]);
-    Ok(figures)
+    ])
 }
