@@ -292,7 +292,7 @@ impl Wal {
         !self.is_full() || self.core.shared.lock().has_space(need())
     }
 
-    /// Gives back to the disk what the log holds ready for itself, for others that have no room; `false` if that is
+    /// Gives back to the disk most of what the log holds ready for itself, for others that have no room; `false` if that is
     /// nothing. The log is full until it finds room again, for which it looks a little later.
     pub fn give_up_spare(&self) -> Result<bool, Error> {
         self.core.give_up_spare()

@@ -152,12 +152,14 @@ fn start_writer(store: &Store, recovered: &mut Recovered, now: Duration) -> Resu
 /// A file to begin with. On a full disk a small one has to do: it takes the purges that make room
 /// again.
 fn first_file(store: &Store) -> Result<(Arc<dyn File>, u32), Error> {
-    let mut size = store.segment_size;
-    while u64::from(size) >= SEGMENT_SIZES.0 {
-        if let Some(file) = store.make_spare(size)? {
-            return Ok((file, size));
+    let halves = std::iter::successors(Some(store.segment_size), |size| Some(size / 2));
+    let sizes = halves.take_while(|size| u64::from(*size) >= SEGMENT_SIZES.0);
+    for make in [Store::make_spare, Store::force_spare] {
+        for size in sizes.clone() {
+            if let Some(file) = make(store, size)? {
+                return Ok((file, size));
+            }
         }
-        size /= 2;
     }
     Err(Error::Full)
 }

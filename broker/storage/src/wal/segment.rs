@@ -171,27 +171,43 @@ impl Store {
 
     /// A file of this size to become the next segment; `None` when the disk is full.
     pub(super) fn make_spare(&self, size: u32) -> Result<Option<Arc<dyn File>>, Error> {
-        let path = self.dir.join(SPARE_NAME);
-        let open = || {
+        // ZFS reserves nothing and reports success.
+        self.resize_spare(size, |growth| self.free_bytes() >= growth)
+    }
+
+    /// The same as a last resort, whatever the volume reports as free. That leaves out the blocks that only root may use.
+    pub(super) fn force_spare(&self, size: u32) -> Result<Option<Arc<dyn File>>, Error> {
+        self.resize_spare(size, |_| true)
+    }
+
+    /// Keeps the blocks that the spare has, since another writer on the volume could take them.
+    fn resize_spare(
+        &self,
+        size: u32,
+        fits: impl Fn(u64) -> bool,
+    ) -> Result<Option<Arc<dyn File>>, Error> {
+        let (path, size) = (self.dir.join(SPARE_NAME), u64::from(size));
+        let resize = || {
             let file = self.fs.open(&path, OpenMode::Write)?;
-            if file.len()? != u64::from(size) {
-                file.set_len(0)?;
-                // ZFS reserves nothing and reports success.
-                if self.free_bytes() < u64::from(size) {
+            let len = file.len()?;
+            if len > size {
+                file.set_len(size)?;
+            } else if len < size {
+                if !fits(size - len) {
                     return Err(std::io::ErrorKind::StorageFull.into());
                 }
                 // The sync before it gets its name makes the length durable.
-                file.allocate(u64::from(size))?;
+                if let Err(error) = file.allocate(size) {
+                    // The part that could be reserved is of more use to others.
+                    file.set_len(len)?;
+                    return Err(error);
+                }
             }
             Ok(file)
         };
-        match open() {
+        match resize() {
             Ok(file) => Ok(Some(file)),
-            Err(error) if is_full(&error) => {
-                // The part that could be reserved is of more use to others.
-                self.remove_spare()?;
-                Ok(None)
-            }
+            Err(error) if is_full(&error) => Ok(None),
             Err(error) => Err(Error::io("allocate", &path, error)),
         }
     }

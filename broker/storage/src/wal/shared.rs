@@ -17,7 +17,7 @@ use crate::fs::File;
 
 /// Kept free for values, truncations and purges when the disk is full: they make room.
 pub(super) const RESERVE_BYTES: u64 = 1 << 20;
-/// An append of up to this size, such as a deletion or a new leader's first entry, may use half of that.
+/// An append of up to this size, such as a deletion or a new leader's first entry, may use most of that.
 const SMALL_APPEND_BYTES: u64 = 1 << 10;
 
 const QUEUE_SHARE_OF_FREE: u64 = 8;
@@ -151,7 +151,7 @@ impl Shared {
     fn reserve(&self, need: u64) -> u64 {
         let reserve = RESERVE_BYTES.min(self.options.segment_size_bytes / 8);
         match need <= SMALL_APPEND_BYTES {
-            true => reserve / 2,
+            true => (reserve / 16).max(reserve.min(4 * SMALL_APPEND_BYTES)),
             false => reserve,
         }
     }

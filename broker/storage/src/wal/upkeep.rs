@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::MutexGuard;
+
 use super::segment::OVERHEAD_BYTES;
 use super::shared::{RESERVE_BYTES, Shared};
 use super::writer::Core;
@@ -75,14 +77,19 @@ impl Shared {
             || self.unsynced_notes.is_some()
     }
 
+    fn is_spare_too_small(&self) -> bool {
+        self.queue.front_bytes() > self.room.max(self.spare.room())
+    }
+
+    fn has_small_spare(&self) -> bool {
+        self.full && matches!(self.spare, Spare::Ready(..))
+    }
+
     fn needs_spare(&self) -> bool {
         match self.spare {
             Spare::Missing => true,
-            // A small one is replaced when there is space for the usual size.
-            Spare::Ready(..) => {
-                self.queue.front_bytes() > self.room.max(self.spare.room())
-                    || self.full && self.free_bytes >= self.options.segment_size_bytes
-            }
+            // A small one grows when there is space.
+            Spare::Ready(..) => self.full || self.is_spare_too_small(),
             Spare::Taken => false,
         }
     }
@@ -130,8 +137,11 @@ impl Core {
         }
         let segment = oldest.remove();
         let is_reused = number > shared.retire_to
-            && matches!(shared.spare, Spare::Missing)
+            && (matches!(shared.spare, Spare::Missing) || shared.has_small_spare())
             && segment.size == u64::from(self.store.segment_size);
+        if is_reused {
+            shared.spare = Spare::Missing;
+        }
         let is_tight = shared.is_tight();
         let is_needed_by_next = shared.unsynced_endings.contains(&number);
         self.publish_limits(&shared);
@@ -163,6 +173,16 @@ impl Core {
             if !shared.needs_spare() || now < upkeep.next_try {
                 return Ok(false);
             }
+            if shared.has_small_spare() {
+                // It stays usable meanwhile.
+                let free_bytes = MutexGuard::unlocked(&mut shared, || self.store.free_bytes());
+                if free_bytes + shared.spare.room() + u64::from(OVERHEAD_BYTES)
+                    < self.store.segment_size.into()
+                    || !shared.needs_spare()
+                {
+                    return Ok(false);
+                }
+            }
             shared.spare = Spare::Missing;
             Some(shared.queue.front_bytes()).filter(|bytes| *bytes > shared.room)
         };
@@ -177,14 +197,11 @@ impl Core {
         Ok(true)
     }
 
-    /// A spare for the entries that free space, if the active segment is about to have no room for them.
+    /// A spare for the entries that free space.
     fn make_small_spare(&self) -> Result<Spare, Error> {
         let size = (self.store.segment_size / 8)
-            .min(RESERVE_BYTES as u32)
+            .clamp(OVERHEAD_BYTES + 1, RESERVE_BYTES as u32)
             .next_multiple_of(4096);
-        if self.shared.lock().room >= u64::from(size) {
-            return Ok(Spare::Missing);
-        }
         let file = self.store.make_spare(size)?;
         Ok(file.map_or(Spare::Missing, |file| Spare::Ready(file, size)))
     }
@@ -215,13 +232,17 @@ impl Core {
         Ok(())
     }
 
-    /// Deletes the spare, because others have no space; `false` if there is none, or queued records need it.
+    /// Shrinks the spare, because others have no space; `false` if there is none of the usual size, or queued records need it.
     pub(super) fn give_up_spare(&self) -> Result<bool, Error> {
         let mut upkeep = self.upkeep.lock();
         {
             let mut shared = self.shared.lock();
             let is_needed = shared.queue.bytes() > shared.room;
-            if shared.closed || is_needed || !matches!(shared.spare, Spare::Ready(..)) {
+            if shared.closed
+                || is_needed
+                || shared.full
+                || !matches!(shared.spare, Spare::Ready(..))
+            {
                 return Ok(false);
             }
             (shared.spare, shared.full) = (Spare::Missing, true);
@@ -231,7 +252,8 @@ impl Core {
         upkeep.next_try = (self.options.now)() + SPARE_GIVEN_UP;
         // The thread has to set its timer.
         self.wake_upkeep.notify_one();
-        self.store.remove_spare().map(|()| true)
+        self.set_spare(self.make_small_spare()?);
+        Ok(true)
     }
 
     /// Records the outcome of an attempt to provide a spare.

@@ -416,7 +416,7 @@ fn others_on_a_full_disk_get_the_spare_and_time_to_use_it() {
         ..small_options()
     };
     let wal = Wal::open(Arc::new(fs.clone()), &dir(), options).unwrap();
-    fs.set_capacity_bytes(Some(2 * SEGMENT + SEGMENT / 2));
+    fs.set_capacity_bytes(Some(3 * SEGMENT - 1));
     let path = Path::new("/other");
     let take = || {
         let file = fs.open(path, OpenMode::Write)?;
@@ -432,6 +432,34 @@ fn others_on_a_full_disk_get_the_spare_and_time_to_use_it() {
     clock.advance(Duration::from_secs(60));
     commit_all(&wal);
     assert!(!wal.is_full());
+}
+
+#[test]
+fn a_small_entry_is_taken_although_others_took_all_that_the_log_gave_up() {
+    let fs = SimFs::new(1);
+    let options = || Options {
+        segment_size_bytes: 64 * SEGMENT,
+        ..small_options()
+    };
+    let take_all = || {
+        let space = fs.space(&dir()).unwrap();
+        fs.set_capacity_bytes(Some(space.total - space.free));
+    };
+    let mut wal = Wal::open(Arc::new(fs.clone()), &dir(), options()).unwrap();
+    // Nearly all of the active segment.
+    append(&wal.log(GroupId(1)), 0, 1850, 500);
+    commit_all(&wal);
+    take_all();
+    assert!(wal.give_up_spare().unwrap() && !wal.give_up_spare().unwrap());
+    for index in 1850..1853 {
+        take_all();
+        append(&wal.log(GroupId(1)), index, 1, 100);
+        commit_all(&wal);
+        drop(wal);
+        take_all();
+        wal = Wal::open(Arc::new(fs.clone()), &dir(), options()).unwrap();
+        assert_eq!(wal.log(GroupId(1)).next_index(), index + 1);
+    }
 }
 
 #[test]
