@@ -50,12 +50,14 @@ impl Candidates {
         let loads = loads
             .filter(|(node, load)| !is_abandoned(*node, load))
             .collect();
+        let group = cluster.meta.group();
         let (by_node, free_memory_bytes) = cluster.meta.read(|meta| {
             // If the former store of its name returns before it votes, its replicas are given to that one.
             let is_contested =
                 |node| !standing.is_voter(node) && meta.namesakes(node).next().is_some();
+            let has_disk = |node| group.as_ref().is_none_or(|group| group.may_lead(node));
             survey(meta, &loads, |node| {
-                cluster.is_online(node) && !is_contested(node)
+                cluster.is_online(node) && !is_contested(node) && has_disk(node)
             })
         });
         Candidates {

@@ -94,6 +94,11 @@ fn a_broker_with_a_faulty_disk_leads_nothing_until_that_works_again() {
                 for _ in 0..300 {
                     assert!(try_publish(client).await["seq"].as_u64() > Some(0));
                 }
+                for name in ["A", "B", "C"] {
+                    let call = format!("STREAM.CREATE.{name}");
+                    let info = perform(client, &call, &json!({ "name": name })).await;
+                    assert_ne!(info["cluster"]["leader"], topology::name(sick));
+                }
                 for node in cluster.nodes() {
                     let asked = cluster.meta_leader(0).expect("there is a leader");
                     let name = topology::name(node);
@@ -104,6 +109,9 @@ fn a_broker_with_a_faulty_disk_leads_nothing_until_that_works_again() {
                 let group = group.unwrap().replica.group().cloned().unwrap();
                 assert!(group.transfer_leader(Some(sick)).await.is_err());
 
+                for name in ["A", "B", "C"] {
+                    perform(client, &format!("STREAM.DELETE.{name}"), &Value::Null).await;
+                }
                 cluster.heal().await;
                 until("the broker is back", || {
                     (fault(cluster, sick).is_none() && cluster.is_whole()).then_some(())
