@@ -303,6 +303,14 @@ impl Replica {
     }
 
     pub(crate) fn leader(&self) -> Option<NodeId> {
+        // See `follow_without_disk`.
+        if self.is_hung()
+            && let Role::Follower {
+                leader: Some(leader),
+            } = self.role()
+        {
+            return Some(leader);
+        }
         self.raft.server_metrics().borrow_watched().current_leader
     }
 

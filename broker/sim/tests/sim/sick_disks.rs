@@ -91,6 +91,10 @@ fn a_broker_with_a_faulty_disk_leads_nothing_until_that_works_again() {
                 assert_eq!(fault(cluster, sick), Some(expected));
                 let local = engine(cluster, sick).replica(ACCOUNT, "S").unwrap();
                 assert!(!local.replica.is_leader() && !engine(cluster, sick).meta().is_leader());
+                assert_eq!(
+                    local.replica.group().unwrap().leader(),
+                    cluster.leader_of("S")
+                );
                 for _ in 0..300 {
                     assert!(try_publish(client).await["seq"].as_u64() > Some(0));
                 }

@@ -26,6 +26,10 @@ impl Replica {
         }
     }
 
+    pub(super) fn is_hung(&self) -> bool {
+        self.reachable.fault(self.options.node) == Some(DiskFault::Hung)
+    }
+
     /// Whether entries can be committed only with the help of a full disk.
     fn depends_on_full_disk(&self) -> bool {
         let is_full = |node: &NodeId| self.reachable.fault(*node) == Some(DiskFault::Full);
@@ -80,7 +84,7 @@ impl Replica {
     /// told, the machine of a hung server would take requests that it never answers.
     pub(super) fn follow_without_disk(&self, vote: &Vote) {
         let (term, leader) = (vote.leader_id.term, vote.leader_id.voted_for);
-        if self.reachable.fault(self.options.node) == Some(DiskFault::Hung)
+        if self.is_hung()
             && term > self.term()
             && let Some(machine) = self.machine()
         {
