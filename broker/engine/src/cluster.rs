@@ -25,11 +25,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use consensus::formation::Event;
-use consensus::{DiskFault, Group, NodeId, Role};
+use consensus::{Group, NodeId, Role};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::disk;
 use crate::env::Env;
 use crate::meta::ServerFacts;
 use crate::peer::{Exclusion, Lineage, rpc};
@@ -238,8 +239,7 @@ impl Cluster {
 
     /// Whether this server's disk is full.
     pub(crate) fn is_full(&self) -> bool {
-        let problem = self.env.disk.problem();
-        self.env.wal.is_full() || problem.is_some_and(|it| it.fault == DiskFault::Full)
+        disk::is_full(&self.env.disk.watch.symptoms(), self.env.wal.is_full())
     }
 
     /// Tells the meta leader that the stream cannot be restored.

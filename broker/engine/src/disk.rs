@@ -63,11 +63,11 @@ impl Diagnosis {
             .error
             .as_ref()
             .filter(|(age, _)| *age < PROBE_INTERVAL);
-        let is_full = is_wal_full || symptoms.full.is_some_and(|age| age < PROBE_INTERVAL);
+
         let faults = [
             (is_hung, DiskFault::Hung),
             (error.is_some(), DiskFault::Failing),
-            (is_full, DiskFault::Full),
+            (is_full(symptoms, is_wal_full), DiskFault::Full),
         ];
         if let Some((_, fault)) = faults.into_iter().find(|(is_so, _)| *is_so) {
             let error = error.map(|(_, text)| text.clone()).unwrap_or_default();
@@ -78,6 +78,10 @@ impl Diagnosis {
             .take_if(|(_, seen)| now - *seen >= RECOVERY_TIME && is_quick && is_working(symptoms));
         self.problem.as_ref().map(|(problem, _)| problem.clone())
     }
+}
+
+pub(crate) fn is_full(symptoms: &Symptoms, is_wal_full: bool) -> bool {
+    is_wal_full || symptoms.full.is_some_and(|age| age < PROBE_INTERVAL)
 }
 
 /// Whether a disk has shown lately that it makes progress.

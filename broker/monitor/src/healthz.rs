@@ -219,10 +219,10 @@ fn look_at_disk(engine: &Engine, is_readiness: bool, found: &mut Found) {
     let Some(problem) = engine.env().disk.problem() else {
         return;
     };
-    // Clients have to reach some server to delete streams.
-    let group = engine.meta().group();
-    let is_needed = problem.fault == DiskFault::Full
-        && group.is_some_and(|group| group.may_lead(engine.env().node()));
+    // Without a quorum of healthy servers, clients still have to reach some server: for core NATS, and to delete streams.
+    let (env, group) = (engine.env(), engine.meta().group());
+    let is_needed = (env.is_clustered() || problem.fault == DiskFault::Full)
+        && group.is_some_and(|group| group.may_lead(env.node()));
     if !(is_readiness && is_needed) {
         let error = format!("JetStream cannot store messages: {problem}");
         found.add_plain(UNAVAILABLE, ProblemKind::Jetstream, error);

@@ -2,19 +2,24 @@
 //!
 //! The peers do the replacing, as for a dead server, because a hung one cannot be relied on to hand anything over.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::NodeId;
 use storage::fs::OpenMode;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::blocking;
-use crate::disk::{Diagnosis, DiskFault, DiskProblem, PROBE_INTERVAL, is_working};
+use crate::disk::{Diagnosis, DiskFault, DiskProblem, HUNG_AFTER, PROBE_INTERVAL, is_working};
 use crate::env::Env;
+use crate::level::Level;
 use crate::peer::rpc;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+const REFUSAL_PAUSE: Duration = Duration::from_secs(15);
 /// In the store's directory. Its content means nothing.
 const PROBE_FILE: &str = "disk-probe";
 
@@ -23,18 +28,25 @@ pub(super) async fn run(env: Arc<Env>) {
 }
 
 async fn check(env: &Env) {
-    let mut diagnosis = Diagnosis::default();
+    let (mut diagnosis, mut reporter) = (Diagnosis::default(), Reporter::default());
+    let mut stuck_at = None;
     loop {
-        let symptoms = env.disk.watch.symptoms();
-        let problem = diagnosis.update(Instant::now(), &symptoms, env.wal.is_full());
+        let (now, symptoms) = (Instant::now(), env.disk.watch.symptoms());
+        let problem = diagnosis.update(now, &symptoms, env.wal.is_full());
         let fault = problem.as_ref().map(|it| it.fault);
-        announce(env, problem);
+        if record(env, problem) || fault.is_some() {
+            reporter.send(env, fault);
+        }
         let (faulty, expired) = env.disk.faulty_peers();
         for peer in expired {
             env.consensus.set_disk_fault(peer, None);
         }
         // A full disk is still better than a hung one.
-        if fault.is_none_or(|it| it == DiskFault::Full) && is_working(&symptoms) {
+        if fault.is_some_and(|it| it != DiskFault::Full) {
+            stuck_at = Some(now);
+        }
+        // Disks that stalled together recover a moment apart.
+        if stuck_at.is_none_or(|at| now - at >= HUNG_AFTER) && is_working(&symptoms) {
             for peer in faulty {
                 env.consensus.replace_faulty_leader(peer);
             }
@@ -43,10 +55,11 @@ async fn check(env: &Env) {
     }
 }
 
-fn announce(env: &Env, problem: Option<DiskProblem>) {
+/// Returns whether the fault has changed.
+fn record(env: &Env, problem: Option<DiskProblem>) -> bool {
     let fault = problem.as_ref().map(|it| it.fault);
-    let former = env.disk.set_problem(problem.clone()).map(|it| it.fault);
-    if fault != former {
+    let has_changed = env.disk.set_problem(problem.clone()).map(|it| it.fault) != fault;
+    if has_changed {
         env.consensus.set_disk_fault(env.node(), fault);
         match problem {
             Some(problem) => {
@@ -55,11 +68,39 @@ fn announce(env: &Env, problem: Option<DiskProblem>) {
             None => tracing::info!("the disk works again"),
         }
     }
-    if fault.or(former).is_some() {
-        // A server of an earlier release refuses the report.
-        let report = rpc::ReportDisk { fault };
+    has_changed
+}
+
+#[derive(Default)]
+struct Reporter {
+    /// Each returns its peer, unless that has replied.
+    calls: JoinSet<Option<NodeId>>,
+    /// When peers did not reply that may be of an earlier release. They log each report that they refuse.
+    refused_at: BTreeMap<NodeId, Instant>,
+}
+
+impl Reporter {
+    fn send(&mut self, env: &Env, fault: Option<DiskFault>) {
+        while let Some(outcome) = self.calls.try_join_next() {
+            let peer = outcome
+                .ok()
+                .flatten()
+                .filter(|_| env.level.get() < Level::V4);
+            self.refused_at
+                .extend(peer.map(|peer| (peer, Instant::now())));
+        }
+        self.refused_at.retain(|_, at| at.elapsed() < REFUSAL_PAUSE);
         for peer in env.peers.online() {
-            tokio::spawn(rpc::call(&*env.peers, peer, &report, REPORT_TIMEOUT));
+            if !self.refused_at.contains_key(&peer) {
+                let call = rpc::call(
+                    &*env.peers,
+                    peer,
+                    &rpc::ReportDisk { fault },
+                    REPORT_TIMEOUT,
+                );
+                self.calls
+                    .spawn(async move { call.await.is_none().then_some(peer) });
+            }
         }
     }
 }
