@@ -120,6 +120,8 @@ pub struct Replica {
 
     /// Held while a segment is stored anew, so that nobody else deletes or opens the files then.
     repacking: tokio::sync::Mutex<()>,
+    /// Held while applied messages are written.
+    writing: Mutex<()>,
     /// Held while its damaged messages are got back from other replicas.
     pub(crate) repairing: tokio::sync::Mutex<()>,
     /// Who carries its segments to the archive and back.
@@ -191,6 +193,7 @@ impl Replica {
             unproposed: Unproposed::default(),
 
             repacking: tokio::sync::Mutex::default(),
+            writing: Mutex::default(),
             repairing: tokio::sync::Mutex::default(),
             archiving: archive::Archiving::default(),
             share: RwLock::default(),
@@ -572,10 +575,16 @@ impl Replica {
         self.repacking.lock().await
     }
 
+    /// Ends the replica, and waits for the writes that could otherwise reach the files of its successor.
+    async fn release_files(&self) {
+        self.end();
+        drop(self.repacking.lock().await);
+        drop(blocking::lock(&self.writing));
+    }
+
     /// Stops at once and for good. Data stay.
     pub async fn close(&self) {
-        self.ended.send_replace(true);
-        drop(self.repacking.lock().await);
+        self.release_files().await;
         if let Some(group) = self.group() {
             group.halt().await;
         }
@@ -583,8 +592,7 @@ impl Replica {
 
     /// Stops and deletes this replica. `stream_remains` if the stream goes on elsewhere in the cluster.
     pub async fn remove(&self, stream_remains: bool) {
-        self.ended.send_replace(true);
-        drop(self.repacking.lock().await);
+        self.release_files().await;
         let (share, bytes) = (self.share(), self.read(|machine| machine.store().bytes()));
         share.count_here(bytes, 0);
         if self.is_leader() {
