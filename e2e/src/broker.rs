@@ -46,6 +46,8 @@ pub struct Setup {
     pub disk_bytes: Option<u64>,
     /// The memory limit that the broker is told of; nothing enforces it.
     pub memory_bytes: Option<u64>,
+    /// Its runtime's worker threads, in place of one for each core.
+    pub workers: Option<usize>,
 }
 
 impl Setup {
@@ -62,6 +64,7 @@ impl Setup {
             extra: String::new(),
             disk_bytes: None,
             memory_bytes: None,
+            workers: None,
         }
     }
 
@@ -142,6 +145,11 @@ impl Broker {
                 setup
                     .memory_bytes
                     .map(|bytes| ("GOMEMLIMIT", bytes.to_string())),
+            )
+            .envs(
+                setup
+                    .workers
+                    .map(|count| ("TOKIO_WORKER_THREADS", count.to_string())),
             )
             .args(["--ports_file_dir"])
             .arg(files.path());

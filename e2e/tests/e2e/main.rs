@@ -45,6 +45,7 @@ mod reference;
 mod refusals;
 mod restart;
 mod rolling;
+mod sick_disks;
 mod stream_recovery;
 mod super_cluster;
 mod switching;
