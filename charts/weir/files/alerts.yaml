@@ -61,6 +61,13 @@ groups:
           summary: The disk of broker {{ $labels.pod }} is full
           description: The broker cannot acknowledge writes. Expand its PVC; writes resume automatically.
           runbook_url: docs/on-call/troubleshooting.md#weirdiskfull
+      - alert: WeirDiskNotWorking
+        expr: weir_disk_fault{fault!="full"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of broker {{ $labels.pod }} is {{ $labels.fault }}
+          description: Its streams with one replica are unavailable, and the others have lost their redundancy.
+          runbook_url: docs/on-call/troubleshooting.md#weirdisknotworking
       - alert: WeirVolumeNearlyFull
         expr: |
           kubelet_volume_stats_available_bytes{persistentvolumeclaim=~"data-.+"} / kubelet_volume_stats_capacity_bytes < 0.15

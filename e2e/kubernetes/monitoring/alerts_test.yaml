@@ -216,6 +216,17 @@ tests:
               summary: The disk of broker c-0 is full
               description: The broker cannot acknowledge writes. Expand its PVC; writes resume automatically.
               runbook_url: docs/on-call/troubleshooting.md#weirdiskfull
+  - name: a hung disk alerts, and a full one has its own alert
+    interval: 15s
+    input_series:
+      - {series: 'weir_disk_fault{pod="c-0", fault="hung"}', values: "1x4"}
+      - {series: 'weir_disk_fault{pod="c-0", fault="failing"}', values: "0x4"}
+      - {series: 'weir_disk_fault{pod="c-1", fault="full"}', values: "1x4"}
+    promql_expr_test:
+      - expr: 'count by (pod, fault) (ALERTS{alertstate="firing", alertname="WeirDiskNotWorking"})'
+        eval_time: 30s
+        exp_samples:
+          - {labels: '{pod="c-0", fault="hung"}', value: 1}
   - name: MQTT refusals and drops alert once for each account, until they stop
     interval: 1m
     input_series:
