@@ -152,6 +152,32 @@ fn a_replica_comes_back_although_a_rule_needs_its_damaged_message() {
 }
 
 #[test]
+fn the_first_direct_get_of_a_corrupt_message_on_the_leader_returns_it() {
+    play(async |cluster| {
+        let mut client = client(cluster, "one");
+        let config =
+            json!({ "name": STREAM, "subjects": ["s"], "num_replicas": 3, "allow_direct": true });
+        perform(&mut client, "STREAM.CREATE.S", &config).await;
+        publish(&mut client, "s", "", &[7; 200]).await;
+        let node = cluster.leader_of(STREAM).expect("it has a leader");
+        damage_messages(cluster, node).await;
+        cluster.start(node);
+        until("the cluster is whole", || cluster.is_whole()).await;
+        let body = json!({ "placement": { "preferred": sim::topology::name(node) } });
+        if cluster.leader_of(STREAM) != Some(node) {
+            perform(&mut client, "STREAM.LEADER.STEPDOWN.S", &body).await;
+        }
+        sim::scenario::until_serving(cluster, STREAM).await;
+        while client.broker() != Some(node) {
+            client.turn_away();
+        }
+        let get = Outgoing::new("$JS.API.DIRECT.GET.S", r#"{"seq":1}"#);
+        let reply = client.request(get, Duration::from_secs(2)).await;
+        assert_eq!(reply.expect("a reply").payload, [7; 200][..]);
+    });
+}
+
+#[test]
 fn a_stream_with_a_damaged_message_can_be_replicated() {
     play(async |cluster| {
         let mut client = client(cluster, "one");

@@ -29,8 +29,8 @@ pub(super) enum Rest {
     Readable,
     /// It begins with this archived message.
     Archived(u64),
-    /// The store has failed to read it.
-    Unreadable,
+    /// The store has failed to read it, or found this message corrupt.
+    Unreadable(Option<u64>),
     /// The replica has failed or closed, or is installing a snapshot.
     Offline,
 }
@@ -114,7 +114,10 @@ impl Answer {
             Err(Error::Archived { seq }) => Rest::Archived(seq),
             Err(error) => {
                 repair_if_damaged(replica, &error);
-                Rest::Unreadable
+                Rest::Unreadable(match error {
+                    Error::Damaged { seq } => Some(seq),
+                    _ => None,
+                })
             }
         }
     }
@@ -168,7 +171,7 @@ impl Answer {
             replica.env.bus.publish(&account, &self.piece);
             pacer.sent(self.piece.drain(..).map(|message| message.size()).sum());
             match rest {
-                Rest::Nothing | Rest::Unreadable | Rest::Offline => return,
+                Rest::Nothing | Rest::Unreadable(_) | Rest::Offline => return,
                 Rest::Readable => tokio::task::yield_now().await,
                 Rest::Archived(seq) => {
                     if let Err(error) = replica.bring_back(seq).await {

@@ -227,10 +227,19 @@ async fn replies(
         }
         ticket = local.gets.barrier.ticket();
     }
-    match answer.read_piece(local).await {
-        Rest::Unreadable | Rest::Offline if forward(replica, message) => {}
+    let mut rest = answer.read_piece(local).await;
+    // The leader has no other server to forward to.
+    if let Rest::Unreadable(Some(seq)) = rest
+        && replica.is_leader()
+    {
+        Box::pin(crate::replica::repair::repair(replica, seq)).await;
+        rest = answer.read_piece(local).await;
+    }
+    match rest {
+        Rest::Unreadable(_) | Rest::Offline if forward(replica, message) => {}
+        Rest::Unreadable(_) if answer.piece.is_empty() => return Err(UNAVAILABLE),
         Rest::Offline => return Err(UNAVAILABLE),
-        Rest::Nothing | Rest::Unreadable => return Ok(answer.piece),
+        Rest::Nothing | Rest::Unreadable(_) => return Ok(answer.piece),
         rest @ (Rest::Readable | Rest::Archived(_)) => {
             match local.gets.long.clone().try_acquire_owned() {
                 Ok(slot) => {
