@@ -167,6 +167,8 @@ impl Opening {
 impl Drop for Opening {
     fn drop(&mut self) {
         if !self.open {
+            // Whatever it has started ends on purpose, which is no failure to log.
+            self.stop.raise();
             self.home.close(self.group);
         }
     }
