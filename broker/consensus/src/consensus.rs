@@ -208,6 +208,11 @@ impl Consensus {
         }
     }
 
+    /// How often a follower of a group that this server led had lost entries which it had acknowledged.
+    pub fn log_reversions(&self) -> u64 {
+        self.shared.resources.log_reversions.load(Ordering::Relaxed)
+    }
+
     /// The open group of this id.
     pub fn group(&self, group: GroupId) -> Option<Group> {
         Some(self.handle_of(group, self.shared.driver(group)?))

@@ -66,7 +66,7 @@ impl Collector for ServerCollector {
             if let Some(engine) = sources.engine() {
                 jetstream::fill(&engine, &mut sheet);
                 mqtt::fill(engine.mqtt_stats(), &mut sheet);
-                disk::fill(&engine.env().disk, &mut sheet);
+                disk::fill(engine.env(), &mut sheet);
                 wal::fill(&engine.env().wal, &mut sheet);
             }
         }

@@ -2,6 +2,7 @@
 
 mod backoff;
 mod commits;
+mod reversions;
 mod snapshot;
 mod unanswered;
 
@@ -37,6 +38,7 @@ use crate::{
     Blocking, BoxFuture, GroupId, Lane, Limits, NodeId, Timing, Transport, TransportError,
 };
 
+pub(crate) use reversions::Reversions;
 pub(crate) use unanswered::Unanswered;
 
 /// Makes clients for the peers of one group.
@@ -51,6 +53,7 @@ pub(crate) struct Network {
     pub stop: Stop,
     pub reachable: Reachable,
     pub unanswered: Unanswered,
+    pub reversions: Arc<Reversions>,
     /// See [`crate::Group::announced_commit`].
     pub announced_commit: Arc<AtomicU64>,
     pub lease_claim: Arc<LeaseClaim>,
@@ -84,6 +87,7 @@ impl RaftNetworkFactory<Types> for Network {
 
     async fn new_client(&mut self, to: NodeId, _: &()) -> Peer {
         self.unanswered.forget(to);
+        self.reversions.forget(to);
         self.peer(to, Lane::Append(self.group))
     }
 
@@ -141,13 +145,30 @@ impl Peer {
         })
     }
 
-    fn append_request(&self, rpc: AppendEntriesRequest<Types>) -> Request {
+    /// Sends an append, as [`Peer::call`] does.
+    fn append(
+        &self,
+        rpc: AppendEntriesRequest<Types>,
+    ) -> impl Future<Output = Result<AppendResponse, RPCError<Types>>> + Send + '_ {
+        let (network, (prev, last)) = (&self.network, range(&rpc));
         if let Some(commit) = rpc.leader_commit {
-            (self.network.announced_commit).fetch_max(commit.index, Ordering::SeqCst);
+            (network.announced_commit).fetch_max(commit.index, Ordering::SeqCst);
         }
-        match self.network.lease_claim.is_waived() {
+        let sent = network.reversions.sent(self.to, prev, last);
+        let request = match network.lease_claim.is_waived() {
             true => Request::LeaselessAppend(rpc),
             false => Request::Append(rpc),
+        };
+        let response = self.call(
+            self.lane,
+            &request,
+            self.append_timeout(),
+            read_append_answer,
+        );
+        async move {
+            response
+                .await
+                .inspect(|it| network.reversions.received(sent, *it))
         }
     }
 
@@ -174,10 +195,8 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
-        let (timeout, (prev, last)) = (self.append_timeout(), range(&rpc));
-        let request = self.append_request(rpc);
-        let response = self.call(self.lane, &request, timeout, read_append_answer);
-        append_result(response.await?, prev, last)
+        let (prev, last) = range(&rpc);
+        append_result(self.append(rpc).await?, prev, last)
     }
 
     /// Keeps several appends on their way. Answers come out in the order of the requests, and the
@@ -192,7 +211,6 @@ impl RaftNetworkV2<Types> for Peer {
     {
         let window = self.network.limits.append_window.max(1);
         let this = &*self;
-        let timeout = this.append_timeout();
         let coalesces = self.network.coalesces_commits;
         let is_notice =
             move |rpc: &AppendEntriesRequest<Types>| coalesces && rpc.entries.is_empty();
@@ -204,12 +222,7 @@ impl RaftNetworkV2<Types> for Peer {
                 if let Some(index) = last_index {
                     unanswered.sent(this.to, index);
                 }
-                let answer = this.call(
-                    this.lane,
-                    &this.append_request(rpc),
-                    timeout,
-                    read_append_answer,
-                );
+                let answer = this.append(rpc);
                 async move {
                     let answer = answer.await?;
                     if let Some(index) = last_index.filter(|_| answer == AppendResponse::Success) {

@@ -1,7 +1,7 @@
 //! What all replicas of a server share.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use tokio::sync::Semaphore;
 
@@ -14,6 +14,7 @@ const ELECTIONS_MAX: usize = 32;
 pub(crate) struct Resources {
     pub(crate) reachable: Reachable,
     pub(crate) may_waive_leases: Arc<AtomicBool>,
+    pub(crate) log_reversions: Arc<AtomicU64>,
     pub(super) snapshot_window: Arc<Semaphore>,
     pub(super) election_slots: Arc<Semaphore>,
 }
@@ -23,6 +24,7 @@ impl Resources {
         Self {
             reachable: Reachable::default(),
             may_waive_leases: Arc::default(),
+            log_reversions: Arc::default(),
             snapshot_window: Arc::new(Semaphore::new(limits.snapshot_window)),
             election_slots: Arc::new(Semaphore::new(ELECTIONS_MAX)),
         }

@@ -316,6 +316,8 @@ definitions! {
         "1 while the disk is hung, full or failing, else 0.";
     DISK_STALLED: GAUGE "weir_disk_oldest_operation_seconds" []
         "How long the oldest unfinished disk operation has been running.";
+    LOG_REVERSIONS: COUNTER "weir_raft_log_reversions_total" []
+        "Followers found to have lost acknowledged entries. Without a sync interval, a disk does not honour fsync.";
 }
 
 static DESCRIPTIONS: LazyLock<Vec<Desc>> = LazyLock::new(|| {

@@ -1,6 +1,7 @@
-//! Whether the disk works.
+//! Whether the disks work.
 
-use engine::disk::{Disk, DiskFault};
+use engine::disk::DiskFault;
+use engine::env::Env;
 
 use super::definitions::*;
 use super::sheet::Sheet;
@@ -11,7 +12,9 @@ const FAULTS: [(DiskFault, &str); 3] = [
     (DiskFault::Failing, "failing"),
 ];
 
-pub(super) fn fill(disk: &Disk, sheet: &mut Sheet) {
+pub(super) fn fill(env: &Env, sheet: &mut Sheet) {
+    let disk = &env.disk;
+    sheet.count(&LOG_REVERSIONS, &[], env.consensus.log_reversions());
     let present = disk.problem().map(|problem| problem.fault);
     for (fault, label) in FAULTS {
         sheet.count(&DISK_FAULT, &[label], u64::from(present == Some(fault)));

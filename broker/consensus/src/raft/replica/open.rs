@@ -2,7 +2,7 @@
 
 use super::super::invariants::Invariants;
 use super::super::log_store::LogStore;
-use super::super::network::Network;
+use super::super::network::{Network, Reversions};
 use super::super::rejoin;
 use super::super::sole_voter;
 use super::super::tombstone;
@@ -74,6 +74,7 @@ impl Replica {
             stop: stop.clone(),
             reachable: resources.reachable.clone(),
             unanswered: unanswered.clone(),
+            reversions: Reversions::new(group, resources.log_reversions.clone()),
             announced_commit: announced_commit.clone(),
             lease_claim: lease_claim.clone(),
             coalesces_commits: state.may_lag_on_followers(),
