@@ -5,7 +5,6 @@
 
 mod account;
 mod admission;
-pub(crate) mod assignment;
 pub(crate) mod audit;
 pub(crate) mod backup;
 mod backups;
@@ -44,6 +43,8 @@ use tokio::sync::Semaphore;
 use crate::bus::{Handler, Outgoing, SubscriptionId};
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::assignment;
+use crate::cluster::membership::MembershipChanges;
 use crate::cluster::meta_group::MetaGroup;
 use crate::env::Env;
 use crate::federation::Federation;
@@ -69,6 +70,7 @@ pub struct Api {
     pub router: Arc<Router>,
     pub(crate) federation: Arc<Federation>,
     pub(crate) losses: Arc<Losses>,
+    pub(crate) membership: Arc<MembershipChanges>,
     backups: backup::slots::Slots,
     /// See [`offline::MAX_WAITING`].
     refusals: Arc<Semaphore>,
@@ -79,6 +81,7 @@ impl Api {
         Arc::new(Api {
             router: Router::new(cluster.clone()),
             federation: Federation::new(cluster.clone()),
+            membership: Arc::new(MembershipChanges::new(&cluster)),
             cluster,
             accounts: Arc::default(),
             losses: Arc::default(),
@@ -229,9 +232,9 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     let outcome = if is_rescue(&api.cluster.env, &job, &request) {
         // Whoever asks this has a cluster that can do nothing else.
         servers::rescue(&api.cluster, &job).await
-    } else if api.cluster.is_unavailable() {
+    } else if api.cluster.member.is_unavailable() {
         Outcome::Refused(ApiError::CLUSTER_NOT_AVAIL)
-    } else if !api.cluster.is_ready() {
+    } else if !api.cluster.member.is_ready() {
         Outcome::Silent
     } else if api::demands_higher_level(&job.headers) {
         refuse_level(&api.cluster.meta)
@@ -362,7 +365,7 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
             .meta
             .read(|meta| meta.stream(&job.account, &config.name).is_none())
     {
-        assignment::wait_for_servers(&api.cluster, &config).await;
+        assignment::wait_for_servers(&api.cluster.servers, &config).await;
     }
     if !api.federation.is_active() {
         return match federated::check_unjoined(&api.cluster, &api.federation, job, request) {
@@ -411,8 +414,8 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
         StreamList => streams::list(&api.cluster, &api.federation, job).await,
         MetaLeaderStepDown => leaders::meta_step_down(&api.cluster, job).await,
         MetaClusterRemove => federated::remove_cluster(&api.cluster, &api.federation, job).await,
-        ServerRemove => servers::remove(&api.cluster, job).await,
-        ServerEvacuate => servers::evacuate(&api.cluster, job).await,
+        ServerRemove => servers::remove(&api.cluster, &api.membership, job).await,
+        ServerEvacuate => servers::evacuate(&api.cluster, &api.membership, job).await,
         ServerFence => servers::fence(&api.cluster, &api.losses, job).await,
         AccountPurge => deletion::purge_account(&api.cluster.env, &api.cluster.meta, request).await,
         AccountStreamMove => moves::move_stream(&api.cluster, &api.accounts, job, request),
@@ -441,7 +444,7 @@ async fn dispatch_to_stream(
 ) -> Outcome {
     use Verb::*;
     // Another leader may have changed the consumers. Stream info still answers, and shows that nobody leads.
-    let is_cut_off = |group: &consensus::Group| !api.cluster.reaches_quorum(group);
+    let is_cut_off = |group: &consensus::Group| !api.cluster.servers.reaches_quorum(group);
     if matches!(request.verb, ConsumerInfo | ConsumerList | ConsumerNames)
         && local.replica.group().is_some_and(is_cut_off)
     {

@@ -46,7 +46,7 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::api::{self, Api};
 use crate::cluster::meta_group::{Change, MetaGroup};
-use crate::cluster::{Cluster, exclusion, membership};
+use crate::cluster::{Cluster, exclusion};
 use crate::env::{Env, Offer};
 use crate::meta::{META_GROUP, ServerFacts};
 use crate::peer::Lineage;
@@ -137,8 +137,11 @@ impl Engine {
     pub fn start_clustered(&self, start: Start, founding: Founding, identity: Identity) {
         self.begin_serving();
         standalone::revoke_permit(self.env());
-        self.cluster.lineage.send_replace(Lineage::of(&identity));
-        *self.cluster.formation.lock() = Some(founding.events.clone());
+        self.cluster
+            .member
+            .lineage
+            .send_replace(Lineage::of(&identity));
+        *self.cluster.member.formation.lock() = Some(founding.events.clone());
         self.cluster.tasks.spawn(formation::run(
             self.clone(),
             founding,
@@ -165,12 +168,12 @@ impl Engine {
 
     /// Changes this server's tags. Streams that no longer match them are relocated.
     pub fn set_tags(&self, tags: Vec<String>) {
-        *self.cluster.tags.write() = tags;
+        self.cluster.servers.set_tags(tags);
     }
 
     /// Renames the cluster. Does nothing on a standalone server.
     pub fn set_cluster_name(&self, name: &str) {
-        self.cluster.set_cluster_name(name);
+        self.cluster.servers.set_cluster_name(name);
     }
 
     /// Changes this server's storage capacity and limits.
@@ -180,12 +183,7 @@ impl Engine {
 
     /// Reports that a peer has connected or disconnected.
     pub fn peer_changed(&self, node: NodeId, is_up: bool) {
-        let mut peers_up = self.cluster.peers_up.lock();
-        match is_up {
-            true => peers_up.insert(node),
-            false => peers_up.remove(&node),
-        };
-        drop(peers_up);
+        self.cluster.servers.set_connected(node, is_up);
         if !is_up {
             // Others lead its streams now, and count them.
             self.quotas.forget_report(node);
@@ -213,7 +211,7 @@ impl Engine {
         let mut roles = self.meta().role_changes();
         loop {
             if matches!(*roles.borrow_and_update(), Role::Leader { .. }) {
-                crate::cluster::advisory::domain_leader_elected(&self.cluster);
+                crate::cluster::advisory::domain_leader_elected(&self.cluster.servers);
             }
             if roles.changed().await.is_err() {
                 return;
@@ -225,13 +223,13 @@ impl Engine {
     pub(crate) async fn run_meta(&self, changes: mpsc::UnboundedReceiver<Change>) {
         let (cluster, tasks) = (|| self.cluster.clone(), &self.cluster.tasks);
         let (api, quotas) = (self.api.clone(), || self.quotas.clone());
-        self.cluster.announce_fenced_stores();
+        self.cluster.member.announce_fenced_stores();
         let votes = clocks::compare(&self.cluster).await;
         exclusion::check(&self.cluster).await;
         let reconciler =
             Reconciler::start(api, quotas(), self.streams_changed.clone(), changes).await;
         usage::settle_offer(&self.cluster);
-        self.cluster.ready.send_replace(true);
+        self.cluster.member.ready.send_replace(true);
         tasks.spawn(reconciler.run());
         tasks.spawn(housekeeping::run(cluster(), quotas()));
         tasks.spawn(clocks::run(cluster(), votes));
@@ -241,7 +239,7 @@ impl Engine {
         tasks.spawn(recovery::replica::run(cluster()));
         tasks.spawn(repacking::run(cluster()));
         if self.env().is_clustered() {
-            tasks.spawn(membership::run(cluster()));
+            tasks.spawn(self.api.membership.clone().run());
             tasks.spawn(exclusion::run(cluster()));
             tasks.spawn(memory_reports::run(self.cluster.env.clone()));
             tasks.spawn(waiting_pulls::run(self.api.router.clone()));
@@ -267,7 +265,7 @@ impl Engine {
         let (options, offer) = (&self.cluster.env.options, self.cluster.env.offer());
         ServerFacts {
             name: options.server_name.clone(),
-            tags: self.cluster.tags.read().clone(),
+            tags: self.cluster.servers.tags(),
             max_file_bytes: offer.max_file_bytes,
             max_memory_bytes: offer.max_memory_bytes,
             start: options.start_id,

@@ -187,6 +187,10 @@ impl Env {
             .map_or(u64::MAX, |it| it.free)
     }
 
+    pub(crate) fn is_disk_full(&self) -> bool {
+        crate::disk::is_full(&self.disk.watch.symptoms(), self.wal.is_full())
+    }
+
     pub fn node(&self) -> NodeId {
         self.consensus.node()
     }

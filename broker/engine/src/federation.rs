@@ -89,7 +89,9 @@ impl Federation {
 
     /// Returns whether it is the first time.
     pub fn join(&self, membership: Membership) -> bool {
-        *self.cluster.standalone_name.write() = membership.standalone_name.clone();
+        self.cluster
+            .servers
+            .set_standalone_name(membership.standalone_name.clone());
         self.membership.lock().replace(membership).is_none()
     }
 
@@ -112,8 +114,8 @@ impl Federation {
 
     /// The name of this cluster.
     pub fn name(&self) -> String {
-        let name = self.cluster.cluster_name();
-        name.unwrap_or_else(|| self.cluster.standalone_name())
+        let name = self.cluster.servers.cluster_name();
+        name.unwrap_or_else(|| self.cluster.servers.standalone_name())
     }
 
     /// The feature level of this cluster. The others may be at another.

@@ -72,7 +72,7 @@ pub(crate) fn problem(cluster: &Cluster, key: &StreamKey) -> Option<ReplicaProbl
     if let Some(group) = local.replica.group() {
         let (here, lag) = (cluster.env.node(), group.commit_lag());
         let is_leaving = !local.replica.assignment.read().replicas.contains(&here);
-        if !cluster.has_leader(group) {
+        if !cluster.servers.has_leader(group) {
             return Some(ReplicaProblem::NoLeader);
         } else if !group.members().voters.contains(&here) && !is_leaving {
             return Some(ReplicaProblem::CatchingUp);
@@ -108,7 +108,7 @@ fn is_starting(stream: &Assignment, now_ns: i64) -> bool {
 
 /// Why this server is not a full member of its cluster, if it is not.
 pub(crate) fn membership_problem(cluster: &Cluster) -> Option<&'static str> {
-    let (here, standing) = (cluster.env.node(), Standing::of(cluster));
+    let (here, standing) = (cluster.env.node(), Standing::of(&cluster.servers));
     if !cluster.env.is_clustered() {
         None
     } else if !standing.is_voter(here) {
@@ -150,7 +150,7 @@ fn is_under_replicated(
 }
 
 pub(crate) fn under_replicated(cluster: &Cluster) -> usize {
-    let standing = Standing::of(cluster);
+    let standing = Standing::of(&cluster.servers);
     cluster.meta.read(|meta| {
         let streams = meta.streams().iter();
         let short = streams.filter(|it| is_under_replicated(cluster, meta, &standing, it));

@@ -102,7 +102,7 @@ fn tier(meta: &MetaGroup, job: &Job, usage: &TierUsage, is_meant: impl Fn(u64) -
 
 /// What an account uses and has asked for in the whole cluster.
 async fn report(api: &Arc<Api>, account: &str) -> AccountReport {
-    let mut report = api.accounts.account_report(&api.cluster, account);
+    let mut report = api.accounts.account_report(&api.cluster.registry, account);
     let here = api.cluster.env.node();
     let nodes: Vec<_> = api
         .cluster

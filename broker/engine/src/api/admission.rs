@@ -7,6 +7,7 @@ use jetstream::{ApiError, StreamConfig};
 use super::account::{allowance_of, config_fits};
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::assignment::insufficient;
 use crate::cluster::meta_plan::Plan;
 use crate::memory;
 use crate::meta::Promises;
@@ -137,14 +138,6 @@ fn decide(
         ));
     }
     Ok(Admitted::Fits)
-}
-
-/// The error for a reservation that does not fit.
-pub(super) fn insufficient(storage: Storage) -> ApiError {
-    match storage {
-        Storage::File => ApiError::STORAGE_RESOURCES_EXCEEDED,
-        Storage::Memory => ApiError::MEMORY_RESOURCES_EXCEEDED,
-    }
 }
 
 /// Whether the account has the memory for one more stream. Its replicas are not placed yet, so every server counts.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::NodeId;
 use jetstream::api::advisory::ApiAudit;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -54,7 +53,7 @@ pub fn client_here(
 }
 
 async fn client_elsewhere(cluster: &Arc<Cluster>, job: &Job) -> Value {
-    let peers: Vec<NodeId> = cluster.peers_up.lock().iter().copied().collect();
+    let peers = cluster.servers.connected();
     let (reply, request) = (job.reply.clone(), job.key());
     let query = rpc::DescribeRequester { reply, request };
     let (found, mut answers) = mpsc::channel(1);

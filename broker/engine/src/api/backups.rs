@@ -9,11 +9,12 @@ use jetstream::level;
 use jetstream::snapshot::Contents;
 use jetstream::{ApiError, StreamConfig};
 
-use super::{Job, Outcome, admission, assignment, changes};
+use super::{Job, Outcome, admission, changes};
 use crate::api::Api;
 use crate::api::backup;
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::assignment;
 use crate::cluster::meta_plan::Plan;
 use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaCommand};
@@ -132,7 +133,7 @@ fn prepared(
     )?;
     Ok(Assignment {
         is_restored: true,
-        ..assignment::assign(cluster, plan, &job.account, config)?
+        ..assignment::assign(&cluster.servers, plan, &job.account, config)?
     })
 }
 
@@ -145,7 +146,7 @@ fn check_room(
     config: &StreamConfig,
     bytes: u64,
 ) -> Result<(), ApiError> {
-    let bytes = i64::try_from(bytes).map_err(|_| admission::insufficient(config.storage))?;
+    let bytes = i64::try_from(bytes).map_err(|_| assignment::insufficient(config.storage))?;
     let filled = StreamConfig {
         max_bytes: config.max_bytes.max(bytes),
         ..config.clone()

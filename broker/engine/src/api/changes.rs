@@ -15,20 +15,25 @@ use jetstream::level;
 use jetstream::{ApiError, StreamConfig};
 
 use super::streams::gathered_info;
-use super::{Job, Outcome, account, admission, assignment, offline};
+use super::{Job, Outcome, account, admission, offline};
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::assignment;
 use crate::cluster::meta_plan::{Commit, Plan};
 use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, MetaCommand, Move, Origin};
 use crate::peer::rpc;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 
 /// Timeout of a peer RPC.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a new stream may take to elect a leader, in nanoseconds.
 const BEGINNING_MAX_NS: i64 = 4_000_000_000;
 const BEGINNING_POLL: Duration = Duration::from_millis(50);
+/// How long a stream's leader may take to report its replicas.
+const RANKING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Attempts to validate an update, which is repeated if the stream changes during a peer RPC.
 const UPDATE_TRIES: usize = 5;
 /// How long a creation waits for a restore of the same name, in nanoseconds: longer than a restore's client may be silent.
@@ -124,7 +129,7 @@ fn propose_new(
         };
     }
     admission::check(cluster, accounts, &plan, &job.account, &config, None)?;
-    let stream = assignment::assign(cluster, &plan, &job.account, config)?;
+    let stream = assignment::assign(&cluster.servers, &plan, &job.account, config)?;
     let command = MetaCommand::AddStream {
         stream: Box::new(stream),
         reply: Some(job.reply_to()),
@@ -159,7 +164,7 @@ pub async fn update(
                 checked = Some(limits);
             }
             Ok(Update::DropsReplicas(stream)) => {
-                ranking = Some(assignment::by_progress(cluster, &stream).await);
+                ranking = Some(by_progress(cluster, &stream).await);
             }
             Err(error) => return error.into(),
         }
@@ -190,7 +195,11 @@ fn propose_update(
     let mut plan = cluster.meta.plan();
     let old = plan.stream(&job.account, &config.name);
     let old = old.ok_or(ApiError::STREAM_NOT_FOUND)?;
-    if let Some(reason) = cluster.unsupported(&old.key()) {
+    if let Some(reason) = cluster
+        .registry
+        .offline
+        .unsupported(&cluster.meta, &old.key())
+    {
         return Err(ApiError::stream_offline_reason(reason));
     }
     if old.is_changing_cluster() {
@@ -222,14 +231,14 @@ fn propose_update(
     }
     let replicas = match moves {
         false => old.replicas.clone(),
-        true => match assignment::place(cluster, &plan, &config, &keep) {
+        true => match assignment::place(&cluster.servers, &plan, &config, &keep) {
             Err(_) if keep.len() < old.replicas.len() => {
                 return Err(ApiError::INSUFFICIENT_RESOURCES);
             }
             placed => placed?,
         },
     };
-    assignment::check_growth(cluster, &plan, &old, &config, &replicas)?;
+    assignment::check_growth(&cluster.servers, &plan, &old, &config, &replicas)?;
     let origin = Origin::of(&old);
     let moving = moves.then(|| Move {
         begun_ns: cluster.env.now_ns(),
@@ -358,4 +367,40 @@ pub fn context(
         pedantic,
         streams: plan.neighbours(account, config),
     }
+}
+
+/// A stream's replicas in the order in which to keep them: the leader, then by lag. Unchanged if no leader answers.
+async fn by_progress(cluster: &Arc<Cluster>, stream: &Assignment) -> Vec<NodeId> {
+    let (account, name) = stream.key();
+    let request = rpc::StreamInfos {
+        account,
+        names: vec![name],
+    };
+    let ask = async |node| {
+        let mut infos = match node == cluster.env.node() {
+            true => super::local_stream_infos(cluster, &request.account, &request.names),
+            false => rpc::call(&*cluster.env.peers, node, &request, RANKING_TIMEOUT).await?,
+        };
+        Some((node, infos.pop()?))
+    };
+    let mut answers: FuturesUnordered<_> = stream.holders().map(ask).collect();
+    let mut replicas = stream.replicas.clone();
+    while let Some(answer) = answers.next().await {
+        let Some((leader, info)) = answer else {
+            continue;
+        };
+        let followers = info["cluster"]["replicas"].as_array();
+        replicas.sort_by_cached_key(|node| {
+            let id = node.to_string();
+            let status = followers.into_iter().flatten().find(|it| it["peer"] == id);
+            let is_current = status.is_some_and(|it| it["current"] == true);
+            (
+                *node != leader,
+                !is_current,
+                status.and_then(|it| it["lag"].as_u64()),
+            )
+        });
+        break;
+    }
+    replicas
 }

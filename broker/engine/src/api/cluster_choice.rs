@@ -6,7 +6,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::{ApiError, StreamConfig};
 
-use super::{Api, assignment};
+use super::Api;
+use crate::cluster::assignment;
 use crate::cluster::candidates::wanted_tags;
 use crate::cluster::placement::{Reason, Refusal};
 use crate::federation::wire::Probe;
@@ -28,13 +29,13 @@ pub(super) async fn choose(
     if is_pinned || config.name == mqtt::limits::STREAM {
         return Ok(None);
     }
-    let Err(mut refusal) = assignment::probe(&api.cluster, config, keep) else {
+    let Err(mut refusal) = assignment::probe(&api.cluster.servers, config, keep) else {
         return Ok(None);
     };
     // A restart must not decide for good in which region a stream is.
     let has_tags = !wanted_tags(config).is_empty();
     if refusal.0.contains(&Reason::Offline)
-        || !has_tags && (is_standalone || assignment::expects_servers(&api.cluster))
+        || !has_tags && (is_standalone || assignment::expects_servers(&api.cluster.servers))
         || !api.cluster.env.level.allows(Level::V3).await
     {
         return Ok(None);

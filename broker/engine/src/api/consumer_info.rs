@@ -59,9 +59,14 @@ pub(super) fn describe(replica: &Replica, name: &str, delivery: Option<&Delivery
 
 /// Adds the fields that depend on the cluster.
 pub(super) fn complete(cluster: &Arc<Cluster>, local: &LocalStream, mut info: Info) -> Info {
-    info.cluster = crate::cluster::info::cluster_info(cluster, local);
+    info.cluster = crate::cluster::info::cluster_info(&cluster.servers, local);
     if let Some(dead_letter) = &mut info.dead_letter {
-        cluster.check_dead_letter_route(&local.replica.key(), dead_letter);
+        crate::cluster::dead_letters::check_route(
+            &cluster.env,
+            &cluster.meta,
+            &local.replica.key(),
+            dead_letter,
+        );
     }
     info
 }

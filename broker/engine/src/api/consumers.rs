@@ -90,7 +90,7 @@ async fn create_locked(
                 Ok(Ok(_)) => {
                     if is_new {
                         crate::replica::advisory::consumer_created(&local.replica, &name);
-                        crate::cluster::advisory::consumer_led(cluster, local, &name);
+                        crate::cluster::advisory::consumer_led(&cluster.servers, local, &name);
                     } else {
                         crate::replica::advisory::consumer_still_paused(&local.replica, &name);
                     }

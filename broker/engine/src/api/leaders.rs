@@ -93,12 +93,12 @@ fn target(
     let placement = placement.unwrap_or_default();
     if placement == Placement::default() {
         return Ok(crate::cluster::succession::successor(
-            cluster,
+            &cluster.servers,
             group,
             |_| true,
         ));
     }
-    let here = cluster.cluster_name().unwrap_or_default();
+    let here = cluster.servers.cluster_name().unwrap_or_default();
     let elsewhere = !placement.cluster.is_empty() && placement.cluster != here;
     let suits = |node: NodeId| {
         cluster.meta.read(|meta| {
@@ -118,7 +118,9 @@ fn target(
         let text = format!("preferred server {preferred:?} not known");
         return Err(ApiError::cluster_no_peers(text));
     }
-    match crate::cluster::succession::successor(cluster, group, suits).filter(|_| !elsewhere) {
+    match crate::cluster::succession::successor(&cluster.servers, group, suits)
+        .filter(|_| !elsewhere)
+    {
         Some(node) => Ok(Some(node)),
         None => Err(ApiError::cluster_no_peers("no replacement peer connected")),
     }

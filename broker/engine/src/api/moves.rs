@@ -7,9 +7,10 @@ use jetstream::api::{ApiRequest, PeerRequest, SUCCESS, StreamMoveRequest};
 use jetstream::{ApiError, StreamConfig};
 use std::sync::Arc;
 
-use super::{Job, Outcome, assignment, changes, streams};
+use super::{Job, Outcome, changes, streams};
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::assignment;
 use crate::cluster::meta_plan::Plan;
 use crate::meta::{Assignment, MetaCommand, Origin};
 use crate::replica::Replica;
@@ -29,7 +30,7 @@ pub async fn remove_peer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest
             let leaving =
                 holder(cluster, &stream, &peer).ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
             let staying = others(&stream, Some(leaving));
-            let replicas = assignment::relocate(cluster, &plan, &stream, &staying);
+            let replicas = assignment::relocate(&cluster.servers, &plan, &stream, &staying);
             let replicas = replicas.map_err(|reason| {
                 // The error has a fixed text.
                 tracing::warn!(account = job.account, stream = request.stream, %reason, "cannot replace a peer");
@@ -131,9 +132,9 @@ fn moved(
     let leaving = match body.server.as_str() {
         "" => None,
         name => {
-            let here = cluster.cluster_name();
+            let here = cluster.servers.cluster_name();
             let is_here = body.cluster.is_empty() || Some(&body.cluster) == here.as_ref();
-            let node = cluster.server_named(name);
+            let node = cluster.servers.server_named(name);
             let node = node.filter(|_| is_here);
             let node = node.ok_or(ApiError::CLUSTER_SERVER_NOT_MEMBER)?;
             if !stream.replicas.contains(&node) {
@@ -146,13 +147,21 @@ fn moved(
     let one = leaving.or(stream.replicas.last().copied());
     let rest = others(stream, one);
     let replicas = if body.tags.is_empty() {
-        assignment::relocate(cluster, plan, stream, &rest)?
+        assignment::relocate(&cluster.servers, plan, stream, &rest)?
     } else {
         // Tags that too few servers have, such as one server's own, select the target of a single replica.
-        let replace_one =
-            || assignment::place_without(cluster, plan, &stream.config, &rest, one, &body.tags);
+        let replace_one = || {
+            assignment::place_without(
+                &cluster.servers,
+                plan,
+                &stream.config,
+                &rest,
+                one,
+                &body.tags,
+            )
+        };
         let (wanted, staying) = (with_tags(stream, &body.tags), others(stream, leaving));
-        assignment::place_without(cluster, plan, &wanted, &staying, leaving, &[])
+        assignment::place_without(&cluster.servers, plan, &wanted, &staying, leaving, &[])
             .or_else(|error| replace_one().map_err(|_| error))?
     };
     if stream.moving.is_some() {
@@ -211,7 +220,7 @@ async fn take_back(
                     .copied()
                     .chain(stream.holders())
                     .collect();
-                assignment::place(cluster, &plan, &stream.config, &keep)?
+                assignment::place(&cluster.servers, &plan, &stream.config, &keep)?
             }
         };
         plan.commit(&MetaCommand::UpdateStream {
@@ -243,5 +252,5 @@ pub fn named_peer(job: &Job) -> Result<PeerRequest, ApiError> {
 fn holder(cluster: &Arc<Cluster>, stream: &Assignment, peer: &str) -> Option<NodeId> {
     stream
         .holders()
-        .find(|node| cluster.server_name(*node) == peer || node.to_string() == peer)
+        .find(|node| cluster.servers.server_name(*node) == peer || node.to_string() == peer)
 }

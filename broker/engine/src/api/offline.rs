@@ -43,7 +43,7 @@ pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String>
     let reason = cluster.registry.offline.reason(&key)?;
     let mut replicas = assignment.replicas.into_iter();
     let first = match reason.is_unsupported {
-        true => replicas.find(|node| cluster.is_online(*node)),
+        true => replicas.find(|node| cluster.servers.is_online(*node)),
         false => replicas.next().filter(|_| replicas.len() == 0),
     };
     (first == Some(here)).then_some(reason.text)
@@ -51,7 +51,9 @@ pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String>
 
 /// Whether all servers that have the stream are away.
 pub fn is_absent(cluster: &Arc<Cluster>, stream: &Assignment) -> bool {
-    stream.holders().all(|node| !cluster.is_online(node))
+    stream
+        .holders()
+        .all(|node| !cluster.servers.is_online(node))
 }
 
 /// The stream, if all servers that have it are away and this one is to tell.
@@ -94,13 +96,13 @@ pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Out
 pub fn absent_info(cluster: &Arc<Cluster>, account: &str, stream: &str) -> Option<StreamInfo> {
     let stream = absent(cluster, account, stream)?;
     let replicas = stream.holders().map(|node| PeerInfo {
-        name: cluster.server_name(node),
+        name: cluster.servers.server_name(node),
         offline: true,
         peer: node.to_string(),
         ..PeerInfo::default()
     });
     let info = ClusterInfo {
-        name: cluster.cluster_name().unwrap_or_default(),
+        name: cluster.servers.cluster_name().unwrap_or_default(),
         raft_group: crate::cluster::info::raft_group_name(stream.group),
         replicas: replicas.collect(),
         ..ClusterInfo::default()

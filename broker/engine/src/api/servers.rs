@@ -10,14 +10,15 @@ use std::sync::Arc;
 
 use super::{Job, Outcome, changes, moves};
 use crate::cluster::candidates::Candidates;
-use crate::cluster::{Cluster, membership, succession};
+use crate::cluster::membership::MembershipChanges;
+use crate::cluster::{Cluster, succession};
 use crate::level::Level;
 use crate::meta::{Assignment, MetaCommand};
 use crate::recovery::rescue;
 use crate::recovery::streams::Losses;
 
 /// Removes a server from the cluster. One that runs gives up its replicas first.
-pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+pub async fn remove(cluster: &Arc<Cluster>, membership: &MembershipChanges, job: &Job) -> Outcome {
     if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
@@ -28,23 +29,23 @@ pub async fn remove(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
     };
     if node == cluster.env.node() {
         // A leader cannot remove itself, but the next one can.
-        succession::hand_over_meta(cluster).await;
+        succession::hand_over_meta(&cluster.servers).await;
         return ApiError::CLUSTER_NOT_AVAIL.into();
     }
     // A replicated stream can do with one replica less.
-    if cluster.is_online(node)
+    if cluster.servers.is_online(node)
         && let Err(error) = check_movable(cluster, node, |stream| stream.replicas.len() == 1)
     {
         return error.into();
     }
-    match membership::remove(cluster, node).await {
+    match membership.remove(node).await {
         Ok(()) => Outcome::respond(Verb::ServerRemove, &SUCCESS),
         Err(ChangeError::InProgress) => ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into(),
         Err(ChangeError::NotLeader { .. }) => ApiError::CLUSTER_NOT_AVAIL.into(),
         Err(ChangeError::Away(nodes)) => {
             let names: Vec<_> = nodes
                 .iter()
-                .map(|node| cluster.server_name(*node))
+                .map(|node| cluster.servers.server_name(*node))
                 .collect();
             ApiError::raft_general(format_args!(
                 "the cluster needs this server while these are offline or behind: {}",
@@ -115,7 +116,7 @@ fn lost_stores(
     let lost: BTreeSet<NodeId> = lost.chain(&fenced).copied().collect();
     let named = body.peer_ids.iter().map(|id| {
         let node = lost.iter().copied().find(|node| node.to_string() == *id);
-        node.filter(|node| !cluster.is_online(*node))
+        node.filter(|node| !cluster.servers.is_online(*node))
             .ok_or_else(|| {
                 refusal(&format!(
                     "no stream has lost its quorum with the store {id:?}"
@@ -135,7 +136,11 @@ fn lost_stores(
 
 /// Moves all replicas and leaderships off a server, which gets no new ones until it restarts or the evacuation is
 /// cancelled. Refused if the other servers cannot hold them.
-pub async fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
+pub async fn evacuate(
+    cluster: &Arc<Cluster>,
+    membership: &MembershipChanges,
+    job: &Job,
+) -> Outcome {
     if !cluster.meta.is_leader() {
         return Outcome::Silent;
     }
@@ -158,7 +163,7 @@ pub async fn evacuate(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
         Err(error) => return error.into(),
     };
     if body.cancel {
-        return match membership::cancel_evacuation(cluster, node).await {
+        return match membership.cancel_evacuation(node).await {
             Ok(()) => Outcome::respond(Verb::ServerEvacuate, &SUCCESS),
             Err(ChangeError::InProgress) => ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into(),
             Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
@@ -184,9 +189,9 @@ fn check_movable(
     node: NodeId,
     is_selected: impl Fn(&Assignment) -> bool,
 ) -> Result<(), ApiError> {
-    let name = cluster.server_name(node);
+    let name = cluster.servers.server_name(node);
     let plan = cluster.meta.plan();
-    let mut candidates = Candidates::new(cluster, &plan);
+    let mut candidates = Candidates::new(&cluster.servers, &plan);
     candidates.exclude(node);
     let others = candidates.servers();
     if others == 0 {
@@ -223,6 +228,7 @@ fn member(cluster: &Cluster, body: &PeerRequest) -> Result<NodeId, ApiError> {
     };
     let node = match body.peer_id.as_str() {
         "" => cluster
+            .servers
             .server_named(&body.peer)
             .or_else(|| with_id(&body.peer)),
         id => with_id(id),

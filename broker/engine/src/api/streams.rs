@@ -102,7 +102,11 @@ pub async fn list(cluster: &Arc<Cluster>, federation: &Arc<Federation>, job: &Jo
             let owner = federation.owner(&key.0, name)?;
             Some(federated::unreachable(&owner))
         };
-        let reason = cluster.unsupported(&key).or_else(unreachable)?;
+        let reason = cluster
+            .registry
+            .offline
+            .unsupported(&cluster.meta, &key)
+            .or_else(unreachable)?;
         Some((key.1, reason))
     });
     let offline = offline.collect();
@@ -188,14 +192,14 @@ pub async fn purge(replica: &Replica, job: &Job) -> Outcome {
 
 /// Everything the API tells about a stream led here.
 pub fn stream_info(cluster: &Arc<Cluster>, local: &LocalStream) -> StreamInfo {
-    let group = crate::cluster::info::cluster_info(cluster, local);
+    let group = crate::cluster::info::cluster_info(&cluster.servers, local);
     let group = group.or_else(|| {
         // A standalone server that shares its namespace says where the stream is.
         let is_federated = cluster
             .meta
             .read(|meta| !meta.directory().members().is_empty());
         is_federated.then(|| ClusterInfo {
-            name: cluster.standalone_name(),
+            name: cluster.servers.standalone_name(),
             leader: cluster.env.options.server_name.clone(),
             ..ClusterInfo::default()
         })
@@ -232,7 +236,7 @@ pub fn stream_info(cluster: &Arc<Cluster>, local: &LocalStream) -> StreamInfo {
 pub fn announce(cluster: &Arc<Cluster>, accounts: &Accounts, local: &Arc<LocalStream>) {
     let replies = local.replica.take_announcements();
     let (account, stream) = local.replica.key();
-    crate::cluster::advisory::leader_elected(cluster, local);
+    crate::cluster::advisory::leader_elected(&cluster.servers, local);
     // Whoever led before answered before it did anything else.
     let is_first = local.replica.read(|machine| machine.applied_index() == 0);
     let age_ns = cluster.env.now_ns() - local.replica.read(|machine| machine.created_ns());

@@ -7,7 +7,7 @@ use jetstream::api::account::AccountLimits;
 use jetstream::config::Storage;
 use parking_lot::RwLock;
 
-use super::Cluster;
+use super::Registry;
 use crate::bus::SubscriptionId;
 use crate::meta::allowance::Allowance;
 use crate::peer::AccountReport;
@@ -109,13 +109,13 @@ impl Accounts {
     }
 
     /// What an account uses and has asked for on this server.
-    pub(crate) fn account_report(&self, cluster: &Cluster, account: &str) -> AccountReport {
+    pub(crate) fn account_report(&self, registry: &Registry, account: &str) -> AccountReport {
         let accounts = self.by_name.read();
         let requests = accounts.get(account).map(|account| account.requests.get());
         let (api_total, api_errors) = requests.unwrap_or_default();
         drop(accounts);
         AccountReport {
-            usage: cluster.registry.account_usage(account),
+            usage: registry.account_usage(account),
             api_total,
             api_errors,
         }

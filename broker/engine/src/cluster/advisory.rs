@@ -7,111 +7,111 @@ use jetstream::api::advisory::{Advisory, DomainLeader, Leader, ServerEvent};
 use jetstream::consumer::ConsumerConfig;
 use std::sync::Arc;
 
-use crate::cluster::Cluster;
+use crate::cluster::Servers;
 use crate::env::Env;
 use crate::leader::LocalStream;
 use crate::replica::Replica;
 use crate::replica::advisory::message;
 
 /// Tells that this server leads a replicated stream now, and its consumers with it.
-pub fn leader_elected(cluster: &Arc<Cluster>, local: &LocalStream) {
-    let Some(event) = leader(cluster, local) else {
+pub fn leader_elected(servers: &Servers, local: &LocalStream) {
+    let Some(event) = leader(servers, local) else {
         return;
     };
-    tell(&cluster.env, &event, Advisory::LeaderElected);
+    tell(&servers.env, &event, Advisory::LeaderElected);
     for consumer in consumers(&local.replica) {
         let event = Leader {
             consumer,
             ..event.clone()
         };
-        tell(&cluster.env, &event, Advisory::LeaderElected);
+        tell(&servers.env, &event, Advisory::LeaderElected);
     }
 }
 
 /// Tells that a new consumer of a replicated stream has a leader: that of the stream.
-pub fn consumer_led(cluster: &Arc<Cluster>, local: &LocalStream, consumer: &str) {
+pub fn consumer_led(servers: &Servers, local: &LocalStream, consumer: &str) {
     let is_led = local.replica.read(|machine| {
         let consumer = machine.consumers().get(consumer);
         consumer.is_some_and(|consumer| has_leader(&consumer.config, machine.config()))
     });
-    if let Some(event) = leader(cluster, local).filter(|_| is_led) {
+    if let Some(event) = leader(servers, local).filter(|_| is_led) {
         let consumer = consumer.to_owned();
         let event = Leader { consumer, ..event };
-        tell(&cluster.env, &event, Advisory::LeaderElected);
+        tell(&servers.env, &event, Advisory::LeaderElected);
     }
 }
 
 /// Tells that a stream, and its consumers with it, cannot go on: too many of its servers are away.
-pub fn quorum_lost(cluster: &Arc<Cluster>, local: &LocalStream) {
-    let Some(event) = leader(cluster, local) else {
+pub fn quorum_lost(servers: &Servers, local: &LocalStream) {
+    let Some(event) = leader(servers, local) else {
         return;
     };
     let stalled = Leader {
         leader: String::new(),
         ..event
     };
-    tell(&cluster.env, &stalled, Advisory::QuorumLost);
+    tell(&servers.env, &stalled, Advisory::QuorumLost);
     for consumer in consumers(&local.replica) {
         let event = Leader {
             consumer,
             ..stalled.clone()
         };
-        tell(&cluster.env, &event, Advisory::QuorumLost);
+        tell(&servers.env, &event, Advisory::QuorumLost);
     }
 }
 
 /// Tells the system account that this server leads the meta group now.
-pub fn domain_leader_elected(cluster: &Arc<Cluster>) {
-    let Some(info) = cluster.meta_info(0) else {
+pub fn domain_leader_elected(servers: &Servers) {
+    let Some(info) = servers.meta_info(0) else {
         return;
     };
     let event = DomainLeader {
         leader: info.leader_peer,
-        replicas: with_leader(cluster, info.replicas, Some(cluster.env.node())),
+        replicas: with_leader(servers, info.replicas, Some(servers.env.node())),
         cluster: info.name,
-        domain: cluster.env.options.domain.clone(),
+        domain: servers.env.options.domain.clone(),
     };
-    publish_to_system(&cluster.env, &Advisory::DomainLeaderElected(event));
+    publish_to_system(&servers.env, &Advisory::DomainLeaderElected(event));
 }
 
 /// Tells the system account that a server was taken out of the cluster.
-pub fn server_removed(cluster: &Arc<Cluster>, server: String, node: NodeId) {
+pub fn server_removed(servers: &Servers, server: String, node: NodeId) {
     let event = ServerEvent {
         server,
         // A server that is gone cannot be asked for its key any more.
         server_id: node.to_string(),
-        ..here(cluster)
+        ..here(servers)
     };
-    publish_to_system(&cluster.env, &Advisory::ServerRemoved(event));
+    publish_to_system(&servers.env, &Advisory::ServerRemoved(event));
 }
 
 /// Tells the system account that this server has no room for what streams are sent; `stream` is one that
 /// noticed, if it was a stream.
-pub fn out_of_storage(cluster: &Arc<Cluster>, stream: String) {
+pub fn out_of_storage(servers: &Servers, stream: String) {
     let event = ServerEvent {
         stream,
-        ..here(cluster)
+        ..here(servers)
     };
-    publish_to_system(&cluster.env, &Advisory::ServerOutOfStorage(event));
+    publish_to_system(&servers.env, &Advisory::ServerOutOfStorage(event));
 }
 
-fn here(cluster: &Arc<Cluster>) -> ServerEvent {
-    let options = &cluster.env.options;
+fn here(servers: &Servers) -> ServerEvent {
+    let options = &servers.env.options;
     ServerEvent {
         server: options.server_name.clone(),
         server_id: options.server_id.clone(),
         stream: String::new(),
-        cluster: cluster.cluster_name().unwrap_or_default(),
+        cluster: servers.cluster_name().unwrap_or_default(),
         domain: options.domain.clone(),
     }
 }
 
 /// Who leads a replicated stream; `None` if it has only one server.
-fn leader(cluster: &Arc<Cluster>, local: &LocalStream) -> Option<Leader> {
-    let mut info = crate::cluster::info::cluster_info(cluster, local)?;
+fn leader(servers: &Servers, local: &LocalStream) -> Option<Leader> {
+    let mut info = crate::cluster::info::cluster_info(servers, local)?;
     // Stream info shows no leader once a quorum is offline, which may be just after the election.
     let leader = local.replica.leader();
-    let name = leader.map(|node| cluster.server_name(node));
+    let name = leader.map(|node| servers.server_name(node));
     (info.replicas).retain(|peer| Some(&peer.name) != name.as_ref());
     if info.replicas.is_empty() {
         return None;
@@ -121,20 +121,20 @@ fn leader(cluster: &Arc<Cluster>, local: &LocalStream) -> Option<Leader> {
         account,
         stream,
         leader: name.unwrap_or_default(),
-        replicas: with_leader(cluster, info.replicas, leader),
-        domain: cluster.env.options.domain.clone(),
+        replicas: with_leader(servers, info.replicas, leader),
+        domain: servers.env.options.domain.clone(),
         ..Leader::default()
     })
 }
 
 /// Events count the leader among the replicas, as reports do not.
 fn with_leader(
-    cluster: &Arc<Cluster>,
+    servers: &Servers,
     mut replicas: Vec<PeerInfo>,
     leader: Option<NodeId>,
 ) -> Vec<PeerInfo> {
     replicas.extend(leader.map(|node| PeerInfo {
-        name: cluster.server_name(node),
+        name: servers.server_name(node),
         current: true,
         offline: false,
         active_ns: 0,

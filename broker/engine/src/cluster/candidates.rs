@@ -7,7 +7,7 @@ use jetstream::StreamConfig;
 use jetstream::config::Storage;
 use jetstream::spread::{Location, Overlap, critical_zone};
 
-use crate::cluster::Cluster;
+use crate::cluster::Servers;
 use crate::cluster::membership::Standing;
 use crate::cluster::meta_plan::Plan;
 use crate::cluster::placement::{Candidate, Refusal, Spread, Wanted, place, tag_mismatch};
@@ -25,9 +25,9 @@ pub struct Candidates {
 
 impl Candidates {
     /// Takes the plan, so that replicas which are proposed but not applied count towards every limit.
-    pub fn new(cluster: &Cluster, plan: &Plan<'_>) -> Candidates {
-        let (env, standing) = (&cluster.env, Standing::of(cluster));
-        let nodes: Vec<NodeId> = cluster.meta.read(|meta| {
+    pub fn new(servers: &Servers, plan: &Plan<'_>) -> Candidates {
+        let (env, standing) = (&servers.env, Standing::of(servers));
+        let nodes: Vec<NodeId> = servers.meta.read(|meta| {
             let nodes = meta.servers().keys().copied();
             nodes
                 .filter(|node| standing.is_member(meta, *node))
@@ -35,11 +35,11 @@ impl Candidates {
         });
         // A server whose admission was abandoned keeps its record, but may never return.
         let is_abandoned = |node: NodeId, load: &Load| {
-            load.replicas.streams == 0 && !standing.is_voter(node) && !cluster.is_online(node)
+            load.replicas.streams == 0 && !standing.is_voter(node) && !servers.is_online(node)
         };
         // A store takes over the replicas of its namesakes.
         let load_of = |node| {
-            let namesakes: Vec<NodeId> = cluster.meta.read(|meta| meta.namesakes(node).collect());
+            let namesakes: Vec<NodeId> = servers.meta.read(|meta| meta.namesakes(node).collect());
             let mut load = plan.load(node);
             for namesake in namesakes {
                 load.replicated += plan.load(namesake).replicated;
@@ -50,20 +50,20 @@ impl Candidates {
         let loads = loads
             .filter(|(node, load)| !is_abandoned(*node, load))
             .collect();
-        let group = cluster.meta.group();
-        let (by_node, free_memory_bytes) = cluster.meta.read(|meta| {
+        let group = servers.meta.group();
+        let (by_node, free_memory_bytes) = servers.meta.read(|meta| {
             // If the former store of its name returns before it votes, its replicas are given to that one.
             let is_contested =
                 |node| !standing.is_voter(node) && meta.namesakes(node).next().is_some();
             let has_disk = |node| group.as_ref().is_none_or(|group| group.may_lead(node));
             survey(meta, &loads, |node| {
-                cluster.is_online(node) && !is_contested(node) && has_disk(node)
+                servers.is_online(node) && !is_contested(node) && has_disk(node)
             })
         });
         Candidates {
             by_node,
             free_memory_bytes,
-            cluster: cluster.cluster_name().unwrap_or_default(),
+            cluster: servers.cluster_name().unwrap_or_default(),
             unique_tag: env.options.unique_tag.clone(),
             max_replicated: env.offer().ceilings.max_replicated_streams,
         }

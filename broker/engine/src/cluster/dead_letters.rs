@@ -6,25 +6,26 @@ use consensus::NodeId;
 use jetstream::consumer::DeadLetterInfo;
 use jetstream::dead_letter::{ANY_STREAM, ORIGINS_KEY};
 
-use super::Cluster;
+use super::meta_group::MetaGroup;
+use crate::env::Env;
 use crate::level::Level;
 use crate::meta::{MetaState, StreamKey};
 
 pub(crate) const LEVEL_TOO_LOW: &str =
     "dead letters need feature level 2; finish the upgrade of all brokers";
 
-impl Cluster {
-    /// The servers that hold the stream `target`, or why it gets no dead letters from `origin`.
-    pub(crate) fn dead_letter_route(
-        &self,
-        origin: &StreamKey,
-        target: &str,
-    ) -> Result<Vec<NodeId>, String> {
-        if self.env.level.get() < Level::V2 {
-            return Err(LEVEL_TOO_LOW.to_owned());
-        }
-        let (account, origin) = origin;
-        self.meta.read(|meta| {
+/// The servers that hold the stream `target`, or why it gets no dead letters from `origin`.
+pub(crate) fn route(
+    env: &Env,
+    meta: &MetaGroup,
+    origin: &StreamKey,
+    target: &str,
+) -> Result<Vec<NodeId>, String> {
+    if env.level.get() < Level::V2 {
+        return Err(LEVEL_TOO_LOW.to_owned());
+    }
+    let (account, origin) = origin;
+    meta.read(|meta| {
             let stream = meta.stream(account, target);
             let stream = stream.ok_or("the stream does not exist in this account and cluster")?;
             let accepted = stream.config.check_dead_letters_from(origin);
@@ -36,13 +37,17 @@ impl Cluster {
             }
             Ok(stream.holders().collect())
         })
-    }
+}
 
-    /// Adds the error that the next dead letter would meet, so that it shows before there is one.
-    pub(crate) fn check_dead_letter_route(&self, origin: &StreamKey, info: &mut DeadLetterInfo) {
-        if let Err(error) = self.dead_letter_route(origin, &info.stream) {
-            info.error = Some(error);
-        }
+/// Adds the error that the next dead letter would meet, so that it shows before there is one.
+pub(crate) fn check_route(
+    env: &Env,
+    meta: &MetaGroup,
+    origin: &StreamKey,
+    info: &mut DeadLetterInfo,
+) {
+    if let Err(error) = route(env, meta, origin, &info.stream) {
+        info.error = Some(error);
     }
 }
 

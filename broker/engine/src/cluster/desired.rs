@@ -1,33 +1,32 @@
 //! What a stream's info says about a change of servers.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use consensus::{Members, NodeId};
 use jetstream::api::{DesiredCluster, DesiredOrigin, DesiredPeer, DesiredStatus};
 use jetstream::timestamp::Timestamp;
 
-use crate::cluster::Cluster;
+use crate::cluster::Servers;
 use crate::cluster::candidates::{Candidates, fitting, wanted_replicas};
 use crate::meta::Assignment;
 
 /// Where the stream is to be and what that waits for; `None` if it is where it belongs.
 pub fn describe(
-    cluster: &Arc<Cluster>,
+    servers: &Servers,
     stream: &Assignment,
     members: &Members,
 ) -> Option<DesiredCluster> {
-    let name = cluster.cluster_name().unwrap_or_default();
+    let name = servers.cluster_name().unwrap_or_default();
     let Some(moving) = &stream.moving else {
-        return waiting(cluster, stream).map(|status| DesiredCluster {
+        return waiting(servers, stream).map(|status| DesiredCluster {
             name,
             status: Some(status),
             ..DesiredCluster::default()
         });
     };
     let peers = stream.replicas.iter().map(|node| DesiredPeer {
-        name: cluster.server_name(*node),
-        offline: !cluster.is_online(*node),
+        name: servers.server_name(*node),
+        offline: !servers.is_online(*node),
         peer: node.to_string(),
     });
     Some(DesiredCluster {
@@ -38,18 +37,18 @@ pub fn describe(
             replicas: origin.num_replicas,
             placement: origin.placement.clone(),
         }),
-        status: Some(progress(cluster, stream, members)),
+        status: Some(progress(servers, stream, members)),
     })
 }
 
 /// Why a stream stays where it should not be, if it does.
-fn waiting(cluster: &Arc<Cluster>, stream: &Assignment) -> Option<DesiredStatus> {
-    let unique_tag = cluster.env.options.unique_tag.as_deref();
-    let keep = cluster.meta.read(|meta| fitting(meta, unique_tag, stream));
+fn waiting(servers: &Servers, stream: &Assignment) -> Option<DesiredStatus> {
+    let unique_tag = servers.env.options.unique_tag.as_deref();
+    let keep = servers.meta.read(|meta| fitting(meta, unique_tag, stream));
     if keep.len() >= wanted_replicas(&stream.config) {
         return None;
     }
-    let refusal = Candidates::new(cluster, &cluster.meta.plan())
+    let refusal = Candidates::new(servers, &servers.meta.plan())
         .relocate(stream, &keep)
         .err();
     Some(DesiredStatus {
@@ -61,10 +60,10 @@ fn waiting(cluster: &Arc<Cluster>, stream: &Assignment) -> Option<DesiredStatus>
     })
 }
 
-fn progress(cluster: &Arc<Cluster>, stream: &Assignment, members: &Members) -> DesiredStatus {
+fn progress(servers: &Servers, stream: &Assignment, members: &Members) -> DesiredStatus {
     let wanted: BTreeSet<NodeId> = stream.replicas.iter().copied().collect();
     let names = |nodes: &mut dyn Iterator<Item = NodeId>| {
-        let names: Vec<String> = nodes.map(|node| cluster.server_name(node)).collect();
+        let names: Vec<String> = nodes.map(|node| servers.server_name(node)).collect();
         names.join(", ")
     };
     let is_learning = wanted.iter().any(|node| members.learners.contains(node));
@@ -74,7 +73,7 @@ fn progress(cluster: &Arc<Cluster>, stream: &Assignment, members: &Members) -> D
             .copied()
             .filter(|node| !members.voters.contains(node))
     };
-    let away = || missing().filter(|node| !cluster.is_online(*node));
+    let away = || missing().filter(|node| !servers.is_online(*node));
     let surplus = || {
         members
             .voters

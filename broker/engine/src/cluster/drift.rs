@@ -47,7 +47,7 @@ pub(crate) fn streams(cluster: &Cluster) -> BTreeSet<StreamKey> {
 /// `None` if the stream is as the meta state says. It never waits for a replica's state, which a long apply may hold.
 pub(crate) fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
     let local = cluster.registry.get(&key.0, &key.1);
-    if cluster.exclusion().is_some() {
+    if cluster.member.exclusion().is_some() {
         return local.map(|_| Drift::Excluded);
     }
     let offline = cluster.registry.offline.get(key);

@@ -12,7 +12,7 @@ use consensus::formation::Event;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use super::membership::{Standing, tell};
+use super::membership::Standing;
 use super::{Cluster, RPC_TIMEOUT, read_index};
 use crate::level::Level;
 use crate::meta::MetaState;
@@ -27,15 +27,15 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let (mut asked, mut next_check) = (BTreeSet::new(), Instant::now());
     loop {
-        let peers = cluster.peers_up.lock().clone();
+        let peers = cluster.servers.connected();
         if peers != asked || Instant::now() >= next_check {
             check(&cluster).await;
             (asked, next_check) = (peers, Instant::now() + CHECK_INTERVAL);
         }
-        match cluster.exclusion() {
+        match cluster.member.exclusion() {
             Some(_) if is_readmitted(&cluster).await => set(&cluster, None),
             // It may hold the only replica of a stream.
-            Some(Exclusion::Removed) => tell(&cluster, Event::JoinsAnew),
+            Some(Exclusion::Removed) => cluster.member.notify_formation(Event::JoinsAnew),
             Some(Exclusion::Replaced) | None => {}
         }
         sleep(POLL_INTERVAL).await;
@@ -46,10 +46,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 pub(crate) async fn check(cluster: &Cluster) {
     let env = &cluster.env;
     let has_joined = cluster.meta.read(|meta| is_listed(meta, env.node()));
-    if env.level.get() < Level::V3 || !(has_joined || cluster.exclusion().is_some()) {
+    if env.level.get() < Level::V3 || !(has_joined || cluster.member.exclusion().is_some()) {
         return;
     }
-    let Some(id) = cluster.lineage.borrow().cluster else {
+    let Some(id) = cluster.member.lineage.borrow().cluster else {
         return;
     };
     let request = rpc::IsExcluded {
@@ -57,7 +57,7 @@ pub(crate) async fn check(cluster: &Cluster) {
         name: env.options.server_name.clone(),
     };
     let ask = |peer| rpc::call(&*env.peers, peer, &request, RPC_TIMEOUT);
-    let peers = cluster.peers_up.lock().clone();
+    let peers = cluster.servers.connected();
     let answers = join_all(peers.into_iter().map(ask)).await;
     if let Some(exclusion) = answers.into_iter().flatten().flatten().max() {
         set(cluster, Some(exclusion));
@@ -70,7 +70,7 @@ pub(crate) async fn judge(
     node: NodeId,
     request: &rpc::IsExcluded,
 ) -> Option<Exclusion> {
-    if cluster.lineage.borrow().cluster != Some(request.cluster) {
+    if cluster.member.lineage.borrow().cluster != Some(request.cluster) {
         return None;
     }
     let judge = || {
@@ -85,28 +85,28 @@ pub(crate) async fn judge(
             })
     };
     judge()?;
-    read_index::catch_up(cluster).await.then(judge)?
+    read_index::catch_up(&cluster.servers).await.then(judge)?
 }
 
 fn set(cluster: &Cluster, exclusion: Option<Exclusion>) {
-    if cluster.exclusion() == exclusion {
+    if cluster.member.exclusion() == exclusion {
         return;
     }
     match exclusion {
         Some(exclusion) => tracing::error!("{exclusion}"),
         None => tracing::info!("this server is a member of the JetStream cluster again"),
     }
-    cluster.exclusion.send_replace(exclusion);
+    cluster.member.exclusion.send_replace(exclusion);
 }
 
 /// Whether a current meta state shows this server as a member.
 async fn is_readmitted(cluster: &Cluster) -> bool {
     let here = cluster.env.node();
     let is_member = || {
-        let standing = Standing::of(cluster);
+        let standing = Standing::of(&cluster.servers);
         standing.is_voter(here) && cluster.meta.read(|meta| standing.is_member(meta, here))
     };
-    is_member() && read_index::catch_up(cluster).await && is_member()
+    is_member() && read_index::catch_up(&cluster.servers).await && is_member()
 }
 
 fn is_listed(meta: &MetaState, node: NodeId) -> bool {

@@ -1,17 +1,18 @@
 //! Applies the rules of [`ForeignStore`] to this server.
 
-use super::Cluster;
+use super::LocalMember;
 use crate::foreign::{ForeignStore, StoreState};
 
-impl Cluster {
+impl LocalMember {
     pub fn store_state(&self) -> StoreState {
         let has_streams = self
+            .servers
             .meta
             .read(|meta| meta.streams().iter().next().is_some());
         let has_fenced = !self.lineage.borrow().fenced.is_empty();
         StoreState {
             is_empty: self.is_ready() && !has_streams,
-            is_recovered: has_fenced && self.meta_leader().is_some(),
+            is_recovered: has_fenced && self.servers.meta_leader().is_some(),
         }
     }
 
@@ -26,12 +27,12 @@ impl Cluster {
     }
 
     fn explain_foreign_stores(&self, keep: fn(&ForeignStore, StoreState) -> bool) -> Vec<String> {
-        let stores = self.env.peers.foreign_stores();
+        let stores = self.servers.env.peers.foreign_stores();
         let cluster = self.lineage.borrow().cluster;
         let Some(cluster) = cluster.filter(|_| !stores.is_empty()) else {
             return Vec::new();
         };
-        let (name, own) = (&self.env.options.server_name, self.store_state());
+        let (name, own) = (&self.servers.env.options.server_name, self.store_state());
         let kept = stores.iter().filter(|store| keep(store, own));
         kept.map(|store| store.explain(name, cluster, own))
             .collect()

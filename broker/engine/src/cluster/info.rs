@@ -3,10 +3,9 @@
 use consensus::{Group, ReplicaStatus};
 use jetstream::api::{ClusterInfo, PeerInfo};
 use jetstream::timestamp::Timestamp;
-use std::sync::Arc;
 
 use super::desired;
-use crate::cluster::Cluster;
+use crate::cluster::Servers;
 use crate::leader::LocalStream;
 
 /// What people call the group of a stream.
@@ -14,22 +13,22 @@ pub fn raft_group_name(group: u64) -> String {
     format!("S-{group:x}")
 }
 
-fn is_quorum_online(cluster: &Cluster, group: &Group) -> bool {
+fn is_quorum_online(servers: &Servers, group: &Group) -> bool {
     group.voter_sets().iter().all(|voters| {
-        let online = voters.iter().filter(|node| cluster.is_online(**node));
+        let online = voters.iter().filter(|node| servers.is_online(**node));
         online.count() * 2 > voters.len()
     })
 }
 
 /// The servers behind a stream; `None` on a server that stands alone.
-pub fn cluster_info(cluster: &Arc<Cluster>, local: &LocalStream) -> Option<ClusterInfo> {
-    let name = cluster.cluster_name()?;
+pub fn cluster_info(servers: &Servers, local: &LocalStream) -> Option<ClusterInfo> {
+    let name = servers.cluster_name()?;
     let assignment = local.replica.assignment.read().clone();
     // An idle leader steps down only when its next command is refused.
     let has_quorum = local
         .replica
         .group()
-        .is_none_or(|group| is_quorum_online(cluster, group));
+        .is_none_or(|group| is_quorum_online(servers, group));
     let leader = local.replica.leader().filter(|_| has_quorum);
     let known = local
         .replica
@@ -51,8 +50,8 @@ pub fn cluster_info(cluster: &Arc<Cluster>, local: &LocalStream) -> Option<Clust
     let is_steady = leader.is_some() && assignment.moving.is_none();
     let is_removed = |node| {
         is_steady
-            && !cluster.is_online(node)
-            && !cluster.meta.read(|meta| meta.servers().contains_key(&node))
+            && !servers.is_online(node)
+            && !servers.meta.read(|meta| meta.servers().contains_key(&node))
     };
     let others = assignment
         .holders()
@@ -61,9 +60,9 @@ pub fn cluster_info(cluster: &Arc<Cluster>, local: &LocalStream) -> Option<Clust
         let status = known.iter().find(|local| local.node == node);
         let votes = voter_sets.iter().all(|voters| voters.contains(&node));
         PeerInfo {
-            name: cluster.server_name(node),
+            name: servers.server_name(node),
             current: votes && status.is_some_and(|status| status.current),
-            offline: !cluster.env.peers.is_online(node),
+            offline: !servers.env.peers.is_online(node),
             active_ns: status
                 .and_then(|status| status.last_seen_ns)
                 .and_then(|ns| i64::try_from(ns).ok())
@@ -76,16 +75,16 @@ pub fn cluster_info(cluster: &Arc<Cluster>, local: &LocalStream) -> Option<Clust
         name,
         raft_group: raft_group_name(assignment.group),
         leader: leader
-            .map(|node| cluster.server_name(node))
+            .map(|node| servers.server_name(node))
             .unwrap_or_default(),
         leader_since: local
             .leadership()
             .filter(|_| has_quorum)
             .map(|leadership| Timestamp(leadership.since_ns)),
-        system_account: !cluster.env.system_account().is_empty(),
-        traffic_account: cluster.env.system_account().to_owned(),
+        system_account: !servers.env.system_account().is_empty(),
+        traffic_account: servers.env.system_account().to_owned(),
         replicas: replicas.collect(),
-        desired: desired::describe(cluster, &assignment, &members),
+        desired: desired::describe(servers, &assignment, &members),
     })
 }
 
@@ -113,7 +112,7 @@ pub struct MetaCluster {
     pub evacuating: Vec<String>,
 }
 
-impl Cluster {
+impl Servers {
     /// `None` on a server that stands alone.
     pub(crate) fn meta_info(&self, pending_requests: usize) -> Option<MetaCluster> {
         let name = self.cluster_name()?;

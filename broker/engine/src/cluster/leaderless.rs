@@ -1,16 +1,16 @@
-//! Whether anybody leads JetStream, as far as this server can tell.
+//! Detects that JetStream has had no meta leader for some time.
 //!
 //! Every server of a cluster gets every API request, and the leader concerned answers. A server that
 //! cannot serve may not answer in its place: clients take the first answer that comes.
 
 use std::time::Duration;
 
-use crate::cluster::Cluster;
+use super::LocalMember;
 use consensus::Group;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long nobody has to have led before clients are told so: nats-server's time, too.
+/// How long there must be no leader before clients get an error. nats-server waits as long.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
 
 /// Since when no leader is known.
@@ -34,13 +34,13 @@ impl Leaderless {
     }
 }
 
-impl Cluster {
-    /// Looks whether there is a leader; to be called again and again in a cluster.
+impl LocalMember {
+    /// Checks for a meta leader. A clustered server calls it periodically.
     pub(crate) fn look_for_leader(&self, is_member: bool) {
         let is_led = match self.is_ready() {
             true => self.has_meta_leader(),
             // Its own replica is not open yet; those it is connected to have theirs.
-            false => is_member && !self.peers_up.lock().is_empty(),
+            false => is_member && !self.servers.connected().is_empty(),
         };
         self.leaderless.note(is_led);
     }
@@ -48,12 +48,12 @@ impl Cluster {
     fn has_meta_leader(&self) -> bool {
         // A leader stays in its role when it loses its quorum.
         let has_quorum = |group: Group| group.hears_majority() != Some(false);
-        self.meta_leader().is_some() && self.meta.group().is_none_or(has_quorum)
+        self.servers.meta_leader().is_some() && self.servers.meta.group().is_none_or(has_quorum)
     }
 
     /// Whether to tell clients that JetStream is not available.
     pub(crate) fn is_unavailable(&self) -> bool {
-        match self.env.is_clustered() {
+        match self.servers.env.is_clustered() {
             // A leader may have been elected since the last look, and health reports show that at once.
             true => {
                 self.leaderless.lasts() && !(self.is_ready() && self.has_meta_leader())

@@ -20,7 +20,9 @@ use tokio::time::Instant;
 use crate::cluster::meta_plan::{Plan, Underway};
 use crate::executions::{Executions, Recorder};
 use crate::level::Level;
+use crate::meta::ServerFacts;
 use crate::meta::{Assignment, MetaCommand, MetaEvent, MetaState, StreamKey};
+use consensus::NodeId;
 use encoding::{Checkpoint, Held};
 
 const FILE: &str = "meta";
@@ -178,6 +180,35 @@ impl MetaGroup {
     /// Proposes a change that depends on nothing.
     pub fn propose(&self, command: &MetaCommand) -> Result<(), ProposeError> {
         self.plan().propose(command)
+    }
+
+    /// On the meta leader: records a member's facts if they have changed. Those of a removed server are ignored.
+    pub(crate) fn put_facts(&self, node: NodeId, facts: ServerFacts) {
+        let known = self.read(|meta| meta.servers().get(&node) == Some(&facts));
+        let members = self.group().map(|group| group.members());
+        let is_member = members.is_some_and(|members| {
+            members.voters.contains(&node) || members.learners.contains(&node)
+        });
+        if !known && is_member && self.is_leader() {
+            self.propose(&MetaCommand::PutServer { node, facts }).ok();
+        }
+    }
+
+    /// On the meta leader: removes a stream whose restore was aborted.
+    pub fn remove_abandoned(&self, account: String, name: String, group: u64) {
+        let is_same = self.read(|meta| {
+            let stream = meta.stream(&account, &name);
+            stream.is_some_and(|stream| stream.group == group && stream.is_restored)
+        });
+        if is_same && self.is_leader() {
+            let command = MetaCommand::RemoveStream {
+                account,
+                name,
+                reply: None,
+            };
+            // The stream's leader repeats its report until the stream is gone.
+            self.propose(&command).ok();
+        }
     }
 
     pub(crate) fn send(&self, command: &MetaCommand) -> Result<(), ProposeError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::Cluster;
+use super::meta_group::MetaGroup;
 use crate::meta::StreamKey;
 use crate::replica;
 
@@ -162,14 +162,14 @@ impl OfflineReplicas {
     }
 }
 
-impl Cluster {
+impl OfflineReplicas {
     /// Why this server cannot serve a stream that a newer one created or changed.
-    pub(crate) fn unsupported(&self, key: &StreamKey) -> Option<String> {
-        let here = self.registry.offline.reason(key);
+    pub(crate) fn unsupported(&self, meta: &MetaGroup, key: &StreamKey) -> Option<String> {
+        let here = self.reason(key);
         let here = here.filter(|reason| reason.is_unsupported);
         match here {
             Some(reason) => Some(reason.text),
-            None => self.meta.assignment(key)?.unsupported(),
+            None => meta.assignment(key)?.unsupported(),
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::Cluster;
+use super::Servers;
 use super::meta_group::MetaGroup;
 use crate::peer::rpc;
 
@@ -14,14 +14,14 @@ const APPLY_POLL: Duration = Duration::from_millis(5);
 
 /// Waits until the meta state here has everything that was committed before the call. False if there is no meta
 /// leader to confirm that, or it takes too long.
-pub(crate) async fn catch_up(cluster: &Cluster) -> bool {
-    let meta = &cluster.meta;
+pub(crate) async fn catch_up(servers: &Servers) -> bool {
+    let meta = &servers.meta;
     let caught_up = async {
-        let index = match cluster.meta_leader()? {
-            leader if leader == cluster.env.node() => confirm(meta).await?,
+        let index = match servers.meta_leader()? {
+            leader if leader == servers.env.node() => confirm(meta).await?,
             leader => {
                 let request = rpc::MetaReadIndex {};
-                rpc::call(&*cluster.env.peers, leader, &request, CATCH_UP_MAX).await??
+                rpc::call(&*servers.env.peers, leader, &request, CATCH_UP_MAX).await??
             }
         };
         while meta.group()?.applied_index() < index {

@@ -1,28 +1,28 @@
 //! Leadership transfers, and the choice of the next leader.
 
-use crate::cluster::Cluster;
+use super::Registry;
+use crate::cluster::Servers;
 use consensus::{ChangeError, Group, NodeId};
 use futures::StreamExt;
-use std::sync::Arc;
 
 /// Leadership transfers that run at the same time.
 const TRANSFERS_AT_ONCE: usize = 64;
 
 /// Transfers every leadership of this server that another replica can take.
-pub async fn hand_over_all(cluster: &Arc<Cluster>, is_stopping: bool) {
-    if !cluster.env.is_clustered() {
+pub async fn hand_over_all(servers: &Servers, registry: &Registry, is_stopping: bool) {
+    if !servers.env.is_clustered() {
         return;
     }
-    hand_over_meta(cluster).await;
-    let mut led = cluster.registry.all();
+    hand_over_meta(servers).await;
+    let mut led = registry.all();
     led.retain(|local| local.replica.is_leader());
     futures::stream::iter(led)
         .for_each_concurrent(TRANSFERS_AT_ONCE, |local| async move {
             if let Some(group) = local.replica.group()
-                && let Some(target) = successor(cluster, group, |_| true)
+                && let Some(target) = successor(servers, group, |_| true)
             {
                 // A successor that is left without a quorum could neither serve nor end the waiting pulls.
-                let transfer = match is_stopping && !others_have_quorum(cluster, group) {
+                let transfer = match is_stopping && !others_have_quorum(servers, group) {
                     true => group.transfer_leader(Some(target)).await,
                     false => local.transfer_leader(target, None).await,
                 };
@@ -32,17 +32,17 @@ pub async fn hand_over_all(cluster: &Arc<Cluster>, is_stopping: bool) {
         .await;
 }
 
-fn others_have_quorum(cluster: &Cluster, group: &Group) -> bool {
+fn others_have_quorum(servers: &Servers, group: &Group) -> bool {
     let voters = group.members().voters;
-    let remains = |node: &&NodeId| **node != cluster.env.node() && cluster.is_online(**node);
+    let remains = |node: &&NodeId| **node != servers.env.node() && servers.is_online(**node);
     voters.iter().filter(remains).count() > voters.len() / 2
 }
 
 /// Hands the meta group over, if this server leads it.
-pub async fn hand_over_meta(cluster: &Arc<Cluster>) {
-    if cluster.meta.is_leader()
-        && let Some(group) = cluster.meta.group()
-        && let Some(target) = successor(cluster, &group, |_| true)
+pub async fn hand_over_meta(servers: &Servers) {
+    if servers.meta.is_leader()
+        && let Some(group) = servers.meta.group()
+        && let Some(target) = successor(servers, &group, |_| true)
     {
         log_failure(&group, group.transfer_leader(Some(target)).await);
     }
@@ -59,19 +59,19 @@ fn log_failure(group: &Group, transfer: Result<NodeId, ChangeError>) {
 /// A replica that may lead next: current, connected, voting, not evacuated, and `accepted`. The choice differs by group, so
 /// that many leaderships spread over several servers.
 pub fn successor(
-    cluster: &Cluster,
+    servers: &Servers,
     group: &Group,
     accepted: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
-    let is_evacuating = |node| cluster.meta.read(|meta| meta.is_evacuating(node));
-    any_successor(cluster, group, |node| {
+    let is_evacuating = |node| servers.meta.read(|meta| meta.is_evacuating(node));
+    any_successor(servers, group, |node| {
         accepted(node) && !is_evacuating(node)
     })
 }
 
 /// The same, even on a server that is being evacuated.
 pub fn any_successor(
-    cluster: &Cluster,
+    servers: &Servers,
     group: &Group,
     accepted: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
@@ -81,7 +81,7 @@ pub fn any_successor(
         .into_iter()
         .filter(|replica| voters.contains(&replica.node) && accepted(replica.node))
         .filter(|replica| group.may_lead(replica.node))
-        .filter(|replica| cluster.is_online(replica.node) && replica.last_seen_ns.is_some())
+        .filter(|replica| servers.is_online(replica.node) && replica.last_seen_ns.is_some())
         .collect();
     if able.iter().any(|replica| replica.current) {
         able.retain(|replica| replica.current);

@@ -60,7 +60,7 @@ fn interval(archive: &Archive) -> Duration {
 }
 
 fn owners(cluster: &Cluster) -> Owners {
-    let (env, lineage) = (&cluster.env, cluster.lineage.borrow());
+    let (env, lineage) = (&cluster.env, cluster.member.lineage.borrow());
     let Some(id) = lineage.cluster.filter(|_| env.is_clustered()) else {
         let current = Owners::standalone_id(env.node(), standalone::is_rescued(env));
         return Owners {
@@ -68,7 +68,7 @@ fn owners(cluster: &Cluster) -> Owners {
             founder: None,
         };
     };
-    let founders = cluster.founders.lock();
+    let founders = cluster.member.founders.lock();
     let founder = founders
         .first()
         .filter(|_| founders.len() == 1 && lineage.fenced.is_empty());

@@ -55,7 +55,9 @@ pub(super) async fn spread_leaderships(
 ) {
     leaders.update(cluster);
     let mut led = leaders.led.clone();
-    if cluster.is_evacuating() || !led.values().any(|(own, theirs)| has_surplus(*own, *theirs)) {
+    if cluster.servers.is_evacuating()
+        || !led.values().any(|(own, theirs)| has_surplus(*own, *theirs))
+    {
         return;
     }
     let replicas = cluster.registry.all();
@@ -125,7 +127,7 @@ fn relieved_by(cluster: &Arc<Cluster>, group: &Group, led: &Led) -> Option<NodeI
     if !has_surplus(own, theirs) {
         return None;
     }
-    succession::successor(cluster, group, |node| node == fewest)
+    succession::successor(&cluster.servers, group, |node| node == fewest)
 }
 
 fn has_surplus(own: usize, theirs: usize) -> bool {

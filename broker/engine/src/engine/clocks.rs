@@ -186,7 +186,7 @@ pub(super) fn vote(env: &Env) -> Option<i64> {
 }
 
 fn peers_up(cluster: &Cluster) -> BTreeSet<NodeId> {
-    cluster.peers_up.lock().clone()
+    cluster.servers.connected()
 }
 
 /// What peers have said about the time.

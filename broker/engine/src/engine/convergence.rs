@@ -42,7 +42,7 @@ async fn claim(cluster: &Cluster, replica: &Replica, assignment: &Assignment) ->
     // Below level 3 only the meta leader can tell. It also has the last word after a forced recovery, in which a corrupt
     // replica can keep a version that the meta state never received.
     if !is_versioned || assignment.version < logged {
-        let is_current = read_index::catch_up(cluster).await
+        let is_current = read_index::catch_up(&cluster.servers).await
             && cluster.meta.assignment(&assignment.key()).as_ref() == Some(assignment);
         if !is_current {
             return false;
@@ -172,7 +172,9 @@ async fn write_members(cluster: &Arc<Cluster>, group: &Group, assignment: &Assig
     let change = async {
         let with_leader: BTreeSet<NodeId> = wanted.iter().copied().chain([here]).collect();
         if !drift::has_members(group, &with_leader) {
-            let away = wanted.iter().filter(|node| !cluster.is_online(**node));
+            let away = wanted
+                .iter()
+                .filter(|node| !cluster.servers.is_online(**node));
             let away = away.copied().collect();
             group.change_members_without(with_leader, &away).await?;
         }
@@ -182,8 +184,8 @@ async fn write_members(cluster: &Arc<Cluster>, group: &Group, assignment: &Assig
         // A leader that is leaving transfers first, which avoids an election. The next leader removes it.
         let stays = |node| wanted.contains(&node);
         // A move to a server that is evacuated meanwhile has to end before the stream can move on.
-        let next = succession::successor(cluster, group, stays)
-            .or_else(|| succession::any_successor(cluster, group, stays));
+        let next = succession::successor(&cluster.servers, group, stays)
+            .or_else(|| succession::any_successor(&cluster.servers, group, stays));
         let next = next.ok_or(ChangeError::NoTarget)?;
         let local = cluster
             .registry
@@ -215,7 +217,7 @@ async fn report_moved(cluster: &Cluster, assignment: &Assignment) {
         replicas: assignment.replicas.clone(),
         version: assignment.version,
     };
-    match cluster.meta_leader() {
+    match cluster.servers.meta_leader() {
         Some(leader) if leader == cluster.env.node() => cluster.meta.plan().finish_move(&report),
         Some(leader) => drop(rpc::call(&*cluster.env.peers, leader, &report, REPORT_TIMEOUT).await),
         None => {}

@@ -125,7 +125,7 @@ async fn end_abandoned(
     let seen = abandoned(cluster, origins);
     if seen.is_empty()
         || !is_directory_current(federation).await
-        || !read_index::catch_up(cluster).await
+        || !read_index::catch_up(&cluster.servers).await
     {
         return;
     }

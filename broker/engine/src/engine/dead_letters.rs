@@ -168,7 +168,12 @@ impl Copier<'_> {
         batch: DeadLetterBatch,
     ) -> Result<DeadLetterReceipt, String> {
         let (env, origin) = (&self.cluster.env, self.local.replica.key());
-        let mut holders = self.cluster.dead_letter_route(&origin, &target)?;
+        let mut holders = crate::cluster::dead_letters::route(
+            &self.cluster.env,
+            &self.cluster.meta,
+            &origin,
+            &target,
+        )?;
         let local = self.cluster.registry.get(&origin.0, &target);
         let likely = local
             .and_then(|local| local.replica.leader())

@@ -91,7 +91,7 @@ struct Node {
 }
 
 async fn run(api: Arc<Api>, quotas: Arc<Quotas>) {
-    api.cluster.ready().await;
+    api.cluster.member.ready().await;
     let (sender, mut letters) = mpsc::channel(WAITING_MAX);
     let mailbox = Arc::new(Mailbox(sender));
     let env = &api.cluster.env;
@@ -225,7 +225,7 @@ impl Node {
         let (api, cluster): (Arc<Api>, _) = (Arc::clone(&self.api), heartbeat.cluster.clone());
         if cluster == self.name {
             let is_ours = heartbeat.node == api.cluster.env.node()
-                || api.cluster.is_online(heartbeat.node)
+                || api.cluster.servers.is_online(heartbeat.node)
                 || api
                     .cluster
                     .meta
@@ -284,7 +284,7 @@ async fn answer(api: &Arc<Api>, Envelope { from, votes, call }: Envelope) -> Opt
         Call::Forget(call) => call.reply(federation.forget(&call.cluster).await.then_some(true)?),
         Call::Refresh => wire::Refresh.reply(federation.sync_all().await),
         Call::Probe(probe) => probe.reply(match api.accounts.allowance(&probe.account) {
-            Some(_) => api::assignment::probe(&api.cluster, &probe.config, &[]),
+            Some(_) => crate::cluster::assignment::probe(&api.cluster.servers, &probe.config, &[]),
             None => Err(Refusal::default()),
         }),
         Call::Prepare(arrival) => arrival.reply(

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::Engine;
 use crate::cluster::Cluster;
-use crate::cluster::membership::{admit, tell};
+
 use crate::cluster::meta_group::Change;
 use crate::identity::store_identity;
 use crate::peer::{Lineage, rpc};
@@ -60,19 +60,18 @@ impl Founding {
 
 pub(super) fn receive(cluster: &Arc<Cluster>, from: NodeId, message: &[u8]) {
     if let Some(message) = Message::decode(message) {
-        tell(cluster, Event::Received(from, message));
+        cluster
+            .member
+            .notify_formation(Event::Received(from, message));
     }
 }
 
 pub(super) fn peer_changed(cluster: &Arc<Cluster>, node: NodeId, is_up: bool) {
-    tell(
-        cluster,
-        if is_up {
-            Event::Connected(node)
-        } else {
-            Event::Disconnected(node)
-        },
-    );
+    cluster.member.notify_formation(if is_up {
+        Event::Connected(node)
+    } else {
+        Event::Disconnected(node)
+    });
 }
 
 /// Bootstraps or joins the cluster, and then handles other servers' requests to join.
@@ -91,7 +90,7 @@ pub(super) async fn run(
     let identity = migration::migrate_store(&engine.cluster, settings.cluster, identity).await;
     announce(&engine.cluster, &identity);
     let started = tokio::time::Instant::now();
-    engine.cluster.start.set((started, settings.expected)).ok();
+    engine.cluster.servers.set_start(started, settings.expected);
     let mut formation = Formation::new(settings, identity);
     if is_join_only {
         formation.join_only();
@@ -123,11 +122,11 @@ pub(super) async fn run(
 
 fn announce(cluster: &Cluster, identity: &Identity) {
     let lineage = Lineage {
-        fenced_stores: cluster.lineage.borrow().fenced_stores.clone(),
+        fenced_stores: cluster.member.lineage.borrow().fenced_stores.clone(),
         ..Lineage::of(identity)
     };
-    if *cluster.lineage.borrow() != lineage {
-        cluster.lineage.send_replace(lineage);
+    if *cluster.member.lineage.borrow() != lineage {
+        cluster.member.lineage.send_replace(lineage);
     }
 }
 
@@ -175,14 +174,14 @@ impl Driver {
             Action::Send(to, message) => self.send(to, &message),
             Action::Start(membership) => self.start(membership),
             Action::Admit { node, name, .. } => {
-                let cluster = self.engine.cluster.clone();
-                if cluster.meta.is_leader()
+                let changes = self.engine.api.membership.clone();
+                if self.engine.meta().is_leader()
                     && let Some(membership) = self.formation.membership().cloned()
                 {
                     let founder = membership.founder_names.get(&name).copied();
                     // Only with its replica open can it catch up.
                     self.send(node, &Message::Welcome(membership));
-                    let admission = async move { admit(&cluster, node, &name, founder).await };
+                    let admission = async move { changes.admit(node, &name, founder).await };
                     self.engine.cluster.tasks.spawn(admission);
                 }
             }
@@ -225,6 +224,7 @@ impl Driver {
         let engine = self.engine.clone();
         engine
             .cluster
+            .member
             .founders
             .lock()
             .clone_from(&membership.founders);
@@ -246,9 +246,9 @@ impl Driver {
             self.forget_disconnected();
         }
         self.say_status();
-        self.engine.cluster.announce_fenced_stores();
+        self.engine.cluster.member.announce_fenced_stores();
         let is_member = self.formation.membership().is_some();
-        self.engine.cluster.look_for_leader(is_member);
+        self.engine.cluster.member.look_for_leader(is_member);
         let Some(group) = self.engine.meta().group() else {
             return;
         };
@@ -292,7 +292,7 @@ impl Driver {
             return;
         }
         if self.engine.meta().is_leader() {
-            self.engine.cluster.put_facts(here, facts);
+            self.engine.cluster.meta.put_facts(here, facts);
         } else if let Some(leader) = self.engine.meta_leader() {
             let request = rpc::ReportFacts { node: here, facts };
             let call = rpc::call(&*self.engine.env().peers, leader, &request, SEND_TIMEOUT);
@@ -304,7 +304,7 @@ impl Driver {
 
     /// A greeting may be handled after its sender has disconnected. The sender would keep its name for good.
     fn forget_disconnected(&mut self) {
-        let connected = self.engine.cluster.peers_up.lock().clone();
+        let connected = self.engine.cluster.servers.connected();
         let gone = self.formation.peers().filter(|it| !connected.contains(it));
         for peer in gone.collect::<Vec<_>>() {
             self.handle(Event::Disconnected(peer));

@@ -92,8 +92,12 @@ impl Engine {
             }
         });
         for info in numbers.iter_mut().flat_map(|one| &mut one.dead_letter) {
-            self.cluster
-                .check_dead_letter_route(&local.replica.key(), info);
+            crate::cluster::dead_letters::check_route(
+                &self.cluster.env,
+                &self.cluster.meta,
+                &local.replica.key(),
+                info,
+            );
         }
         numbers
     }
@@ -132,7 +136,7 @@ impl Engine {
 
     /// `None` on a standalone server.
     pub fn meta_cluster(&self) -> Option<MetaCluster> {
-        self.cluster.meta_info(self.waiting_requests())
+        self.cluster.servers.meta_info(self.waiting_requests())
     }
 
     fn waiting_requests(&self) -> usize {

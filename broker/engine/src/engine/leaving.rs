@@ -3,8 +3,6 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use consensus::NodeId;
-
 use super::Engine;
 use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::succession;
@@ -21,7 +19,7 @@ impl Engine {
     /// Tells the other servers that this one is about to stop, and hands over all leaderships.
     pub async fn leave(&self) {
         self.say_leaving().await;
-        succession::hand_over_all(&self.cluster, true).await;
+        succession::hand_over_all(&self.cluster.servers, &self.cluster.registry, true).await;
     }
 
     /// Hands over all leaderships and stops all groups.
@@ -70,7 +68,7 @@ impl Engine {
     /// Tells the other servers that this one stops, so that servers that stop together do not wait
     /// for each other to take their leaderships.
     async fn say_leaving(&self) {
-        let peers: Vec<NodeId> = self.cluster.peers_up.lock().iter().copied().collect();
+        let peers = self.cluster.servers.connected();
         let request = rpc::Leaving {};
         let calls: Vec<_> = peers
             .into_iter()

@@ -100,8 +100,8 @@ fn find_stream(cluster: &Cluster, account: &str, subject: &[u8]) -> Option<Strea
 }
 
 async fn catch_up(cluster: &Cluster) {
-    cluster.ready().await;
-    while cluster.env.is_clustered() && !read_index::catch_up(cluster).await {
+    cluster.member.ready().await;
+    while cluster.env.is_clustered() && !read_index::catch_up(&cluster.servers).await {
         sleep(RETRY).await;
     }
     if !cluster.env.level.allows(Level::V3).await {

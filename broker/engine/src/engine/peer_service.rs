@@ -25,14 +25,14 @@ impl Engine {
                 rpc.reply(())
             }
             Request::ReportFacts(rpc) => {
-                cluster.put_facts(rpc.node, rpc.facts.clone());
+                cluster.meta.put_facts(rpc.node, rpc.facts.clone());
                 rpc.reply(())
             }
             Request::Leaving(rpc) => {
                 env.consensus.set_reachable(from, false);
                 rpc.reply(())
             }
-            Request::IsUnreachable(rpc) => rpc.reply(!cluster.is_online(rpc.node)),
+            Request::IsUnreachable(rpc) => rpc.reply(!cluster.servers.is_online(rpc.node)),
             Request::AcceptedLevel(rpc) => rpc.reply(upgrade::accepted(env)),
             Request::Time(rpc) => rpc.reply(super::clocks::vote(env)),
             Request::TrustedTime(rpc) => rpc.reply(env.clock.read().trusted_ns()),
@@ -46,7 +46,7 @@ impl Engine {
                 rpc.reply(api::local_stream_infos(cluster, &rpc.account, &rpc.names))
             }
             Request::AccountUsage(rpc) => {
-                rpc.reply(api.accounts.account_report(cluster, &rpc.account))
+                rpc.reply(api.accounts.account_report(&cluster.registry, &rpc.account))
             }
             Request::ReportUsage(rpc) => {
                 self.quotas.set_report(from, rpc.accounts.clone());
@@ -79,7 +79,9 @@ impl Engine {
                 rpc.reply(())
             }
             Request::ReportRestoreFailed(rpc) => {
-                cluster.remove_abandoned(rpc.account.clone(), rpc.name.clone(), rpc.group);
+                cluster
+                    .meta
+                    .remove_abandoned(rpc.account.clone(), rpc.name.clone(), rpc.group);
                 rpc.reply(())
             }
 

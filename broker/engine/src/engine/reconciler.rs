@@ -26,7 +26,7 @@ use crate::blocking;
 use crate::cluster::drift::{self, Drift};
 use crate::cluster::meta_group::Change;
 use crate::cluster::offline::Reason;
-use crate::cluster::{Cluster, membership, read_index};
+use crate::cluster::{Cluster, read_index};
 use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaEvent, ReplyTo, StreamKey};
 use crate::recovery::{self, orphans};
@@ -114,7 +114,7 @@ impl Reconciler {
     pub(super) async fn run(mut self) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut exclusion = self.cluster.exclusion.subscribe();
+        let mut exclusion = self.cluster.member.exclusion.subscribe();
         loop {
             tokio::select! {
                 biased;
@@ -299,7 +299,7 @@ impl Reconciler {
             MetaEvent::Updated { .. } | MetaEvent::DirectoryChanged => {
                 self.streams_changed.notify_one();
             }
-            MetaEvent::ServerRemoved(node) => membership::keep_out(&self.cluster, *node),
+            MetaEvent::ServerRemoved(node) => self.cluster.member.keep_out(*node),
             _ => {}
         }
         responses::respond_to(&self.cluster, &self.api.router, event);
@@ -417,7 +417,9 @@ impl Reconciler {
         let departed = std::mem::take(&mut self.departed);
         self.cluster.tasks.spawn(async move {
             // After a failure, the next tick finds these streams again.
-            let confirmed = read_index::catch_up(&cluster).await.then_some(departed);
+            let confirmed = read_index::catch_up(&cluster.servers)
+                .await
+                .then_some(departed);
             finished.send(Finished::ReadIndex(confirmed)).ok();
         });
     }

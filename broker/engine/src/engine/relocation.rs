@@ -40,8 +40,8 @@ pub(super) async fn run(cluster: Arc<Cluster>, uplinks: Arc<Uplinks>) {
             let is_spread = spread::improve(&cluster).await;
             all_placed_at = applied.filter(|_| is_placed && is_spread);
         }
-        if cluster.is_evacuating() {
-            succession::hand_over_all(&cluster, false).await;
+        if cluster.servers.is_evacuating() {
+            succession::hand_over_all(&cluster.servers, &cluster.registry, false).await;
         }
         uplinks::migrate(&cluster, &uplinks).await;
         rounds = rounds.wrapping_add(1);
@@ -69,7 +69,7 @@ fn keep_placed(cluster: &Cluster) -> bool {
         return true;
     }
     let mut room = MOVES_AT_ONCE.saturating_sub(moving);
-    let mut candidates = Candidates::new(cluster, &plan);
+    let mut candidates = Candidates::new(&cluster.servers, &plan);
     for (stream, keep) in misplaced {
         let is_new_move = stream.moving.is_none();
         if plan.is_underway(&stream.key()) || is_new_move && room == 0 {

@@ -27,7 +27,7 @@ pub(super) async fn improve(cluster: &Arc<Cluster>) -> bool {
     if exposed.is_empty() {
         return true;
     }
-    let are_located = || Candidates::new(cluster, &cluster.meta.plan()).are_all_located();
+    let are_located = || Candidates::new(&cluster.servers, &cluster.meta.plan()).are_all_located();
     if cluster.env.level.get() < Level::V3 || !are_located() {
         return false;
     }
@@ -48,7 +48,7 @@ async fn measure(cluster: &Arc<Cluster>, streams: &[StreamKey]) -> Option<BTreeM
     let mut nodes: Vec<NodeId> = cluster
         .meta
         .read(|meta| meta.servers().keys().copied().collect());
-    nodes.retain(|node| *node != cluster.env.node() && cluster.is_online(*node));
+    nodes.retain(|node| *node != cluster.env.node() && cluster.servers.is_online(*node));
     let call = |node: &NodeId| rpc::call(&*cluster.env.peers, *node, &request, RPC_TIMEOUT);
     let replies = join_all(nodes.iter().map(call)).await;
     let others = nodes.into_iter().zip(replies);
@@ -72,7 +72,7 @@ fn start_moves(
         let streams = meta.streams().iter();
         streams.filter(|stream| stream.moving.is_some()).count()
     });
-    let mut candidates = Candidates::new(cluster, &plan);
+    let mut candidates = Candidates::new(&cluster.servers, &plan);
     let mut is_done = moving == 0;
     for key in exposed {
         if moving >= MOVES_AT_ONCE {

@@ -28,7 +28,10 @@ impl Stalls {
 
     fn look_for_quorums(&mut self, cluster: &Arc<Cluster>) {
         let holders: Vec<NodeId> = cluster.meta.read(|meta| meta.streams().holders().collect());
-        if holders.into_iter().all(|node| cluster.is_online(node)) {
+        if holders
+            .into_iter()
+            .all(|node| cluster.servers.is_online(node))
+        {
             return self.lost.clear();
         }
         let (here, now_ns) = (cluster.env.node(), cluster.env.clock.monotonic_ns());
@@ -41,7 +44,7 @@ impl Stalls {
             let online: Vec<NodeId> = replicas
                 .iter()
                 .copied()
-                .filter(|node| cluster.is_online(*node))
+                .filter(|node| cluster.servers.is_online(*node))
                 .collect();
             if !has_lost_quorum(replicas.len(), &online, here) {
                 continue;
@@ -51,7 +54,7 @@ impl Stalls {
             if is_due {
                 let (account, stream) = local.replica.key();
                 tracing::warn!(account, stream, "stream has no quorum and is stalled");
-                crate::cluster::advisory::quorum_lost(cluster, &local);
+                crate::cluster::advisory::quorum_lost(&cluster.servers, &local);
             }
             stalled.insert(group, told_ns.filter(|_| !is_due).unwrap_or(now_ns));
         }
@@ -70,7 +73,7 @@ impl Stalls {
                 .into_iter()
                 .find(|local| local.replica.is_full());
             let stream = full.map(|local| local.replica.key().1);
-            crate::cluster::advisory::out_of_storage(cluster, stream.unwrap_or_default());
+            crate::cluster::advisory::out_of_storage(&cluster.servers, stream.unwrap_or_default());
         }
         self.is_full = is_full;
     }

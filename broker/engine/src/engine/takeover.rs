@@ -21,12 +21,12 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn server_lost(cluster: Arc<Cluster>, lost: NodeId) {
     for _ in 0..ATTEMPTS {
         tokio::time::sleep(SETTLE).await;
-        if cluster.is_online(lost) {
+        if cluster.servers.is_online(lost) {
             return;
         }
         if is_missed_by_most(&cluster, lost).await {
             tracing::info!(
-                server = cluster.server_name(lost),
+                server = cluster.servers.server_name(lost),
                 "server is unreachable from a quorum; starting leader failover"
             );
             cluster.env.consensus.take_over_from(lost);

@@ -118,7 +118,7 @@ pub(super) async fn until_servable(
 
 /// This server may not have heard of the move yet, so it asks the meta leader first.
 async fn thaw(cluster: &Arc<Cluster>, replica: &Replica) {
-    while !read_index::catch_up(cluster).await {
+    while !read_index::catch_up(&cluster.servers).await {
         tokio::time::sleep(RETRY).await;
     }
     let group = replica.assignment.read().group;

@@ -110,13 +110,13 @@ async fn try_raise(cluster: &Arc<Cluster>, current: Level) -> Vec<String> {
     let answers = asked.into_iter().zip(levels);
     let blockers = answers.filter(|(_, level)| *level <= current);
     blockers
-        .map(|(node, _)| cluster.server_name(node))
+        .map(|(node, _)| cluster.servers.server_name(node))
         .collect()
 }
 
 /// All members, online or not, and the connected servers that may be about to join.
 fn members(cluster: &Arc<Cluster>) -> BTreeSet<NodeId> {
-    let mut nodes = cluster.peers_up.lock().clone();
+    let mut nodes = cluster.servers.connected();
     nodes.insert(cluster.env.node());
     if let Some(group) = cluster.meta.group() {
         let members = group.members();

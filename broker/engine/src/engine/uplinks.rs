@@ -66,10 +66,11 @@ pub(super) async fn migrate(cluster: &Arc<Cluster>, uplinks: &Uplinks) {
         }
         let moves = led.iter().filter_map(|local| {
             let group = local.replica.group()?;
-            let next = succession::successor(cluster, group, |node| linked.contains(&node))?;
+            let next =
+                succession::successor(&cluster.servers, group, |node| linked.contains(&node))?;
             Some(async move {
                 if local.transfer_leader(next, None).await.is_ok() {
-                    let (stream, to) = (local.replica.key().1, cluster.server_name(next));
+                    let (stream, to) = (local.replica.key().1, cluster.servers.server_name(next));
                     tracing::info!(
                         account,
                         stream,

@@ -29,61 +29,61 @@ impl Engine {
 
     /// Waits until JetStream can be used on this server.
     pub async fn ready(&self) {
-        self.cluster.ready().await;
+        self.cluster.member.ready().await;
     }
 
     pub fn is_ready(&self) -> bool {
-        self.cluster.is_ready()
+        self.cluster.member.is_ready()
     }
 
     /// Why this server is no longer a member of its cluster, if it is not.
     pub fn exclusion(&self) -> Option<crate::peer::Exclusion> {
-        self.cluster.exclusion()
+        self.cluster.member.exclusion()
     }
 
     pub fn store_state(&self) -> StoreState {
-        self.cluster.store_state()
+        self.cluster.member.store_state()
     }
 
     /// Explains each store of another cluster that this server has met.
     pub fn cluster_conflicts(&self) -> Vec<String> {
-        self.cluster.cluster_conflicts()
+        self.cluster.member.cluster_conflicts()
     }
 
     /// Why JetStream is suspended here, if it is.
     pub fn suspension(&self) -> Option<String> {
-        self.cluster.suspension()
+        self.cluster.member.suspension()
     }
 
     pub fn lineage(&self) -> watch::Receiver<Lineage> {
-        self.cluster.lineage()
+        self.cluster.member.lineage()
     }
 
     /// `None` on a standalone server.
     pub fn cluster_name(&self) -> Option<String> {
-        self.cluster.cluster_name()
+        self.cluster.servers.cluster_name()
     }
 
     pub fn server_name(&self, node: NodeId) -> String {
-        self.cluster.server_name(node)
+        self.cluster.servers.server_name(node)
     }
 
     pub fn meta_leader(&self) -> Option<NodeId> {
-        self.cluster.meta_leader()
+        self.cluster.servers.meta_leader()
     }
 
     /// Whether a group has a reachable leader that can commit.
     pub fn has_leader(&self, group: &Group) -> bool {
-        self.cluster.has_leader(group)
+        self.cluster.servers.has_leader(group)
     }
 
     /// Whether a quorum of a group's voters is connected.
     pub fn reaches_quorum(&self, group: &Group) -> bool {
-        self.cluster.reaches_quorum(group)
+        self.cluster.servers.reaches_quorum(group)
     }
 
     pub fn is_evacuating(&self) -> bool {
-        self.cluster.is_evacuating()
+        self.cluster.servers.is_evacuating()
     }
 
     /// The open replicas, ordered by account and name.

@@ -92,13 +92,13 @@ pub struct StreamReport {
 
 /// Lists up to `listed` streams of each kind.
 pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport {
-    let lineage = cluster.lineage.borrow().clone();
+    let lineage = cluster.member.lineage.borrow().clone();
     let group = cluster.meta.group();
     let voters = group.iter().flat_map(|group| group.members().voters);
     let members = voters.map(|node| Member {
-        name: cluster.server_name(node),
+        name: cluster.servers.server_name(node),
         peer: node.to_string(),
-        online: cluster.is_online(node),
+        online: cluster.servers.is_online(node),
     });
     let mut report = QuorumReport {
         server: cluster.env.options.server_name.clone(),
@@ -110,7 +110,7 @@ pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport
             .iter()
             .map(NodeId::to_string)
             .collect(),
-        conflicts: cluster.cluster_conflicts(),
+        conflicts: cluster.member.cluster_conflicts(),
         leads: group.as_ref().and_then(|group| group.hears_majority()) == Some(true),
         meta_index: group.as_ref().map_or(0, |group| {
             group.progress().last_index.max(group.applied_index())
@@ -155,7 +155,10 @@ fn lost_quorum(cluster: &Cluster, losses: &Losses, listed: usize) -> Option<Lost
     for loss in losses.iter() {
         if !loss.silent.is_empty() {
             report.undecided_count += 1;
-            let silent = loss.silent.iter().map(|node| cluster.server_name(*node));
+            let silent = loss
+                .silent
+                .iter()
+                .map(|node| cluster.servers.server_name(*node));
             report.waiting_for.extend(silent);
             continue;
         }

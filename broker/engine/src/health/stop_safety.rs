@@ -72,7 +72,9 @@ pub struct Blocker {
 /// Checks the server of this name, or this one; `None` if the cluster has no such server.
 pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety> {
     let node = match server {
-        Some(name) if name != cluster.env.options.server_name => cluster.server_named(name)?,
+        Some(name) if name != cluster.env.options.server_name => {
+            cluster.servers.server_named(name)?
+        }
         _ => cluster.env.node(),
     };
     if !cluster.env.is_clustered() {
@@ -82,12 +84,12 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
             replicas,
             leaders: replicas,
             unreplicated: replicas,
-            full: cluster.is_full(),
-            ..StopSafety::unconstrained(cluster.server_name(node))
+            full: cluster.env.is_disk_full(),
+            ..StopSafety::unconstrained(cluster.servers.server_name(node))
         });
     }
     // A lagging meta state would leave streams out, and a stream that is created meanwhile has no report yet.
-    let is_meta_current = read_index::catch_up(cluster).await;
+    let is_meta_current = read_index::catch_up(&cluster.servers).await;
     // One reading for both, or a takeover in between would be in neither.
     let (mut expected_before, inherited) = cluster.meta.read(|meta| {
         let former = meta.namesakes(node);
@@ -112,10 +114,10 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
     let unsettled = inherited + unrecorded_moves(cluster, node);
     safety.behind += unsettled;
     safety.current &= unsettled == 0 && is_meta_current;
-    safety.server = cluster.server_name(node);
-    safety.online = cluster.is_online(node);
+    safety.server = cluster.servers.server_name(node);
+    safety.online = cluster.servers.is_online(node);
     safety.evacuating = cluster.meta.read(|meta| meta.is_evacuating(node));
-    if !cluster.is_ready() {
+    if !cluster.member.is_ready() {
         let reason = "JetStream is not ready on the queried server".to_owned();
         safety.block("", META_NAME, reason);
     } else if !is_meta_current && safety.safe {
@@ -147,7 +149,7 @@ async fn gather_reports(cluster: &Cluster, node: NodeId) -> BTreeMap<NodeId, Gro
         .read(|meta| meta.servers().keys().copied().collect::<Vec<_>>());
     let others = servers
         .into_iter()
-        .filter(|it| *it != cluster.env.node() && cluster.is_online(*it));
+        .filter(|it| *it != cluster.env.node() && cluster.servers.is_online(*it));
     let request = rpc::ReportGroups { node };
     let calls = others.map(|server| {
         let call = rpc::call(&*cluster.env.peers, server, &request, GATHER_TIMEOUT);
@@ -161,7 +163,7 @@ async fn gather_reports(cluster: &Cluster, node: NodeId) -> BTreeMap<NodeId, Gro
 /// Handles [`rpc::ReportGroups`].
 pub(crate) async fn report_groups(cluster: &Cluster, node: NodeId) -> GroupReports {
     let mut reports = GroupReports {
-        is_full: cluster.is_full(),
+        is_full: cluster.env.is_disk_full(),
         ..GroupReports::default()
     };
     let mut led: Vec<Group> = cluster.meta.group().into_iter().collect();
@@ -206,7 +208,7 @@ pub(crate) async fn report_groups(cluster: &Cluster, node: NodeId) -> GroupRepor
         let is_awaited = |replica: &ReplicaStatus| {
             (is_pair || replica.node == node)
                 && replica.matched < *committed
-                && cluster.is_online(replica.node)
+                && cluster.servers.is_online(replica.node)
         };
         while group.replicas().iter().any(is_awaited) && Instant::now() < deadline {
             tokio::time::sleep(CATCH_UP_POLL).await;

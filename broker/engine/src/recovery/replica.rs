@@ -168,7 +168,7 @@ async fn rebuild(cluster: &Arc<Cluster>, assignment: Assignment) -> Result<Arc<R
 
 /// Asks the group's leader, whichever peer that is, to remove this server's replica.
 async fn ask_release(cluster: &Arc<Cluster>, group: GroupId) -> Option<Release> {
-    let peers: Vec<NodeId> = cluster.peers_up.lock().iter().copied().collect();
+    let peers = cluster.servers.connected();
     let request = rpc::ReleaseReplica { group: group.0 };
     let peer_calls = &*cluster.env.peers;
     let calls: Vec<_> = peers
@@ -197,7 +197,7 @@ pub(crate) async fn release(
         return None;
     }
     let released = group.release(node).await;
-    let name = cluster.server_name(node);
+    let name = cluster.servers.server_name(node);
     match released {
         Ok(release) => {
             tracing::warn!(group = %group.id(), server = name, "removed corrupt replica from its Raft group so that it can rejoin");

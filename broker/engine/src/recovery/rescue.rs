@@ -12,12 +12,16 @@ use crate::cluster::Cluster;
 /// Always an error. If the quorum is lost, it permits a standalone start, and the error explains the steps.
 pub(crate) async fn handle(cluster: &Cluster, group: &Group, request: RescueRequest) -> ApiError {
     let voters = group.members().voters;
-    let has_leader = cluster.meta_leader().is_some();
+    let has_leader = cluster.servers.meta_leader().is_some();
     if let Some(reason) = reason(&request, &voters, has_leader, cluster.env.node()) {
         return ApiError::cluster_rescue(reason);
     }
-    let missing = voters.iter().filter(|node| !cluster.is_online(**node));
-    let missing: Vec<String> = missing.map(|node| cluster.server_name(*node)).collect();
+    let missing = voters
+        .iter()
+        .filter(|node| !cluster.servers.is_online(**node));
+    let missing: Vec<String> = missing
+        .map(|node| cluster.servers.server_name(*node))
+        .collect();
     if voters.len() - missing.len() >= quorum(voters.len()) {
         return ApiError::cluster_rescue(
             "a quorum is connected and will elect a leader without a rescue",

@@ -171,7 +171,7 @@ pub(crate) fn log_ends(
     groups: &[u64],
     fenced: &BTreeSet<NodeId>,
 ) -> Vec<(u64, LogEnd)> {
-    if !fenced.is_subset(&cluster.lineage.borrow().fenced_stores) {
+    if !fenced.is_subset(&cluster.member.lineage.borrow().fenced_stores) {
         return Vec::new();
     }
     let end_of = |id: &u64| {

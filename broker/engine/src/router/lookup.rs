@@ -48,8 +48,8 @@ pub fn is_for_others(cluster: &Cluster, job: &Job) -> bool {
     });
     is_elsewhere
         && cluster.registry.get(&job.account, request.stream).is_none()
-        && cluster.is_ready()
-        && !cluster.is_unavailable()
+        && cluster.member.is_ready()
+        && !cluster.member.is_unavailable()
 }
 
 /// Whether a request may be answered by the next leader. Who is asked to let another one lead is not.
@@ -108,7 +108,7 @@ pub fn is_answered_here(cluster: &Arc<Cluster>, account: &str, request: &ApiRequ
 
 /// The servers one of which answers the request now, as far as this one can tell; none while nobody leads.
 pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> Vec<NodeId> {
-    if !cluster.is_ready() {
+    if !cluster.member.is_ready() {
         return Vec::new();
     }
     let is_known = || {
@@ -117,7 +117,7 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
             .read(|meta| meta.stream(account, request.stream).is_some())
     };
     if !is_for_stream(request.verb) || !is_known() {
-        return cluster.meta_leader().into_iter().collect();
+        return cluster.servers.meta_leader().into_iter().collect();
     }
     let here = cluster.env.node();
     match cluster.registry.get(account, request.stream) {
@@ -126,7 +126,7 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
             let leader = local
                 .replica
                 .leader()
-                .filter(|node| cluster.is_leader_reachable(*node));
+                .filter(|node| cluster.servers.is_leader_reachable(*node));
             leader.into_iter().collect()
         }
         None => match cluster

@@ -54,7 +54,8 @@ impl Router {
             }
             job.routing.is_delayed = job.routing.arrived.elapsed() >= FAILOVER_MIN;
         }
-        if cluster.is_unavailable() || !answering(cluster, &job.account, &request).is_empty() {
+        if cluster.member.is_unavailable() || !answering(cluster, &job.account, &request).is_empty()
+        {
             return Some(job);
         }
         let deadline = *job
@@ -103,10 +104,10 @@ impl Router {
         };
         let cluster = &self.cluster;
         // A server that has just been started may be the only one that got it: others do not hear its clients yet.
-        let is_starting = !cluster.is_ready() && job.connection != 0;
+        let is_starting = !cluster.member.is_ready() && job.connection != 0;
         let has_led = has_just_led(cluster, &job.account, &request);
         let taken_before = taken(cluster, &job.account, &request);
-        let connected_before = cluster.peers_up.lock().clone();
+        let connected_before = cluster.servers.connected();
         let leaders = self.next_leaders(&job, deadline).await;
         let (here, is_read) = (cluster.env.node(), is_read(request.verb));
         if has_led && !leaders.is_empty() && !leaders.contains(&here) {
@@ -222,7 +223,7 @@ impl Router {
                 request: ForwardedRequest::new(job, Duration::ZERO),
             };
             async move {
-                match cluster.is_leader_reachable(node) {
+                match cluster.servers.is_leader_reachable(node) {
                     true => offer(&cluster.env, node, query).await,
                     false => None,
                 }

@@ -22,10 +22,10 @@ use tokio::sync::mpsc;
 
 use super::listening::Listening;
 use crate::api::Api;
-use crate::api::admission::insufficient;
 use crate::api::{consumer_limits, stream_info};
 use crate::bus::{Handler, Incoming, Outgoing};
 use crate::cluster::Cluster;
+use crate::cluster::assignment::insufficient;
 use crate::leader::LocalStream;
 use crate::level::Level;
 use crate::meta::ReplyTo;
@@ -171,6 +171,7 @@ async fn abandon(cluster: &Arc<Cluster>, replica: &Replica) {
             let assignment = replica.assignment.read().clone();
             let (group, name) = (assignment.group, assignment.config.name);
             cluster
+                .servers
                 .abandon_restore(assignment.account, name, group)
                 .await;
         }

@@ -74,7 +74,7 @@ fn fingerprint(meta: &MetaState) -> (u64, BTreeSet<NodeId>, Vec<usize>) {
 
 pub(super) async fn run(cluster: &Cluster, archive: &Archive, owners: Owners) {
     // The present and former members, as far as this server knows of them.
-    let mut nodes = cluster.founders.lock().clone();
+    let mut nodes = cluster.member.founders.lock().clone();
     nodes.insert(cluster.env.node());
     let (mut cleaned, mut next_full, mut backoff) = (None, Instant::now(), None::<Backoff>);
     loop {
@@ -139,7 +139,7 @@ async fn clean(
         } else if assignments.has_left(folder, here) {
             // Listed first, because the replica may come back and upload again.
             let objects = archive.list(folder).await?;
-            read_index::catch_up(cluster)
+            read_index::catch_up(&cluster.servers)
                 .await
                 .then_some(())
                 .ok_or(ArchiveError::NotCurrent)?;

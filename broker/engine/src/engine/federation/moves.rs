@@ -9,9 +9,10 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::ApiError;
 
-use crate::api::{assignment, departures, federated};
+use crate::api::{departures, federated};
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::assignment;
 use crate::federation::Federation;
 use crate::federation::rules::{Claim, Refusal};
 use crate::federation::wire::{Abort, Activate, Arrival, Prepared};
@@ -235,7 +236,7 @@ pub(super) async fn prepare(
     };
     let mut plan = cluster.meta.plan();
     if plan.stream(&account, &name).is_none() {
-        let stream = match assignment::assign(cluster, &plan, &account, config) {
+        let stream = match assignment::assign(&cluster.servers, &plan, &account, config) {
             Ok(stream) => Box::new(Assignment {
                 created_ns,
                 is_restored: true,

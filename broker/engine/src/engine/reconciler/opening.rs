@@ -28,7 +28,7 @@ pub(super) async fn open(
 ) {
     let cluster = &api.cluster;
     // This may have waited for its turn.
-    if cluster.exclusion().is_some() {
+    if cluster.member.exclusion().is_some() {
         return;
     }
     match register(cluster, &stream).await {

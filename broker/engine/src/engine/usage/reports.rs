@@ -69,7 +69,7 @@ impl Reporter {
         if since < INTERVAL_MIN {
             return;
         }
-        let peers = cluster.peers_up.lock().clone();
+        let peers = cluster.servers.connected();
         self.sessions
             .retain(|peer, it| peers.contains(peer) && !it.has_failed.load(Ordering::Relaxed));
         let changed = ledger.take_changed();
