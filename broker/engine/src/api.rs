@@ -9,13 +9,12 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 mod backups;
 mod changes;
-mod cluster_choice;
 mod consumer_info;
 mod consumers;
 mod dead_letters;
 mod deletion;
-pub(crate) mod departures;
-pub(crate) mod federated;
+mod departures;
+mod federated;
 mod leaders;
 mod messages;
 mod missing;
@@ -80,7 +79,7 @@ impl Api {
     pub fn new(cluster: Arc<Cluster>) -> Arc<Api> {
         Arc::new(Api {
             router: Router::new(cluster.clone()),
-            federation: Federation::new(cluster.clone()),
+            federation: Federation::new(&cluster),
             membership: Arc::new(MembershipChanges::new(&cluster)),
             cluster,
             accounts: Arc::default(),

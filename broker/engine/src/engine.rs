@@ -29,7 +29,6 @@ mod stalls;
 mod supervisor;
 
 mod takeover;
-mod transfer;
 mod upgrade;
 mod uplinks;
 mod usage;

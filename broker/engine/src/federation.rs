@@ -4,8 +4,15 @@
 //! ([`claims`]) over subjects of the system account ([`wire`]). [`rules`] has the decisions, free of I/O.
 
 pub(crate) mod claims;
+mod conflicts;
+pub(crate) mod errors;
+pub(crate) mod moves;
+pub(crate) mod ownership;
+pub(crate) mod placement;
 pub(crate) mod rules;
+pub(crate) mod service;
 pub(crate) mod sync;
+pub(crate) mod transfer;
 pub(crate) mod wire;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -21,10 +28,14 @@ use tokio::time::Instant;
 
 use crate::bus::{Handler, Incoming, Outgoing};
 use crate::cluster::Cluster;
+use crate::cluster::Servers;
+use crate::cluster::meta_group::MetaGroup;
+use crate::env::Env;
 use crate::level::Level;
 use crate::meta::allowance::{self, TierUsage};
 use crate::meta::directory::{Directory, DirectoryChange};
 use crate::meta::{MetaCommand, MetaState};
+use crate::tasks::Tasks;
 use wire::{Call, Envelope, Heartbeat, Method};
 
 /// Most other clusters, extending leafnodes included. Each one hears all others.
@@ -33,7 +44,7 @@ pub const MEMBERS_MAX: usize = 64;
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How long another cluster may take to answer.
 pub const CALL_TIMEOUT: Duration = Duration::from_millis(1500);
-/// How long the meta group may take to apply a change, and the time between two looks.
+/// How long the meta group may take to apply a change, and how often that is checked.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const APPLY_POLL: Duration = Duration::from_millis(2);
 
@@ -52,7 +63,10 @@ pub struct Membership {
 }
 
 pub struct Federation {
-    cluster: Arc<Cluster>,
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    tasks: Arc<Tasks>,
     membership: Mutex<Option<Membership>>,
     peers: Mutex<BTreeMap<String, Peer>>,
     replies: OnceLock<Arc<Replies>>,
@@ -75,9 +89,12 @@ struct Peer {
 }
 
 impl Federation {
-    pub fn new(cluster: Arc<Cluster>) -> Arc<Federation> {
+    pub fn new(cluster: &Cluster) -> Arc<Federation> {
         Arc::new(Federation {
-            cluster,
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            tasks: cluster.tasks.clone(),
             membership: Mutex::default(),
             peers: Mutex::default(),
             replies: OnceLock::new(),
@@ -89,8 +106,7 @@ impl Federation {
 
     /// Returns whether it is the first time.
     pub fn join(&self, membership: Membership) -> bool {
-        self.cluster
-            .servers
+        self.servers
             .set_standalone_name(membership.standalone_name.clone());
         self.membership.lock().replace(membership).is_none()
     }
@@ -109,18 +125,18 @@ impl Federation {
     }
 
     pub fn directory<T>(&self, read: impl FnOnce(&Directory) -> T) -> T {
-        self.cluster.meta.read(|meta| read(meta.directory()))
+        self.meta.read(|meta| read(meta.directory()))
     }
 
     /// The name of this cluster.
     pub fn name(&self) -> String {
-        let name = self.cluster.servers.cluster_name();
-        name.unwrap_or_else(|| self.cluster.servers.standalone_name())
+        let name = self.servers.cluster_name();
+        name.unwrap_or_else(|| self.servers.standalone_name())
     }
 
     /// The feature level of this cluster. The others may be at another.
     pub fn level(&self) -> Level {
-        self.cluster.env.level.get()
+        self.env.level.get()
     }
 
     pub fn votes(&self) -> bool {
@@ -151,7 +167,7 @@ impl Federation {
 
     pub fn is_reachable(&self, cluster: &str) -> bool {
         let heard = self.peers.lock().get(cluster).and_then(|peer| peer.heard);
-        let env = &self.cluster.env;
+        let env = &self.env;
         heard.is_some_and(|heard| heard.elapsed() < SILENCE_MAX)
             && (env.bus).has_interest(env.system_account(), &wire::calls_subject(cluster))
     }
@@ -200,13 +216,13 @@ impl Federation {
 
     /// Publishes in the system account. False if nobody listens.
     pub fn send(&self, message: Outgoing) -> bool {
-        let env = &self.cluster.env;
+        let env = &self.env;
         env.bus.deliver(env.system_account(), &[message]).is_empty()
     }
 
     /// Listens for the replies to this server's requests.
     pub fn listen(&self) {
-        let env = &self.cluster.env;
+        let env = &self.env;
         let replies = self.replies.get_or_init(|| {
             Arc::new(Replies {
                 prefix: wire::reply_prefix(env.options.start_id),
@@ -256,7 +272,7 @@ impl Federation {
 
     /// Whether this server leads the meta group, confirmed by a quorum just now.
     pub async fn confirm_leader(&self) -> bool {
-        let meta = &self.cluster.meta;
+        let meta = &self.meta;
         match meta.group() {
             Some(group) => meta.is_leader() && group.confirm_leader().await,
             None => false,
@@ -265,7 +281,7 @@ impl Federation {
 
     /// Waits on the meta leader until what it proposed shows in the state.
     pub async fn applied(&self, shows: impl Fn(&MetaState) -> bool) -> bool {
-        let (meta, deadline) = (&self.cluster.meta, Instant::now() + APPLY_TIMEOUT);
+        let (meta, deadline) = (&self.meta, Instant::now() + APPLY_TIMEOUT);
         while !meta.read(&shows) {
             if !meta.is_leader() || Instant::now() >= deadline {
                 return false;
@@ -277,7 +293,7 @@ impl Federation {
 
     /// Makes a change of the directory durable. The caller holds `deciding`.
     async fn record(&self, change: DirectoryChange) -> bool {
-        let (env, meta) = (&self.cluster.env, &self.cluster.meta);
+        let (env, meta) = (&self.env, &self.meta);
         if let DirectoryChange::Put { cluster, .. } = &change
             && !self.is_member(cluster)
             && self.members().len() >= MEMBERS_MAX

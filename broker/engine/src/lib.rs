@@ -33,6 +33,7 @@ mod health;
 mod identity;
 mod leader;
 pub mod level;
+mod listening;
 pub mod memory;
 pub mod meta;
 pub mod peer;

@@ -4,7 +4,6 @@
 //! moves. Neither direction keeps more than a few chunks and one message in memory.
 
 mod interest;
-pub mod listening;
 mod pages;
 pub mod restore;
 pub mod send;

@@ -1,4 +1,4 @@
-//! Requests that begin or cancel a stream's move to another cluster. `engine::transfer` carries it out.
+//! Requests that begin or cancel a stream's move to another cluster. `federation::transfer` carries it out.
 
 use std::sync::Arc;
 
@@ -6,13 +6,11 @@ use jetstream::api::Verb;
 use jetstream::config::is_same_config;
 use jetstream::{ApiError, StreamConfig, level};
 
-use super::federated::no_such_place;
-use super::{Outcome, offline, streams};
+use super::{Outcome, streams};
 use crate::cluster::Cluster;
 use crate::federation::Federation;
-use crate::federation::wire::{Arrival, Prepared};
-use crate::meta::directory::EntryState;
-use crate::meta::{Assignment, Departure, MetaCommand, Ownership, Phase};
+use crate::federation::ownership::{abandon, begin};
+use crate::meta::{Assignment, Phase};
 
 /// An update that names another cluster as `target`, or any update of a stream that is leaving.
 pub(super) async fn update(
@@ -23,7 +21,7 @@ pub(super) async fn update(
     target: Option<&str>,
 ) -> Outcome {
     let begun = match (old.departure(), target) {
-        (None, Some(target)) => begin(cluster, federation, old, &config, target).await,
+        (None, Some(target)) => begin(federation, old, &config, target).await,
         (Some(_), None) if is_same_config(&old.config, &config) => {
             return cancel(cluster, federation, old, Verb::StreamUpdate).await;
         }
@@ -44,103 +42,6 @@ pub(super) async fn update(
     Outcome::respond(Verb::StreamUpdate, &info)
 }
 
-async fn begin(
-    cluster: &Arc<Cluster>,
-    federation: &Arc<Federation>,
-    old: &Assignment,
-    config: &StreamConfig,
-    target: &str,
-) -> Result<(), ApiError> {
-    if config.num_replicas != old.config.num_replicas {
-        return Err(ApiError::STREAM_MOVE_AND_SCALE);
-    }
-    let only_moved = StreamConfig {
-        placement: config.placement.clone(),
-        description: config.description.clone(),
-        metadata: config.metadata.clone(),
-        ..old.config.clone()
-    };
-    if *config != only_moved {
-        return Err(ApiError::stream_update(
-            "an update that moves a stream to another cluster can change only its placement, description and metadata",
-        ));
-    }
-    if let Some(reason) = old.suspension().or_else(|| old.unsupported()) {
-        return Err(ApiError::stream_offline_reason(reason));
-    }
-    if offline::is_absent(cluster, old) {
-        return Err(ApiError::STREAM_OFFLINE);
-    }
-    if !federation.is_member(target) || !federation.is_reachable(target) {
-        return Err(no_such_place(federation, target));
-    }
-    check_settled(federation, old).await?;
-    let departure = Departure {
-        id: cluster.env.random.draw(),
-        to: target.to_owned(),
-        config: config.clone(),
-        phase: Phase::Copying,
-    };
-    let leaving = departure.in_phase(Phase::Copying);
-    if !set_ownership(cluster, federation, old, Some(leaving.clone())).await {
-        return Err(ApiError::CLUSTER_NOT_AVAIL);
-    }
-    let (account, stream) = old.key();
-    tracing::info!(account, stream, to = target, "stream move started");
-    let old = Assignment {
-        ownership: Some(leaving),
-        ..old.clone()
-    };
-    // Without an answer the move goes on: the controller asks again.
-    let prepared = prepare(federation, &old, &departure)
-        .await
-        .unwrap_or(Ok(()));
-    if let Err(error) = &prepared {
-        abandon(cluster, federation, &old, &error.description).await;
-    }
-    prepared
-}
-
-/// Has the target create the copy. `None` if it does not say.
-pub(crate) async fn prepare(
-    federation: &Arc<Federation>,
-    stream: &Assignment,
-    departure: &Departure,
-) -> Option<Prepared> {
-    let arrival = Box::new(Arrival {
-        id: departure.id,
-        account: stream.account.clone(),
-        config: departure.config.clone(),
-        created_ns: stream.created_ns,
-    });
-    federation.call(&departure.to, arrival).await
-}
-
-/// Ends a move that cannot succeed. The stream stays here.
-pub(crate) async fn abandon(
-    cluster: &Arc<Cluster>,
-    federation: &Arc<Federation>,
-    stream: &Assignment,
-    reason: &str,
-) -> bool {
-    let Some(departure) = stream.departure() else {
-        return false;
-    };
-    let is_cancelled = set_ownership(
-        cluster,
-        federation,
-        stream,
-        Some(departure.in_phase(Phase::Cancelled)),
-    )
-    .await;
-    if is_cancelled {
-        let (account, stream) = stream.key();
-        let to = &departure.to;
-        tracing::warn!(account, stream, to, reason, "stream move cancelled");
-    }
-    is_cancelled
-}
-
 pub(super) async fn cancel(
     cluster: &Arc<Cluster>,
     federation: &Arc<Federation>,
@@ -148,64 +49,11 @@ pub(super) async fn cancel(
     verb: Verb,
 ) -> Outcome {
     let is_cancelled = match stream.departure().map(|departure| departure.phase) {
-        Some(Phase::Copying) => abandon(cluster, federation, stream, "requested by a client").await,
+        Some(Phase::Copying) => abandon(federation, stream, "requested by a client").await,
         phase => phase == Some(Phase::Cancelled),
     };
     match is_cancelled {
         true => streams::gathered_info(cluster, &stream.account, &stream.config.name, verb).await,
         false => ApiError::STREAM_MOVE_IN_PROGRESS.into(),
     }
-}
-
-/// Refuses to delete or move a stream until its last move is over in both clusters. A source that found the copy
-/// missing would serve its own again.
-pub(super) async fn check_settled(
-    federation: &Arc<Federation>,
-    stream: &Assignment,
-) -> Result<(), ApiError> {
-    let source = || {
-        federation.directory(|directory| {
-            let mut holders = directory.holders(&stream.account, &stream.config.name);
-            let source = holders.find(|(_, entry)| {
-                entry.created_ns == stream.created_ns && entry.state <= EntryState::Leaving
-            });
-            source.map(|(cluster, _)| cluster.clone())
-        })
-    };
-    if let Some(cluster) = source() {
-        federation.sync(&cluster).await;
-    }
-    let is_duplicate = matches!(stream.ownership, Some(Ownership::Conflict { .. }));
-    match stream.departure().is_some() || source().is_some() && !is_duplicate {
-        true => Err(ApiError::STREAM_MOVE_IN_PROGRESS),
-        false => Ok(()),
-    }
-}
-
-/// On the meta leader: replaces the ownership if the stream still is as in `before`. True once that is applied.
-pub(crate) async fn set_ownership(
-    cluster: &Arc<Cluster>,
-    federation: &Arc<Federation>,
-    before: &Assignment,
-    ownership: Option<Ownership>,
-) -> bool {
-    let (account, name) = before.key();
-    let is_proposed = {
-        let mut plan = cluster.meta.plan();
-        let command = MetaCommand::SetOwnership {
-            account: account.clone(),
-            name: name.clone(),
-            ownership: ownership.clone(),
-        };
-        let is_unchanged = plan.stream(&account, &name).is_some_and(|now| {
-            (now.group, &now.ownership, &now.config)
-                == (before.group, &before.ownership, &before.config)
-        });
-        is_unchanged && command.is_readable() && plan.propose(&command).is_ok()
-    };
-    let applied = federation.applied(|meta| {
-        let stream = meta.stream(&account, &name);
-        stream.is_some_and(|stream| stream.ownership == ownership)
-    });
-    is_proposed && applied.await
 }

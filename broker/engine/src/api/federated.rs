@@ -12,16 +12,18 @@ use jetstream::{ApiError, StreamConfig};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{Api, Job, Outcome, admission, changes, cluster_choice, departures, moves};
+use super::{Api, Job, Outcome, admission, changes, departures, moves};
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
 use crate::cluster::candidates::wanted_tags;
-use crate::cluster::placement;
+
 use crate::federation::Federation;
 use crate::federation::claims::Reservation;
+use crate::federation::errors::{no_such_place, unavailable, unreachable};
 use crate::federation::rules::{Claim, Refusal, checksum};
 use crate::federation::wire;
+use crate::federation::{ownership, placement};
 use crate::level::Level;
 use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, Ownership};
@@ -29,7 +31,7 @@ use crate::meta::{Assignment, Ownership};
 /// How often a request is relayed: to the owner, and on from there if the stream has just moved.
 const HOPS_MAX: u8 = 2;
 /// How long a claim is repeated while another cluster wants the same, and the longest pause in between.
-const CLAIM_PATIENCE: Duration = Duration::from_secs(3);
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
 const CLAIM_BACKOFF_MS: u64 = 400;
 
 /// Either the request's outcome, or leave to handle it here.
@@ -61,7 +63,7 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
         (_, StreamCreate | StreamRestore) => create(api, job, request).await,
         (Some(local), StreamUpdate) => update(api, job, request, &local).await,
         (Some(local), StreamDelete) => {
-            match departures::check_settled(&api.federation, &local).await {
+            match ownership::check_settled(&api.federation, &local).await {
                 Ok(()) => Continue(None),
                 Err(error) => Break(error.into()),
             }
@@ -110,7 +112,7 @@ async fn account_move(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Ro
     let Some(wanted) = moves::unmet_placement(cluster, job, &stream) else {
         return Continue(None);
     };
-    match cluster_choice::choose(api, account, &wanted, &stream.replicas).await {
+    match placement::choose(&api.federation, account, &wanted, &stream.replicas).await {
         Ok(Some(target)) => {
             let config = stream.config.clone();
             Break(departures::update(cluster, federation, &stream, config, Some(&target)).await)
@@ -193,10 +195,6 @@ fn relay(federation: &Arc<Federation>, job: &Job, cluster: &str) -> Outcome {
     }
 }
 
-pub(super) fn unreachable(cluster: &str) -> String {
-    format!("cluster {cluster:?} is unreachable")
-}
-
 fn claim_of(job: &Job, name: &str, subjects: Vec<String>, created_ns: Option<i64>) -> Claim {
     Claim {
         account: job.account.clone(),
@@ -237,7 +235,7 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
     let (federation, account) = (&api.federation, &job.account);
     changes::wait_for_backup(&api.cluster, account, &asked.name).await;
     let mut claim = claim_of(job, &asked.name, asked.subjects.clone(), None);
-    let deadline = Instant::now() + CLAIM_PATIENCE;
+    let deadline = Instant::now() + CLAIM_TIMEOUT;
     loop {
         if api
             .cluster
@@ -259,7 +257,7 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
             });
         }
         let choice = match job.routing.hops < HOPS_MAX {
-            true => cluster_choice::choose(api, account, &asked, &[]).await,
+            true => placement::choose(&api.federation, account, &asked, &[]).await,
             false => Ok(None),
         };
         if let Ok(Some(cluster)) = &choice {
@@ -319,22 +317,6 @@ async fn refresh_origins(federation: &Arc<Federation>, account: &str, config: &S
     }
 }
 
-pub(super) fn no_such_place(federation: &Arc<Federation>, cluster: &str) -> ApiError {
-    let refusal = placement::Refusal::default();
-    match federation.is_member(cluster) {
-        true => ApiError::cluster_no_peers(format_args!("{refusal}, {}", unreachable(cluster))),
-        false => {
-            let mut known = federation.members();
-            known.push(federation.name());
-            known.sort_unstable();
-            ApiError::cluster_no_peers(format_args!(
-                "{refusal}, cluster {cluster:?} is not in this JetStream system, which only Weir clusters can join; known: {}",
-                known.join(", ")
-            ))
-        }
-    }
-}
-
 async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assignment) -> Routed {
     let Some((asked, pedantic)) = asked_config(job, request) else {
         return Continue(None);
@@ -350,7 +332,7 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
         added(&asked.subjects),
         Some(old.created_ns),
     );
-    let deadline = Instant::now() + CLAIM_PATIENCE;
+    let deadline = Instant::now() + CLAIM_TIMEOUT;
     loop {
         api.federation.refresh_rivals(&claim).await;
         let context = changes::context(
@@ -372,7 +354,7 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
         let is_retagged =
             config.placement != old.config.placement && !wanted_tags(&config).is_empty();
         let chosen = match is_retagged && old.departure().is_none() {
-            true => cluster_choice::choose(api, &job.account, &config, &old.replicas).await,
+            true => placement::choose(&api.federation, &job.account, &config, &old.replicas).await,
             false => Ok(None),
         };
         let target = match &chosen {
@@ -416,15 +398,6 @@ async fn try_claim(
             None
         }
         Err(refusal) => Some(Break(unavailable(refusal).into())),
-    }
-}
-
-/// The error that clients retry, with its cause.
-pub(crate) fn unavailable(cause: impl std::fmt::Display) -> ApiError {
-    let error = ApiError::CLUSTER_NOT_AVAIL;
-    ApiError {
-        description: format!("{}: {cause}", error.description).into(),
-        ..error
     }
 }
 

@@ -18,11 +18,12 @@ use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Job, Outcome, federated, offline};
+use super::{Job, Outcome, offline};
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
 use crate::federation::Federation;
+use crate::federation::errors;
 use crate::federation::rules::checksum;
 use crate::federation::wire::Infos;
 use crate::leader::LocalStream;
@@ -100,7 +101,7 @@ pub async fn list(cluster: &Arc<Cluster>, federation: &Arc<Federation>, job: &Jo
         let key = (job.account.clone(), name.clone());
         let unreachable = || {
             let owner = federation.owner(&key.0, name)?;
-            Some(federated::unreachable(&owner))
+            Some(errors::unreachable(&owner))
         };
         let reason = cluster
             .registry

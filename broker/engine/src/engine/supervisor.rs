@@ -10,10 +10,11 @@ use futures::{FutureExt, StreamExt};
 use jetstream::consumer::End;
 use mqtt::limits::STREAM;
 
-use super::{convergence, dead_letters, mqtt_store, transfer};
+use super::{convergence, dead_letters, mqtt_store};
 use crate::api::backup::restore;
 use crate::api::{self, Api};
 use crate::cluster::meta_group::MetaGroup;
+use crate::federation::transfer;
 use crate::leader::Leader;
 use crate::leader::LocalStream;
 use crate::meta::MetaState;
@@ -78,7 +79,7 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
             if !leads {
                 return routes.follow().await;
             }
-            transfer::until_servable(&api.cluster, &api.federation, &local, freezes).await;
+            transfer::until_servable(&api.federation, &local, freezes).await;
             // Nothing else can be done with a stream that waits for its backup.
             let restored = restore::run(&api, &local).await;
             let leader = leader.insert(Leader::start(&local, role_count));

@@ -11,7 +11,7 @@ use super::Federation;
 use super::rules::{self, Claim, Refusal, Verdict};
 use crate::meta::directory::{DirectoryChange, overlap};
 
-/// Time between two looks whether the change that used a claim is applied.
+/// How often to check whether the change that used a claim has been applied.
 const SETTLE_POLL: Duration = Duration::from_millis(10);
 
 /// This server's own claims that are not settled.
@@ -39,14 +39,13 @@ impl Drop for Reservation {
 impl Reservation {
     /// Ends it once what was proposed for its stream is applied or lost.
     pub fn settle(self) {
-        let cluster = self.federation.cluster.clone();
         let pending = self.federation.claims.lock();
         let Some(key) = pending.claims.get(&self.id).map(Claim::key) else {
             return;
         };
         drop(pending);
-        cluster.clone().tasks.spawn(async move {
-            while cluster.meta.plan().is_underway(&key) {
+        self.federation.tasks.clone().spawn(async move {
+            while self.federation.meta.plan().is_underway(&key) {
                 tokio::time::sleep(SETTLE_POLL).await;
             }
             drop(self);
@@ -67,7 +66,7 @@ impl Federation {
 
     /// On the meta leader: asks every reachable cluster, so that all of them find the stream as soon as it exists.
     pub async fn claim(self: &Arc<Self>, claim: &Claim) -> Result<Reservation, Refusal> {
-        let elected = self.cluster.meta.leader_since();
+        let elected = self.meta.leader_since();
         let reservation = self.reserve(claim).await?;
         let members: Vec<(String, bool)> = self.directory(|directory| {
             let members = directory.members().iter();
@@ -82,7 +81,7 @@ impl Federation {
         let verdicts = join_all(members.into_iter().map(ask)).await;
         rules::tally(self.votes(), &verdicts)?;
         // Another leader's listing has no such claim, and may have freed it.
-        match self.cluster.meta.is_leader() && self.cluster.meta.leader_since() == elected {
+        match self.meta.is_leader() && self.meta.leader_since() == elected {
             true => Ok(reservation),
             false => Err(Refusal::Deposed),
         }
@@ -136,14 +135,14 @@ impl Federation {
     }
 
     fn has_rival_stream(&self, claim: &Claim) -> bool {
-        let wanted = StreamConfig {
+        let claimed = StreamConfig {
             name: claim.name.clone(),
             subjects: claim.subjects.clone(),
             ..StreamConfig::default()
         };
-        let plan = self.cluster.meta.plan();
-        let names = plan.takers(&claim.account, &wanted).into_iter();
-        let names = names.chain([wanted.name.clone()]);
+        let plan = self.meta.plan();
+        let names = plan.takers(&claim.account, &claimed).into_iter();
+        let names = names.chain([claimed.name.clone()]);
         let mut streams = names.filter_map(|name| plan.stream(&claim.account, &name));
         streams.any(|stream| {
             let config = &stream.config;

@@ -38,14 +38,14 @@ impl Federation {
 
     /// This cluster's own listing.
     pub fn listing(&self) -> Arc<Listing> {
-        let (meta, mut cached) = (&self.cluster.meta, self.listing.lock());
+        let (meta, mut cached) = (&self.meta, self.listing.lock());
         // Locked throughout: a claim that ends meanwhile would be in neither.
         let pending = self.claims.lock();
         let version = (meta.applied_index(), pending.version);
         if let Some(cached) = cached.as_ref().filter(|cached| cached.version == version) {
             return cached.listing.clone();
         }
-        let domain = &self.cluster.env.options.domain;
+        let domain = &self.env.options.domain;
         let listing = meta.read(|meta| rules::listing(meta, domain, pending.claims.values()));
         let listing = Arc::new(listing);
         cached
@@ -71,7 +71,7 @@ impl Federation {
 
     /// The digest of a member's entries in the directory.
     fn known_digest(&self, member: &str) -> Option<u64> {
-        let (state, applied) = (self.sync_state(member), self.cluster.meta.applied_index());
+        let (state, applied) = (self.sync_state(member), self.meta.applied_index());
         let mut cached = state.digest.lock();
         if cached.is_none_or(|(at, _)| at != applied) {
             *cached = self
@@ -134,7 +134,7 @@ impl Federation {
 
     /// One exchange. Returns whether more differs.
     async fn pull(&self, cluster: &str, state: &State) -> Option<bool> {
-        let elected = self.cluster.meta.leader_since();
+        let elected = self.meta.leader_since();
         state.granted.lock().clear();
         let digests = self.directory(|directory| {
             let member = directory.members().get(cluster);
@@ -144,7 +144,7 @@ impl Federation {
         let difference: Difference = self.call(cluster, call).await?;
         let _deciding = self.deciding.lock().await;
         // Another leader's grants are not in `granted`.
-        if self.cluster.meta.leader_since() != elected {
+        if self.meta.leader_since() != elected {
             return None;
         }
         let (votes, entries) = self.directory(|directory| {

@@ -20,7 +20,6 @@ use jetstream::stream::Restoration;
 use stream_snapshot::{BackupReader, Item};
 use tokio::sync::mpsc;
 
-use super::listening::Listening;
 use crate::api::Api;
 use crate::api::{consumer_limits, stream_info};
 use crate::bus::{Handler, Incoming, Outgoing};
@@ -28,6 +27,7 @@ use crate::cluster::Cluster;
 use crate::cluster::assignment::insufficient;
 use crate::leader::LocalStream;
 use crate::level::Level;
+use crate::listening::Listening;
 use crate::meta::ReplyTo;
 use crate::meta::allowance::replicas_of;
 use crate::replica::Replica;

@@ -10,13 +10,13 @@ use tokio::sync::Semaphore;
 use wire::headers::Builder;
 
 use super::interest::Interest;
-use super::listening::Listening;
 use super::pages::Pages;
 use crate::archive::ArchiveError;
 use crate::bus::{Handler, Incoming, Outgoing};
 use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::leader::LocalStream;
+use crate::listening::Listening;
 use crate::replica::Replica;
 use crate::replica::advisory::{self, Transfer};
 

@@ -15,7 +15,6 @@ use crate::federation::wire::{Conclude, transfer_subject};
 use crate::leader::LocalStream;
 use crate::meta::Departure;
 use crate::replica::Replica;
-use std::sync::Arc;
 
 /// How long the target may take to apply a part, and those before it.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
@@ -23,7 +22,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The stream is frozen after a pass that had at most a window to send, or after this many.
 const PASSES_MAX: usize = 16;
 /// How long a frozen stream waits for a target that makes no progress, before it cancels the move and serves again.
-const FROZEN_PATIENCE: Duration = Duration::from_secs(10);
+const FROZEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 enum Failure {
     Interrupted,
@@ -31,11 +30,7 @@ enum Failure {
 }
 
 /// Returns once the copy is close behind the stream.
-pub(super) async fn catch_up(
-    federation: &Arc<Federation>,
-    local: &LocalStream,
-    departure: &Departure,
-) {
+pub(super) async fn catch_up(federation: &Federation, local: &LocalStream, departure: &Departure) {
     // Without a log, what an earlier run of this server sent is of messages that are gone.
     let mut resumes = local.replica.group().is_some();
     loop {
@@ -66,12 +61,8 @@ pub(super) async fn catch_up(
 }
 
 /// Completes the copy of a frozen stream, and has the move committed or cancelled. Never ends.
-pub(super) async fn cut_over(
-    federation: &Arc<Federation>,
-    local: &LocalStream,
-    departure: &Departure,
-) {
-    let deadline = Instant::now() + FROZEN_PATIENCE;
+pub(super) async fn cut_over(federation: &Federation, local: &LocalStream, departure: &Departure) {
+    let deadline = Instant::now() + FROZEN_TIMEOUT;
     let failure = loop {
         match complete(federation, local, departure).await {
             Ok(()) => break None,
@@ -84,11 +75,11 @@ pub(super) async fn cut_over(
 }
 
 async fn complete(
-    federation: &Arc<Federation>,
+    federation: &Federation,
     local: &LocalStream,
     departure: &Departure,
 ) -> Result<(), Failure> {
-    let mut session = Session::open(federation, local, departure, FROZEN_PATIENCE).await?;
+    let mut session = Session::open(federation, local, departure, FROZEN_TIMEOUT).await?;
     if session.progress.is_complete {
         return Ok(());
     }
@@ -114,7 +105,7 @@ async fn complete(
 
 /// Tells the meta leader until the change of ownership ends this task.
 async fn conclude(
-    federation: &Arc<Federation>,
+    federation: &Federation,
     replica: &Replica,
     to: &Departure,
     failure: Option<String>,

@@ -6,7 +6,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::{ApiError, StreamConfig};
 
-use super::Api;
+use super::Federation;
 use crate::cluster::assignment;
 use crate::cluster::candidates::wanted_tags;
 use crate::cluster::placement::{Reason, Refusal};
@@ -14,13 +14,13 @@ use crate::federation::wire::Probe;
 use crate::level::Level;
 
 /// The other cluster that is to hold the stream; `None` leaves the request to this one. `keep` are its replicas here.
-pub(super) async fn choose(
-    api: &Api,
+pub(crate) async fn choose(
+    federation: &Federation,
     account: &str,
     config: &StreamConfig,
     keep: &[NodeId],
 ) -> Result<Option<String>, ApiError> {
-    let is_standalone = !api.cluster.env.is_clustered();
+    let is_standalone = !federation.env.is_clustered();
     let is_pinned = config
         .placement
         .as_ref()
@@ -29,18 +29,18 @@ pub(super) async fn choose(
     if is_pinned || config.name == mqtt::limits::STREAM {
         return Ok(None);
     }
-    let Err(mut refusal) = assignment::probe(&api.cluster.servers, config, keep) else {
+    let Err(mut refusal) = assignment::probe(&federation.servers, config, keep) else {
         return Ok(None);
     };
     // A restart must not decide for good in which region a stream is.
     let has_tags = !wanted_tags(config).is_empty();
     if refusal.0.contains(&Reason::Offline)
-        || !has_tags && (is_standalone || assignment::expects_servers(&api.cluster.servers))
-        || !api.cluster.env.level.allows(Level::V3).await
+        || !has_tags && (is_standalone || assignment::expects_servers(&federation.servers))
+        || !federation.env.level.allows(Level::V3).await
     {
         return Ok(None);
     }
-    match ask_others(api, account, config).await {
+    match ask_others(federation, account, config).await {
         Ok(cluster) => return Ok(Some(cluster)),
         Err(theirs) => refusal.0.extend(theirs.0),
     }
@@ -53,8 +53,11 @@ pub(super) async fn choose(
 }
 
 /// The quickest to agree, which is usually the nearest, or else the reasons of all.
-async fn ask_others(api: &Api, account: &str, config: &StreamConfig) -> Result<String, Refusal> {
-    let federation = &api.federation;
+async fn ask_others(
+    federation: &Federation,
+    account: &str,
+    config: &StreamConfig,
+) -> Result<String, Refusal> {
     let mut members: Vec<(String, bool)> = federation.directory(|directory| {
         let members = directory.members().iter();
         members.map(|(name, it)| (name.clone(), it.votes)).collect()

@@ -1,4 +1,4 @@
-//! Receives the copy of a moving stream into the stream's log. A later leader goes on from what was applied.
+//! Receives the copy of a moving stream into the stream's log. A later leader continues from what was applied.
 
 use std::sync::Arc;
 
@@ -9,32 +9,26 @@ use jetstream::{ApiError, Command};
 use tokio::sync::mpsc;
 
 use super::wire::{Part, Progress, Reply, WINDOW};
-use crate::api::backup::listening::Listening;
 use crate::bus::Outgoing;
-use crate::cluster::Cluster;
-use crate::engine::federation::Mailbox;
 use crate::federation::Federation;
+use crate::federation::service::Mailbox;
 use crate::federation::wire::{json, transfer_subject};
+use crate::listening::Listening;
 use crate::replica::Replica;
 
 /// Never ends.
-pub(super) async fn run(
-    cluster: &Arc<Cluster>,
-    federation: &Arc<Federation>,
-    replica: &Replica,
-    id: u64,
-) {
+pub(super) async fn run(federation: &Federation, replica: &Replica, id: u64) {
     // A standalone server opens its streams before it has a system account.
     while federation.membership().is_none() {
         tokio::time::sleep(super::RETRY).await;
     }
-    let (sender, mut letters) = mpsc::channel(2 * WINDOW);
-    let (env, mailbox) = (&cluster.env, Arc::new(Mailbox(sender)));
+    let (sender, mut messages) = mpsc::channel(2 * WINDOW);
+    let (env, mailbox) = (&federation.env, Arc::new(Mailbox(sender)));
     let subject = transfer_subject(id);
     let _listening = Listening::open(&env.bus, env.system_account(), &subject, mailbox.clone());
     let mut expected = None;
-    while let Some(letter) = letters.recv().await {
-        let (Some(to), Some(part)) = (letter.reply, Part::decode(letter.payload)) else {
+    while let Some(message) = messages.recv().await {
+        let (Some(to), Some(part)) = (message.reply, Part::decode(message.payload)) else {
             continue;
         };
         let reply = if part.number == 0 || expected == Some((part.session, part.number)) {

@@ -9,9 +9,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::ApiError;
 
-use crate::api::{departures, federated};
-use crate::cluster::Cluster;
-use crate::cluster::accounts::Accounts;
+use super::service::Host;
+use super::{errors, ownership};
 use crate::cluster::assignment;
 use crate::federation::Federation;
 use crate::federation::rules::{Claim, Refusal};
@@ -19,25 +18,25 @@ use crate::federation::wire::{Abort, Activate, Arrival, Prepared};
 use crate::meta::directory::EntryState;
 use crate::meta::{Assignment, MetaCommand, MetaState, Ownership, Phase, StreamKey};
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time between two attempts of the same step.
 const RETRY: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(cluster: Arc<Cluster>, federation: Arc<Federation>) {
+pub(super) async fn run(federation: Arc<Federation>) {
     let (mut moving, mut seen_at) = (Vec::new(), None);
     let (mut steps, mut running) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
         tokio::select! {
             biased;
             Some(step) = steps.next() => drop(running.remove(&step)),
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
-        if !cluster.meta.is_leader() {
+        if !federation.meta.is_leader() {
             continue;
         }
-        let applied = Some(cluster.meta.applied_index());
+        let applied = Some(federation.meta.applied_index());
         if std::mem::replace(&mut seen_at, applied) != applied {
-            moving = cluster.meta.read(|meta| {
+            moving = federation.meta.read(|meta| {
                 let streams = meta.streams().iter();
                 let streams = streams.filter(|stream| stream.is_changing_cluster());
                 streams.cloned().collect()
@@ -47,9 +46,9 @@ pub(super) async fn run(cluster: Arc<Cluster>, federation: Arc<Federation>) {
             let departure = stream.departure().map(|it| (it.id, it.phase as u8));
             let step = (stream.group, departure);
             if running.insert(step) {
-                let (cluster, federation, stream) = (&cluster, &federation, stream.clone());
+                let (federation, stream) = (&federation, stream.clone());
                 steps.push(async move {
-                    advance(cluster, federation, &stream).await;
+                    advance(federation, &stream).await;
                     tokio::time::sleep(RETRY).await;
                     step
                 });
@@ -58,28 +57,28 @@ pub(super) async fn run(cluster: Arc<Cluster>, federation: Arc<Federation>) {
     }
 }
 
-async fn advance(cluster: &Arc<Cluster>, federation: &Arc<Federation>, stream: &Assignment) {
+async fn advance(federation: &Federation, stream: &Assignment) {
     let Some(departure) = stream.departure() else {
-        return drop_if_abandoned(cluster, federation, stream).await;
+        return drop_if_abandoned(federation, stream).await;
     };
-    let (federation, key, id, to) = (federation, stream.key(), departure.id, &departure.to);
+    let (key, id, to) = (stream.key(), departure.id, &departure.to);
     if !federation.is_member(to) {
-        departures::set_ownership(cluster, federation, stream, None).await;
+        ownership::set_ownership(federation, stream, None).await;
         return;
     }
     match departure.phase {
         Phase::Copying => {
             // The client may know the move as accepted. A claim that timed out, or a target that has just started and
             // has not heard the other clusters, is no reason to give it up.
-            if let Some(Err(error)) = departures::prepare(federation, stream, departure).await
+            if let Some(Err(error)) = ownership::prepare(federation, stream, departure).await
                 && error.err_code != ApiError::CLUSTER_NOT_AVAIL.err_code
             {
-                departures::abandon(cluster, federation, stream, &error.description).await;
+                ownership::abandon(federation, stream, &error.description).await;
             }
         }
         Phase::Cancelled => {
             if federation.call(to, Abort { key, id }).await == Some(true) {
-                departures::set_ownership(cluster, federation, stream, None).await;
+                ownership::set_ownership(federation, stream, None).await;
             }
         }
         Phase::Committed => {
@@ -90,19 +89,11 @@ async fn advance(cluster: &Arc<Cluster>, federation: &Arc<Federation>, stream: &
             };
             match federation.call(to, activate).await {
                 // Requests have to find the copy before the original is gone.
-                Some(true)
-                    if federation.sync(to).await && remove(cluster, federation, stream).await =>
-                {
+                Some(true) if federation.sync(to).await && remove(federation, stream).await => {
                     tracing::info!(account = key.0, stream = key.1, to, "stream move completed");
                 }
                 Some(false) => {
-                    departures::abandon(
-                        cluster,
-                        federation,
-                        stream,
-                        "the target has lost its copy",
-                    )
-                    .await;
+                    ownership::abandon(federation, stream, "the target has lost its copy").await;
                 }
                 _ => {}
             }
@@ -112,11 +103,7 @@ async fn advance(cluster: &Arc<Cluster>, federation: &Arc<Federation>, stream: &
 
 /// On the target: deletes a copy while another cluster serves the stream and is not moving it. A delayed call can create
 /// one after its move has ended, and no source would ever abort it.
-async fn drop_if_abandoned(
-    cluster: &Arc<Cluster>,
-    federation: &Arc<Federation>,
-    copy: &Assignment,
-) {
+async fn drop_if_abandoned(federation: &Federation, copy: &Assignment) {
     let serving = || {
         federation.directory(|directory| {
             let mut holders = directory.holders(&copy.account, &copy.config.name);
@@ -129,7 +116,7 @@ async fn drop_if_abandoned(
     if let Some(source) = serving()
         && federation.sync(&source).await
         && serving() == Some(source)
-        && remove(cluster, federation, copy).await
+        && remove(federation, copy).await
     {
         let (account, stream) = copy.key();
         tracing::info!(account, stream, "deleted the copy of a move that has ended");
@@ -137,11 +124,11 @@ async fn drop_if_abandoned(
 }
 
 /// Deletes one side of a move, unless it has changed since. True once that is applied.
-async fn remove(cluster: &Arc<Cluster>, federation: &Arc<Federation>, stream: &Assignment) -> bool {
+async fn remove(federation: &Federation, stream: &Assignment) -> bool {
     let (account, name) = stream.key();
     let is_same = |now: &Assignment| now.group == stream.group && now.ownership == stream.ownership;
     let is_proposed = {
-        let mut plan = cluster.meta.plan();
+        let mut plan = federation.meta.plan();
         let command = MetaCommand::RemoveStream {
             account: account.clone(),
             name: name.clone(),
@@ -157,13 +144,12 @@ async fn remove(cluster: &Arc<Cluster>, federation: &Arc<Federation>, stream: &A
 
 /// On the source: records what the stream's leader reports. Only a move that is still copying can end either way.
 pub(super) async fn conclude(
-    cluster: &Arc<Cluster>,
-    federation: &Arc<Federation>,
+    federation: &Federation,
     key: &StreamKey,
     id: u64,
     failure: Option<String>,
 ) -> bool {
-    let Some(stream) = cluster.meta.assignment(key) else {
+    let Some(stream) = federation.meta.assignment(key) else {
         return false;
     };
     let departure = stream.departure();
@@ -172,10 +158,10 @@ pub(super) async fn conclude(
         failure,
     ) {
         (None, _) => false,
-        (Some(_), Some(reason)) => departures::abandon(cluster, federation, &stream, &reason).await,
+        (Some(_), Some(reason)) => ownership::abandon(federation, &stream, &reason).await,
         (Some(departure), None) => {
             let committed = departure.in_phase(Phase::Committed);
-            departures::set_ownership(cluster, federation, &stream, Some(committed)).await
+            ownership::set_ownership(federation, &stream, Some(committed)).await
         }
     }
 }
@@ -186,9 +172,8 @@ fn is_copy(stream: &Assignment, of_move: u64) -> bool {
 
 /// On the target: creates the stream that receives the copy.
 pub(super) async fn prepare(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
     federation: &Arc<Federation>,
+    host: &dyn Host,
     from: String,
     arrival: Arrival,
 ) -> Option<Prepared> {
@@ -199,7 +184,7 @@ pub(super) async fn prepare(
         created_ns,
     } = arrival;
     let name = config.name.clone();
-    let planned = cluster.meta.plan().stream(&account, &name);
+    let planned = federation.meta.plan().stream(&account, &name);
     match planned {
         Some(stream) if is_copy(&stream, id) => return Some(Ok(())),
         // Activated since this was sent.
@@ -208,18 +193,18 @@ pub(super) async fn prepare(
         }
         // Left by an earlier move of this stream, which the source has given up.
         Some(stream) if stream.created_ns == created_ns && stream.is_arriving() => {
-            remove(cluster, federation, &stream).await.then_some(())?;
+            remove(federation, &stream).await.then_some(())?;
         }
         Some(_) => return Some(Err(ApiError::STREAM_NAME_EXIST)),
         None => {}
     }
-    if accounts.allowance(&account).is_none() {
+    if !host.has_jetstream(&account) {
         return Some(Err(ApiError::NOT_ENABLED_FOR_ACCOUNT));
     }
     if let Some(reason) = config.unsupported() {
         return Some(Err(ApiError::stream_update(reason)));
     }
-    if config.num_replicas > 1 && !cluster.env.is_clustered() {
+    if config.num_replicas > 1 && !federation.env.is_clustered() {
         return Some(Err(ApiError::STREAM_REPLICAS_NOT_SUPPORTED));
     }
     let claim = Claim {
@@ -232,11 +217,11 @@ pub(super) async fn prepare(
     let reservation = match federation.claim(&claim).await {
         Ok(reservation) => reservation,
         Err(Refusal::Deposed) => return None,
-        Err(refusal) => return Some(Err(federated::unavailable(refusal))),
+        Err(refusal) => return Some(Err(errors::unavailable(refusal))),
     };
-    let mut plan = cluster.meta.plan();
+    let mut plan = federation.meta.plan();
     if plan.stream(&account, &name).is_none() {
-        let stream = match assignment::assign(&cluster.servers, &plan, &account, config) {
+        let stream = match assignment::assign(&federation.servers, &plan, &account, config) {
             Ok(stream) => Box::new(Assignment {
                 created_ns,
                 is_restored: true,
@@ -255,30 +240,24 @@ pub(super) async fn prepare(
 
 /// On the target: lets the copy serve. False if there is none.
 pub(super) async fn activate(
-    cluster: &Arc<Cluster>,
-    federation: &Arc<Federation>,
+    federation: &Federation,
     key: &StreamKey,
     id: u64,
     created_ns: i64,
 ) -> Option<bool> {
-    match cluster.meta.assignment(key) {
+    match federation.meta.assignment(key) {
         Some(stream) if is_copy(&stream, id) => {
-            (departures::set_ownership(cluster, federation, &stream, None).await).then_some(true)
+            (ownership::set_ownership(federation, &stream, None).await).then_some(true)
         }
         stream => Some(stream.is_some_and(|it| it.created_ns == created_ns && !it.is_arriving())),
     }
 }
 
 /// On the target: deletes the copy. True once there is none.
-pub(super) async fn abort(
-    cluster: &Arc<Cluster>,
-    federation: &Arc<Federation>,
-    key: &StreamKey,
-    id: u64,
-) -> bool {
-    let planned = cluster.meta.plan().stream(&key.0, &key.1);
+pub(super) async fn abort(federation: &Federation, key: &StreamKey, id: u64) -> bool {
+    let planned = federation.meta.plan().stream(&key.0, &key.1);
     match planned.filter(|stream| is_copy(stream, id)) {
-        Some(stream) => remove(cluster, federation, &stream).await,
+        Some(stream) => remove(federation, &stream).await,
         None => true,
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The source copies its messages while it serves. Then it stops serving, freezes the stream through its log, so that no
 //! later leader takes a write either, and sends the rest. Its meta group commits or cancels the move
-//! (`federation::moves`), and only a stream whose move is known not to be committed thaws.
+//! ([`super::moves`]), and only a stream whose move is known not to be committed thaws.
 
 mod source;
 mod target;
@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use jetstream::command::{Action, Restore};
 
-use crate::cluster::Cluster;
 use crate::cluster::read_index;
 use crate::federation::Federation;
 use crate::leader::LocalStream;
@@ -44,10 +43,7 @@ async fn changed(replica: &Replica, known: &Option<Ownership>) {
 }
 
 /// Runs beside a leader that serves, and returns when it has to stop: true if the stream is to be frozen.
-pub(super) async fn until_suspended(
-    federation: &Arc<Federation>,
-    local: &Arc<LocalStream>,
-) -> bool {
+pub(crate) async fn until_suspended(federation: &Federation, local: &Arc<LocalStream>) -> bool {
     loop {
         let now = ownership(&local.replica);
         if now.as_ref().and_then(Ownership::suspension).is_some() {
@@ -68,9 +64,8 @@ pub(super) async fn until_suspended(
 }
 
 /// On a leader that does not serve: returns once it may.
-pub(super) async fn until_servable(
-    cluster: &Arc<Cluster>,
-    federation: &Arc<Federation>,
+pub(crate) async fn until_servable(
+    federation: &Federation,
     local: &Arc<LocalStream>,
     freezes: bool,
 ) {
@@ -92,7 +87,7 @@ pub(super) async fn until_servable(
         let work = Box::pin(async {
             match (&now, copying(&now)) {
                 (Some(Ownership::Arriving { id, .. }), _) => {
-                    target::run(cluster, federation, &local.replica, *id).await
+                    target::run(federation, &local.replica, *id).await
                 }
                 _ if is_suspended => std::future::pending().await,
                 (_, Some(departure)) => {
@@ -105,7 +100,7 @@ pub(super) async fn until_servable(
                     );
                     source::cut_over(federation, local, departure).await;
                 }
-                (_, None) => thaw(cluster, &local.replica).await,
+                (_, None) => thaw(federation, &local.replica).await,
             }
         });
         tokio::select! {
@@ -117,12 +112,12 @@ pub(super) async fn until_servable(
 }
 
 /// This server may not have heard of the move yet, so it asks the meta leader first.
-async fn thaw(cluster: &Arc<Cluster>, replica: &Replica) {
-    while !read_index::catch_up(&cluster.servers).await {
+async fn thaw(federation: &Federation, replica: &Replica) {
+    while !read_index::catch_up(&federation.servers).await {
         tokio::time::sleep(RETRY).await;
     }
     let group = replica.assignment.read().group;
-    let stays = cluster
+    let stays = federation
         .meta
         .assignment(&replica.key())
         .is_some_and(|stream| {

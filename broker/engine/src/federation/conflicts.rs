@@ -4,37 +4,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::departures;
-use crate::cluster::Cluster;
+use super::ownership;
 use crate::federation::Federation;
 use crate::federation::rules::{self, Conflict};
 use crate::meta::{Assignment, Ownership, Phase, StreamKey};
 
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(super) async fn run(cluster: Arc<Cluster>, federation: Arc<Federation>) {
+pub(super) async fn run(federation: Arc<Federation>) {
     let mut settled_at = None;
     loop {
-        tokio::time::sleep(LOOK).await;
-        let applied = Some(cluster.meta.applied_index());
-        if !cluster.meta.is_leader() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let applied = Some(federation.meta.applied_index());
+        if !federation.meta.is_leader() {
             settled_at = None;
-        } else if settled_at != applied && settle(&cluster, &federation).await {
+        } else if settled_at != applied && settle(&federation).await {
             settled_at = applied;
         }
     }
 }
 
-fn find(cluster: &Arc<Cluster>, federation: &Arc<Federation>) -> BTreeMap<StreamKey, Conflict> {
+fn find(federation: &Federation) -> BTreeMap<StreamKey, Conflict> {
     let here = federation.name();
-    cluster.meta.read(|meta| rules::conflicts(meta, &here))
+    federation.meta.read(|meta| rules::conflicts(meta, &here))
 }
 
 /// Returns whether nothing is left to do.
-async fn settle(cluster: &Arc<Cluster>, federation: &Arc<Federation>) -> bool {
+async fn settle(federation: &Federation) -> bool {
     // A stale entry suspends nothing.
-    let rivals = find(cluster, federation).into_iter().filter(|(key, _)| {
-        let stream = cluster.meta.assignment(key);
+    let rivals = find(federation).into_iter().filter(|(key, _)| {
+        let stream = federation.meta.assignment(key);
         stream.is_some_and(|stream| stream.suspension().is_none())
     });
     let mut confirmed = BTreeSet::new();
@@ -46,8 +45,8 @@ async fn settle(cluster: &Arc<Cluster>, federation: &Arc<Federation>) -> bool {
             confirmed.insert(cluster);
         }
     }
-    let conflicts = find(cluster, federation);
-    let affected: Vec<Assignment> = cluster.meta.read(|meta| {
+    let conflicts = find(federation);
+    let affected: Vec<Assignment> = federation.meta.read(|meta| {
         let suspended = meta.streams().iter();
         let suspended =
             suspended.filter(|one| matches!(one.ownership, Some(Ownership::Conflict { .. })));
@@ -62,7 +61,7 @@ async fn settle(cluster: &Arc<Cluster>, federation: &Arc<Federation>) -> bool {
         let key = local.key();
         let (account, stream) = (&key.0, &key.1);
         let Some(rival) = conflicts.get(&key) else {
-            if departures::set_ownership(cluster, federation, local, None).await {
+            if ownership::set_ownership(federation, local, None).await {
                 tracing::info!(account, stream, "stream resumed: its conflict is resolved");
             }
             continue;
@@ -76,14 +75,14 @@ async fn settle(cluster: &Arc<Cluster>, federation: &Arc<Federation>) -> bool {
         );
         match local.departure() {
             Some(departure) if departure.phase == Phase::Copying => {
-                departures::abandon(cluster, federation, local, &reason).await;
+                ownership::abandon(federation, local, &reason).await;
             }
             Some(_) => {}
             None => {
                 let conflict = Ownership::Conflict {
                     reason: reason.clone(),
                 };
-                if departures::set_ownership(cluster, federation, local, Some(conflict)).await {
+                if ownership::set_ownership(federation, local, Some(conflict)).await {
                     tracing::error!(
                         account,
                         stream,
