@@ -50,6 +50,7 @@ use crate::federation::Federation;
 use crate::leader::ConsumerLock;
 use crate::leader::LocalStream;
 use crate::meta::ReplyTo;
+use crate::mqtt_runtime::Stores;
 use crate::recovery::streams::Losses;
 use crate::replica::Replica;
 use crate::replica::Undecided;
@@ -69,6 +70,7 @@ pub struct Api {
     pub router: Arc<Router>,
     pub(crate) federation: Arc<Federation>,
     pub(crate) losses: Arc<Losses>,
+    pub(crate) mqtt_stores: Stores,
     pub(crate) membership: Arc<MembershipChanges>,
     backups: backup::slots::Slots,
     /// See [`offline::MAX_WAITING`].
@@ -84,6 +86,7 @@ impl Api {
             cluster,
             accounts: Arc::default(),
             losses: Arc::default(),
+            mqtt_stores: Stores::default(),
             backups: backup::slots::Slots::default(),
             refusals: Arc::new(Semaphore::new(offline::MAX_WAITING)),
         })
@@ -469,7 +472,7 @@ async fn dispatch_to_stream(
         StreamPurge => streams::purge(&local.replica, job).await,
         StreamMsgGet => messages::get(local, job).await,
         StreamMsgDelete => messages::delete(&local.replica, job).await,
-        StreamSessions => mqtt_sessions::list(local, job, request).await,
+        StreamSessions => mqtt_sessions::list(&api.mqtt_stores, local, job, request).await,
         StreamLeaderStepDown | ConsumerLeaderStepDown => {
             leaders::step_down(&api.cluster, local, job, request).await
         }

@@ -11,13 +11,11 @@ mod dead_letters;
 mod disk_health;
 mod federation;
 mod formation;
-mod holders;
 mod housekeeping;
 mod inspect;
 mod leaving;
 mod memory_reports;
-mod mqtt_capture;
-mod mqtt_store;
+mod mqtt;
 mod peer_service;
 mod reconciler;
 mod relocation;
@@ -48,6 +46,7 @@ use crate::cluster::meta_group::{Change, MetaGroup};
 use crate::cluster::{Cluster, exclusion};
 use crate::env::{Env, Offer};
 use crate::meta::{META_GROUP, ServerFacts};
+use crate::mqtt_runtime::Capture;
 use crate::peer::Lineage;
 use crate::recovery::{self, forced, standalone};
 use crate::router::waiting_pulls;
@@ -74,7 +73,7 @@ pub struct Engine {
     pub(crate) api: Arc<Api>,
     quotas: Arc<usage::Quotas>,
     uplinks: Arc<uplinks::Uplinks>,
-    mqtt_writers: Arc<mqtt_capture::Writers>,
+    mqtt_capture: Arc<Capture>,
 
     /// Streams were updated or removed.
     streams_changed: Arc<Notify>,
@@ -91,6 +90,7 @@ impl Engine {
         upgrade::activate(&cluster);
         let api = Api::new(cluster.clone());
         let engine = Engine {
+            mqtt_capture: Arc::new(Capture::new(&cluster)),
             quotas: usage::Quotas::new(
                 cluster.clone(),
                 api.accounts.clone(),
@@ -99,7 +99,6 @@ impl Engine {
             cluster,
             api,
             uplinks: Arc::default(),
-            mqtt_writers: Arc::default(),
 
             streams_changed: Arc::default(),
         };

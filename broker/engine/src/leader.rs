@@ -85,18 +85,11 @@ pub struct Leadership {
     transfer: tokio::sync::Mutex<()>,
 
     pub(crate) order: order::Order,
-    /// Present if the stream holds an account's MQTT sessions.
-    pub(crate) mqtt_stats: Mutex<Option<mqtt::limits::Stats>>,
-    /// Asks that store for a list of its sessions.
-    pub(crate) mqtt_listings: Mutex<Option<tokio::sync::mpsc::Sender<ListingRequest>>>,
     /// How many changes of the configuration this leader works by.
     configs_followed: watch::Sender<u64>,
     /// Whether it hears nothing more from clients.
     is_over: watch::Sender<bool>,
 }
-
-/// A part of a client id, and where to send the MQTT sessions that have it.
-pub(crate) type ListingRequest = (String, tokio::sync::oneshot::Sender<mqtt::store::Listing>);
 
 impl Leadership {
     /// Reports for the consumers whose waiting pulls have changed since the last call.
@@ -272,8 +265,6 @@ fn begin(local: &LocalStream) -> Arc<Leadership> {
         transfer: tokio::sync::Mutex::default(),
 
         order: order::Order::new(local.replica.env.is_clustered()),
-        mqtt_stats: Mutex::default(),
-        mqtt_listings: Mutex::default(),
         configs_followed: watch::Sender::default(),
         is_over: watch::Sender::default(),
     });

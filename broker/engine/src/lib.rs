@@ -36,6 +36,7 @@ pub mod level;
 mod listening;
 pub mod memory;
 pub mod meta;
+mod mqtt_runtime;
 pub mod peer;
 pub mod random;
 mod recovery;

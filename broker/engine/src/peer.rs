@@ -3,6 +3,7 @@
 mod forwarded;
 pub mod frame;
 mod hello;
+pub(crate) mod holders;
 mod replies;
 pub mod rpc;
 

@@ -9,10 +9,10 @@ use mqtt::limits::STREAM;
 use mqtt::store::SessionSummary;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::sync::oneshot;
 
 use super::{Job, Outcome};
 use crate::leader::LocalStream;
+use crate::mqtt_runtime::Stores;
 
 /// The store lists between two rounds, so it does not answer while a commit is stuck.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,7 +24,12 @@ struct SessionsRequest {
     filter: String,
 }
 
-pub async fn list(local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub async fn list(
+    stores: &Stores,
+    local: &LocalStream,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Outcome {
     if request.stream != STREAM {
         return ApiError::stream_general_error(format!("only {STREAM} has sessions")).into();
     }
@@ -32,17 +37,12 @@ pub async fn list(local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> O
         Ok(body) => body.filter,
         Err(error) => return error.into(),
     };
-    let Some(leadership) = local.leadership() else {
+    if local.leadership().is_none() {
         return Outcome::Leaderless;
-    };
-    let (reply, listing) = oneshot::channel();
-    if let Some(store) = &*leadership.mqtt_listings.lock() {
-        // A full or closed queue drops `reply`.
-        store.try_send((filter, reply)).ok();
-    } else {
-        drop(reply);
     }
-    let Ok(Ok(listing)) = tokio::time::timeout(STORE_TIMEOUT, listing).await else {
+    let group = local.replica.assignment.read().group;
+    let listing = stores.list(group, filter);
+    let Ok(Some(listing)) = tokio::time::timeout(STORE_TIMEOUT, listing).await else {
         return ApiError::CLUSTER_NOT_AVAIL.into();
     };
     let stats = listing.stats;

@@ -18,9 +18,9 @@ use jetstream::dead_letter::Failure;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::holders;
 use crate::cluster::Cluster;
 use crate::leader::{Leadership, LocalStream};
+use crate::peer::holders;
 use crate::peer::{DeadLetterReceipt, rpc};
 
 /// Batches of one stream that are in flight at a time.

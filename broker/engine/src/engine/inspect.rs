@@ -127,11 +127,7 @@ impl Engine {
 
     /// The MQTT session stores that run on this server, by account.
     pub fn mqtt_stats(&self) -> Vec<(String, mqtt::limits::Stats)> {
-        let replicas = self.cluster.registry.all().into_iter();
-        let stats = |local: &LocalStream| *local.leadership()?.mqtt_stats.lock();
-        replicas
-            .filter_map(|local| stats(&local).map(|stats| (local.replica.account(), stats)))
-            .collect()
+        self.api.mqtt_stores.stats()
     }
 
     /// `None` on a standalone server.

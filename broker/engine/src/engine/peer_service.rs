@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use consensus::{GroupId, NodeId};
 
-use super::{Engine, dead_letters, formation, mqtt_capture, upgrade, usage};
+use super::{Engine, dead_letters, formation, upgrade, usage};
 use crate::api;
 use crate::cluster::{exclusion, read_index};
 use crate::health::stop_safety;
@@ -120,7 +120,7 @@ impl Engine {
             }
             Request::IsUplinkDown(rpc) => rpc.reply(self.uplinks.is_down(&rpc.account)),
             Request::StoreCaptured(rpc) => {
-                rpc.reply(mqtt_capture::target::store(&cluster.registry, rpc).await)
+                rpc.reply(crate::mqtt_runtime::store_captured(&cluster.registry, rpc).await)
             }
             Request::StoreDeadLetters(rpc) => {
                 rpc.reply(dead_letters::target::store(&cluster.registry, rpc.clone()).await)

@@ -10,7 +10,7 @@ use futures::{FutureExt, StreamExt};
 use jetstream::consumer::End;
 use mqtt::limits::STREAM;
 
-use super::{convergence, dead_letters, mqtt_store};
+use super::{convergence, dead_letters};
 use crate::api::backup::restore;
 use crate::api::{self, Api};
 use crate::cluster::meta_group::MetaGroup;
@@ -90,7 +90,7 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
             tokio::select! {
                 biased;
                 () = leader.run() => {}
-                () = mqtt_store::run(&api.cluster.tasks, &local.replica, &leadership, role_count) => {}
+                () = api.mqtt_stores.run(&api.cluster.tasks, &local.replica, role_count) => {}
                 () = dead_letters::run(&api.cluster, &local, &leadership) => {}
                 is_due = transfer::until_suspended(&api.federation, &local) => is_cut_over_due = is_due,
             }

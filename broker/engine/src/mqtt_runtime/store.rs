@@ -15,8 +15,9 @@ use bytes::Bytes;
 use mqtt::frame;
 use mqtt::limits::{STREAM, Stats};
 use mqtt::session::Filter;
-use mqtt::store::{RetainedUpdate, Round};
-use tokio::sync::mpsc;
+use mqtt::store::{Listing, RetainedUpdate, Round};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 use wire::mqtt::{RETAINED, RETAINED_QUEUE, STATE, StoreQueue};
 
@@ -24,7 +25,7 @@ use self::inbox::{Frames, Inbox, Messages, Retained};
 use self::journal::{Failure, Journal};
 use self::rounds::{Computed, Rounds};
 use crate::bus::{Handler, Outgoing, SubscriptionId};
-use crate::leader::Leadership;
+
 use crate::replica::Replica;
 use crate::tasks::Tasks;
 
@@ -36,66 +37,136 @@ const WARNING_PAUSE: Duration = Duration::from_secs(60);
 /// Further requests for a list of sessions are refused.
 const MAX_QUEUED_LISTINGS: usize = 4;
 
-/// Never ends. Does nothing for other streams.
-pub(super) async fn run(
-    tasks: &Tasks,
-    replica: &Arc<Replica>,
-    leadership: &Leadership,
-    role_count: u64,
-) {
-    let (account, stream) = replica.key();
-    // A mirror of that name, or a user's own stream, is left alone.
-    let is_journal = || replica.config().subjects.iter().any(|it| it == STATE);
-    if stream != STREAM || !is_journal() {
-        return std::future::pending().await;
-    }
-    let mut pause = RESTART_PAUSE;
-    loop {
-        // Boxed, so that the supervisors of other streams need no space for it.
-        let Err(error) = Box::pin(serve(tasks, replica, leadership, role_count)).await;
-        *leadership.mqtt_stats.lock() = None;
-        sleep(pause).await;
-        // Only now: if the cause was that the leadership ended, so has this task.
-        tracing::error!(account, %error, "MQTT session store failed; restarting it");
-        pause = MAX_RESTART_PAUSE.min(pause * 2);
+/// A part of a client ID, and where to send the sessions that match it.
+type ListingRequest = (String, oneshot::Sender<Listing>);
+
+/// The session stores that run on this server, by the group of their stream.
+#[derive(Default)]
+pub struct Stores(Mutex<BTreeMap<u64, Arc<Handle>>>);
+
+/// What other tasks can get from a running store.
+struct Handle {
+    account: String,
+    /// `None` until its first round.
+    stats: Mutex<Option<Stats>>,
+    listings: mpsc::Sender<ListingRequest>,
+}
+
+/// Removes a store from [`Stores`] when it is dropped, unless a newer one has replaced it.
+struct Registration<'a> {
+    stores: &'a Stores,
+    group: u64,
+    handle: Arc<Handle>,
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        let mut stores = self.stores.0.lock();
+        if stores
+            .get(&self.group)
+            .is_some_and(|it| Arc::ptr_eq(it, &self.handle))
+        {
+            stores.remove(&self.group);
+        }
     }
 }
 
-async fn serve(
-    tasks: &Tasks,
-    replica: &Arc<Replica>,
-    leadership: &Leadership,
-    role_count: u64,
-) -> Result<Infallible, Failure> {
-    let (mut journal, state) = Journal::open(replica, role_count).await?;
-    let id = replica.assignment.read().created_ns as u64;
-    let inbox = Arc::new(Inbox::new(replica.memory_share()));
-    let (requests, listings) = mpsc::channel(MAX_QUEUED_LISTINGS);
-    let mut rounds = Rounds::new(replica, id, state, inbox.clone(), listings).spawn(tasks);
-    *leadership.mqtt_listings.lock() = Some(requests);
-    let (mut port, mut warner) = (Port::open(replica, id, inbox), Warner::default());
-    while let Some(computed) = rounds.recv().await {
-        let Computed {
-            mut round,
-            stats,
-            sent,
-        } = computed;
-        if let Some(rule) = round.violation {
-            return Err(Failure::Invariant(rule));
+impl Stores {
+    /// Runs the store of a stream for one leadership, and never returns. Does nothing for other streams.
+    pub async fn run(&self, tasks: &Tasks, replica: &Arc<Replica>, role_count: u64) {
+        let (account, stream) = replica.key();
+        // A mirror of that name, or a user's own stream, is left alone.
+        let is_journal = || replica.config().subjects.iter().any(|it| it == STATE);
+        if stream != STREAM || !is_journal() {
+            return std::future::pending().await;
         }
-        // One record at a time: a second could be stored although the first was refused.
-        journal.append(&mut round).await?;
-        warner.check(&port.account, &stats);
-        let before = leadership.mqtt_stats.lock().replace(stats);
-        let refused = refusals(&stats).saturating_sub(before.as_ref().map_or(0, refusals));
-        if refused > 0 {
-            replica
-                .memory_share()
-                .refuse(budget::Reason::MqttStore, refused as usize);
+        let mut pause = RESTART_PAUSE;
+        loop {
+            // Boxed, so that the supervisors of other streams need no space for it.
+            let Err(error) = Box::pin(self.serve(tasks, replica, role_count)).await;
+            sleep(pause).await;
+            // Logged after the pause, because the end of the leadership is no failure and also ends this task.
+            tracing::error!(account, %error, "MQTT session store failed; restarting it");
+            pause = MAX_RESTART_PAUSE.min(pause * 2);
         }
-        sent.send(port.send(round)).ok();
     }
-    Err(Failure::Ended)
+
+    /// The statistics of each store, ordered by account.
+    pub fn stats(&self) -> Vec<(String, Stats)> {
+        let stores = self.0.lock();
+        let stats = stores
+            .values()
+            .filter_map(|it| Some((it.account.clone(), (*it.stats.lock())?)));
+        Vec::from_iter(BTreeMap::from_iter(stats))
+    }
+
+    /// The sessions whose client ID contains `filter`. `None` if the stream's store is not running here, or is busy.
+    pub async fn list(&self, group: u64, filter: String) -> Option<Listing> {
+        let (reply, listing) = oneshot::channel();
+        self.0
+            .lock()
+            .get(&group)?
+            .listings
+            .try_send((filter, reply))
+            .ok()?;
+        listing.await.ok()
+    }
+
+    fn register(
+        &self,
+        replica: &Replica,
+        listings: mpsc::Sender<ListingRequest>,
+    ) -> Registration<'_> {
+        let group = replica.assignment.read().group;
+        let handle = Arc::new(Handle {
+            account: replica.account(),
+            stats: Mutex::default(),
+            listings,
+        });
+        self.0.lock().insert(group, handle.clone());
+        Registration {
+            stores: self,
+            group,
+            handle,
+        }
+    }
+
+    async fn serve(
+        &self,
+        tasks: &Tasks,
+        replica: &Arc<Replica>,
+        role_count: u64,
+    ) -> Result<Infallible, Failure> {
+        let (mut journal, state) = Journal::open(replica, role_count).await?;
+        let id = replica.assignment.read().created_ns as u64;
+        let inbox = Arc::new(Inbox::new(replica.memory_share()));
+        let (requests, listings) = mpsc::channel(MAX_QUEUED_LISTINGS);
+        let mut rounds = Rounds::new(replica, id, state, inbox.clone(), listings).spawn(tasks);
+        let registration = self.register(replica, requests);
+        let (mut port, mut warner) = (Port::open(replica, id, inbox), Warner::default());
+        while let Some(computed) = rounds.recv().await {
+            let Computed {
+                mut round,
+                stats,
+                sent,
+            } = computed;
+            if let Some(rule) = round.violation {
+                return Err(Failure::Invariant(rule));
+            }
+            // One record at a time: a second could be stored although the first was refused.
+            journal.append(&mut round).await?;
+            warner.check(&port.account, &stats);
+            let before = registration.handle.stats.lock().replace(stats);
+            let refused = refusals(&stats).saturating_sub(before.as_ref().map_or(0, refusals));
+            if refused > 0 {
+                replica
+                    .memory_share()
+                    .refuse(budget::Reason::MqttStore, refused as usize);
+            }
+            sent.send(port.send(round)).ok();
+        }
+        Err(Failure::Ended)
+    }
 }
 
 /// Everything that a store's limits have refused or dropped.
@@ -110,7 +181,7 @@ fn refusals(stats: &Stats) -> u64 {
 /// Logs which of a store's limits has refused or dropped something.
 #[derive(Default)]
 struct Warner {
-    told: [u64; 6],
+    logged: [u64; 6],
     at: Option<Instant>,
 }
 
@@ -133,10 +204,15 @@ impl Warner {
                 "max_queued_messages or max_queued_bytes",
             ),
         ];
-        for ((total, limit), told) in counts.into_iter().zip(&mut self.told) {
-            if total > *told && self.at.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
-                tracing::warn!(account, limit, count = total - *told, "MQTT limit reached");
-                (*told, self.at) = (total, Some(Instant::now()));
+        for ((total, limit), logged) in counts.into_iter().zip(&mut self.logged) {
+            if total > *logged && self.at.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
+                tracing::warn!(
+                    account,
+                    limit,
+                    count = total - *logged,
+                    "MQTT limit reached"
+                );
+                (*logged, self.at) = (total, Some(Instant::now()));
             }
         }
     }
@@ -194,8 +270,8 @@ impl<'a> Port<'a> {
     /// Returns the edges that are congested.
     fn send(&mut self, round: Round) -> Vec<u64> {
         let env = &self.replica.env;
-        for (filter, is_wanted) in round.interest {
-            self.set_interest(filter, is_wanted);
+        for (filter, is_subscribed) in round.interest {
+            self.set_interest(filter, is_subscribed);
         }
         self.share_retained(&round.retained);
         let wills = round.wills.into_iter().map(|will| Outgoing {
@@ -256,9 +332,9 @@ impl<'a> Port<'a> {
         bus.publish(account, &Vec::from_iter(messages));
     }
 
-    fn set_interest(&mut self, filter: Arc<Filter>, is_wanted: bool) {
+    fn set_interest(&mut self, filter: Arc<Filter>, is_subscribed: bool) {
         let bus = &self.replica.env.bus;
-        if !is_wanted {
+        if !is_subscribed {
             let ids = self.interest.remove(&filter).into_iter().flatten();
             return ids.for_each(|id| bus.unsubscribe(id));
         }

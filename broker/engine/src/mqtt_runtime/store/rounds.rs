@@ -11,8 +11,9 @@ use mqtt::store::{Input, Round, State, Store, TICK_MS};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
+use super::ListingRequest;
 use super::inbox::Inbox;
-use crate::leader::ListingRequest;
+
 use crate::level::Level;
 use crate::replica::Replica;
 use crate::tasks::Tasks;

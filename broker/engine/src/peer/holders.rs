@@ -13,7 +13,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 const ONLINE_POLL: Duration = Duration::from_millis(250);
 
 /// `None` unless `node` leads the stream and answers in time. `here` handles the request if that is this server.
-pub(super) async fn offer<T>(
+pub(crate) async fn offer<T>(
     env: &Env,
     node: NodeId,
     request: &impl Rpc<Reply = Option<T>>,

@@ -13,7 +13,7 @@ use crate::replica::batch::place;
 use crate::replica::traces::DUPLICATE;
 
 /// `None` if this server does not lead the stream.
-pub(crate) async fn store(
+pub async fn store(
     registry: &Registry,
     request: &StoreCaptured,
 ) -> Option<Vec<Result<(), String>>> {

@@ -6,22 +6,27 @@
 pub(super) mod target;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::pin::Pin;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::NodeId;
 use jetstream::Publish;
 use jetstream::command::{MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
-use mqtt::capture::{Stream, Streams, Unavailable, Verdict, Write};
+use mqtt::capture::{Stream, Unavailable, Verdict, Write};
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Running, holders};
+use crate::cluster::Registry;
+use crate::cluster::Servers;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::{Cluster, read_index};
+use crate::env::Env;
 use crate::level::Level;
+use crate::peer::holders;
 use crate::peer::rpc::StoreCaptured;
+use crate::tasks::Tasks;
 
 const RETRY: Duration = Duration::from_millis(50);
 /// After so long without an outcome, all writes to the stream fail.
@@ -31,86 +36,87 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 /// Least time between two warnings about one stream.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
-#[derive(Default)]
-pub(super) struct Writers {
+/// This server's writers, one for each stream that it has recently written to.
+pub struct Capture {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    registry: Arc<Registry>,
+    tasks: Arc<Tasks>,
     /// By group. The connections limit how much they queue.
     queues: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Write>>>,
     /// Set once the meta state has been current.
     caught_up: OnceCell<()>,
 }
 
-impl Streams for Running {
-    fn ready(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
-        Box::pin(async move {
-            let engine = loop {
-                match self.get() {
-                    Some(engine) => break engine,
-                    None => sleep(RETRY).await,
-                }
-            };
-            let caught_up = &engine.mqtt_writers.caught_up;
-            caught_up.get_or_init(|| catch_up(&engine.cluster)).await;
-        })
+impl Capture {
+    pub fn new(cluster: &Cluster) -> Capture {
+        Capture {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+            tasks: cluster.tasks.clone(),
+            queues: Mutex::default(),
+            caught_up: OnceCell::new(),
+        }
     }
 
-    fn capturing(&self, account: &str, subject: &[u8]) -> Result<Option<Stream>, Unavailable> {
-        let found = self.with(|engine| {
-            // A connection can be older than the engine.
-            let is_ready = engine.mqtt_writers.caught_up.initialized();
-            is_ready.then(|| find_stream(&engine.cluster, account, subject))
-        });
-        found.flatten().ok_or(Unavailable)
-    }
-
-    fn write(&self, account: &str, writes: Vec<Write>) {
-        self.with(|engine| {
-            let mut queues = engine.mqtt_writers.queues.lock();
-            for write in writes {
-                let queue = queues.entry(write.stream.group).or_insert_with(|| {
-                    let (sender, queue) = mpsc::unbounded_channel();
-                    let writer = Writer {
-                        cluster: engine.cluster.clone(),
-                        account: account.to_owned(),
-                        stream: write.stream.clone(),
-                        leader: None,
-                        warned: None,
-                    };
-                    engine
-                        .cluster
-                        .tasks
-                        .spawn(writer.run(queue, engine.mqtt_writers.clone()));
-                    sender
-                });
-                queue.send(write).ok();
+    /// Waits until this server knows every stream that existed at its start. JetStream must be ready.
+    pub async fn catch_up(&self) {
+        let catch_up = async || {
+            while self.env.is_clustered() && !read_index::catch_up(&self.servers).await {
+                sleep(RETRY).await;
             }
-        });
+            if !self.env.level.allows(Level::V3).await {
+                tracing::warn!(
+                    "MQTT wait_for_streams has no effect until feature level 3 is reached"
+                );
+            }
+        };
+        self.caught_up.get_or_init(catch_up).await;
     }
-}
 
-fn find_stream(cluster: &Cluster, account: &str, subject: &[u8]) -> Option<Stream> {
-    let subject = std::str::from_utf8(subject).ok()?;
-    if cluster.env.level.get() < Level::V3 {
-        return None;
+    /// The stream that captures a subject, if there is one.
+    pub fn stream_for(&self, account: &str, subject: &[u8]) -> Result<Option<Stream>, Unavailable> {
+        // A connection can be older than the engine.
+        if !self.caught_up.initialized() {
+            return Err(Unavailable);
+        }
+        let subject = std::str::from_utf8(subject).ok();
+        let Some(subject) = subject.filter(|_| self.env.level.get() >= Level::V3) else {
+            return Ok(None);
+        };
+        Ok(self.meta.read(|meta| {
+            let name = meta.streams().overlapping(account, subject).pop()?;
+            let stream = meta.stream(account, name)?;
+            (!stream.is_arriving()).then(|| stream.for_mqtt())
+        }))
     }
-    cluster.meta.read(|meta| {
-        let name = meta.streams().overlapping(account, subject).pop()?;
-        let stream = meta.stream(account, name)?;
-        (!stream.is_arriving()).then(|| stream.for_mqtt())
-    })
-}
 
-async fn catch_up(cluster: &Cluster) {
-    cluster.member.ready().await;
-    while cluster.env.is_clustered() && !read_index::catch_up(&cluster.servers).await {
-        sleep(RETRY).await;
-    }
-    if !cluster.env.level.allows(Level::V3).await {
-        tracing::warn!("MQTT wait_for_streams has no effect until feature level 3 is reached");
+    /// Queues each write for its stream. Dropping a write reports its verdict.
+    pub fn write(self: &Arc<Self>, account: &str, writes: Vec<Write>) {
+        let mut queues = self.queues.lock();
+        for write in writes {
+            let queue = queues.entry(write.stream.group).or_insert_with(|| {
+                let (sender, queue) = mpsc::unbounded_channel();
+                let writer = Writer {
+                    capture: self.clone(),
+                    account: account.to_owned(),
+                    stream: write.stream.clone(),
+                    leader: None,
+                    warned: None,
+                };
+                self.tasks.spawn(writer.run(queue));
+                sender
+            });
+            queue.send(write).ok();
+        }
     }
 }
 
 struct Writer {
-    cluster: Arc<Cluster>,
+    capture: Arc<Capture>,
     account: String,
     stream: Stream,
     /// The server that answered last.
@@ -119,10 +125,10 @@ struct Writer {
 }
 
 impl Writer {
-    async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Write>, writers: Arc<Writers>) {
+    async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Write>) {
         loop {
             let Ok(Some(first)) = timeout(IDLE_MAX, queue.recv()).await else {
-                let mut queues = writers.queues.lock();
+                let mut queues = self.capture.queues.lock();
                 if queue.is_empty() {
                     queues.remove(&self.stream.group);
                     return;
@@ -132,7 +138,7 @@ impl Writer {
             let (mut bytes, mut batch) = (first.message.size(), VecDeque::from([first]));
             // Under the lock, so that the writes of one call are not split over two commits.
             {
-                let _queues = writers.queues.lock();
+                let _queues = self.capture.queues.lock();
                 while batch.len() < MAX_BATCH_MESSAGES
                     && bytes < MAX_BATCH_BYTES
                     && let Ok(next) = queue.try_recv()
@@ -193,8 +199,13 @@ impl Writer {
         &mut self,
         request: &StoreCaptured,
     ) -> Result<Vec<Result<(), String>>, &'static str> {
-        let cluster = &*self.cluster;
-        let nodes = cluster.meta.read(|meta| {
+        let Capture {
+            env,
+            meta,
+            registry,
+            ..
+        } = &*self.capture;
+        let nodes = meta.read(|meta| {
             let stream = meta.stream(&self.account, &self.stream.name)?;
             (stream.group == request.group).then(|| Vec::from_iter(stream.holders()))
         });
@@ -202,8 +213,8 @@ impl Writer {
         nodes.sort_by_key(|node| Some(*node) != self.leader);
         self.leader = None;
         for node in nodes {
-            let here = target::store(&cluster.registry, request);
-            if let Some(outcomes) = holders::offer(&cluster.env, node, request, here).await {
+            let here = target::store(registry, request);
+            if let Some(outcomes) = holders::offer(env, node, request, here).await {
                 self.leader = Some(node);
                 return Ok(outcomes);
             }

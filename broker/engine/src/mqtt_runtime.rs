@@ -1,0 +1,10 @@
+//! The parts of MQTT that need JetStream: session stores, and writes to the streams that capture publishes.
+//!
+//! The `mqtt` crate has their rules as pure state machines. This code connects them to streams and to the bus.
+
+mod capture;
+mod store;
+
+pub use capture::Capture;
+pub use capture::target::store as store_captured;
+pub use store::Stores;
