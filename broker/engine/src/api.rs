@@ -57,13 +57,12 @@ use crate::replica::Undecided;
 use crate::router::{Admission, Job, RequestQueue, Router, lookup};
 
 pub use changes::check_consumers_here;
-pub use consumer_info::consumer_info;
 pub use consumers::limits as consumer_limits;
 
-pub use streams::{announce, gather_infos, local_stream_infos, stream_info};
+pub(crate) use streams::Infos;
 pub(crate) use workers::start as serve_requests;
 
-/// What the handlers of requests work with. Those that need only the cluster take that.
+/// The handlers of requests, and what dispatching needs.
 pub struct Api {
     pub cluster: Arc<Cluster>,
     pub accounts: Arc<Accounts>,
@@ -72,6 +71,11 @@ pub struct Api {
     pub(crate) losses: Arc<Losses>,
     pub(crate) mqtt_stores: Stores,
     pub(crate) membership: Arc<MembershipChanges>,
+    pub(crate) infos: Arc<Infos>,
+    changes: changes::StreamChanges,
+    consumers: consumers::ConsumerRequests,
+    moves: moves::Moves,
+    servers: servers::ServerRequests,
     backups: backup::slots::Slots,
     /// See [`offline::MAX_WAITING`].
     refusals: Arc<Semaphore>,
@@ -79,13 +83,21 @@ pub struct Api {
 
 impl Api {
     pub fn new(cluster: Arc<Cluster>) -> Arc<Api> {
+        let (accounts, losses) = (Arc::<Accounts>::default(), Arc::<Losses>::default());
+        let infos = Arc::new(Infos::new(&cluster));
+        let membership = Arc::new(MembershipChanges::new(&cluster));
         Arc::new(Api {
+            changes: changes::StreamChanges::new(&cluster, accounts.clone(), infos.clone()),
+            consumers: consumers::ConsumerRequests::new(&cluster, accounts.clone(), infos.clone()),
+            moves: moves::Moves::new(&cluster, accounts.clone(), infos.clone()),
+            servers: servers::ServerRequests::new(&cluster, membership.clone(), losses.clone()),
             router: Router::new(cluster.clone()),
             federation: Federation::new(&cluster),
-            membership: Arc::new(MembershipChanges::new(&cluster)),
+            membership,
+            infos,
             cluster,
-            accounts: Arc::default(),
-            losses: Arc::default(),
+            accounts,
+            losses,
             mqtt_stores: Stores::default(),
             backups: backup::slots::Slots::default(),
             refusals: Arc::new(Semaphore::new(offline::MAX_WAITING)),
@@ -94,7 +106,7 @@ impl Api {
 }
 
 /// Sends an API answer to where it was asked for.
-pub fn answer(env: &Arc<Env>, reply: Option<ReplyTo>, response: Vec<u8>) {
+pub fn answer(env: &Env, reply: Option<ReplyTo>, response: Vec<u8>) {
     if let Some(reply) = reply {
         let response = Bytes::from(response);
         let message = Outgoing::new(reply.subject.clone(), response.clone());
@@ -188,21 +200,17 @@ const MOVING: &str = "moving to another cluster";
 const SYSTEM_SUBJECTS: &[&str] = &["META.>", "SERVER.>", "ACCOUNT.>"];
 
 /// Listens for the API requests of one account.
-pub fn subscribe(env: &Arc<Env>, account: &str, waiting: &RequestQueue) -> Vec<SubscriptionId> {
+pub fn subscribe(env: &Env, account: &str, waiting: &RequestQueue) -> Vec<SubscriptionId> {
     listen(env, account, waiting, SUBJECTS)
 }
 
 /// Listens for the calls of the system account, and for those that it is to learn cannot be its own.
-pub fn subscribe_system(
-    env: &Arc<Env>,
-    account: &str,
-    waiting: &RequestQueue,
-) -> Vec<SubscriptionId> {
+pub fn subscribe_system(env: &Env, account: &str, waiting: &RequestQueue) -> Vec<SubscriptionId> {
     listen(env, account, waiting, &[SYSTEM_SUBJECTS, SUBJECTS].concat())
 }
 
 fn listen(
-    env: &Arc<Env>,
+    env: &Env,
     account: &str,
     waiting: &RequestQueue,
     subjects: &[&str],
@@ -233,7 +241,7 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     }
     let outcome = if is_rescue(&api.cluster.env, &job, &request) {
         // Whoever asks this has a cluster that can do nothing else.
-        servers::rescue(&api.cluster, &job).await
+        api.servers.rescue(&job).await
     } else if api.cluster.member.is_unavailable() {
         Outcome::Refused(ApiError::CLUSTER_NOT_AVAIL)
     } else if !api.cluster.member.is_ready() {
@@ -333,7 +341,7 @@ fn refuse_level(meta: &MetaGroup) -> Outcome {
     }
 }
 
-fn is_rescue(env: &Arc<Env>, job: &Job, request: &ApiRequest<'_>) -> bool {
+fn is_rescue(env: &Env, job: &Job, request: &ApiRequest<'_>) -> bool {
     request.verb == Verb::MetaRescue && job.account == env.system_account() && env.is_clustered()
 }
 
@@ -370,7 +378,7 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
         assignment::wait_for_servers(&api.cluster.servers, &config).await;
     }
     if !api.federation.is_active() {
-        return match federated::check_unjoined(&api.cluster, &api.federation, job, request) {
+        return match federated::check_unjoined(&api.cluster.meta, &api.federation, job, request) {
             Ok(()) => execute(api, job, request).await,
             Err(error) => error.into(),
         };
@@ -408,28 +416,26 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
     }
     match request.verb {
         AccountInfo => account::info(api, job).await,
-        StreamCreate => changes::create(&api.cluster, &api.accounts, job, request).await,
-        StreamUpdate => changes::update(&api.cluster, &api.accounts, job, request).await,
+        StreamCreate => api.changes.create(job, request).await,
+        StreamUpdate => api.changes.update(job, request).await,
         StreamDelete => deletion::delete(&api.cluster.env, &api.cluster.meta, job, request).await,
-        StreamRestore => backups::restore(&api.cluster, &api.accounts, job, request).await,
-        StreamNames => streams::names(&api.cluster, &api.federation, job).await,
-        StreamList => streams::list(&api.cluster, &api.federation, job).await,
-        MetaLeaderStepDown => leaders::meta_step_down(&api.cluster, job).await,
-        MetaClusterRemove => federated::remove_cluster(&api.cluster, &api.federation, job).await,
-        ServerRemove => servers::remove(&api.cluster, &api.membership, job).await,
-        ServerEvacuate => servers::evacuate(&api.cluster, &api.membership, job).await,
-        ServerFence => servers::fence(&api.cluster, &api.losses, job).await,
+        StreamRestore => api.changes.restore(job, request).await,
+        StreamNames => streams::names(&api.cluster.meta, &api.federation, job).await,
+        StreamList => api.infos.list(&api.federation, job).await,
+        MetaLeaderStepDown => {
+            leaders::meta_step_down(&api.cluster.meta, &api.cluster.servers, job).await
+        }
+        MetaClusterRemove => {
+            federated::remove_cluster(&api.cluster.meta, &api.federation, job).await
+        }
+        ServerRemove => api.servers.remove(job).await,
+        ServerEvacuate => api.servers.evacuate(job).await,
+        ServerFence => api.servers.fence(job).await,
         AccountPurge => deletion::purge_account(&api.cluster.env, &api.cluster.meta, request).await,
-        AccountStreamMove => moves::move_stream(&api.cluster, &api.accounts, job, request),
-        AccountStreamCancelMove => {
-            moves::cancel_move(&api.cluster, &api.accounts, request.rest, request).await
-        }
-        StreamCancelMove => {
-            moves::cancel_move(&api.cluster, &api.accounts, &job.account, request).await
-        }
-        StreamPeerRemove | StreamPeerEvacuate => {
-            moves::remove_peer(&api.cluster, job, request).await
-        }
+        AccountStreamMove => api.moves.move_stream(job, request),
+        AccountStreamCancelMove => api.moves.cancel_move(request.rest, request).await,
+        StreamCancelMove => api.moves.cancel_move(&job.account, request).await,
+        StreamPeerRemove | StreamPeerEvacuate => api.moves.remove_peer(job, request).await,
         verb if verb.is_system_only() => Outcome::Refused(ApiError::BAD_REQUEST),
         _ => match of_stream(api, job, request) {
             Ok(replica) => dispatch_to_stream(api, &replica, job, request).await,
@@ -466,7 +472,7 @@ async fn dispatch_to_stream(
     match request.verb {
         StreamInfo => crate::blocking::run(
             job.payload.len() > "{}".len() && local.replica.is_large(),
-            || streams::info(&api.cluster, local, job),
+            || api.infos.info(local, job),
         ),
         StreamSnapshot => backups::snapshot(api, local, job),
         StreamPurge => streams::purge(&local.replica, job).await,
@@ -474,20 +480,18 @@ async fn dispatch_to_stream(
         StreamMsgDelete => messages::delete(&local.replica, job).await,
         StreamSessions => mqtt_sessions::list(&api.mqtt_stores, local, job, request).await,
         StreamLeaderStepDown | ConsumerLeaderStepDown => {
-            leaders::step_down(&api.cluster, local, job, request).await
+            leaders::step_down(&api.cluster.meta, &api.cluster.servers, local, job, request).await
         }
         ConsumerPeerRemove | ConsumerPeerEvacuate => {
-            moves::remove_consumer_peer(&api.cluster, &local.replica, job, request)
+            moves::remove_consumer_peer(&api.cluster.servers, &local.replica, job, request)
         }
-        ConsumerCreate | ConsumerDurableCreate => {
-            consumers::create(&api.cluster, &api.accounts, local, job, request).await
-        }
+        ConsumerCreate | ConsumerDurableCreate => api.consumers.create(local, job, request).await,
         ConsumerNames => consumers::names(&local.replica, job),
-        ConsumerList => consumers::list(&api.cluster, local, job),
-        ConsumerInfo => consumers::info(&api.cluster, local, job, request),
+        ConsumerList => api.consumers.list(local, job),
+        ConsumerInfo => api.consumers.info(local, job, request),
         ConsumerDelete => consumers::delete(local, job, request).await,
         ConsumerPause => consumers::pause(local, job, request).await,
-        ConsumerReset => consumers::reset(&api.cluster, local, job, request).await,
+        ConsumerReset => api.consumers.reset(local, job, request).await,
         ConsumerRelease => scheduling::release(local, job, request),
         ConsumerUnpin => consumers::unpin(local, job, request),
         _ => Outcome::Refused(ApiError::stream_general_error(

@@ -26,7 +26,7 @@ mod spread;
 mod stalls;
 mod supervisor;
 
-mod takeover;
+mod failover;
 mod upgrade;
 mod uplinks;
 mod usage;
@@ -48,7 +48,9 @@ use crate::env::{Env, Offer};
 use crate::meta::{META_GROUP, ServerFacts};
 use crate::mqtt_runtime::Capture;
 use crate::peer::Lineage;
-use crate::recovery::{self, forced, standalone};
+use crate::recovery::replica::ReplicaRecovery;
+use crate::recovery::streams::QuorumRecovery;
+use crate::recovery::{forced, standalone};
 use crate::router::waiting_pulls;
 use reconciler::Reconciler;
 
@@ -87,15 +89,11 @@ impl Engine {
         let dir = env.options.store_dir.join(META_DIR);
         let (meta, changes) = MetaGroup::open(env.fs.clone(), &dir)?;
         let cluster = Cluster::new(env, meta);
-        upgrade::activate(&cluster);
+        upgrade::activate(&cluster.env, &cluster.meta);
         let api = Api::new(cluster.clone());
         let engine = Engine {
             mqtt_capture: Arc::new(Capture::new(&cluster)),
-            quotas: usage::Quotas::new(
-                cluster.clone(),
-                api.accounts.clone(),
-                api.federation.clone(),
-            ),
+            quotas: usage::Quotas::new(&cluster, api.accounts.clone(), api.federation.clone()),
             cluster,
             api,
             uplinks: Arc::default(),
@@ -125,9 +123,10 @@ impl Engine {
             .meta
             .attach(group, &self.cluster.env.executions);
         self.run_meta(start.changes).await;
-        self.cluster
-            .tasks
-            .spawn(standalone::remove_other_servers(self.cluster.clone()));
+        self.cluster.tasks.spawn(standalone::remove_other_servers(
+            self.meta().clone(),
+            self.env().node(),
+        ));
         Ok(())
     }
 
@@ -191,11 +190,11 @@ impl Engine {
             self.cluster.registry.offline.reset_backoff();
         }
         self.env().consensus.set_reachable(node, is_up);
-        formation::peer_changed(&self.cluster, node, is_up);
+        formation::peer_changed(&self.cluster.member, node, is_up);
         if !is_up {
             self.cluster
                 .tasks
-                .spawn(takeover::server_lost(self.cluster.clone(), node));
+                .spawn(failover::Failover::new(&self.cluster).server_lost(node));
         }
     }
 
@@ -205,7 +204,7 @@ impl Engine {
     }
 
     /// Publishes an advisory whenever this server becomes the meta leader.
-    async fn tell_when_leading(&self) {
+    async fn announce_leadership(&self) {
         let mut roles = self.meta().role_changes();
         loop {
             if matches!(*roles.borrow_and_update(), Role::Leader { .. }) {
@@ -219,36 +218,36 @@ impl Engine {
 
     /// Opens the assigned replicas, and starts the controllers.
     pub(crate) async fn run_meta(&self, changes: mpsc::UnboundedReceiver<Change>) {
-        let (cluster, tasks) = (|| self.cluster.clone(), &self.cluster.tasks);
-        let (api, quotas) = (self.api.clone(), || self.quotas.clone());
-        self.cluster.member.announce_fenced_stores();
-        let votes = clocks::compare(&self.cluster).await;
-        exclusion::check(&self.cluster).await;
-        let reconciler =
-            Reconciler::start(api, quotas(), self.streams_changed.clone(), changes).await;
-        usage::settle_offer(&self.cluster);
-        self.cluster.member.ready.send_replace(true);
+        let (cluster, api, tasks) = (&*self.cluster, &self.api, &self.cluster.tasks);
+        let (quotas, changed) = (|| self.quotas.clone(), || self.streams_changed.clone());
+        cluster.member.announce_fenced_stores();
+        let clocks = clocks::ClockMonitor::new(cluster);
+        let votes = clocks.compare().await;
+        exclusion::check(&cluster.member).await;
+        let reconciler = Reconciler::start(api.clone(), quotas(), changed(), changes).await;
+        usage::settle_offer(&cluster.env, &cluster.registry);
+        cluster.member.ready.send_replace(true);
         tasks.spawn(reconciler.run());
-        tasks.spawn(housekeeping::run(cluster(), quotas()));
-        tasks.spawn(clocks::run(cluster(), votes));
+        tasks.spawn(housekeeping::Housekeeping::new(cluster, quotas()).run());
+        tasks.spawn(clocks.run(votes));
         let engine = self.clone();
-        tasks.spawn(async move { engine.tell_when_leading().await });
-        tasks.spawn(relocation::run(cluster(), self.uplinks.clone()));
-        tasks.spawn(recovery::replica::run(cluster()));
-        tasks.spawn(repacking::run(cluster()));
+        tasks.spawn(async move { engine.announce_leadership().await });
+        tasks.spawn(relocation::Relocator::new(cluster, self.uplinks.clone()).run());
+        tasks.spawn(ReplicaRecovery::new(cluster).run());
+        tasks.spawn(repacking::run(cluster.registry.clone()));
         if self.env().is_clustered() {
-            tasks.spawn(self.api.membership.clone().run());
-            tasks.spawn(exclusion::run(cluster()));
-            tasks.spawn(memory_reports::run(self.cluster.env.clone()));
-            tasks.spawn(waiting_pulls::run(self.api.router.clone()));
-            tasks.spawn(recovery::streams::run(cluster(), self.api.losses.clone()));
+            tasks.spawn(api.membership.clone().run());
+            tasks.spawn(exclusion::run(cluster.member.clone()));
+            tasks.spawn(memory_reports::run(cluster.env.clone()));
+            tasks.spawn(waiting_pulls::run(api.router.clone()));
+            tasks.spawn(QuorumRecovery::new(cluster, api.losses.clone()).run());
         }
-        tasks.spawn(archiving::run(cluster()));
-        let (accounts, federation) = (self.api.accounts.clone(), self.api.federation.clone());
-        let changed = self.streams_changed.clone();
-        tasks.spawn(copied::run(cluster(), accounts, federation, changed));
-        tasks.spawn(checkpoints::run(cluster()));
-        tasks.spawn(upgrade::run(cluster()));
+        tasks.spawn(archiving::Archiver::new(cluster).run());
+        let copies =
+            copied::CopyConsumers::new(cluster, api.accounts.clone(), api.federation.clone());
+        tasks.spawn(copies.run(changed()));
+        tasks.spawn(checkpoints::Checkpointer::new(cluster).run());
+        tasks.spawn(upgrade::LevelRaiser::new(cluster).run());
     }
 }
 

@@ -11,9 +11,11 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
 use crate::cluster::candidates::wanted_replicas;
 use crate::cluster::drift::{self, Drift};
 use crate::cluster::membership::Standing;
+use crate::env::Env;
 use crate::meta::{Assignment, MetaState, StreamKey};
 
 /// Entries that a healthy replica may still have to apply.
@@ -126,18 +128,19 @@ pub(crate) fn membership_problem(cluster: &Cluster) -> Option<&'static str> {
 /// Whether a stream has fewer replicas on members than it asks for, or is still adding some. A replica that is being
 /// rebuilt is seen only by the servers that hold the stream.
 fn is_under_replicated(
-    cluster: &Cluster,
+    env: &Env,
+    registry: &Registry,
     meta: &MetaState,
     standing: &Standing,
     stream: &Assignment,
 ) -> bool {
-    if !cluster.env.is_clustered() {
-        return !stream.is_held_by(cluster.env.node());
+    if !env.is_clustered() {
+        return !stream.is_held_by(env.node());
     }
     let replicas = stream.replicas.iter();
     let on_members = replicas.filter(|node| standing.is_member(meta, **node));
     let lacks_voter = || {
-        let Some(local) = cluster.registry.of_group(stream.group) else {
+        let Some(local) = registry.of_group(stream.group) else {
             return false;
         };
         let voters = local.replica.group().map(|group| group.members().voters);
@@ -145,7 +148,7 @@ fn is_under_replicated(
     };
     on_members.count() < wanted_replicas(&stream.config)
         || stream.moving.is_some()
-        || cluster.registry.offline.is_known(&stream.key())
+        || registry.offline.is_known(&stream.key())
         || lacks_voter()
 }
 
@@ -153,7 +156,8 @@ pub(crate) fn under_replicated(cluster: &Cluster) -> usize {
     let standing = Standing::of(&cluster.servers);
     cluster.meta.read(|meta| {
         let streams = meta.streams().iter();
-        let short = streams.filter(|it| is_under_replicated(cluster, meta, &standing, it));
+        let short = streams
+            .filter(|it| is_under_replicated(&cluster.env, &cluster.registry, meta, &standing, it));
         short.count()
     })
 }

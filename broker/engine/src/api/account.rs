@@ -15,9 +15,9 @@ use jetstream::stream::config_memory;
 
 use super::{Job, Outcome};
 use crate::api::Api;
-use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
 use crate::cluster::meta_group::MetaGroup;
+use crate::env::Env;
 use crate::meta::Promised;
 use crate::meta::allowance::{Allowance, TierUsage, add, total};
 use crate::peer::{AccountReport, rpc};
@@ -146,15 +146,10 @@ pub fn limits_of(accounts: &Accounts, account: &str, replicas: u64) -> AccountLi
 }
 
 /// The limits that a stream's configuration is checked against.
-pub fn config_limits(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    account: &str,
-    replicas: u64,
-) -> Limits {
+pub fn config_limits(env: &Env, accounts: &Accounts, account: &str, replicas: u64) -> Limits {
     let limits = limits_of(accounts, account, replicas);
     Limits {
-        max_duplicate_window_ns: cluster.env.offer().ceilings.duplicate_window_ns,
+        max_duplicate_window_ns: env.offer().ceilings.duplicate_window_ns,
         max_bytes_required: limits.max_bytes_required,
         memory_max_stream_bytes: limits.memory_max_stream_bytes.max(0),
         store_max_stream_bytes: limits.storage_max_stream_bytes.max(0),

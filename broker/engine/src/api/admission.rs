@@ -5,10 +5,11 @@ use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};
 
 use super::account::{allowance_of, config_fits};
-use crate::cluster::Cluster;
+use crate::cluster::Registry;
 use crate::cluster::accounts::Accounts;
 use crate::cluster::assignment::insufficient;
 use crate::cluster::meta_plan::Plan;
+use crate::env::Env;
 use crate::memory;
 use crate::meta::Promises;
 use crate::meta::allowance::{Allowance, max_bytes, replicas_of};
@@ -43,14 +44,14 @@ pub fn check_tier(
 
 /// Whether the account may have this stream, new or in place of `old`. Pending proposals count.
 pub fn check(
-    cluster: &Cluster,
+    env: &Env,
+    registry: &Registry,
     accounts: &Accounts,
     plan: &Plan<'_>,
     account: &str,
     config: &StreamConfig,
     old: Option<&StreamConfig>,
 ) -> Result<(), ApiError> {
-    let env = &cluster.env;
     let mut others = plan.promises(account);
     if let Some(old) = old
         && let Some(tier) = others.get_mut(&replicas_of(old))
@@ -74,7 +75,7 @@ pub fn check(
     let share = env.memory.pool.share(account);
     let has_memory = match old {
         _ if !config_fits(&share, config, old) => Err(share.state_limit()),
-        None => check_memory_for_stream(cluster, plan, &share),
+        None => check_memory_for_stream(env, registry, plan, &share),
         Some(_) => Ok(()),
     };
     has_memory.map_err(|reason| memory::refuse(&share, reason, 1))?;
@@ -142,19 +143,19 @@ fn decide(
 
 /// Whether the account has the memory for one more stream. Its replicas are not placed yet, so every server counts.
 fn check_memory_for_stream(
-    cluster: &Cluster,
+    env: &Env,
+    registry: &Registry,
     plan: &Plan<'_>,
     share: &Share,
 ) -> Result<(), Reason> {
     /// Kept free for each stream of the account, so that it can take its first messages.
     const STATE_BYTES: u64 = 16 << 10;
-    let env = &cluster.env;
     let (pressure, limit) = env.memory.pressure(share, |_| true);
     // Replicas are charged when they open, which is after their proposal.
     let planned = plan.load(env.node()).replicas.streams;
     let promises = plan.promises(share.account()).into_values();
     let own = planned.min(promises.map(|tier| tier.streams).sum()) as u64;
-    let unopened = own.min(planned.saturating_sub(cluster.registry.count()) as u64);
+    let unopened = own.min(planned.saturating_sub(registry.count()) as u64);
     let needed = (unopened + 1) * memory::idle_stream_bytes(env.is_clustered()) + own * STATE_BYTES;
     match pressure {
         Pressure::Exhausted | Pressure::Overdrawn => Err(limit),

@@ -20,7 +20,7 @@ const SUBJECT: &str = "$JS.EVENT.ADVISORY.API";
 const CALL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Whether anybody listens.
-pub fn is_wanted(env: &Arc<Env>, account: &str) -> bool {
+pub fn is_wanted(env: &Env, account: &str) -> bool {
     env.bus.has_interest(account, SUBJECT)
 }
 
@@ -42,14 +42,9 @@ pub async fn client(cluster: &Arc<Cluster>, job: &Job) -> Value {
 }
 
 /// The client of this server that wants an answer there; null if none does.
-pub fn client_here(
-    cluster: &Arc<Cluster>,
-    router: &Router,
-    reply: &str,
-    request: &RequestKey,
-) -> Value {
+pub fn client_here(env: &Env, router: &Router, reply: &str, request: &RequestKey) -> Value {
     let connection = router.queue.asker(reply, request);
-    connection.map_or(Value::Null, |connection| cluster.env.bus.client(connection))
+    connection.map_or(Value::Null, |connection| env.bus.client(connection))
 }
 
 async fn client_elsewhere(cluster: &Arc<Cluster>, job: &Job) -> Value {
@@ -74,7 +69,7 @@ async fn client_elsewhere(cluster: &Arc<Cluster>, job: &Job) -> Value {
 }
 
 /// Tells what a request was answered.
-pub fn tell(env: &Arc<Env>, account: &str, asked: &Audit, client: &Value, response: &[u8]) {
+pub fn tell(env: &Env, account: &str, asked: &Audit, client: &Value, response: &[u8]) {
     let event = ApiAudit {
         server: env.options.server_name.clone(),
         client: client.clone(),
@@ -87,7 +82,7 @@ pub fn tell(env: &Arc<Env>, account: &str, asked: &Audit, client: &Value, respon
 }
 
 /// The same of an answer that came later.
-pub fn tell_late(env: &Arc<Env>, reply: &ReplyTo, response: &[u8]) {
+pub fn tell_late(env: &Env, reply: &ReplyTo, response: &[u8]) {
     if let Some(asked) = &reply.audit {
         tell(env, &reply.account, asked, &reply.client, response);
     }

@@ -9,11 +9,10 @@ use jetstream::level;
 use jetstream::snapshot::Contents;
 use jetstream::{ApiError, StreamConfig};
 
+use super::changes::StreamChanges;
 use super::{Job, Outcome, admission, changes};
 use crate::api::Api;
 use crate::api::backup;
-use crate::cluster::Cluster;
-use crate::cluster::accounts::Accounts;
 use crate::cluster::assignment;
 use crate::cluster::meta_plan::Plan;
 use crate::leader::LocalStream;
@@ -52,7 +51,7 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome 
         state: contents.state.clone(),
     };
     let transfer = Transfer::new(now_ns, job.client.clone());
-    let (sending, local) = (api.cluster.clone(), local.clone());
+    let (sending, local) = (api.cluster.env.clone(), local.clone());
     let work = async move {
         backup::send::send(sending, local, request, contents, transfer).await;
         drop(slot);
@@ -63,93 +62,98 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome 
     }
 }
 
-pub async fn restore(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    job: &Job,
-    request: &ApiRequest<'_>,
-) -> Outcome {
-    if !cluster.meta.is_leader() {
-        return Outcome::Silent;
-    }
-    changes::wait_for_backup(cluster, &job.account, request.stream).await;
-    let mut plan = cluster.meta.plan();
-    match prepared(cluster, accounts, &plan, job, request) {
-        Ok(stream) => {
-            let command = MetaCommand::AddStream {
-                stream: Box::new(stream),
-                reply: Some(job.reply_to()),
-            };
-            changes::propose(&mut plan, &command)
+impl StreamChanges {
+    pub async fn restore(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+        if !self.meta.is_leader() {
+            return Outcome::Silent;
         }
-        Err(error) => error.into(),
+        self.wait_for_backup(&job.account, request.stream).await;
+        let mut plan = self.meta.plan();
+        match self.prepared(&plan, job, request) {
+            Ok(stream) => {
+                let command = MetaCommand::AddStream {
+                    stream: Box::new(stream),
+                    reply: Some(job.reply_to()),
+                };
+                changes::propose(&mut plan, &command)
+            }
+            Err(error) => error.into(),
+        }
     }
-}
 
-/// The stream that the backup goes into.
-fn prepared(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    plan: &Plan<'_>,
-    job: &Job,
-    request: &ApiRequest<'_>,
-) -> Result<Assignment, ApiError> {
-    if accounts.account_limits(&job.account).is_none() {
-        return Err(ApiError::NOT_ENABLED_FOR_ACCOUNT);
-    }
-    if jetstream::json::says_nothing(&job.payload) {
-        return Err(ApiError::BAD_REQUEST);
-    }
-    let body: RestoreRequest = job.read(jetstream::json::parse)?;
-    let mut config = body.config;
-    if config.name.is_empty() {
-        request.stream.clone_into(&mut config.name);
-    }
-    if config.name != request.stream {
-        return Err(ApiError::STREAM_MISMATCH);
-    }
-    let is_stamped = level::is_stamped(&config.metadata);
-    level::forget_all(&mut config.metadata);
-    let context = changes::context(cluster, accounts, plan, &job.account, &config, false);
-    if plan.stream(&job.account, &config.name).is_some() {
-        return Err(ApiError::STREAM_NAME_EXIST_RESTORE_FAILED);
-    }
-    // A stream cannot be created sealed, but it can be restored so.
-    let sealed = std::mem::take(&mut config.sealed);
-    let mut config = StreamConfig {
-        sealed,
-        ..validate_create(&config, &context)?
-    };
-    if !is_stamped {
-        level::forget_base_level(&mut config.metadata);
-    }
-    check_room(
-        cluster,
-        accounts,
-        plan,
-        &job.account,
-        &config,
-        body.state.bytes,
-    )?;
-    Ok(Assignment {
-        is_restored: true,
-        ..assignment::assign(&cluster.servers, plan, &job.account, config)?
-    })
-}
+    /// The stream that the backup goes into.
+    fn prepared(
+        &self,
 
-/// The account must have room for all that the backup holds.
-fn check_room(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    plan: &Plan<'_>,
-    account: &str,
-    config: &StreamConfig,
-    bytes: u64,
-) -> Result<(), ApiError> {
-    let bytes = i64::try_from(bytes).map_err(|_| assignment::insufficient(config.storage))?;
-    let filled = StreamConfig {
-        max_bytes: config.max_bytes.max(bytes),
-        ..config.clone()
-    };
-    admission::check(cluster, accounts, plan, account, &filled, None)
+        plan: &Plan<'_>,
+        job: &Job,
+        request: &ApiRequest<'_>,
+    ) -> Result<Assignment, ApiError> {
+        if self.accounts.account_limits(&job.account).is_none() {
+            return Err(ApiError::NOT_ENABLED_FOR_ACCOUNT);
+        }
+        if jetstream::json::says_nothing(&job.payload) {
+            return Err(ApiError::BAD_REQUEST);
+        }
+        let body: RestoreRequest = job.read(jetstream::json::parse)?;
+        let mut config = body.config;
+        if config.name.is_empty() {
+            request.stream.clone_into(&mut config.name);
+        }
+        if config.name != request.stream {
+            return Err(ApiError::STREAM_MISMATCH);
+        }
+        let is_stamped = level::is_stamped(&config.metadata);
+        level::forget_all(&mut config.metadata);
+        let context = changes::context(
+            &self.env,
+            &self.accounts,
+            plan,
+            &job.account,
+            &config,
+            false,
+        );
+        if plan.stream(&job.account, &config.name).is_some() {
+            return Err(ApiError::STREAM_NAME_EXIST_RESTORE_FAILED);
+        }
+        // A stream cannot be created sealed, but it can be restored so.
+        let sealed = std::mem::take(&mut config.sealed);
+        let mut config = StreamConfig {
+            sealed,
+            ..validate_create(&config, &context)?
+        };
+        if !is_stamped {
+            level::forget_base_level(&mut config.metadata);
+        }
+        self.check_room(plan, &job.account, &config, body.state.bytes)?;
+        Ok(Assignment {
+            is_restored: true,
+            ..assignment::assign(&self.servers, plan, &job.account, config)?
+        })
+    }
+
+    /// The account must have room for all that the backup holds.
+    fn check_room(
+        &self,
+
+        plan: &Plan<'_>,
+        account: &str,
+        config: &StreamConfig,
+        bytes: u64,
+    ) -> Result<(), ApiError> {
+        let bytes = i64::try_from(bytes).map_err(|_| assignment::insufficient(config.storage))?;
+        let filled = StreamConfig {
+            max_bytes: config.max_bytes.max(bytes),
+            ..config.clone()
+        };
+        admission::check(
+            &self.env,
+            &self.registry,
+            &self.accounts,
+            plan,
+            account,
+            &filled,
+            None,
+        )
+    }
 }

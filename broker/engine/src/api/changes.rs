@@ -14,13 +14,16 @@ use jetstream::consumer::config::check_consumers;
 use jetstream::level;
 use jetstream::{ApiError, StreamConfig};
 
-use super::streams::gathered_info;
+use super::Infos;
 use super::{Job, Outcome, account, admission, offline};
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
+use crate::cluster::Servers;
 use crate::cluster::accounts::Accounts;
 use crate::cluster::assignment;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::meta_plan::{Commit, Plan};
+use crate::env::Env;
 use crate::meta::allowance::replicas_of;
 use crate::meta::{Assignment, MetaCommand, Move, Origin};
 use crate::peer::rpc;
@@ -39,53 +42,318 @@ const UPDATE_TRIES: usize = 5;
 /// How long a creation waits for a restore of the same name, in nanoseconds: longer than a restore's client may be silent.
 const RESTORING_MAX_NS: i64 = 4_500_000_000;
 
-pub async fn create(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    job: &Job,
-    request: &ApiRequest<'_>,
-) -> Outcome {
-    if !cluster.meta.is_leader() {
-        return Outcome::Silent;
-    }
-    wait_for_backup(cluster, &job.account, request.stream).await;
-    match propose_new(cluster, accounts, job, request) {
-        Ok(New::Proposed(outcome)) => outcome,
-        Ok(New::Exists { created_ns }) => {
-            info_once_led(cluster, &job.account, request.stream, created_ns).await
-        }
-        Err(error) => error.into(),
-    }
+/// Handles the requests that create, update and restore streams.
+pub(super) struct StreamChanges {
+    pub(super) env: Arc<Env>,
+    pub(super) meta: Arc<MetaGroup>,
+    pub(super) servers: Arc<Servers>,
+    pub(super) registry: Arc<Registry>,
+    pub(super) accounts: Arc<Accounts>,
+    infos: Arc<Infos>,
 }
 
-/// Waits until a restore of this stream has completed or been aborted.
-pub async fn wait_for_backup(cluster: &Arc<Cluster>, account: &str, stream: &str) {
-    let until_ns = cluster.env.clock.monotonic_ns() + RESTORING_MAX_NS;
-    while awaits_backup(cluster, account, stream).await
-        && cluster.env.clock.monotonic_ns() < until_ns
-    {
-        tokio::time::sleep(BEGINNING_POLL).await;
-    }
-}
-
-async fn awaits_backup(cluster: &Arc<Cluster>, account: &str, stream: &str) -> bool {
-    let planned = cluster.meta.plan().stream(account, stream);
-    let Some(planned) = planned.filter(|planned| planned.is_restored) else {
-        return false;
-    };
-    if let Some(local) = cluster.registry.get(account, stream) {
-        return local.replica.awaits_backup();
-    }
-    let group = planned.group;
-    let query = rpc::AwaitsBackup { group };
-    let peers = &*cluster.env.peers;
-    for node in planned.holders().filter(|node| peers.is_online(*node)) {
-        let answer = rpc::call(peers, node, &query, ASK_TIMEOUT).await;
-        if let Some(Some(awaits)) = answer {
-            return awaits;
+impl StreamChanges {
+    pub(super) fn new(
+        cluster: &Cluster,
+        accounts: Arc<Accounts>,
+        infos: Arc<Infos>,
+    ) -> StreamChanges {
+        StreamChanges {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+            accounts,
+            infos,
         }
     }
-    false
+
+    pub async fn create(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+        if !self.meta.is_leader() {
+            return Outcome::Silent;
+        }
+        self.wait_for_backup(&job.account, request.stream).await;
+        match self.propose_new(job, request) {
+            Ok(New::Proposed(outcome)) => outcome,
+            Ok(New::Exists { created_ns }) => {
+                self.info_once_led(&job.account, request.stream, created_ns)
+                    .await
+            }
+            Err(error) => error.into(),
+        }
+    }
+
+    /// Waits until a restore of this stream has completed or been aborted.
+    pub async fn wait_for_backup(&self, account: &str, stream: &str) {
+        let until_ns = self.env.clock.monotonic_ns() + RESTORING_MAX_NS;
+        while self.awaits_backup(account, stream).await && self.env.clock.monotonic_ns() < until_ns
+        {
+            tokio::time::sleep(BEGINNING_POLL).await;
+        }
+    }
+
+    async fn awaits_backup(&self, account: &str, stream: &str) -> bool {
+        let planned = self.meta.plan().stream(account, stream);
+        let Some(planned) = planned.filter(|planned| planned.is_restored) else {
+            return false;
+        };
+        if let Some(local) = self.registry.get(account, stream) {
+            return local.replica.awaits_backup();
+        }
+        let group = planned.group;
+        let query = rpc::AwaitsBackup { group };
+        let peers = &*self.env.peers;
+        for node in planned.holders().filter(|node| peers.is_online(*node)) {
+            let answer = rpc::call(peers, node, &query, ASK_TIMEOUT).await;
+            if let Some(Some(awaits)) = answer {
+                return awaits;
+            }
+        }
+        false
+    }
+
+    fn propose_new(&self, job: &Job, request: &ApiRequest<'_>) -> Result<New, ApiError> {
+        let (config, pedantic) = checked_config(job, request)?;
+        admission::check_tier(&self.accounts, &job.account, &config)?;
+        let mut plan = self.meta.plan();
+        let context = context(
+            &self.env,
+            &self.accounts,
+            &plan,
+            &job.account,
+            &config,
+            pedantic,
+        );
+        let validated = validate_create(&config, &context);
+        // A standalone nats-server reports the account's quota before its limit for one stream.
+        if !self.env.is_clustered() && validated == Err(ApiError::STREAM_MAX_STREAM_BYTES_EXCEEDED)
+        {
+            let old = plan.stream(&job.account, &config.name).map(|it| it.config);
+            admission::check(
+                &self.env,
+                &self.registry,
+                &self.accounts,
+                &plan,
+                &job.account,
+                &config,
+                old.as_ref(),
+            )?;
+        }
+        let config = validated?;
+        if let Some(existing) = plan.stream(&job.account, &config.name) {
+            let created_ns = existing.created_ns;
+            return match is_same_config(&existing.config, &config) {
+                true => Ok(New::Exists { created_ns }),
+                false => Err(ApiError::STREAM_NAME_EXIST),
+            };
+        }
+        admission::check(
+            &self.env,
+            &self.registry,
+            &self.accounts,
+            &plan,
+            &job.account,
+            &config,
+            None,
+        )?;
+        let stream = assignment::assign(&self.servers, &plan, &job.account, config)?;
+        let command = MetaCommand::AddStream {
+            stream: Box::new(stream),
+            reply: Some(job.reply_to()),
+        };
+        Ok(New::Proposed(propose(&mut plan, &command)))
+    }
+
+    pub async fn update(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+        if !self.meta.is_leader() {
+            return Outcome::Silent;
+        }
+        let (mut checked, mut ranking) = (None, None);
+        for _ in 0..UPDATE_TRIES {
+            match self.propose_update(job, request, checked.as_ref(), ranking.as_deref()) {
+                Ok(Update::Proposed(outcome)) => return outcome,
+                Ok(Update::LimitsConsumers(stream, limits)) => {
+                    if let Some(refusal) = self.check_consumers_of(&stream, &limits).await {
+                        return refusal.into();
+                    }
+                    checked = Some(limits);
+                }
+                Ok(Update::DropsReplicas(stream)) => {
+                    ranking = Some(self.by_progress(&stream).await);
+                }
+                Err(error) => return error.into(),
+            }
+        }
+        ApiError::CLUSTER_NOT_AVAIL.into()
+    }
+
+    /// `checked` are the limits that all consumers of the stream are known to keep. `ranking` has its best
+    /// replicas first.
+    fn propose_update(
+        &self,
+
+        job: &Job,
+        request: &ApiRequest<'_>,
+        checked: Option<&ConsumerLimits>,
+        ranking: Option<&[NodeId]>,
+    ) -> Result<Update, ApiError> {
+        let (config, pedantic) = checked_config(job, request)?;
+        let mut plan = self.meta.plan();
+        let old = plan.stream(&job.account, &config.name);
+        let old = old.ok_or(ApiError::STREAM_NOT_FOUND)?;
+        if let Some(reason) = self.registry.offline.unsupported(&self.meta, &old.key()) {
+            return Err(ApiError::stream_offline_reason(reason));
+        }
+        if old.is_changing_cluster() {
+            return Err(ApiError::STREAM_MOVE_IN_PROGRESS);
+        }
+        if offline::is_absent(&self.servers, &old) {
+            return Err(ApiError::STREAM_OFFLINE);
+        }
+        let context = context(
+            &self.env,
+            &self.accounts,
+            &plan,
+            &job.account,
+            &config,
+            pedantic,
+        );
+        let config = validate_update(&old.config, &config, &context)?;
+        let before = Some(&old.config);
+        admission::check(
+            &self.env,
+            &self.registry,
+            &self.accounts,
+            &plan,
+            &job.account,
+            &config,
+            before,
+        )?;
+        let limits = &config.consumer_limits;
+        if *limits != old.config.consumer_limits && checked != Some(limits) {
+            return Ok(Update::LimitsConsumers(Box::new(old), limits.clone()));
+        }
+        let moves = config.placement != old.config.placement
+            || config.num_replicas != old.config.num_replicas;
+        if replicas_of(&config) < old.replicas.len() as u64 && ranking.is_none() {
+            return Ok(Update::DropsReplicas(Box::new(old)));
+        }
+        let mut keep = old.replicas.clone();
+        let ranking = ranking.unwrap_or_default();
+        keep.sort_by_key(|node| ranking.iter().take_while(|ranked| *ranked != node).count());
+        // A stream that becomes replicated starts to count towards `max_ha_assets` on its server.
+        let most = self.env.offer().ceilings.max_replicated_streams;
+        if most > 0 && !old.counts_as_replicated() && replicas_of(&config) > 1 {
+            keep.retain(|node| plan.load(*node).replicated < most);
+        }
+        let replicas = match moves {
+            false => old.replicas.clone(),
+            true => match assignment::place(&self.servers, &plan, &config, &keep) {
+                Err(_) if keep.len() < old.replicas.len() => {
+                    return Err(ApiError::INSUFFICIENT_RESOURCES);
+                }
+                placed => placed?,
+            },
+        };
+        assignment::check_growth(&self.servers, &plan, &old, &config, &replicas)?;
+        let origin = Origin::of(&old);
+        let moving = moves.then(|| Move {
+            begun_ns: self.env.now_ns(),
+            leaving: Vec::new(),
+            origin: Some(origin),
+        });
+        let stream = Box::new(Assignment {
+            config,
+            replicas,
+            moving: old.moving.clone().or(moving),
+            ..old
+        });
+        let command = MetaCommand::UpdateStream {
+            stream,
+            reply: Some(job.reply_to()),
+        };
+        Ok(Update::Proposed(propose(&mut plan, &command)))
+    }
+
+    /// Existing consumers must keep within the stream's new limits for them. This server may have no
+    /// replica of the stream and has to ask one that does.
+    async fn check_consumers_of(
+        &self,
+
+        stream: &Assignment,
+        limits: &ConsumerLimits,
+    ) -> Option<ApiError> {
+        let (account, name) = (&stream.account, &stream.config.name);
+        if self.registry.get(account, name).is_some() {
+            return check_consumers_here(&self.registry, account, name, limits);
+        }
+        let query = rpc::CheckConsumerLimits {
+            account: account.clone(),
+            stream: name.clone(),
+            limits: limits.clone(),
+        };
+        let peers = &*self.env.peers;
+        for node in stream.holders().filter(|node| peers.is_online(*node)) {
+            let answer = rpc::call(peers, node, &query, ASK_TIMEOUT).await;
+            if let Some(refusal) = answer {
+                return refusal;
+            }
+        }
+        None
+    }
+
+    /// The info of a stream that was asked for again; one that has just been created may have no leader yet.
+    async fn info_once_led(&self, account: &str, name: &str, created_ns: i64) -> Outcome {
+        loop {
+            let outcome = self
+                .infos
+                .gathered_info(account, name, Verb::StreamCreate)
+                .await;
+            let is_young = self.env.now_ns().abs_diff(created_ns) < BEGINNING_MAX_NS.unsigned_abs();
+            if !is_young || !matches!(outcome, Outcome::Refused(_)) {
+                return outcome;
+            }
+            tokio::time::sleep(BEGINNING_POLL).await;
+        }
+    }
+
+    /// A stream's replicas in the order in which to keep them: the leader, then by lag. Unchanged if no leader answers.
+    async fn by_progress(&self, stream: &Assignment) -> Vec<NodeId> {
+        let (account, name) = stream.key();
+        let request = rpc::StreamInfos {
+            account,
+            names: vec![name],
+        };
+        let ask = async |node| {
+            let mut infos = match node == self.env.node() {
+                true => self
+                    .infos
+                    .local_stream_infos(&request.account, &request.names),
+                false => rpc::call(&*self.env.peers, node, &request, RANKING_TIMEOUT).await?,
+            };
+            Some((node, infos.pop()?))
+        };
+        let mut answers: FuturesUnordered<_> = stream.holders().map(ask).collect();
+        let mut replicas = stream.replicas.clone();
+        while let Some(answer) = answers.next().await {
+            let Some((leader, info)) = answer else {
+                continue;
+            };
+            let followers = info["cluster"]["replicas"].as_array();
+            replicas.sort_by_cached_key(|node| {
+                let id = node.to_string();
+                let status = followers.into_iter().flatten().find(|it| it["peer"] == id);
+                let is_current = status.is_some_and(|it| it["current"] == true);
+                (
+                    *node != leader,
+                    !is_current,
+                    status.and_then(|it| it["lag"].as_u64()),
+                )
+            });
+            break;
+        }
+        replicas
+    }
 }
 
 /// The outcome of validating a creation.
@@ -97,81 +365,6 @@ enum New {
     },
 }
 
-fn propose_new(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    job: &Job,
-    request: &ApiRequest<'_>,
-) -> Result<New, ApiError> {
-    let (config, pedantic) = checked_config(job, request)?;
-    admission::check_tier(accounts, &job.account, &config)?;
-    let mut plan = cluster.meta.plan();
-    let context = context(cluster, accounts, &plan, &job.account, &config, pedantic);
-    let validated = validate_create(&config, &context);
-    // A standalone nats-server reports the account's quota before its limit for one stream.
-    if !cluster.env.is_clustered() && validated == Err(ApiError::STREAM_MAX_STREAM_BYTES_EXCEEDED) {
-        let old = plan.stream(&job.account, &config.name).map(|it| it.config);
-        admission::check(
-            cluster,
-            accounts,
-            &plan,
-            &job.account,
-            &config,
-            old.as_ref(),
-        )?;
-    }
-    let config = validated?;
-    if let Some(existing) = plan.stream(&job.account, &config.name) {
-        let created_ns = existing.created_ns;
-        return match is_same_config(&existing.config, &config) {
-            true => Ok(New::Exists { created_ns }),
-            false => Err(ApiError::STREAM_NAME_EXIST),
-        };
-    }
-    admission::check(cluster, accounts, &plan, &job.account, &config, None)?;
-    let stream = assignment::assign(&cluster.servers, &plan, &job.account, config)?;
-    let command = MetaCommand::AddStream {
-        stream: Box::new(stream),
-        reply: Some(job.reply_to()),
-    };
-    Ok(New::Proposed(propose(&mut plan, &command)))
-}
-
-pub async fn update(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    job: &Job,
-    request: &ApiRequest<'_>,
-) -> Outcome {
-    if !cluster.meta.is_leader() {
-        return Outcome::Silent;
-    }
-    let (mut checked, mut ranking) = (None, None);
-    for _ in 0..UPDATE_TRIES {
-        match propose_update(
-            cluster,
-            accounts,
-            job,
-            request,
-            checked.as_ref(),
-            ranking.as_deref(),
-        ) {
-            Ok(Update::Proposed(outcome)) => return outcome,
-            Ok(Update::LimitsConsumers(stream, limits)) => {
-                if let Some(refusal) = check_consumers_of(cluster, &stream, &limits).await {
-                    return refusal.into();
-                }
-                checked = Some(limits);
-            }
-            Ok(Update::DropsReplicas(stream)) => {
-                ranking = Some(by_progress(cluster, &stream).await);
-            }
-            Err(error) => return error.into(),
-        }
-    }
-    ApiError::CLUSTER_NOT_AVAIL.into()
-}
-
 /// The outcome of validating an update.
 enum Update {
     Proposed(Outcome),
@@ -179,109 +372,6 @@ enum Update {
     LimitsConsumers(Box<Assignment>, ConsumerLimits),
     /// Its leader has to say first which replicas are current.
     DropsReplicas(Box<Assignment>),
-}
-
-/// `checked` are the limits that all consumers of the stream are known to keep. `ranking` has its best
-/// replicas first.
-fn propose_update(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    job: &Job,
-    request: &ApiRequest<'_>,
-    checked: Option<&ConsumerLimits>,
-    ranking: Option<&[NodeId]>,
-) -> Result<Update, ApiError> {
-    let (config, pedantic) = checked_config(job, request)?;
-    let mut plan = cluster.meta.plan();
-    let old = plan.stream(&job.account, &config.name);
-    let old = old.ok_or(ApiError::STREAM_NOT_FOUND)?;
-    if let Some(reason) = cluster
-        .registry
-        .offline
-        .unsupported(&cluster.meta, &old.key())
-    {
-        return Err(ApiError::stream_offline_reason(reason));
-    }
-    if old.is_changing_cluster() {
-        return Err(ApiError::STREAM_MOVE_IN_PROGRESS);
-    }
-    if offline::is_absent(cluster, &old) {
-        return Err(ApiError::STREAM_OFFLINE);
-    }
-    let context = context(cluster, accounts, &plan, &job.account, &config, pedantic);
-    let config = validate_update(&old.config, &config, &context)?;
-    let before = Some(&old.config);
-    admission::check(cluster, accounts, &plan, &job.account, &config, before)?;
-    let limits = &config.consumer_limits;
-    if *limits != old.config.consumer_limits && checked != Some(limits) {
-        return Ok(Update::LimitsConsumers(Box::new(old), limits.clone()));
-    }
-    let moves =
-        config.placement != old.config.placement || config.num_replicas != old.config.num_replicas;
-    if replicas_of(&config) < old.replicas.len() as u64 && ranking.is_none() {
-        return Ok(Update::DropsReplicas(Box::new(old)));
-    }
-    let mut keep = old.replicas.clone();
-    let ranking = ranking.unwrap_or_default();
-    keep.sort_by_key(|node| ranking.iter().take_while(|ranked| *ranked != node).count());
-    // A stream that becomes replicated starts to count towards `max_ha_assets` on its server.
-    let most = cluster.env.offer().ceilings.max_replicated_streams;
-    if most > 0 && !old.counts_as_replicated() && replicas_of(&config) > 1 {
-        keep.retain(|node| plan.load(*node).replicated < most);
-    }
-    let replicas = match moves {
-        false => old.replicas.clone(),
-        true => match assignment::place(&cluster.servers, &plan, &config, &keep) {
-            Err(_) if keep.len() < old.replicas.len() => {
-                return Err(ApiError::INSUFFICIENT_RESOURCES);
-            }
-            placed => placed?,
-        },
-    };
-    assignment::check_growth(&cluster.servers, &plan, &old, &config, &replicas)?;
-    let origin = Origin::of(&old);
-    let moving = moves.then(|| Move {
-        begun_ns: cluster.env.now_ns(),
-        leaving: Vec::new(),
-        origin: Some(origin),
-    });
-    let stream = Box::new(Assignment {
-        config,
-        replicas,
-        moving: old.moving.clone().or(moving),
-        ..old
-    });
-    let command = MetaCommand::UpdateStream {
-        stream,
-        reply: Some(job.reply_to()),
-    };
-    Ok(Update::Proposed(propose(&mut plan, &command)))
-}
-
-/// Existing consumers must keep within the stream's new limits for them. This server may have no
-/// replica of the stream and has to ask one that does.
-async fn check_consumers_of(
-    cluster: &Arc<Cluster>,
-    stream: &Assignment,
-    limits: &ConsumerLimits,
-) -> Option<ApiError> {
-    let (account, name) = (&stream.account, &stream.config.name);
-    if cluster.registry.get(account, name).is_some() {
-        return check_consumers_here(&cluster.registry, account, name, limits);
-    }
-    let query = rpc::CheckConsumerLimits {
-        account: account.clone(),
-        stream: name.clone(),
-        limits: limits.clone(),
-    };
-    let peers = &*cluster.env.peers;
-    for node in stream.holders().filter(|node| peers.is_online(*node)) {
-        let answer = rpc::call(peers, node, &query, ASK_TIMEOUT).await;
-        if let Some(refusal) = answer {
-            return refusal;
-        }
-    }
-    None
 }
 
 /// Checks the consumers of the local replica against new limits.
@@ -321,23 +411,6 @@ pub async fn committed(commit: Result<Commit, ProposeError>) -> Result<(), ApiEr
         .ok_or(ApiError::CLUSTER_NOT_AVAIL)
 }
 
-/// The info of a stream that was asked for again; one that has just been created may have no leader yet.
-async fn info_once_led(
-    cluster: &Arc<Cluster>,
-    account: &str,
-    name: &str,
-    created_ns: i64,
-) -> Outcome {
-    loop {
-        let outcome = gathered_info(cluster, account, name, Verb::StreamCreate).await;
-        let is_young = cluster.env.now_ns().abs_diff(created_ns) < BEGINNING_MAX_NS.unsigned_abs();
-        if !is_young || !matches!(outcome, Outcome::Refused(_)) {
-            return outcome;
-        }
-        tokio::time::sleep(BEGINNING_POLL).await;
-    }
-}
-
 pub fn checked_config(
     job: &Job,
     request: &ApiRequest<'_>,
@@ -354,7 +427,7 @@ pub fn checked_config(
 }
 
 pub fn context(
-    cluster: &Arc<Cluster>,
+    env: &Env,
     accounts: &Accounts,
     plan: &Plan<'_>,
     account: &str,
@@ -362,45 +435,9 @@ pub fn context(
     pedantic: bool,
 ) -> Context {
     Context {
-        limits: account::config_limits(cluster, accounts, account, replicas_of(config)),
-        clustered: cluster.env.is_clustered(),
+        limits: account::config_limits(env, accounts, account, replicas_of(config)),
+        clustered: env.is_clustered(),
         pedantic,
         streams: plan.neighbours(account, config),
     }
-}
-
-/// A stream's replicas in the order in which to keep them: the leader, then by lag. Unchanged if no leader answers.
-async fn by_progress(cluster: &Arc<Cluster>, stream: &Assignment) -> Vec<NodeId> {
-    let (account, name) = stream.key();
-    let request = rpc::StreamInfos {
-        account,
-        names: vec![name],
-    };
-    let ask = async |node| {
-        let mut infos = match node == cluster.env.node() {
-            true => super::local_stream_infos(cluster, &request.account, &request.names),
-            false => rpc::call(&*cluster.env.peers, node, &request, RANKING_TIMEOUT).await?,
-        };
-        Some((node, infos.pop()?))
-    };
-    let mut answers: FuturesUnordered<_> = stream.holders().map(ask).collect();
-    let mut replicas = stream.replicas.clone();
-    while let Some(answer) = answers.next().await {
-        let Some((leader, info)) = answer else {
-            continue;
-        };
-        let followers = info["cluster"]["replicas"].as_array();
-        replicas.sort_by_cached_key(|node| {
-            let id = node.to_string();
-            let status = followers.into_iter().flatten().find(|it| it["peer"] == id);
-            let is_current = status.is_some_and(|it| it["current"] == true);
-            (
-                *node != leader,
-                !is_current,
-                status.and_then(|it| it["lag"].as_u64()),
-            )
-        });
-        break;
-    }
-    replicas
 }

@@ -1,27 +1,41 @@
 //! A consumer as the API and the monitoring endpoints show it.
 
-use std::sync::Arc;
-
 use jetstream::api::ClusterInfo;
 use jetstream::consumer::{AckPolicy, ConsumerInfo, Delivery};
 use jetstream::level;
 use jetstream::timestamp::Timestamp;
 
-use crate::cluster::Cluster;
+use super::Infos;
 use crate::leader::LocalStream;
 use crate::replica::Replica;
 
 type Info = ConsumerInfo<ClusterInfo>;
 
-pub fn consumer_info(cluster: &Arc<Cluster>, local: &LocalStream, name: &str) -> Option<Info> {
-    let replica = &local.replica;
-    let info = match local.leadership() {
-        Some(leadership) => leadership.with_settled_consumers(replica, |consumers| {
-            describe(replica, name, consumers.inspect(replica, name))
-        }),
-        None => describe(replica, name, None),
-    }?;
-    Some(complete(cluster, local, info))
+impl Infos {
+    pub fn consumer_info(&self, local: &LocalStream, name: &str) -> Option<Info> {
+        let replica = &local.replica;
+        let info = match local.leadership() {
+            Some(leadership) => leadership.with_settled_consumers(replica, |consumers| {
+                describe(replica, name, consumers.inspect(replica, name))
+            }),
+            None => describe(replica, name, None),
+        }?;
+        Some(self.complete(local, info))
+    }
+
+    /// Adds the fields that depend on the cluster.
+    pub(super) fn complete(&self, local: &LocalStream, mut info: Info) -> Info {
+        info.cluster = crate::cluster::info::cluster_info(&self.servers, local);
+        if let Some(dead_letter) = &mut info.dead_letter {
+            crate::cluster::dead_letters::check_route(
+                &self.env,
+                &self.meta,
+                &local.replica.key(),
+                dead_letter,
+            );
+        }
+        info
+    }
 }
 
 /// The fields that the replica knows. Only a leader has the `delivery`.
@@ -55,18 +69,4 @@ pub(super) fn describe(replica: &Replica, name: &str, delivery: Option<&Delivery
         });
         Some(info)
     })
-}
-
-/// Adds the fields that depend on the cluster.
-pub(super) fn complete(cluster: &Arc<Cluster>, local: &LocalStream, mut info: Info) -> Info {
-    info.cluster = crate::cluster::info::cluster_info(&cluster.servers, local);
-    if let Some(dead_letter) = &mut info.dead_letter {
-        crate::cluster::dead_letters::check_route(
-            &cluster.env,
-            &cluster.meta,
-            &local.replica.key(),
-            dead_letter,
-        );
-    }
-    info
 }

@@ -12,12 +12,15 @@ use jetstream::command::Action;
 use jetstream::consumer::{ConsumerConfig, CreateLimits, StreamFacts, config as rules};
 use jetstream::level;
 
+use super::Infos;
 use super::account::config_fits;
-use super::consumer_info::{complete, consumer_info, describe};
+use super::consumer_info::describe;
 use super::{Job, Outcome, account, dead_letters, readers, unacked};
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
+use crate::cluster::Servers;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::meta_group::MetaGroup;
 use crate::env::Env;
 use crate::leader::ConsumerLock;
 use crate::leader::LocalStream;
@@ -28,95 +31,212 @@ use crate::replica::Replica;
 const NAME_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 const NAME_LENGTH: usize = 8;
 
-pub async fn create(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    local: &Arc<LocalStream>,
-    job: &Job,
-    request: &ApiRequest<'_>,
-) -> Outcome {
-    let mut body = match parse_create(&cluster.env, &local.replica, job, request) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    let headers = match readers::check_history(&local.replica, job).await {
-        Ok(headers) => headers,
-        Err(Outcome::RefusedWith(_, headers)) if !body.config.is_copying() => headers,
-        Err(refusal) => return refusal,
-    };
-    if readers::is_local(cluster, &local.replica, job, &body.config) {
-        body.config.set_local_reader();
-    }
-    if let Err(error) = dead_letters::check_config(local, &body.config).await {
-        return error.into();
-    }
-    let Some(lock) = ConsumerLock::acquire(local, &body.config.name).await else {
-        return Outcome::Leaderless;
-    };
-    match create_locked(cluster, accounts, local, job, request, body, &lock).await {
-        Outcome::Response(response) => Outcome::Consumer {
-            headers,
-            response,
-            lock,
-        },
-        outcome => outcome,
-    }
+/// Handles the consumer requests that need more than the stream.
+pub(super) struct ConsumerRequests {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    accounts: Arc<Accounts>,
+    infos: Arc<Infos>,
 }
 
-async fn create_locked(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    local: &Arc<LocalStream>,
-    job: &Job,
-    request: &ApiRequest<'_>,
-    body: CreateRequest,
-    lock: &ConsumerLock,
-) -> Outcome {
-    let prepared = match prepare(cluster, accounts, &local.replica, body, lock) {
-        Ok(prepared) => prepared,
-        Err(error) => return error.into(),
-    };
-    if !matches!(prepared, Prepared::Unchanged(_)) {
-        lock.begin_change();
+impl ConsumerRequests {
+    pub(super) fn new(
+        cluster: &Cluster,
+        accounts: Arc<Accounts>,
+        infos: Arc<Infos>,
+    ) -> ConsumerRequests {
+        ConsumerRequests {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            accounts,
+            infos,
+        }
     }
-    match prepared {
-        Prepared::Unchanged(name) => {
-            crate::replica::advisory::consumer_still_paused(&local.replica, &name);
-            respond_info(cluster, local, request.verb, &name)
+
+    pub async fn create(
+        &self,
+
+        local: &Arc<LocalStream>,
+        job: &Job,
+        request: &ApiRequest<'_>,
+    ) -> Outcome {
+        let mut body = match parse_create(&self.env, &local.replica, job, request) {
+            Ok(body) => body,
+            Err(error) => return error.into(),
+        };
+        let headers = match readers::check_history(&local.replica, job).await {
+            Ok(headers) => headers,
+            Err(Outcome::RefusedWith(_, headers)) if !body.config.is_copying() => headers,
+            Err(refusal) => return refusal,
+        };
+        if readers::is_local(&self.env, &self.meta, &local.replica, job, &body.config) {
+            body.config.set_local_reader();
         }
-        Prepared::Change { name, action } => {
-            let is_new = matches!(action, Action::CreateConsumer { .. });
-            match local.replica.execute(job.id(), action).await {
-                Ok(Ok(_)) => {
-                    if is_new {
-                        crate::replica::advisory::consumer_created(&local.replica, &name);
-                        crate::cluster::advisory::consumer_led(&cluster.servers, local, &name);
-                    } else {
-                        crate::replica::advisory::consumer_still_paused(&local.replica, &name);
+        if let Err(error) = dead_letters::check_config(local, &body.config).await {
+            return error.into();
+        }
+        let Some(lock) = ConsumerLock::acquire(local, &body.config.name).await else {
+            return Outcome::Leaderless;
+        };
+        match self.create_locked(local, job, request, body, &lock).await {
+            Outcome::Response(response) => Outcome::Consumer {
+                headers,
+                response,
+                lock,
+            },
+            outcome => outcome,
+        }
+    }
+
+    async fn create_locked(
+        &self,
+
+        local: &Arc<LocalStream>,
+        job: &Job,
+        request: &ApiRequest<'_>,
+        body: CreateRequest,
+        lock: &ConsumerLock,
+    ) -> Outcome {
+        let prepared = match prepare(&self.env, &self.accounts, &local.replica, body, lock) {
+            Ok(prepared) => prepared,
+            Err(error) => return error.into(),
+        };
+        if !matches!(prepared, Prepared::Unchanged(_)) {
+            lock.begin_change();
+        }
+        match prepared {
+            Prepared::Unchanged(name) => {
+                crate::replica::advisory::consumer_still_paused(&local.replica, &name);
+                self.respond_info(local, request.verb, &name)
+            }
+            Prepared::Change { name, action } => {
+                let is_new = matches!(action, Action::CreateConsumer { .. });
+                match local.replica.execute(job.id(), action).await {
+                    Ok(Ok(_)) => {
+                        if is_new {
+                            crate::replica::advisory::consumer_created(&local.replica, &name);
+                            crate::cluster::advisory::consumer_led(&self.servers, local, &name);
+                        } else {
+                            crate::replica::advisory::consumer_still_paused(&local.replica, &name);
+                        }
+                        self.respond_info(local, request.verb, &name)
                     }
-                    respond_info(cluster, local, request.verb, &name)
+                    Ok(Err(error)) => error.into(),
+                    Err(undecided) => undecided.into(),
                 }
-                Ok(Err(error)) => error.into(),
-                Err(undecided) => undecided.into(),
+            }
+            Prepared::Resume {
+                name,
+                asked,
+                action,
+            } => {
+                match local.replica.execute(job.id(), action).await {
+                    Ok(Ok(_)) => {}
+                    Ok(Err(error)) => return error.into(),
+                    Err(undecided) => return undecided.into(),
+                }
+                let Some(leadership) = local.leadership() else {
+                    return Outcome::Leaderless;
+                };
+                leadership.with_settled_consumers(&local.replica, |consumers| {
+                    consumers.resume(&local.replica, &name, &asked)
+                });
+                self.respond_info(local, request.verb, &name)
             }
         }
-        Prepared::Resume {
-            name,
-            asked,
-            action,
-        } => {
-            match local.replica.execute(job.id(), action).await {
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => return error.into(),
-                Err(undecided) => return undecided.into(),
-            }
-            let Some(leadership) = local.leadership() else {
-                return Outcome::Leaderless;
-            };
-            leadership.with_settled_consumers(&local.replica, |consumers| {
-                consumers.resume(&local.replica, &name, &asked)
-            });
-            respond_info(cluster, local, request.verb, &name)
+    }
+
+    pub fn list(&self, local: &Arc<LocalStream>, job: &Job) -> Outcome {
+        let request: ListRequest = match job.read_if_any() {
+            Ok(request) => request,
+            Err(error) => return error.into(),
+        };
+        let (paged, page) = public_names(&local.replica, &request, LIST_PAGE);
+        let consumers = page
+            .iter()
+            .filter_map(|name| self.infos.consumer_info(local, name))
+            .collect();
+        Outcome::respond(
+            Verb::ConsumerList,
+            &ListResponse {
+                paged,
+                consumers,
+                missing: Vec::new(),
+            },
+        )
+    }
+
+    pub fn info(&self, replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+        if !jetstream::json::says_nothing(&job.payload) {
+            return unacked::info(&self.infos, replica, job, request.consumer);
+        }
+        self.respond_info(replica, request.verb, request.consumer)
+    }
+
+    /// Starts a consumer again at another message. The answer comes when the log has it, so that no
+    /// new leader of the stream goes back on it.
+    pub async fn reset(
+        &self,
+
+        local: &Arc<LocalStream>,
+        job: &Job,
+        request: &ApiRequest<'_>,
+    ) -> Outcome {
+        let body = match jetstream::json::says_nothing(&job.payload) {
+            true => Ok(ResetRequest::default()),
+            false => job.read(jetstream::json::parse_document),
+        };
+        let body = match body {
+            Ok(body) => body,
+            Err(error) => return error.into(),
+        };
+        let headers = match readers::check_history(&local.replica, job).await {
+            Ok(headers) => headers,
+            Err(refusal) => return refusal,
+        };
+        let Some(leadership) = local.leadership() else {
+            return Outcome::Silent;
+        };
+        let name = request.consumer;
+        // The reset is checked against the start time.
+        let _preloaded = local.replica.preload(|machine| {
+            let time = machine.consumers().get(name)?.config.opt_start_time?;
+            machine.timeline().seq_at_time(machine.store(), time.0).ok()
+        });
+        let started = leadership.with_settled_consumers(&local.replica, |consumers| {
+            let started = consumers.reset(&local.replica, name, body.seq)?;
+            // Under the same lock, so that it shows no later delivery.
+            let info = describe(
+                &local.replica,
+                name,
+                consumers.inspect(&local.replica, name),
+            )?;
+            Some(started.map(|reset_seq| (reset_seq, info)))
+        });
+        let (reset_seq, info) = match started {
+            Some(Ok((reset_seq, info))) => (reset_seq, self.infos.complete(local, info)),
+            Some(Err(error)) => return error.into(),
+            None => return ApiError::CONSUMER_NOT_FOUND.into(),
+        };
+        let response = respond(
+            request.verb.response_name(),
+            &ResetResponse { info, reset_seq },
+        );
+        let message = Outgoing {
+            headers: headers.into(),
+            ..Outgoing::new(job.reply.clone(), response)
+        };
+        leadership.with_consumers(&local.replica, |consumers| consumers.confirm(message));
+        leadership.inbox.wake.notify_one();
+        Outcome::Silent
+    }
+
+    fn respond_info(&self, replica: &LocalStream, verb: Verb, name: &str) -> Outcome {
+        match self.infos.consumer_info(replica, name) {
+            Some(info) => Outcome::respond(verb, &info),
+            None => ApiError::CONSUMER_NOT_FOUND.into(),
         }
     }
 }
@@ -148,7 +268,7 @@ pub(super) fn read_create(job: &Job, request: &ApiRequest<'_>) -> Result<CreateR
 
 /// Reads a create request and settles the consumer's name.
 fn parse_create(
-    env: &Arc<Env>,
+    env: &Env,
     replica: &Replica,
     job: &Job,
     request: &ApiRequest<'_>,
@@ -170,7 +290,7 @@ fn parse_create(
 }
 
 fn prepare(
-    cluster: &Arc<Cluster>,
+    env: &Env,
     accounts: &Accounts,
     replica: &Replica,
     body: CreateRequest,
@@ -179,7 +299,7 @@ fn prepare(
     let mut config = body.config;
     let mut in_flight = lock.changes_in_flight();
     let replicas = replica.read(|machine| config.replicas(machine.config()));
-    let mut limits = limits(cluster, accounts, replica, replicas, body.pedantic);
+    let mut limits = limits(env, accounts, replica, replicas, body.pedantic);
     let tier = account::allowance_of(accounts, &replica.account()).tier(replicas);
     replica.read(|machine| {
         if let Some(tier) = tier {
@@ -239,7 +359,7 @@ fn prepare(
             });
         }
         // A server that stands alone compares with what it filled in for whoever named no time.
-        let is_taken_for_another = !cluster.env.is_clustered()
+        let is_taken_for_another = !env.is_clustered()
             && !existing.config.is_durable()
             && config.inactive_threshold_ns == 0
             && machine.config().consumer_limits.inactive_threshold_ns == 0;
@@ -315,14 +435,14 @@ fn chosen_name(random: &Random) -> String {
 
 /// What a consumer with this number of replicas must keep to.
 pub fn limits(
-    cluster: &Arc<Cluster>,
+    env: &Env,
     accounts: &Accounts,
     replica: &Replica,
     replicas: u64,
     pedantic: bool,
 ) -> CreateLimits {
     let of_account = account::limits_of(accounts, &replica.account(), replicas);
-    let of_server = cluster.env.offer().ceilings;
+    let of_server = env.offer().ceilings;
     CreateLimits {
         server_max_ack_pending: of_server.max_ack_pending,
         account_max_ack_pending: of_account.max_ack_pending.max(0),
@@ -330,7 +450,7 @@ pub fn limits(
         account_max_consumers: of_account.max_consumers.max(0),
         consumers_in_other_tiers: 0,
         default_max_consumers: of_server.max_consumers,
-        clustered: cluster.env.is_clustered(),
+        clustered: env.is_clustered(),
         pedantic,
     }
 }
@@ -350,38 +470,6 @@ fn public_names(replica: &Replica, request: &ListRequest, limit: usize) -> (Page
         let (paged, page) = Paged::slice(&names, request.offset, limit);
         (paged, page.iter().copied().cloned().collect())
     })
-}
-
-pub fn list(cluster: &Arc<Cluster>, local: &Arc<LocalStream>, job: &Job) -> Outcome {
-    let request: ListRequest = match job.read_if_any() {
-        Ok(request) => request,
-        Err(error) => return error.into(),
-    };
-    let (paged, page) = public_names(&local.replica, &request, LIST_PAGE);
-    let consumers = page
-        .iter()
-        .filter_map(|name| consumer_info(cluster, local, name))
-        .collect();
-    Outcome::respond(
-        Verb::ConsumerList,
-        &ListResponse {
-            paged,
-            consumers,
-            missing: Vec::new(),
-        },
-    )
-}
-
-pub fn info(
-    cluster: &Arc<Cluster>,
-    replica: &Arc<LocalStream>,
-    job: &Job,
-    request: &ApiRequest<'_>,
-) -> Outcome {
-    if !jetstream::json::says_nothing(&job.payload) {
-        return unacked::info(cluster, replica, job, request.consumer);
-    }
-    respond_info(cluster, replica, request.verb, request.consumer)
 }
 
 pub async fn delete(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
@@ -459,63 +547,6 @@ fn tell_events(local: &LocalStream) {
     }
 }
 
-/// Starts a consumer again at another message. The answer comes when the log has it, so that no
-/// new leader of the stream goes back on it.
-pub async fn reset(
-    cluster: &Arc<Cluster>,
-    local: &Arc<LocalStream>,
-    job: &Job,
-    request: &ApiRequest<'_>,
-) -> Outcome {
-    let body = match jetstream::json::says_nothing(&job.payload) {
-        true => Ok(ResetRequest::default()),
-        false => job.read(jetstream::json::parse_document),
-    };
-    let body = match body {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    let headers = match readers::check_history(&local.replica, job).await {
-        Ok(headers) => headers,
-        Err(refusal) => return refusal,
-    };
-    let Some(leadership) = local.leadership() else {
-        return Outcome::Silent;
-    };
-    let name = request.consumer;
-    // The reset is checked against the start time.
-    let _preloaded = local.replica.preload(|machine| {
-        let time = machine.consumers().get(name)?.config.opt_start_time?;
-        machine.timeline().seq_at_time(machine.store(), time.0).ok()
-    });
-    let started = leadership.with_settled_consumers(&local.replica, |consumers| {
-        let started = consumers.reset(&local.replica, name, body.seq)?;
-        // Under the same lock, so that it shows no later delivery.
-        let info = describe(
-            &local.replica,
-            name,
-            consumers.inspect(&local.replica, name),
-        )?;
-        Some(started.map(|reset_seq| (reset_seq, info)))
-    });
-    let (reset_seq, info) = match started {
-        Some(Ok((reset_seq, info))) => (reset_seq, complete(cluster, local, info)),
-        Some(Err(error)) => return error.into(),
-        None => return ApiError::CONSUMER_NOT_FOUND.into(),
-    };
-    let response = respond(
-        request.verb.response_name(),
-        &ResetResponse { info, reset_seq },
-    );
-    let message = Outgoing {
-        headers: headers.into(),
-        ..Outgoing::new(job.reply.clone(), response)
-    };
-    leadership.with_consumers(&local.replica, |consumers| consumers.confirm(message));
-    leadership.inbox.wake.notify_one();
-    Outcome::Silent
-}
-
 pub(super) fn read_unpin(job: &Job) -> Result<UnpinRequest, ApiError> {
     let body: UnpinRequest = job.read(jetstream::json::parse_document)?;
     if body.group.is_empty() {
@@ -546,13 +577,6 @@ pub fn unpin(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> O
     match known {
         Some(true) => Outcome::respond(request.verb, &serde_json::Map::new()),
         Some(false) => ApiError::CONSUMER_INVALID_PRIORITY_GROUP.into(),
-        None => ApiError::CONSUMER_NOT_FOUND.into(),
-    }
-}
-
-fn respond_info(cluster: &Arc<Cluster>, replica: &LocalStream, verb: Verb, name: &str) -> Outcome {
-    match consumer_info(cluster, replica, name) {
-        Some(info) => Outcome::respond(verb, &info),
         None => ApiError::CONSUMER_NOT_FOUND.into(),
     }
 }

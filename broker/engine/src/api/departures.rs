@@ -6,15 +6,15 @@ use jetstream::api::Verb;
 use jetstream::config::is_same_config;
 use jetstream::{ApiError, StreamConfig, level};
 
-use super::{Outcome, streams};
-use crate::cluster::Cluster;
+use super::Infos;
+use super::Outcome;
 use crate::federation::Federation;
 use crate::federation::ownership::{abandon, begin};
 use crate::meta::{Assignment, Phase};
 
 /// An update that names another cluster as `target`, or any update of a stream that is leaving.
 pub(super) async fn update(
-    cluster: &Arc<Cluster>,
+    infos: &Infos,
     federation: &Arc<Federation>,
     old: &Assignment,
     config: StreamConfig,
@@ -23,7 +23,7 @@ pub(super) async fn update(
     let begun = match (old.departure(), target) {
         (None, Some(target)) => begin(federation, old, &config, target).await,
         (Some(_), None) if is_same_config(&old.config, &config) => {
-            return cancel(cluster, federation, old, Verb::StreamUpdate).await;
+            return cancel(infos, federation, old, Verb::StreamUpdate).await;
         }
         (Some(moving), _) if moving.config == config && moving.phase != Phase::Cancelled => Ok(()),
         _ => Err(ApiError::STREAM_MOVE_IN_PROGRESS),
@@ -32,7 +32,7 @@ pub(super) async fn update(
         return error.into();
     }
     let names = [config.name.clone()];
-    let infos = streams::gather_infos(cluster, &old.account, &names).await;
+    let infos = infos.gather_infos(&old.account, &names).await;
     let Some(mut info) = infos.into_iter().next() else {
         return ApiError::CLUSTER_NOT_AVAIL.into();
     };
@@ -43,7 +43,7 @@ pub(super) async fn update(
 }
 
 pub(super) async fn cancel(
-    cluster: &Arc<Cluster>,
+    infos: &Infos,
     federation: &Arc<Federation>,
     stream: &Assignment,
     verb: Verb,
@@ -53,7 +53,11 @@ pub(super) async fn cancel(
         phase => phase == Some(Phase::Cancelled),
     };
     match is_cancelled {
-        true => streams::gathered_info(cluster, &stream.account, &stream.config.name, verb).await,
+        true => {
+            infos
+                .gathered_info(&stream.account, &stream.config.name, verb)
+                .await
+        }
         false => ApiError::STREAM_MOVE_IN_PROGRESS.into(),
     }
 }

@@ -12,12 +12,13 @@ use jetstream::{ApiError, StreamConfig};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{Api, Job, Outcome, admission, changes, departures, moves};
+use super::{Api, Job, Outcome, admission, changes, departures};
 use crate::bus::Outgoing;
-use crate::cluster::Cluster;
 use crate::cluster::accounts::Accounts;
 use crate::cluster::candidates::wanted_tags;
 
+use crate::cluster::meta_group::MetaGroup;
+use crate::env::Env;
 use crate::federation::Federation;
 use crate::federation::claims::Reservation;
 use crate::federation::errors::{no_such_place, unavailable, unreachable};
@@ -69,7 +70,7 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
             }
         }
         (Some(local), StreamCancelMove) if local.departure().is_some() => {
-            Break(departures::cancel(&api.cluster, &api.federation, &local, request.verb).await)
+            Break(departures::cancel(&api.infos, &api.federation, &local, request.verb).await)
         }
         (Some(_), _) => Continue(None),
         (None, _) => {
@@ -103,19 +104,19 @@ async fn account_move(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Ro
     let is_cancel = request.verb == Verb::AccountStreamCancelMove;
     match (stream.departure(), is_cancel) {
         (Some(_), true) => {
-            return Break(departures::cancel(cluster, federation, &stream, request.verb).await);
+            return Break(departures::cancel(&api.infos, federation, &stream, request.verb).await);
         }
         (Some(_), false) => return Break(ApiError::STREAM_MOVE_IN_PROGRESS.into()),
         (None, true) => return Continue(None),
         (None, false) => {}
     }
-    let Some(wanted) = moves::unmet_placement(cluster, job, &stream) else {
+    let Some(wanted) = api.moves.unmet_placement(job, &stream) else {
         return Continue(None);
     };
     match placement::choose(&api.federation, account, &wanted, &stream.replicas).await {
         Ok(Some(target)) => {
             let config = stream.config.clone();
-            Break(departures::update(cluster, federation, &stream, config, Some(&target)).await)
+            Break(departures::update(&api.infos, federation, &stream, config, Some(&target)).await)
         }
         Ok(None) => Continue(None),
         Err(error) => Break(error.into()),
@@ -124,23 +125,19 @@ async fn account_move(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Ro
 
 /// On a server that has links but has met no other cluster yet: refuses streams that are not meant to be here.
 pub(super) fn check_unjoined(
-    cluster: &Arc<Cluster>,
+    meta: &MetaGroup,
     federation: &Arc<Federation>,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<(), ApiError> {
     use Verb::*;
-    if !matches!(request.verb, StreamCreate | StreamRestore | StreamUpdate)
-        || !cluster.meta.is_leader()
-    {
+    if !matches!(request.verb, StreamCreate | StreamRestore | StreamUpdate) || !meta.is_leader() {
         return Ok(());
     }
     let Some(membership) = federation.membership() else {
         return Ok(());
     };
-    let old = cluster
-        .meta
-        .assignment(&(job.account.clone(), request.stream.to_owned()));
+    let old = meta.assignment(&(job.account.clone(), request.stream.to_owned()));
     if membership.awaits_hub && old.is_none() && request.verb != StreamUpdate {
         return Err(unavailable(
             "extension_hint is will_extend, and this leafnode has not joined its hub yet",
@@ -233,7 +230,7 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
         return Continue(None);
     };
     let (federation, account) = (&api.federation, &job.account);
-    changes::wait_for_backup(&api.cluster, account, &asked.name).await;
+    api.changes.wait_for_backup(account, &asked.name).await;
     let mut claim = claim_of(job, &asked.name, asked.subjects.clone(), None);
     let deadline = Instant::now() + CLAIM_TIMEOUT;
     loop {
@@ -268,7 +265,7 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
             false => refresh_origins(&api.federation, account, &asked).await,
         }
         let context = changes::context(
-            &api.cluster,
+            &api.cluster.env,
             &api.accounts,
             &api.cluster.meta.plan(),
             account,
@@ -282,12 +279,19 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
         if let Err(no_place) = choice {
             // As in one cluster, the account's limits are reported first.
             let plan = api.cluster.meta.plan();
-            let admitted =
-                admission::check(&api.cluster, &api.accounts, &plan, account, &config, None);
+            let admitted = admission::check(
+                &api.cluster.env,
+                &api.cluster.registry,
+                &api.accounts,
+                &plan,
+                account,
+                &config,
+                None,
+            );
             return Break(admitted.err().unwrap_or(no_place).into());
         }
         claim.subjects = config.subjects;
-        if let Some(routed) = try_claim(&api.cluster, &api.federation, &claim, deadline).await {
+        if let Some(routed) = try_claim(&api.cluster.env, &api.federation, &claim, deadline).await {
             return routed;
         }
     }
@@ -336,7 +340,7 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
     loop {
         api.federation.refresh_rivals(&claim).await;
         let context = changes::context(
-            &api.cluster,
+            &api.cluster.env,
             &api.accounts,
             &api.cluster.meta.plan(),
             &job.account,
@@ -363,7 +367,7 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
         };
         if target.is_some() || old.departure().is_some() {
             return Break(
-                departures::update(&api.cluster, &api.federation, old, config, target).await,
+                departures::update(&api.infos, &api.federation, old, config, target).await,
             );
         }
         let reserves_more = config.max_bytes > old.config.max_bytes
@@ -375,7 +379,7 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
         if claim.subjects.is_empty() {
             return Continue(None);
         }
-        if let Some(routed) = try_claim(&api.cluster, &api.federation, &claim, deadline).await {
+        if let Some(routed) = try_claim(&api.cluster.env, &api.federation, &claim, deadline).await {
             return routed;
         }
     }
@@ -383,7 +387,7 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
 
 /// `None`, after a pause, if another cluster wants or has the same and the request is to be looked at again.
 async fn try_claim(
-    cluster: &Arc<Cluster>,
+    env: &Env,
     federation: &Arc<Federation>,
     claim: &Claim,
     deadline: Instant,
@@ -392,7 +396,7 @@ async fn try_claim(
         Ok(reservation) => Some(Continue(Some(reservation))),
         Err(Refusal::Deposed) => Some(Break(Outcome::Leaderless)),
         Err(Refusal::Rival(rival)) if Instant::now() < deadline => {
-            let pause = cluster.env.random.draw() % CLAIM_BACKOFF_MS;
+            let pause = env.random.draw() % CLAIM_BACKOFF_MS;
             tokio::time::sleep(Duration::from_millis(pause)).await;
             federation.sync(&rival).await;
             None
@@ -403,7 +407,7 @@ async fn try_claim(
 
 /// Takes a cluster that is lost for good out of the super-cluster, here and in every reachable cluster.
 pub(super) async fn remove_cluster(
-    cluster: &Arc<Cluster>,
+    meta: &MetaGroup,
     federation: &Arc<Federation>,
     job: &Job,
 ) -> Outcome {
@@ -412,7 +416,7 @@ pub(super) async fn remove_cluster(
     struct Request {
         cluster: String,
     }
-    if !cluster.meta.is_leader() {
+    if !meta.is_leader() {
         return Outcome::Silent;
     }
     let cluster = match job.read(jetstream::json::parse) {

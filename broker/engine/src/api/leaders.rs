@@ -8,13 +8,15 @@ use jetstream::api::{ApiRequest, SUCCESS, StepDownRequest, Verb};
 use jetstream::config::Placement;
 
 use super::{Job, Outcome};
-use crate::cluster::Cluster;
+use crate::cluster::Servers;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::placement::tag_mismatch;
 use crate::leader::LocalStream;
 use crate::router::publishes;
 
 pub async fn step_down(
-    cluster: &Arc<Cluster>,
+    meta: &MetaGroup,
+    servers: &Servers,
     local: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
@@ -38,7 +40,7 @@ pub async fn step_down(
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let target = match target(cluster, body.placement, group) {
+    let target = match target(meta, servers, body.placement, group) {
         Ok(target) => target,
         Err(error) => return error.into(),
     };
@@ -55,18 +57,18 @@ pub async fn step_down(
     outcome
 }
 
-pub async fn meta_step_down(cluster: &Arc<Cluster>, job: &Job) -> Outcome {
-    if !cluster.meta.is_leader() {
+pub async fn meta_step_down(meta: &MetaGroup, servers: &Servers, job: &Job) -> Outcome {
+    if !meta.is_leader() {
         return Outcome::Silent;
     }
-    let Some(group) = cluster.meta.group() else {
+    let Some(group) = meta.group() else {
         return ApiError::CLUSTER_REQUIRED.into();
     };
     let body: StepDownRequest = match job.read_if_any() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let target = match target(cluster, body.placement, &group) {
+    let target = match target(meta, servers, body.placement, &group) {
         Ok(target) => target,
         Err(error) => return error.into(),
     };
@@ -86,22 +88,23 @@ fn respond(transfer: Result<NodeId, ChangeError>, verb: Verb) -> Outcome {
 
 /// Who is to lead next; `None` if there is nobody else.
 fn target(
-    cluster: &Arc<Cluster>,
+    meta: &MetaGroup,
+    servers: &Servers,
     placement: Option<Placement>,
     group: &Group,
 ) -> Result<Option<NodeId>, ApiError> {
     let placement = placement.unwrap_or_default();
     if placement == Placement::default() {
         return Ok(crate::cluster::succession::successor(
-            &cluster.servers,
+            servers,
             group,
             |_| true,
         ));
     }
-    let here = cluster.servers.cluster_name().unwrap_or_default();
+    let here = servers.cluster_name().unwrap_or_default();
     let elsewhere = !placement.cluster.is_empty() && placement.cluster != here;
     let suits = |node: NodeId| {
-        cluster.meta.read(|meta| {
+        meta.read(|meta| {
             let Some(server) = meta.servers().get(&node) else {
                 return false;
             };
@@ -110,17 +113,11 @@ fn target(
         })
     };
     let preferred = &placement.preferred;
-    if !preferred.is_empty()
-        && cluster
-            .meta
-            .read(|meta| meta.server_named(preferred).is_none())
-    {
+    if !preferred.is_empty() && meta.read(|meta| meta.server_named(preferred).is_none()) {
         let text = format!("preferred server {preferred:?} not known");
         return Err(ApiError::cluster_no_peers(text));
     }
-    match crate::cluster::succession::successor(&cluster.servers, group, suits)
-        .filter(|_| !elsewhere)
-    {
+    match crate::cluster::succession::successor(servers, group, suits).filter(|_| !elsewhere) {
         Some(node) => Ok(Some(node)),
         None => Err(ApiError::cluster_no_peers("no replacement peer connected")),
     }

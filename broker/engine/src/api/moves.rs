@@ -7,51 +7,217 @@ use jetstream::api::{ApiRequest, PeerRequest, SUCCESS, StreamMoveRequest};
 use jetstream::{ApiError, StreamConfig};
 use std::sync::Arc;
 
-use super::{Job, Outcome, changes, streams};
+use super::Infos;
+use super::{Job, Outcome, changes};
 use crate::cluster::Cluster;
+use crate::cluster::Servers;
 use crate::cluster::accounts::Accounts;
 use crate::cluster::assignment;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::meta_plan::Plan;
+use crate::env::Env;
 use crate::meta::{Assignment, MetaCommand, Origin};
 use crate::replica::Replica;
 
-/// Takes a server out of one stream and puts another in its place. Removing and evacuating are the
-/// same here: the replica goes once the stream has another.
-pub async fn remove_peer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !cluster.meta.is_leader() {
-        return Outcome::Silent;
+/// Handles the requests that move a stream's replicas.
+pub(super) struct Moves {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    accounts: Arc<Accounts>,
+    infos: Arc<Infos>,
+}
+
+impl Moves {
+    pub(super) fn new(cluster: &Cluster, accounts: Arc<Accounts>, infos: Arc<Infos>) -> Moves {
+        Moves {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            accounts,
+            infos,
+        }
     }
-    let removed = async {
-        let commit = {
-            let peer = named_peer(job)?.peer;
-            let mut plan = cluster.meta.plan();
-            let stream = plan.stream(&job.account, request.stream);
-            let stream = stream.ok_or(ApiError::STREAM_NOT_FOUND)?;
-            let leaving =
-                holder(cluster, &stream, &peer).ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
-            let staying = others(&stream, Some(leaving));
-            let replicas = assignment::relocate(&cluster.servers, &plan, &stream, &staying);
-            let replicas = replicas.map_err(|reason| {
+
+    /// Takes a server out of one stream and puts another in its place. Removing and evacuating are the
+    /// same here: the replica goes once the stream has another.
+    pub async fn remove_peer(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+        if !self.meta.is_leader() {
+            return Outcome::Silent;
+        }
+        let removed = async {
+            let commit = {
+                let peer = named_peer(job)?.peer;
+                let mut plan = self.meta.plan();
+                let stream = plan.stream(&job.account, request.stream);
+                let stream = stream.ok_or(ApiError::STREAM_NOT_FOUND)?;
+                let leaving = holder(&self.servers, &stream, &peer)
+                    .ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
+                let staying = others(&stream, Some(leaving));
+                let replicas = assignment::relocate(&self.servers, &plan, &stream, &staying);
+                let replicas = replicas.map_err(|reason| {
                 // The error has a fixed text.
                 tracing::warn!(account = job.account, stream = request.stream, %reason, "cannot replace a peer");
                 ApiError::PEER_REMAP
             })?;
+                plan.commit(&MetaCommand::UpdateStream {
+                    stream: Box::new(stream.moved_to(replicas, self.env.now_ns(), None)),
+                    reply: None,
+                })
+            };
+            changes::committed(commit).await
+        };
+        match removed.await {
+            Ok(()) => Outcome::respond(request.verb, &SUCCESS),
+            Err(error) => error.into(),
+        }
+    }
+
+    /// Moves one replica of a stream off a server, or all that lack the tags; for the system account.
+    pub fn move_stream(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+        if !self.meta.is_leader() {
+            return Outcome::Silent;
+        }
+        let mut plan = self.meta.plan();
+        let body: StreamMoveRequest = match job.read(jetstream::json::parse) {
+            Ok(body) => body,
+            Err(error) => return error.into(),
+        };
+        if !self.accounts.knows_account(request.rest) {
+            return ApiError::NO_ACCOUNT.into();
+        }
+        let Some(stream) = plan.stream(request.rest, request.stream) else {
+            return ApiError::STREAM_NOT_FOUND.into();
+        };
+        match self.moved(&plan, &stream, &body) {
+            Ok(moved) => {
+                let command = MetaCommand::UpdateStream {
+                    stream: Box::new(moved),
+                    reply: Some(job.reply_to()),
+                };
+                changes::propose(&mut plan, &command)
+            }
+            Err(error) => error.into(),
+        }
+    }
+
+    /// The stream's configuration with a move request's tags, if no servers of this cluster can serve that request.
+    pub fn unmet_placement(&self, job: &Job, stream: &Assignment) -> Option<StreamConfig> {
+        let body: StreamMoveRequest = job.read(jetstream::json::parse).ok()?;
+        let is_unmet = !self.env.is_clustered()
+            || self
+                .moved(&self.meta.plan(), stream, &body)
+                .is_err_and(|error| assignment::lacks_servers(&error));
+        (is_unmet && !body.tags.is_empty()).then(|| with_tags(stream, &body.tags))
+    }
+
+    fn moved(
+        &self,
+
+        plan: &Plan<'_>,
+        stream: &Assignment,
+        body: &StreamMoveRequest,
+    ) -> Result<Assignment, ApiError> {
+        let leaving = match body.server.as_str() {
+            "" => None,
+            name => {
+                let here = self.servers.cluster_name();
+                let is_here = body.cluster.is_empty() || Some(&body.cluster) == here.as_ref();
+                let node = self.servers.server_named(name);
+                let node = node.filter(|_| is_here);
+                let node = node.ok_or(ApiError::CLUSTER_SERVER_NOT_MEMBER)?;
+                if !stream.replicas.contains(&node) {
+                    return Err(ApiError::CLUSTER_PEER_NOT_MEMBER);
+                }
+                Some(node)
+            }
+        };
+        // Without a name, the last replica leaves, which is rarely the leader.
+        let one = leaving.or(stream.replicas.last().copied());
+        let rest = others(stream, one);
+        let replicas = if body.tags.is_empty() {
+            assignment::relocate(&self.servers, plan, stream, &rest)?
+        } else {
+            // Tags that too few servers have, such as one server's own, select the target of a single replica.
+            let replace_one = || {
+                assignment::place_without(
+                    &self.servers,
+                    plan,
+                    &stream.config,
+                    &rest,
+                    one,
+                    &body.tags,
+                )
+            };
+            let (wanted, staying) = (with_tags(stream, &body.tags), others(stream, leaving));
+            assignment::place_without(&self.servers, plan, &wanted, &staying, leaving, &[])
+                .or_else(|error| replace_one().map_err(|_| error))?
+        };
+        if stream.moving.is_some() {
+            return Err(ApiError::STREAM_MOVE_IN_PROGRESS);
+        }
+        Ok(stream
+            .clone()
+            .moved_to(replicas, self.env.now_ns(), Some(Origin::of(stream))))
+    }
+
+    /// Cancels a move. `account` is that of the stream.
+    pub async fn cancel_move(&self, account: &str, request: &ApiRequest<'_>) -> Outcome {
+        if !self.meta.is_leader() {
+            return Outcome::Silent;
+        }
+        match self.take_back(account, request.stream).await {
+            Ok(()) => {
+                self.infos
+                    .gathered_info(account, request.stream, request.verb)
+                    .await
+            }
+            Err(error) => error.into(),
+        }
+    }
+
+    async fn take_back(&self, account: &str, name: &str) -> Result<(), ApiError> {
+        if !self.accounts.knows_account(account) {
+            return Err(ApiError::NO_ACCOUNT);
+        }
+        let commit = {
+            let mut plan = self.meta.plan();
+            let mut stream = plan
+                .stream(account, name)
+                .ok_or(ApiError::STREAM_NOT_FOUND)?;
+            let origin = stream
+                .moving
+                .as_ref()
+                .and_then(|moving| moving.origin.clone());
+            let origin = origin.ok_or(ApiError::STREAM_RECONFIGURE_NOT_IN_PROGRESS)?;
+            stream.config.num_replicas = origin.num_replicas;
+            stream.config.placement = origin.placement;
+            let is_listed = |node| self.meta.read(|meta| meta.servers().contains_key(node));
+            stream.replicas = match origin.replicas.iter().all(is_listed) {
+                true => origin.replicas,
+                // One of them has been removed or replaced since.
+                false => {
+                    let keep: Vec<NodeId> = origin
+                        .replicas
+                        .iter()
+                        .copied()
+                        .chain(stream.holders())
+                        .collect();
+                    assignment::place(&self.servers, &plan, &stream.config, &keep)?
+                }
+            };
             plan.commit(&MetaCommand::UpdateStream {
-                stream: Box::new(stream.moved_to(replicas, cluster.env.now_ns(), None)),
+                stream: Box::new(stream),
                 reply: None,
             })
         };
         changes::committed(commit).await
-    };
-    match removed.await {
-        Ok(()) => Outcome::respond(request.verb, &SUCCESS),
-        Err(error) => error.into(),
     }
 }
 
 /// Consumers live on the servers of their stream and cannot leave one of them alone.
 pub fn remove_consumer_peer(
-    cluster: &Arc<Cluster>,
+    servers: &Servers,
     replica: &Replica,
     job: &Job,
     request: &ApiRequest<'_>,
@@ -64,56 +230,10 @@ pub fn remove_consumer_peer(
         return ApiError::CONSUMER_NOT_FOUND.into();
     }
     let stream = replica.assignment.read().clone();
-    match holder(cluster, &stream, &peer) {
+    match holder(servers, &stream, &peer) {
         None => ApiError::CLUSTER_PEER_NOT_MEMBER.into(),
         Some(_) => ApiError::PEER_REMAP.into(),
     }
-}
-
-/// Moves one replica of a stream off a server, or all that lack the tags; for the system account.
-pub fn move_stream(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    job: &Job,
-    request: &ApiRequest<'_>,
-) -> Outcome {
-    if !cluster.meta.is_leader() {
-        return Outcome::Silent;
-    }
-    let mut plan = cluster.meta.plan();
-    let body: StreamMoveRequest = match job.read(jetstream::json::parse) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if !accounts.knows_account(request.rest) {
-        return ApiError::NO_ACCOUNT.into();
-    }
-    let Some(stream) = plan.stream(request.rest, request.stream) else {
-        return ApiError::STREAM_NOT_FOUND.into();
-    };
-    match moved(cluster, &plan, &stream, &body) {
-        Ok(moved) => {
-            let command = MetaCommand::UpdateStream {
-                stream: Box::new(moved),
-                reply: Some(job.reply_to()),
-            };
-            changes::propose(&mut plan, &command)
-        }
-        Err(error) => error.into(),
-    }
-}
-
-/// The stream's configuration with a move request's tags, if no servers of this cluster can serve that request.
-pub fn unmet_placement(
-    cluster: &Arc<Cluster>,
-    job: &Job,
-    stream: &Assignment,
-) -> Option<StreamConfig> {
-    let body: StreamMoveRequest = job.read(jetstream::json::parse).ok()?;
-    let is_unmet = !cluster.env.is_clustered()
-        || moved(cluster, &cluster.meta.plan(), stream, &body)
-            .is_err_and(|error| assignment::lacks_servers(&error));
-    (is_unmet && !body.tags.is_empty()).then(|| with_tags(stream, &body.tags))
 }
 
 fn with_tags(stream: &Assignment, tags: &[String]) -> StreamConfig {
@@ -121,114 +241,6 @@ fn with_tags(stream: &Assignment, tags: &[String]) -> StreamConfig {
     let placement = config.placement.get_or_insert_default();
     placement.tags.extend_from_slice(tags);
     config
-}
-
-fn moved(
-    cluster: &Arc<Cluster>,
-    plan: &Plan<'_>,
-    stream: &Assignment,
-    body: &StreamMoveRequest,
-) -> Result<Assignment, ApiError> {
-    let leaving = match body.server.as_str() {
-        "" => None,
-        name => {
-            let here = cluster.servers.cluster_name();
-            let is_here = body.cluster.is_empty() || Some(&body.cluster) == here.as_ref();
-            let node = cluster.servers.server_named(name);
-            let node = node.filter(|_| is_here);
-            let node = node.ok_or(ApiError::CLUSTER_SERVER_NOT_MEMBER)?;
-            if !stream.replicas.contains(&node) {
-                return Err(ApiError::CLUSTER_PEER_NOT_MEMBER);
-            }
-            Some(node)
-        }
-    };
-    // Without a name, the last replica leaves, which is rarely the leader.
-    let one = leaving.or(stream.replicas.last().copied());
-    let rest = others(stream, one);
-    let replicas = if body.tags.is_empty() {
-        assignment::relocate(&cluster.servers, plan, stream, &rest)?
-    } else {
-        // Tags that too few servers have, such as one server's own, select the target of a single replica.
-        let replace_one = || {
-            assignment::place_without(
-                &cluster.servers,
-                plan,
-                &stream.config,
-                &rest,
-                one,
-                &body.tags,
-            )
-        };
-        let (wanted, staying) = (with_tags(stream, &body.tags), others(stream, leaving));
-        assignment::place_without(&cluster.servers, plan, &wanted, &staying, leaving, &[])
-            .or_else(|error| replace_one().map_err(|_| error))?
-    };
-    if stream.moving.is_some() {
-        return Err(ApiError::STREAM_MOVE_IN_PROGRESS);
-    }
-    Ok(stream
-        .clone()
-        .moved_to(replicas, cluster.env.now_ns(), Some(Origin::of(stream))))
-}
-
-/// Cancels a move. `account` is that of the stream.
-pub async fn cancel_move(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    account: &str,
-    request: &ApiRequest<'_>,
-) -> Outcome {
-    if !cluster.meta.is_leader() {
-        return Outcome::Silent;
-    }
-    match take_back(cluster, accounts, account, request.stream).await {
-        Ok(()) => streams::gathered_info(cluster, account, request.stream, request.verb).await,
-        Err(error) => error.into(),
-    }
-}
-
-async fn take_back(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    account: &str,
-    name: &str,
-) -> Result<(), ApiError> {
-    if !accounts.knows_account(account) {
-        return Err(ApiError::NO_ACCOUNT);
-    }
-    let commit = {
-        let mut plan = cluster.meta.plan();
-        let mut stream = plan
-            .stream(account, name)
-            .ok_or(ApiError::STREAM_NOT_FOUND)?;
-        let origin = stream
-            .moving
-            .as_ref()
-            .and_then(|moving| moving.origin.clone());
-        let origin = origin.ok_or(ApiError::STREAM_RECONFIGURE_NOT_IN_PROGRESS)?;
-        stream.config.num_replicas = origin.num_replicas;
-        stream.config.placement = origin.placement;
-        let is_listed = |node| cluster.meta.read(|meta| meta.servers().contains_key(node));
-        stream.replicas = match origin.replicas.iter().all(is_listed) {
-            true => origin.replicas,
-            // One of them has been removed or replaced since.
-            false => {
-                let keep: Vec<NodeId> = origin
-                    .replicas
-                    .iter()
-                    .copied()
-                    .chain(stream.holders())
-                    .collect();
-                assignment::place(&cluster.servers, &plan, &stream.config, &keep)?
-            }
-        };
-        plan.commit(&MetaCommand::UpdateStream {
-            stream: Box::new(stream),
-            reply: None,
-        })
-    };
-    changes::committed(commit).await
 }
 
 fn others(stream: &Assignment, leaving: Option<NodeId>) -> Vec<NodeId> {
@@ -249,8 +261,8 @@ pub fn named_peer(job: &Job) -> Result<PeerRequest, ApiError> {
 }
 
 /// The server of this name or id, if it holds the stream.
-fn holder(cluster: &Arc<Cluster>, stream: &Assignment, peer: &str) -> Option<NodeId> {
+fn holder(servers: &Servers, stream: &Assignment, peer: &str) -> Option<NodeId> {
     stream
         .holders()
-        .find(|node| cluster.servers.server_name(*node) == peer || node.to_string() == peer)
+        .find(|node| servers.server_name(*node) == peer || node.to_string() == peer)
 }

@@ -12,6 +12,9 @@ use jetstream::timestamp::Timestamp;
 use super::{Job, Outcome, answer};
 use crate::api::Api;
 use crate::cluster::Cluster;
+use crate::cluster::Servers;
+use crate::cluster::meta_group::MetaGroup;
+use crate::env::Env;
 use crate::meta::Assignment;
 
 /// Requests that wait to be refused. More are refused at once.
@@ -50,24 +53,25 @@ pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String>
 }
 
 /// Whether all servers that have the stream are away.
-pub fn is_absent(cluster: &Arc<Cluster>, stream: &Assignment) -> bool {
-    stream
-        .holders()
-        .all(|node| !cluster.servers.is_online(node))
+pub fn is_absent(servers: &Servers, stream: &Assignment) -> bool {
+    stream.holders().all(|node| !servers.is_online(node))
 }
 
 /// The stream, if all servers that have it are away and this one is to tell.
-fn absent(cluster: &Arc<Cluster>, account: &str, stream: &str) -> Option<Assignment> {
-    let stream = cluster
-        .meta
-        .read(|meta| meta.stream(account, stream).cloned())?;
-    let is_told = cluster.meta.is_leader() && is_absent(cluster, &stream);
+fn absent(meta: &MetaGroup, servers: &Servers, account: &str, stream: &str) -> Option<Assignment> {
+    let stream = meta.read(|meta| meta.stream(account, stream).cloned())?;
+    let is_told = meta.is_leader() && is_absent(servers, &stream);
     is_told.then_some(stream)
 }
 
 /// Answers a request that only servers could answer that are away.
 pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    let Some(stream) = absent(&api.cluster, &job.account, request.stream) else {
+    let Some(stream) = absent(
+        &api.cluster.meta,
+        &api.cluster.servers,
+        &job.account,
+        request.stream,
+    ) else {
         return Outcome::Silent;
     };
     let error = match request.verb {
@@ -82,7 +86,7 @@ pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Out
         let _waits = waits;
         tokio::time::sleep(PATIENCE).await;
         let (account, name) = stream.key();
-        if absent(&own.cluster, &account, &name).is_none() {
+        if absent(&own.cluster.meta, &own.cluster.servers, &account, &name).is_none() {
             return;
         }
         own.accounts.count_request(&account, true);
@@ -93,16 +97,22 @@ pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Out
 }
 
 /// What lists tell of a stream if all servers that have it are away.
-pub fn absent_info(cluster: &Arc<Cluster>, account: &str, stream: &str) -> Option<StreamInfo> {
-    let stream = absent(cluster, account, stream)?;
+pub fn absent_info(
+    env: &Env,
+    meta: &MetaGroup,
+    servers: &Servers,
+    account: &str,
+    stream: &str,
+) -> Option<StreamInfo> {
+    let stream = absent(meta, servers, account, stream)?;
     let replicas = stream.holders().map(|node| PeerInfo {
-        name: cluster.servers.server_name(node),
+        name: servers.server_name(node),
         offline: true,
         peer: node.to_string(),
         ..PeerInfo::default()
     });
     let info = ClusterInfo {
-        name: cluster.servers.cluster_name().unwrap_or_default(),
+        name: servers.cluster_name().unwrap_or_default(),
         raft_group: crate::cluster::info::raft_group_name(stream.group),
         replicas: replicas.collect(),
         ..ClusterInfo::default()
@@ -113,7 +123,7 @@ pub fn absent_info(cluster: &Arc<Cluster>, account: &str, stream: &str) -> Optio
         config,
         created: Timestamp(stream.created_ns),
         cluster: Some(info),
-        ts: Timestamp(cluster.env.now_ns()),
+        ts: Timestamp(env.now_ns()),
         ..StreamInfo::default()
     })
 }
@@ -185,8 +195,24 @@ mod tests {
             let text = String::from_utf8_lossy(&answer.payload);
             assert!(text.contains(expected), "{text}");
         }
-        let info = absent_info(&engine.cluster, testing::ACCOUNT, "S").expect("nobody has it");
+        let info = absent_info(
+            &engine.cluster.env,
+            &engine.cluster.meta,
+            &engine.cluster.servers,
+            testing::ACCOUNT,
+            "S",
+        )
+        .expect("nobody has it");
         assert!(info.cluster.expect("it has servers").replicas[0].offline);
-        assert!(absent_info(&engine.cluster, testing::ACCOUNT, "other").is_none());
+        assert!(
+            absent_info(
+                &engine.cluster.env,
+                &engine.cluster.meta,
+                &engine.cluster.servers,
+                testing::ACCOUNT,
+                "other"
+            )
+            .is_none()
+        );
     }
 }

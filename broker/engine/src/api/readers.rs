@@ -7,7 +7,8 @@ use jetstream::lineage::{LINEAGE_HEADER, Lineage, POSITION_HEADER};
 use wire::headers::Builder;
 
 use super::{Job, Outcome};
-use crate::cluster::Cluster;
+use crate::cluster::meta_group::MetaGroup;
+use crate::env::Env;
 use crate::replica::Replica;
 
 /// The header in which streams that copy each other say which stream of a name they mean.
@@ -45,7 +46,8 @@ pub(super) async fn check_history(origin: &Replica, job: &Job) -> Result<Vec<u8>
 /// Whether a stream of this system asks for the consumer. Account, name and domain alone do not tell: a stream behind a
 /// leafnode link can have the same.
 pub(super) fn is_local(
-    cluster: &Cluster,
+    env: &Env,
+    meta: &MetaGroup,
     origin: &Replica,
     job: &Job,
     consumer: &ConsumerConfig,
@@ -56,12 +58,15 @@ pub(super) fn is_local(
     // The consumer of a stream with limits retention has a suffix.
     let is_named = |name: &String| consumer.name.starts_with(name);
     wire::headers::get(&job.headers, LOCAL_HEADER).is_some()
-        || wanted_names(cluster, origin, consumer).iter().any(is_named)
+        || wanted_names(env, meta, origin, consumer)
+            .iter()
+            .any(is_named)
 }
 
 /// The names of the consumers with which the stream that `consumer` is for copies `origin` now.
 pub(crate) fn wanted_names(
-    cluster: &Cluster,
+    env: &Env,
+    meta: &MetaGroup,
     origin: &Replica,
     consumer: &ConsumerConfig,
 ) -> Vec<String> {
@@ -69,9 +74,9 @@ pub(crate) fn wanted_names(
         return Vec::new();
     };
     let (_, origin) = origin.key();
-    cluster.meta.read(|meta| {
+    meta.read(|meta| {
         let here = meta.stream(reader.account, reader.stream);
-        let domain = &cluster.env.options.domain;
+        let domain = &env.options.domain;
         let setups = here.map(|stream| Setup::all(reader.account, domain, &stream.config));
         let setups = setups.into_iter().flatten();
         let setups = setups.filter(|it| it.source.name == origin && it.source.consumer.is_none());

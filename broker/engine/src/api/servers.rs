@@ -9,229 +9,250 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Job, Outcome, changes, moves};
+use crate::cluster::Servers;
 use crate::cluster::candidates::Candidates;
 use crate::cluster::membership::MembershipChanges;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::{Cluster, succession};
+use crate::env::Env;
 use crate::level::Level;
 use crate::meta::{Assignment, MetaCommand};
 use crate::recovery::rescue;
 use crate::recovery::streams::Losses;
 
-/// Removes a server from the cluster. One that runs gives up its replicas first.
-pub async fn remove(cluster: &Arc<Cluster>, membership: &MembershipChanges, job: &Job) -> Outcome {
-    if !cluster.meta.is_leader() {
-        return Outcome::Silent;
-    }
-    let named = moves::named_peer(job).and_then(|body| member(cluster, &body));
-    let node = match named {
-        Ok(node) => node,
-        Err(error) => return error.into(),
-    };
-    if node == cluster.env.node() {
-        // A leader cannot remove itself, but the next one can.
-        succession::hand_over_meta(&cluster.servers).await;
-        return ApiError::CLUSTER_NOT_AVAIL.into();
-    }
-    // A replicated stream can do with one replica less.
-    if cluster.servers.is_online(node)
-        && let Err(error) = check_movable(cluster, node, |stream| stream.replicas.len() == 1)
-    {
-        return error.into();
-    }
-    match membership.remove(node).await {
-        Ok(()) => Outcome::respond(Verb::ServerRemove, &SUCCESS),
-        Err(ChangeError::InProgress) => ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into(),
-        Err(ChangeError::NotLeader { .. }) => ApiError::CLUSTER_NOT_AVAIL.into(),
-        Err(ChangeError::Away(nodes)) => {
-            let names: Vec<_> = nodes
-                .iter()
-                .map(|node| cluster.servers.server_name(*node))
-                .collect();
-            ApiError::raft_general(format_args!(
-                "the cluster needs this server while these are offline or behind: {}",
-                names.join(", ")
-            ))
-            .into()
+/// Handles the requests about whole servers.
+pub(super) struct ServerRequests {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    membership: Arc<MembershipChanges>,
+    losses: Arc<Losses>,
+}
+
+impl ServerRequests {
+    pub(super) fn new(
+        cluster: &Cluster,
+        membership: Arc<MembershipChanges>,
+        losses: Arc<Losses>,
+    ) -> ServerRequests {
+        ServerRequests {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            membership,
+            losses,
         }
-        Err(error) => ApiError::raft_general(error).into(),
     }
-}
 
-/// Every server answers `META.RESCUE`.
-pub async fn rescue(cluster: &Cluster, job: &Job) -> Outcome {
-    let Some(group) = cluster.meta.group() else {
-        return Outcome::Silent;
-    };
-    let error = match job.read(jetstream::json::parse) {
-        _ if jetstream::json::says_nothing(&job.payload) => ApiError::BAD_REQUEST,
-        Ok(request) => rescue::handle(cluster, &group, request).await,
-        Err(error) => error,
-    };
-    let response = RescueResponse {
-        error,
-        server: cluster.env.options.server_name.clone(),
-        server_id: cluster.env.options.server_id.clone(),
-    };
-    Outcome::respond(Verb::MetaRescue, &response)
-}
-
-/// Fences lost stores, so that the streams which wait for them continue without them.
-pub async fn fence(cluster: &Arc<Cluster>, losses: &Losses, job: &Job) -> Outcome {
-    if !cluster.meta.is_leader() {
-        return Outcome::Silent;
-    }
-    let fenced = async {
-        let body = job.read(jetstream::json::parse)?;
-        let nodes = lost_stores(cluster, losses, &body)?;
-        let commit = cluster
-            .meta
-            .plan()
-            .commit(&MetaCommand::FenceStores { nodes });
-        changes::committed(commit).await?;
-        tracing::warn!(peer_ids = body.peer_ids.join(","), "fencing lost stores");
-        Ok::<_, ApiError>(())
-    };
-    match fenced.await {
-        Ok(()) => Outcome::respond(Verb::ServerFence, &Initiated { initiated: true }),
-        Err(error) => error.into(),
-    }
-}
-
-fn lost_stores(
-    cluster: &Cluster,
-    losses: &Losses,
-    body: &FenceRequest,
-) -> Result<BTreeSet<NodeId>, ApiError> {
-    let refusal = |reason: &str| {
-        ApiError::cluster_no_peers(format_args!(
-            "{reason}; send the peer_ids of lost_quorum on the meta leader's /quorumz"
-        ))
-    };
-    if cluster.env.level.get() < Level::V2 {
-        return Err(ApiError::cluster_no_peers("fencing needs feature level 2"));
-    }
-    let fenced = cluster.meta.read(|meta| meta.fenced_stores().clone());
-    let losses = losses.lock().clone();
-    let lost = losses.iter().flat_map(|loss| &loss.stream.gone);
-    let lost: BTreeSet<NodeId> = lost.chain(&fenced).copied().collect();
-    let named = body.peer_ids.iter().map(|id| {
-        let node = lost.iter().copied().find(|node| node.to_string() == *id);
-        node.filter(|node| !cluster.servers.is_online(*node))
-            .ok_or_else(|| {
-                refusal(&format!(
-                    "no stream has lost its quorum with the store {id:?}"
-                ))
-            })
-    });
-    let named: BTreeSet<NodeId> = named.collect::<Result<_, _>>()?;
-    let after = &named | &fenced;
-    let is_repeated = !named.is_empty() && after == fenced;
-    match is_repeated || losses.iter().any(|loss| loss.stream.gone.is_subset(&after)) {
-        true => Ok(named),
-        false => Err(refusal(
-            "no stream could continue without only these stores",
-        )),
-    }
-}
-
-/// Moves all replicas and leaderships off a server, which gets no new ones until it restarts or the evacuation is
-/// cancelled. Refused if the other servers cannot hold them.
-pub async fn evacuate(
-    cluster: &Arc<Cluster>,
-    membership: &MembershipChanges,
-    job: &Job,
-) -> Outcome {
-    if !cluster.meta.is_leader() {
-        return Outcome::Silent;
-    }
-    if jetstream::json::says_nothing(&job.payload) {
-        return ApiError::BAD_REQUEST.into();
-    }
-    let body: EvacuateRequest = match job.read(jetstream::json::parse) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    let peer = PeerRequest {
-        peer: body.peer,
-        peer_id: body.peer_id,
-    };
-    if peer.peer.is_empty() && peer.peer_id.is_empty() {
-        return ApiError::BAD_REQUEST.into();
-    }
-    let node = match member(cluster, &peer) {
-        Ok(node) => node,
-        Err(error) => return error.into(),
-    };
-    if body.cancel {
-        return match membership.cancel_evacuation(node).await {
-            Ok(()) => Outcome::respond(Verb::ServerEvacuate, &SUCCESS),
-            Err(ChangeError::InProgress) => ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into(),
-            Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
+    /// Removes a server from the cluster. One that runs gives up its replicas first.
+    pub async fn remove(&self, job: &Job) -> Outcome {
+        if !self.meta.is_leader() {
+            return Outcome::Silent;
+        }
+        let named = moves::named_peer(job).and_then(|body| self.member(&body));
+        let node = match named {
+            Ok(node) => node,
+            Err(error) => return error.into(),
         };
+        if node == self.env.node() {
+            // A leader cannot remove itself, but the next one can.
+            succession::hand_over_meta(&self.servers).await;
+            return ApiError::CLUSTER_NOT_AVAIL.into();
+        }
+        // A replicated stream can do with one replica less.
+        if self.servers.is_online(node)
+            && let Err(error) = self.check_movable(node, |stream| stream.replicas.len() == 1)
+        {
+            return error.into();
+        }
+        match self.membership.remove(node).await {
+            Ok(()) => Outcome::respond(Verb::ServerRemove, &SUCCESS),
+            Err(ChangeError::InProgress) => ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into(),
+            Err(ChangeError::NotLeader { .. }) => ApiError::CLUSTER_NOT_AVAIL.into(),
+            Err(ChangeError::Away(nodes)) => {
+                let names: Vec<_> = nodes
+                    .iter()
+                    .map(|node| self.servers.server_name(*node))
+                    .collect();
+                ApiError::raft_general(format_args!(
+                    "the cluster needs this server while these are offline or behind: {}",
+                    names.join(", ")
+                ))
+                .into()
+            }
+            Err(error) => ApiError::raft_general(error).into(),
+        }
     }
-    if let Err(error) = check_movable(cluster, node, |_| true) {
-        return error.into();
-    }
-    let command = MetaCommand::SetEvacuating {
-        node,
-        evacuating: true,
-    };
-    let commit = cluster.meta.plan().commit(&command);
-    match changes::committed(commit).await {
-        Ok(()) => Outcome::respond(Verb::ServerEvacuate, &SUCCESS),
-        Err(error) => error.into(),
-    }
-}
 
-/// Whether the other servers can take this one's replicas of the selected streams.
-fn check_movable(
-    cluster: &Cluster,
-    node: NodeId,
-    is_selected: impl Fn(&Assignment) -> bool,
-) -> Result<(), ApiError> {
-    let name = cluster.servers.server_name(node);
-    let plan = cluster.meta.plan();
-    let mut candidates = Candidates::new(&cluster.servers, &plan);
-    candidates.exclude(node);
-    let others = candidates.servers();
-    if others == 0 {
-        let text = format!("no server other than {name:?} is eligible for placement");
-        return Err(ApiError::cluster_no_peers(text));
+    /// Every server answers `META.RESCUE`.
+    pub async fn rescue(&self, job: &Job) -> Outcome {
+        let Some(group) = self.meta.group() else {
+            return Outcome::Silent;
+        };
+        let error = match job.read(jetstream::json::parse) {
+            _ if jetstream::json::says_nothing(&job.payload) => ApiError::BAD_REQUEST,
+            Ok(request) => rescue::handle(&self.env, &self.servers, &group, request).await,
+            Err(error) => error,
+        };
+        let response = RescueResponse {
+            error,
+            server: self.env.options.server_name.clone(),
+            server_id: self.env.options.server_id.clone(),
+        };
+        Outcome::respond(Verb::MetaRescue, &response)
     }
-    for stream in plan.streams(|stream| stream.replicas.contains(&node) && is_selected(stream)) {
-        let staying: Vec<NodeId> = stream
-            .replicas
-            .iter()
-            .copied()
-            .filter(|replica| *replica != node)
-            .collect();
-        candidates.relocate(&stream, &staying).map_err(|refusal| {
-            let (account, stream) = (&stream.account, &stream.config.name);
-            ApiError::cluster_no_peers(format!(
-                "cannot move stream '{account} > {stream}' off server {name:?}: {refusal}"
+
+    /// Fences lost stores, so that the streams which wait for them continue without them.
+    pub async fn fence(&self, job: &Job) -> Outcome {
+        if !self.meta.is_leader() {
+            return Outcome::Silent;
+        }
+        let fenced = async {
+            let body = job.read(jetstream::json::parse)?;
+            let nodes = self.lost_stores(&body)?;
+            let commit = self.meta.plan().commit(&MetaCommand::FenceStores { nodes });
+            changes::committed(commit).await?;
+            tracing::warn!(peer_ids = body.peer_ids.join(","), "fencing lost stores");
+            Ok::<_, ApiError>(())
+        };
+        match fenced.await {
+            Ok(()) => Outcome::respond(Verb::ServerFence, &Initiated { initiated: true }),
+            Err(error) => error.into(),
+        }
+    }
+
+    fn lost_stores(&self, body: &FenceRequest) -> Result<BTreeSet<NodeId>, ApiError> {
+        let refusal = |reason: &str| {
+            ApiError::cluster_no_peers(format_args!(
+                "{reason}; send the peer_ids of lost_quorum on the meta leader's /quorumz"
             ))
-        })?;
+        };
+        if self.env.level.get() < Level::V2 {
+            return Err(ApiError::cluster_no_peers("fencing needs feature level 2"));
+        }
+        let fenced = self.meta.read(|meta| meta.fenced_stores().clone());
+        let losses = self.losses.lock().clone();
+        let lost = losses.iter().flat_map(|loss| &loss.stream.gone);
+        let lost: BTreeSet<NodeId> = lost.chain(&fenced).copied().collect();
+        let named = body.peer_ids.iter().map(|id| {
+            let node = lost.iter().copied().find(|node| node.to_string() == *id);
+            node.filter(|node| !self.servers.is_online(*node))
+                .ok_or_else(|| {
+                    refusal(&format!(
+                        "no stream has lost its quorum with the store {id:?}"
+                    ))
+                })
+        });
+        let named: BTreeSet<NodeId> = named.collect::<Result<_, _>>()?;
+        let after = &named | &fenced;
+        let is_repeated = !named.is_empty() && after == fenced;
+        match is_repeated || losses.iter().any(|loss| loss.stream.gone.is_subset(&after)) {
+            true => Ok(named),
+            false => Err(refusal(
+                "no stream could continue without only these stores",
+            )),
+        }
     }
-    Ok(())
-}
 
-/// The server that a request names; its id counts more than its name.
-fn member(cluster: &Cluster, body: &PeerRequest) -> Result<NodeId, ApiError> {
-    // A founder may be a voter without a record. Reports show its ID as its name.
-    let with_id = |id: &str| {
-        let group = cluster.meta.group();
-        let voters = group.into_iter().flat_map(|group| group.members().voters);
-        cluster.meta.read(|meta| {
-            let mut servers = meta.servers().keys().copied().chain(voters);
-            servers.find(|node| node.to_string() == id)
-        })
-    };
-    let node = match body.peer_id.as_str() {
-        "" => cluster
-            .servers
-            .server_named(&body.peer)
-            .or_else(|| with_id(&body.peer)),
-        id => with_id(id),
-    };
-    node.ok_or(ApiError::CLUSTER_SERVER_NOT_MEMBER)
+    /// Moves all replicas and leaderships off a server, which gets no new ones until it restarts or the evacuation is
+    /// cancelled. Refused if the other servers cannot hold them.
+    pub async fn evacuate(&self, job: &Job) -> Outcome {
+        if !self.meta.is_leader() {
+            return Outcome::Silent;
+        }
+        if jetstream::json::says_nothing(&job.payload) {
+            return ApiError::BAD_REQUEST.into();
+        }
+        let body: EvacuateRequest = match job.read(jetstream::json::parse) {
+            Ok(body) => body,
+            Err(error) => return error.into(),
+        };
+        let peer = PeerRequest {
+            peer: body.peer,
+            peer_id: body.peer_id,
+        };
+        if peer.peer.is_empty() && peer.peer_id.is_empty() {
+            return ApiError::BAD_REQUEST.into();
+        }
+        let node = match self.member(&peer) {
+            Ok(node) => node,
+            Err(error) => return error.into(),
+        };
+        if body.cancel {
+            return match self.membership.cancel_evacuation(node).await {
+                Ok(()) => Outcome::respond(Verb::ServerEvacuate, &SUCCESS),
+                Err(ChangeError::InProgress) => {
+                    ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into()
+                }
+                Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
+            };
+        }
+        if let Err(error) = self.check_movable(node, |_| true) {
+            return error.into();
+        }
+        let command = MetaCommand::SetEvacuating {
+            node,
+            evacuating: true,
+        };
+        let commit = self.meta.plan().commit(&command);
+        match changes::committed(commit).await {
+            Ok(()) => Outcome::respond(Verb::ServerEvacuate, &SUCCESS),
+            Err(error) => error.into(),
+        }
+    }
+
+    /// Whether the other servers can take this one's replicas of the selected streams.
+    fn check_movable(
+        &self,
+
+        node: NodeId,
+        is_selected: impl Fn(&Assignment) -> bool,
+    ) -> Result<(), ApiError> {
+        let name = self.servers.server_name(node);
+        let plan = self.meta.plan();
+        let mut candidates = Candidates::new(&self.servers, &plan);
+        candidates.exclude(node);
+        let others = candidates.servers();
+        if others == 0 {
+            let text = format!("no server other than {name:?} is eligible for placement");
+            return Err(ApiError::cluster_no_peers(text));
+        }
+        for stream in plan.streams(|stream| stream.replicas.contains(&node) && is_selected(stream))
+        {
+            let staying: Vec<NodeId> = stream
+                .replicas
+                .iter()
+                .copied()
+                .filter(|replica| *replica != node)
+                .collect();
+            candidates.relocate(&stream, &staying).map_err(|refusal| {
+                let (account, stream) = (&stream.account, &stream.config.name);
+                ApiError::cluster_no_peers(format!(
+                    "cannot move stream '{account} > {stream}' off server {name:?}: {refusal}"
+                ))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The server that a request names; its id counts more than its name.
+    fn member(&self, body: &PeerRequest) -> Result<NodeId, ApiError> {
+        // A founder may be a voter without a record. Reports show its ID as its name.
+        let with_id = |id: &str| {
+            let group = self.meta.group();
+            let voters = group.into_iter().flat_map(|group| group.members().voters);
+            self.meta.read(|meta| {
+                let mut servers = meta.servers().keys().copied().chain(voters);
+                servers.find(|node| node.to_string() == id)
+            })
+        };
+        let node = match body.peer_id.as_str() {
+            "" => self
+                .servers
+                .server_named(&body.peer)
+                .or_else(|| with_id(&body.peer)),
+            id => with_id(id),
+        };
+        node.ok_or(ApiError::CLUSTER_SERVER_NOT_MEMBER)
+    }
 }

@@ -21,11 +21,15 @@ use serde_json::Value;
 use super::{Job, Outcome, offline};
 use crate::bus::Outgoing;
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
+use crate::cluster::Servers;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::meta_group::MetaGroup;
+use crate::env::Env;
 use crate::federation::Federation;
 use crate::federation::errors;
 use crate::federation::rules::checksum;
-use crate::federation::wire::Infos;
+use crate::federation::wire;
 use crate::leader::LocalStream;
 use crate::peer::rpc;
 use crate::replica::Replica;
@@ -37,15 +41,15 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 /// In nanoseconds. The first leader responds however late it is.
 const AWAITED_NS: i64 = 10_000_000_000;
 
-pub async fn names(cluster: &Arc<Cluster>, federation: &Arc<Federation>, job: &Job) -> Outcome {
-    if !cluster.meta.is_leader() {
+pub async fn names(meta: &MetaGroup, federation: &Arc<Federation>, job: &Job) -> Outcome {
+    if !meta.is_leader() {
         return Outcome::Silent;
     }
     let request: ListRequest = match job.read_if_any() {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let names = names_matching(cluster, federation, &job.account, &request.subject).await;
+    let names = names_matching(meta, federation, &job.account, &request.subject).await;
     let (paged, streams) = Paged::slice(&names, request.offset, NAMES_PAGE);
     Outcome::respond(
         Verb::StreamNames,
@@ -68,107 +72,294 @@ struct List {
     offline: BTreeMap<String, String>,
 }
 
-pub async fn list(cluster: &Arc<Cluster>, federation: &Arc<Federation>, job: &Job) -> Outcome {
-    if !cluster.meta.is_leader() {
-        return Outcome::Silent;
-    }
-    let request: ListRequest = match job.read_if_any() {
-        Ok(request) => request,
-        Err(error) => return error.into(),
-    };
-    let names = names_matching(cluster, federation, &job.account, &request.subject).await;
-    let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
-    if page.is_empty() {
-        let empty = List {
-            paged,
-            streams: Vec::new(),
-            missing: Vec::new(),
-            offline: BTreeMap::new(),
-        };
-        return Outcome::respond(Verb::StreamList, &empty);
-    }
-    let mut streams = gather_everywhere(cluster, federation, &job.account, page).await;
-    let found: BTreeSet<&str> = streams.iter().filter_map(name_of).collect();
-    let missing = page.iter().filter(|name| !found.contains(&name.as_str()));
-    let missing: Vec<String> = missing.cloned().collect();
-    let absent = missing
-        .iter()
-        .filter_map(|name| offline::absent_info(cluster, &job.account, name))
-        .filter_map(|info| serde_json::to_value(info).ok());
-    streams.extend(absent);
-    streams.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
-    let offline = missing.iter().filter_map(|name| {
-        let key = (job.account.clone(), name.clone());
-        let unreachable = || {
-            let owner = federation.owner(&key.0, name)?;
-            Some(errors::unreachable(&owner))
-        };
-        let reason = cluster
-            .registry
-            .offline
-            .unsupported(&cluster.meta, &key)
-            .or_else(unreachable)?;
-        Some((key.1, reason))
-    });
-    let offline = offline.collect();
-    Outcome::respond(
-        Verb::StreamList,
-        &List {
-            paged,
-            streams,
-            missing,
-            offline,
-        },
-    )
+/// Describes streams and consumers as the API and the monitoring endpoints show them.
+pub(crate) struct Infos {
+    pub(super) env: Arc<Env>,
+    pub(super) meta: Arc<MetaGroup>,
+    pub(super) servers: Arc<Servers>,
+    registry: Arc<Registry>,
 }
 
-pub fn info(cluster: &Arc<Cluster>, local: &Arc<LocalStream>, job: &Job) -> Outcome {
-    let request: InfoRequest = match job.read_if_any() {
-        Ok(request) => request,
-        Err(error) => return error.into(),
-    };
-    let (paged, state) = local.replica.query(|machine| machine.info_state(&request));
-    let mut info = stream_info(cluster, local);
-    info.state = state;
-    if let Some(group) = &info.cluster {
-        info.alternates = alternates(cluster, &local.replica, &group.name);
-        if let Some(origin) = job.routing.origin {
-            // Clients read from the first.
-            info.alternates
-                .sort_by_key(|it| checksum(it.cluster.as_bytes()) != origin);
+impl Infos {
+    pub(crate) fn new(cluster: &Cluster) -> Infos {
+        Infos {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
         }
     }
-    // Who asks a server of its own learns its name this way, too.
-    info.cluster.get_or_insert_with(|| ClusterInfo {
-        leader: cluster.env.options.server_name.clone(),
-        ..ClusterInfo::default()
-    });
-    Outcome::respond(Verb::StreamInfo, &InfoResponse { paged, info })
-}
 
-/// A stream and its mirrors, those of its own cluster first; nothing if it has none.
-fn alternates(cluster: &Arc<Cluster>, replica: &Replica, cluster_name: &str) -> Vec<Alternate> {
-    let (account, name) = replica.key();
-    let alternate = |name: &String| Alternate {
-        name: name.clone(),
-        domain: cluster.env.options.domain.clone(),
-        cluster: cluster_name.to_owned(),
-    };
-    let found: Vec<Alternate> = cluster.meta.read(|meta| {
-        let mut same: BTreeSet<_> = meta.streams().mirrors(&account, &name).collect();
-        same.insert(&name);
-        let entries = meta.directory().of(&account);
-        let mirrors = entries.filter(|(_, _, entry)| {
-            entry.is_mirror && entry.origins.iter().any(|origin| origin.name == name)
+    pub async fn list(&self, federation: &Arc<Federation>, job: &Job) -> Outcome {
+        if !self.meta.is_leader() {
+            return Outcome::Silent;
+        }
+        let request: ListRequest = match job.read_if_any() {
+            Ok(request) => request,
+            Err(error) => return error.into(),
+        };
+        let names = names_matching(&self.meta, federation, &job.account, &request.subject).await;
+        let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
+        if page.is_empty() {
+            let empty = List {
+                paged,
+                streams: Vec::new(),
+                missing: Vec::new(),
+                offline: BTreeMap::new(),
+            };
+            return Outcome::respond(Verb::StreamList, &empty);
+        }
+        let mut streams = self.gather_everywhere(federation, &job.account, page).await;
+        let found: BTreeSet<&str> = streams.iter().filter_map(name_of).collect();
+        let missing = page.iter().filter(|name| !found.contains(&name.as_str()));
+        let missing: Vec<String> = missing.cloned().collect();
+        let absent = missing
+            .iter()
+            .filter_map(|name| {
+                offline::absent_info(&self.env, &self.meta, &self.servers, &job.account, name)
+            })
+            .filter_map(|info| serde_json::to_value(info).ok());
+        streams.extend(absent);
+        streams.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
+        let offline = missing.iter().filter_map(|name| {
+            let key = (job.account.clone(), name.clone());
+            let unreachable = || {
+                let owner = federation.owner(&key.0, name)?;
+                Some(errors::unreachable(&owner))
+            };
+            let reason = self
+                .registry
+                .offline
+                .unsupported(&self.meta, &key)
+                .or_else(unreachable)?;
+            Some((key.1, reason))
         });
-        let remote = mirrors.map(|(owner, mirror, _)| Alternate {
-            name: mirror.clone(),
-            domain: cluster.env.options.domain.clone(),
-            cluster: owner.clone(),
+        let offline = offline.collect();
+        Outcome::respond(
+            Verb::StreamList,
+            &List {
+                paged,
+                streams,
+                missing,
+                offline,
+            },
+        )
+    }
+
+    pub fn info(&self, local: &Arc<LocalStream>, job: &Job) -> Outcome {
+        let request: InfoRequest = match job.read_if_any() {
+            Ok(request) => request,
+            Err(error) => return error.into(),
+        };
+        let (paged, state) = local.replica.query(|machine| machine.info_state(&request));
+        let mut info = self.stream_info(local);
+        info.state = state;
+        if let Some(group) = &info.cluster {
+            info.alternates = self.alternates(&local.replica, &group.name);
+            if let Some(origin) = job.routing.origin {
+                // Clients read from the first.
+                info.alternates
+                    .sort_by_key(|it| checksum(it.cluster.as_bytes()) != origin);
+            }
+        }
+        // Who asks a server of its own learns its name this way, too.
+        info.cluster.get_or_insert_with(|| ClusterInfo {
+            leader: self.env.options.server_name.clone(),
+            ..ClusterInfo::default()
         });
-        same.into_iter().map(alternate).chain(remote).collect()
-    });
-    if found.len() > 1 { found } else { Vec::new() }
+        Outcome::respond(Verb::StreamInfo, &InfoResponse { paged, info })
+    }
+
+    /// A stream and its mirrors, those of its own cluster first; nothing if it has none.
+    fn alternates(&self, replica: &Replica, cluster_name: &str) -> Vec<Alternate> {
+        let (account, name) = replica.key();
+        let alternate = |name: &String| Alternate {
+            name: name.clone(),
+            domain: self.env.options.domain.clone(),
+            cluster: cluster_name.to_owned(),
+        };
+        let found: Vec<Alternate> = self.meta.read(|meta| {
+            let mut same: BTreeSet<_> = meta.streams().mirrors(&account, &name).collect();
+            same.insert(&name);
+            let entries = meta.directory().of(&account);
+            let mirrors = entries.filter(|(_, _, entry)| {
+                entry.is_mirror && entry.origins.iter().any(|origin| origin.name == name)
+            });
+            let remote = mirrors.map(|(owner, mirror, _)| Alternate {
+                name: mirror.clone(),
+                domain: self.env.options.domain.clone(),
+                cluster: owner.clone(),
+            });
+            same.into_iter().map(alternate).chain(remote).collect()
+        });
+        if found.len() > 1 { found } else { Vec::new() }
+    }
+
+    /// Everything the API tells about a stream led here.
+    pub fn stream_info(&self, local: &LocalStream) -> StreamInfo {
+        let group = crate::cluster::info::cluster_info(&self.servers, local);
+        let group = group.or_else(|| {
+            // A standalone server that shares its namespace says where the stream is.
+            let is_federated = self
+                .meta
+                .read(|meta| !meta.directory().members().is_empty());
+            is_federated.then(|| ClusterInfo {
+                name: self.servers.standalone_name(),
+                leader: self.env.options.server_name.clone(),
+                ..ClusterInfo::default()
+            })
+        });
+        let origins = local
+            .leadership()
+            .map(|leadership| leadership.copying.lock().infos(&local.replica))
+            .unwrap_or_default();
+        local.replica.query(|machine| {
+            let mut config = machine.config().clone();
+            level::add_server(&mut config.metadata);
+            StreamInfo {
+                config,
+                created: Timestamp(machine.created_ns()),
+                state: machine.info_state(&InfoRequest::default()).1,
+                domain: self.env.options.domain.clone(),
+                cluster: group.clone(),
+                mirror: machine
+                    .config()
+                    .mirror
+                    .as_ref()
+                    .and(origins.first().cloned()),
+                sources: match machine.config().mirror {
+                    Some(_) => Vec::new(),
+                    None => origins.clone(),
+                },
+                alternates: Vec::new(),
+                ts: Timestamp(self.env.now_ns()),
+            }
+        })
+    }
+
+    /// Answers the requests that created the stream, now that it has a leader.
+    pub fn announce(&self, accounts: &Accounts, local: &Arc<LocalStream>) {
+        let replies = local.replica.take_announcements();
+        let (account, stream) = local.replica.key();
+        crate::cluster::advisory::leader_elected(&self.servers, local);
+        // Whoever led before answered before it did anything else.
+        let is_first = local.replica.read(|machine| machine.applied_index() == 0);
+        let age_ns = self.env.now_ns() - local.replica.read(|machine| machine.created_ns());
+        if replies.is_empty() || !is_first || age_ns > AWAITED_NS && local.replica.has_followed() {
+            return;
+        }
+        let info = self.stream_info(local);
+        let response = respond(
+            Verb::StreamCreate.response_name(),
+            &CreateResponse {
+                info,
+                did_create: true,
+            },
+        );
+        for reply in replies {
+            accounts.count_request(&account, false);
+            let message = Outgoing::new(reply.subject.clone(), response.clone());
+            self.env.bus.publish(&reply.account, &[message]);
+            crate::api::audit::tell_late(&self.env, &reply, &response);
+        }
+        crate::replica::advisory::stream_action(
+            &self.env,
+            &account,
+            &stream,
+            jetstream::api::advisory::ActionKind::Create,
+        );
+    }
+
+    /// The infos of those of an account's streams that this server leads; all of them if `names` is
+    /// empty.
+    pub fn local_stream_infos(&self, account: &str, names: &[String]) -> Vec<Value> {
+        let named = names
+            .iter()
+            .filter_map(|name| self.registry.get(account, name));
+        let wanted = match names {
+            [] => self.registry.of_account(account),
+            _ => named.collect(),
+        };
+        wanted
+            .into_iter()
+            .filter(|local| local.replica.is_leader())
+            .filter_map(|local| serde_json::to_value(self.stream_info(&local)).ok())
+            .collect()
+    }
+
+    /// The infos of streams of any cluster that answers.
+    async fn gather_everywhere(
+        &self,
+
+        federation: &Arc<Federation>,
+        account: &str,
+        names: &[String],
+    ) -> Vec<Value> {
+        let (mut local, mut remote) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
+        for name in names {
+            let is_here = self.meta.read(|meta| {
+                meta.stream(account, name)
+                    .is_some_and(|it| !it.is_arriving())
+            });
+            match federation.owner(account, name).filter(|_| !is_here) {
+                Some(owner) => remote.entry(owner).or_default().push(name.clone()),
+                None => local.push(name.clone()),
+            }
+        }
+        remote.retain(|owner, _| federation.is_reachable(owner));
+        let ask = async |(owner, names): (String, Vec<String>)| {
+            let account = account.to_owned();
+            federation
+                .call(&owner, wire::Infos { account, names })
+                .await
+        };
+        let here = async {
+            match local.is_empty() {
+                true => Vec::new(),
+                false => self.gather_infos(account, &local).await,
+            }
+        };
+        let elsewhere = join_all(remote.into_iter().map(ask));
+        let (mut infos, theirs) = futures::future::join(here, elsewhere).await;
+        infos.extend(theirs.into_iter().flatten().flatten());
+        infos
+    }
+
+    /// The infos of streams led anywhere in the cluster, in the order of their names.
+    pub async fn gather_infos(&self, account: &str, names: &[String]) -> Vec<Value> {
+        let mut infos = self.local_stream_infos(account, names);
+        let here = self.env.node();
+        let others: Vec<_> = self.meta.read(|meta| {
+            meta.servers()
+                .keys()
+                .copied()
+                .filter(|node| *node != here)
+                .collect()
+        });
+        let query = rpc::StreamInfos {
+            account: account.to_owned(),
+            names: names.to_vec(),
+        };
+        let peers = &*self.env.peers;
+        let calls: Vec<_> = others
+            .into_iter()
+            .filter(|node| peers.is_online(*node))
+            .map(|node| rpc::call(peers, node, &query, GATHER_TIMEOUT))
+            .collect();
+        infos.extend(join_all(calls).await.into_iter().flatten().flatten());
+        infos.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
+        infos.dedup_by(|a, b| name_of(a) == name_of(b));
+        infos
+    }
+
+    /// The info of a stream, whoever leads it.
+    pub async fn gathered_info(&self, account: &str, name: &str, verb: Verb) -> Outcome {
+        let infos = self.gather_infos(account, &[name.to_owned()]).await;
+        match infos.first() {
+            Some(info) => Outcome::respond(verb, info),
+            None => ApiError::CLUSTER_NOT_AVAIL.into(),
+        }
+    }
 }
 
 pub async fn purge(replica: &Replica, job: &Job) -> Outcome {
@@ -191,181 +382,13 @@ pub async fn purge(replica: &Replica, job: &Job) -> Outcome {
     }
 }
 
-/// Everything the API tells about a stream led here.
-pub fn stream_info(cluster: &Arc<Cluster>, local: &LocalStream) -> StreamInfo {
-    let group = crate::cluster::info::cluster_info(&cluster.servers, local);
-    let group = group.or_else(|| {
-        // A standalone server that shares its namespace says where the stream is.
-        let is_federated = cluster
-            .meta
-            .read(|meta| !meta.directory().members().is_empty());
-        is_federated.then(|| ClusterInfo {
-            name: cluster.servers.standalone_name(),
-            leader: cluster.env.options.server_name.clone(),
-            ..ClusterInfo::default()
-        })
-    });
-    let origins = local
-        .leadership()
-        .map(|leadership| leadership.copying.lock().infos(&local.replica))
-        .unwrap_or_default();
-    local.replica.query(|machine| {
-        let mut config = machine.config().clone();
-        level::add_server(&mut config.metadata);
-        StreamInfo {
-            config,
-            created: Timestamp(machine.created_ns()),
-            state: machine.info_state(&InfoRequest::default()).1,
-            domain: cluster.env.options.domain.clone(),
-            cluster: group.clone(),
-            mirror: machine
-                .config()
-                .mirror
-                .as_ref()
-                .and(origins.first().cloned()),
-            sources: match machine.config().mirror {
-                Some(_) => Vec::new(),
-                None => origins.clone(),
-            },
-            alternates: Vec::new(),
-            ts: Timestamp(cluster.env.now_ns()),
-        }
-    })
-}
-
-/// Answers the requests that created the stream, now that it has a leader.
-pub fn announce(cluster: &Arc<Cluster>, accounts: &Accounts, local: &Arc<LocalStream>) {
-    let replies = local.replica.take_announcements();
-    let (account, stream) = local.replica.key();
-    crate::cluster::advisory::leader_elected(&cluster.servers, local);
-    // Whoever led before answered before it did anything else.
-    let is_first = local.replica.read(|machine| machine.applied_index() == 0);
-    let age_ns = cluster.env.now_ns() - local.replica.read(|machine| machine.created_ns());
-    if replies.is_empty() || !is_first || age_ns > AWAITED_NS && local.replica.has_followed() {
-        return;
-    }
-    let info = stream_info(cluster, local);
-    let response = respond(
-        Verb::StreamCreate.response_name(),
-        &CreateResponse {
-            info,
-            did_create: true,
-        },
-    );
-    for reply in replies {
-        accounts.count_request(&account, false);
-        let message = Outgoing::new(reply.subject.clone(), response.clone());
-        cluster.env.bus.publish(&reply.account, &[message]);
-        crate::api::audit::tell_late(&cluster.env, &reply, &response);
-    }
-    crate::replica::advisory::stream_action(
-        &cluster.env,
-        &account,
-        &stream,
-        jetstream::api::advisory::ActionKind::Create,
-    );
-}
-
-/// The infos of those of an account's streams that this server leads; all of them if `names` is
-/// empty.
-pub fn local_stream_infos(cluster: &Arc<Cluster>, account: &str, names: &[String]) -> Vec<Value> {
-    let named = names
-        .iter()
-        .filter_map(|name| cluster.registry.get(account, name));
-    let wanted = match names {
-        [] => cluster.registry.of_account(account),
-        _ => named.collect(),
-    };
-    wanted
-        .into_iter()
-        .filter(|local| local.replica.is_leader())
-        .filter_map(|local| serde_json::to_value(stream_info(cluster, &local)).ok())
-        .collect()
-}
-
-/// The infos of streams of any cluster that answers.
-async fn gather_everywhere(
-    cluster: &Arc<Cluster>,
-    federation: &Arc<Federation>,
-    account: &str,
-    names: &[String],
-) -> Vec<Value> {
-    let (mut local, mut remote) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
-    for name in names {
-        let is_here = cluster.meta.read(|meta| {
-            meta.stream(account, name)
-                .is_some_and(|it| !it.is_arriving())
-        });
-        match federation.owner(account, name).filter(|_| !is_here) {
-            Some(owner) => remote.entry(owner).or_default().push(name.clone()),
-            None => local.push(name.clone()),
-        }
-    }
-    remote.retain(|owner, _| federation.is_reachable(owner));
-    let ask = async |(owner, names): (String, Vec<String>)| {
-        let account = account.to_owned();
-        federation.call(&owner, Infos { account, names }).await
-    };
-    let here = async {
-        match local.is_empty() {
-            true => Vec::new(),
-            false => gather_infos(cluster, account, &local).await,
-        }
-    };
-    let elsewhere = join_all(remote.into_iter().map(ask));
-    let (mut infos, theirs) = futures::future::join(here, elsewhere).await;
-    infos.extend(theirs.into_iter().flatten().flatten());
-    infos
-}
-
-/// The infos of streams led anywhere in the cluster, in the order of their names.
-pub async fn gather_infos(cluster: &Arc<Cluster>, account: &str, names: &[String]) -> Vec<Value> {
-    let mut infos = local_stream_infos(cluster, account, names);
-    let here = cluster.env.node();
-    let others: Vec<_> = cluster.meta.read(|meta| {
-        meta.servers()
-            .keys()
-            .copied()
-            .filter(|node| *node != here)
-            .collect()
-    });
-    let query = rpc::StreamInfos {
-        account: account.to_owned(),
-        names: names.to_vec(),
-    };
-    let peers = &*cluster.env.peers;
-    let calls: Vec<_> = others
-        .into_iter()
-        .filter(|node| peers.is_online(*node))
-        .map(|node| rpc::call(peers, node, &query, GATHER_TIMEOUT))
-        .collect();
-    infos.extend(join_all(calls).await.into_iter().flatten().flatten());
-    infos.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
-    infos.dedup_by(|a, b| name_of(a) == name_of(b));
-    infos
-}
-
-/// The info of a stream, whoever leads it.
-pub async fn gathered_info(
-    cluster: &Arc<Cluster>,
-    account: &str,
-    name: &str,
-    verb: Verb,
-) -> Outcome {
-    let infos = gather_infos(cluster, account, &[name.to_owned()]).await;
-    match infos.first() {
-        Some(info) => Outcome::respond(verb, info),
-        None => ApiError::CLUSTER_NOT_AVAIL.into(),
-    }
-}
-
 fn name_of(info: &Value) -> Option<&str> {
     info.pointer("/config/name")?.as_str()
 }
 
 /// In order, and of all clusters. Those of an unreachable one are the last known.
 async fn names_matching(
-    cluster: &Arc<Cluster>,
+    meta: &MetaGroup,
     federation: &Arc<Federation>,
     account: &str,
     filter: &str,
@@ -375,7 +398,7 @@ async fn names_matching(
         let overlaps = |s: &String| subject::overlaps(s.as_bytes(), filter.as_bytes());
         filter.is_empty() || subjects.iter().any(overlaps)
     };
-    cluster.meta.read(|meta| {
+    meta.read(|meta| {
         let streams = meta.streams();
         let local = match filter {
             "" => streams.of(account).map(|it| &it.config.name).collect(),
@@ -405,7 +428,7 @@ mod tests {
         engine.meta().apply(1, testing::add_newer_stream("S"));
         engine.meta().role(Role::Leader { term: 1 });
         let job = testing::job("STREAM.LIST");
-        let Outcome::Response(response) = list(&engine.cluster, &engine.api.federation, &job).await
+        let Outcome::Response(response) = engine.api.infos.list(&engine.api.federation, &job).await
         else {
             panic!("no response");
         };

@@ -1,17 +1,15 @@
 //! Consumer info with the list of unacknowledged messages.
 
-use std::sync::Arc;
-
 use jetstream::ApiError;
 use jetstream::api::Verb;
 use jetstream::api::unacked::{InfoRequest, InfoResponse};
 
-use super::consumer_info::{complete, describe};
+use super::Infos;
+use super::consumer_info::describe;
 use super::{Job, Outcome};
-use crate::cluster::Cluster;
 use crate::leader::LocalStream;
 
-pub fn info(cluster: &Arc<Cluster>, local: &LocalStream, job: &Job, name: &str) -> Outcome {
+pub fn info(infos: &Infos, local: &LocalStream, job: &Job, name: &str) -> Outcome {
     let Ok(request) = serde_json::from_slice::<InfoRequest>(&job.payload) else {
         return ApiError::NOT_EMPTY_REQUEST.into();
     };
@@ -32,6 +30,6 @@ pub fn info(cluster: &Arc<Cluster>, local: &LocalStream, job: &Job, name: &str) 
     let Some((info, unacked)) = found else {
         return ApiError::CONSUMER_NOT_FOUND.into();
     };
-    let info = complete(cluster, local, info);
+    let info = infos.complete(local, info);
     Outcome::respond(Verb::ConsumerInfo, &InfoResponse { info, unacked })
 }

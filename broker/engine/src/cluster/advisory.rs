@@ -5,7 +5,6 @@ use jetstream::StreamConfig;
 use jetstream::api::PeerInfo;
 use jetstream::api::advisory::{Advisory, DomainLeader, Leader, ServerEvent};
 use jetstream::consumer::ConsumerConfig;
-use std::sync::Arc;
 
 use crate::cluster::Servers;
 use crate::env::Env;
@@ -161,7 +160,7 @@ fn has_leader(consumer: &ConsumerConfig, stream: &StreamConfig) -> bool {
 }
 
 /// The account is told without its name, and the system account with it.
-fn tell(env: &Arc<Env>, event: &Leader, advisory: impl Fn(Leader) -> Advisory) {
+fn tell(env: &Env, event: &Leader, advisory: impl Fn(Leader) -> Advisory) {
     let own = advisory(Leader {
         account: String::new(),
         ..event.clone()
@@ -172,7 +171,7 @@ fn tell(env: &Arc<Env>, event: &Leader, advisory: impl Fn(Leader) -> Advisory) {
     publish_to_system(env, &advisory(event.clone()));
 }
 
-fn publish_to_system(env: &Arc<Env>, event: &Advisory) {
+fn publish_to_system(env: &Env, event: &Advisory) {
     let account = env.system_account();
     if !account.is_empty() {
         publish_if_wanted(env, account, event);
@@ -180,7 +179,7 @@ fn publish_to_system(env: &Arc<Env>, event: &Advisory) {
 }
 
 /// A stream may have many consumers: what nobody listens to is not written.
-fn publish_if_wanted(env: &Arc<Env>, account: &str, event: &Advisory) {
+fn publish_if_wanted(env: &Env, account: &str, event: &Advisory) {
     let bus = &env.bus;
     if bus.has_interest(account, &event.subject()) {
         bus.publish(account, &[message(env, event)]);

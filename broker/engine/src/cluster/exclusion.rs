@@ -13,7 +13,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::membership::Standing;
-use super::{Cluster, RPC_TIMEOUT, read_index};
+use super::{LocalMember, RPC_TIMEOUT, read_index};
 use crate::level::Level;
 use crate::meta::MetaState;
 use crate::peer::{Exclusion, rpc};
@@ -24,18 +24,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs as long as the server does.
-pub(crate) async fn run(cluster: Arc<Cluster>) {
+pub(crate) async fn run(member: Arc<LocalMember>) {
     let (mut asked, mut next_check) = (BTreeSet::new(), Instant::now());
     loop {
-        let peers = cluster.servers.connected();
+        let peers = member.servers.connected();
         if peers != asked || Instant::now() >= next_check {
-            check(&cluster).await;
+            check(&member).await;
             (asked, next_check) = (peers, Instant::now() + CHECK_INTERVAL);
         }
-        match cluster.member.exclusion() {
-            Some(_) if is_readmitted(&cluster).await => set(&cluster, None),
+        match member.exclusion() {
+            Some(_) if is_readmitted(&member).await => set(&member, None),
             // It may hold the only replica of a stream.
-            Some(Exclusion::Removed) => cluster.member.notify_formation(Event::JoinsAnew),
+            Some(Exclusion::Removed) => member.notify_formation(Event::JoinsAnew),
             Some(Exclusion::Replaced) | None => {}
         }
         sleep(POLL_INTERVAL).await;
@@ -43,13 +43,13 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 }
 
 /// Asks the connected peers once. One that lags may not know of a removal, so any that does is believed.
-pub(crate) async fn check(cluster: &Cluster) {
-    let env = &cluster.env;
-    let has_joined = cluster.meta.read(|meta| is_listed(meta, env.node()));
-    if env.level.get() < Level::V3 || !(has_joined || cluster.member.exclusion().is_some()) {
+pub(crate) async fn check(member: &LocalMember) {
+    let env = &member.servers.env;
+    let has_joined = member.servers.meta.read(|meta| is_listed(meta, env.node()));
+    if env.level.get() < Level::V3 || !(has_joined || member.exclusion().is_some()) {
         return;
     }
-    let Some(id) = cluster.member.lineage.borrow().cluster else {
+    let Some(id) = member.lineage.borrow().cluster else {
         return;
     };
     let request = rpc::IsExcluded {
@@ -57,26 +57,27 @@ pub(crate) async fn check(cluster: &Cluster) {
         name: env.options.server_name.clone(),
     };
     let ask = |peer| rpc::call(&*env.peers, peer, &request, RPC_TIMEOUT);
-    let peers = cluster.servers.connected();
+    let peers = member.servers.connected();
     let answers = join_all(peers.into_iter().map(ask)).await;
     if let Some(exclusion) = answers.into_iter().flatten().flatten().max() {
-        set(cluster, Some(exclusion));
+        set(member, Some(exclusion));
     }
 }
 
 /// Handles [`rpc::IsExcluded`]. Only a current meta state of the server's own cluster excludes it.
-pub(crate) async fn judge(
-    cluster: &Cluster,
+pub(crate) async fn decide(
+    member: &LocalMember,
     node: NodeId,
     request: &rpc::IsExcluded,
 ) -> Option<Exclusion> {
-    if cluster.member.lineage.borrow().cluster != Some(request.cluster) {
+    if member.lineage.borrow().cluster != Some(request.cluster) {
         return None;
     }
-    let judge = || {
-        let members = cluster.meta.group()?.members();
+    let decide = || {
+        let members = member.servers.meta.group()?.members();
         let is_joining = members.voters.contains(&node) || members.learners.contains(&node);
-        cluster
+        member
+            .servers
             .meta
             .read(|meta| match meta.server_named(&request.name) {
                 _ if is_joining || is_listed(meta, node) => None,
@@ -84,29 +85,33 @@ pub(crate) async fn judge(
                 None => Some(Exclusion::Removed),
             })
     };
-    judge()?;
-    read_index::catch_up(&cluster.servers).await.then(judge)?
+    decide()?;
+    read_index::catch_up(&member.servers).await.then(decide)?
 }
 
-fn set(cluster: &Cluster, exclusion: Option<Exclusion>) {
-    if cluster.member.exclusion() == exclusion {
+fn set(member: &LocalMember, exclusion: Option<Exclusion>) {
+    if member.exclusion() == exclusion {
         return;
     }
     match exclusion {
         Some(exclusion) => tracing::error!("{exclusion}"),
         None => tracing::info!("this server is a member of the JetStream cluster again"),
     }
-    cluster.member.exclusion.send_replace(exclusion);
+    member.exclusion.send_replace(exclusion);
 }
 
 /// Whether a current meta state shows this server as a member.
-async fn is_readmitted(cluster: &Cluster) -> bool {
-    let here = cluster.env.node();
+async fn is_readmitted(member: &LocalMember) -> bool {
+    let here = member.servers.env.node();
     let is_member = || {
-        let standing = Standing::of(&cluster.servers);
-        standing.is_voter(here) && cluster.meta.read(|meta| standing.is_member(meta, here))
+        let standing = Standing::of(&member.servers);
+        standing.is_voter(here)
+            && member
+                .servers
+                .meta
+                .read(|meta| standing.is_member(meta, here))
     };
-    is_member() && read_index::catch_up(&cluster.servers).await && is_member()
+    is_member() && read_index::catch_up(&member.servers).await && is_member()
 }
 
 fn is_listed(meta: &MetaState, node: NodeId) -> bool {

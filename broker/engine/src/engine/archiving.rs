@@ -10,7 +10,9 @@ use futures::StreamExt;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::archive::{Archive, ArchiveError, Owners};
+use crate::cluster::LocalMember;
 use crate::cluster::{Cluster, Registry};
+use crate::env::Env;
 use crate::recovery::standalone;
 use crate::replica::{Replica, archive};
 
@@ -43,74 +45,94 @@ impl Backoff {
     }
 }
 
-pub(super) async fn run(cluster: Arc<Cluster>) {
-    let Some(archive) = cluster.env.archive.clone() else {
-        sleep(INTERVAL_MAX).await;
-        return report_missing_archive(&cluster.registry);
-    };
-    let owners = owners(&cluster);
-    tokio::join!(
-        run_passes(&cluster, &archive, owners),
-        cleanup::run(&cluster, &archive, owners)
-    );
+/// Runs the archive passes of this server's replicas.
+pub(super) struct Archiver {
+    env: Arc<Env>,
+    member: Arc<LocalMember>,
+    registry: Arc<Registry>,
+    cleanup: cleanup::Cleanup,
+}
+
+impl Archiver {
+    pub(super) fn new(cluster: &Cluster) -> Archiver {
+        Archiver {
+            env: cluster.env.clone(),
+            member: cluster.member.clone(),
+            registry: cluster.registry.clone(),
+            cleanup: cleanup::Cleanup::new(cluster),
+        }
+    }
+
+    pub(super) async fn run(self) {
+        let Some(archive) = self.env.archive.clone() else {
+            sleep(INTERVAL_MAX).await;
+            return report_missing_archive(&self.registry);
+        };
+        let owners = self.owners();
+        tokio::join!(
+            self.run_passes(&archive, owners),
+            self.cleanup.run(&archive, owners)
+        );
+    }
+
+    fn owners(&self) -> Owners {
+        let (env, lineage) = (&self.env, self.member.lineage.borrow());
+        let Some(id) = lineage.cluster.filter(|_| env.is_clustered()) else {
+            let current = Owners::standalone_id(env.node(), standalone::is_rescued(env));
+            return Owners {
+                current,
+                founder: None,
+            };
+        };
+        let founders = self.member.founders.lock();
+        let founder = founders
+            .first()
+            .filter(|_| founders.len() == 1 && lineage.fenced.is_empty());
+        Owners {
+            current: id.0,
+            founder: founder.copied(),
+        }
+    }
+
+    /// Runs a pass of every replica at each interval, and in between those of the replicas that have work left.
+    async fn run_passes(&self, archive: &Archive, owners: Owners) {
+        let (mut backoffs, mut unfinished) = (BTreeMap::<u64, Backoff>::new(), Vec::new());
+        let mut next_round = Instant::now() + interval(archive);
+        loop {
+            let mut locals = Vec::from_iter(
+                unfinished
+                    .drain(..)
+                    .filter_map(|group| self.registry.of_group(group)),
+            );
+            if locals.is_empty() || next_round <= Instant::now() {
+                sleep_until(next_round).await;
+                (locals, next_round) = (self.registry.all(), Instant::now() + interval(archive));
+                backoffs.retain(|group, _| self.registry.of_group(*group).is_some());
+            }
+            let mut due = Vec::new();
+            for local in locals {
+                let group = local.replica.assignment.read().group;
+                if local.replica.is_attached()
+                    && !backoffs.get(&group).is_some_and(Backoff::is_running)
+                {
+                    due.push(async move { (group, run_pass(&local.replica, owners).await) });
+                }
+            }
+            let mut passes = futures::stream::iter(due).buffer_unordered(CONCURRENT_STREAMS);
+            while let Some((group, outcome)) = passes.next().await {
+                let previous = backoffs.remove(&group);
+                match outcome {
+                    Some(has_more) => unfinished.extend(has_more.then_some(group)),
+                    None => drop(backoffs.insert(group, Backoff::after(previous))),
+                }
+                tokio::task::consume_budget().await;
+            }
+        }
+    }
 }
 
 fn interval(archive: &Archive) -> Duration {
     (archive.rules().after / PASSES_PER_AGE).clamp(INTERVAL_MIN, INTERVAL_MAX)
-}
-
-fn owners(cluster: &Cluster) -> Owners {
-    let (env, lineage) = (&cluster.env, cluster.member.lineage.borrow());
-    let Some(id) = lineage.cluster.filter(|_| env.is_clustered()) else {
-        let current = Owners::standalone_id(env.node(), standalone::is_rescued(env));
-        return Owners {
-            current,
-            founder: None,
-        };
-    };
-    let founders = cluster.member.founders.lock();
-    let founder = founders
-        .first()
-        .filter(|_| founders.len() == 1 && lineage.fenced.is_empty());
-    Owners {
-        current: id.0,
-        founder: founder.copied(),
-    }
-}
-
-/// Runs a pass of every replica at each interval, and in between those of the replicas that have work left.
-async fn run_passes(cluster: &Cluster, archive: &Archive, owners: Owners) {
-    let (mut backoffs, mut unfinished) = (BTreeMap::<u64, Backoff>::new(), Vec::new());
-    let mut next_round = Instant::now() + interval(archive);
-    loop {
-        let mut locals = Vec::from_iter(
-            unfinished
-                .drain(..)
-                .filter_map(|group| cluster.registry.of_group(group)),
-        );
-        if locals.is_empty() || next_round <= Instant::now() {
-            sleep_until(next_round).await;
-            (locals, next_round) = (cluster.registry.all(), Instant::now() + interval(archive));
-            backoffs.retain(|group, _| cluster.registry.of_group(*group).is_some());
-        }
-        let mut due = Vec::new();
-        for local in locals {
-            let group = local.replica.assignment.read().group;
-            if local.replica.is_attached() && !backoffs.get(&group).is_some_and(Backoff::is_running)
-            {
-                due.push(async move { (group, run_pass(&local.replica, owners).await) });
-            }
-        }
-        let mut passes = futures::stream::iter(due).buffer_unordered(CONCURRENT_STREAMS);
-        while let Some((group, outcome)) = passes.next().await {
-            let previous = backoffs.remove(&group);
-            match outcome {
-                Some(has_more) => unfinished.extend(has_more.then_some(group)),
-                None => drop(backoffs.insert(group, Backoff::after(previous))),
-            }
-            tokio::task::consume_budget().await;
-        }
-    }
 }
 
 /// Whether work is left; `None` after a failure.

@@ -11,7 +11,10 @@ use consensus::{Group, NodeId};
 use super::uplinks::Uplinks;
 use crate::activity::Duty;
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
+use crate::cluster::Servers;
 use crate::cluster::succession;
+use crate::env::Env;
 use crate::leader::Leadership;
 use crate::leader::LocalStream;
 
@@ -31,9 +34,9 @@ pub(super) struct Leaders {
 }
 
 impl Leaders {
-    fn update(&mut self, cluster: &Cluster) {
+    fn update(&mut self, env: &Env, registry: &Registry) {
         let mut has_changed = false;
-        for (group, local) in cluster.registry.changes(Duty::Balance) {
+        for (group, local) in registry.changes(Duty::Balance) {
             let now = local.and_then(|local| {
                 let replicas = local.replica.assignment.read().replicas.clone();
                 Some((local.replica.leader()?, replicas))
@@ -42,50 +45,82 @@ impl Leaders {
             self.by_group.extend(now.map(|now| (group, now)));
         }
         if has_changed {
-            self.led = compare(cluster.env.node(), self.by_group.values().cloned());
+            self.led = compare(env.node(), self.by_group.values().cloned());
         }
     }
 }
 
-/// Hands over some of what this server leads beyond others.
-pub(super) async fn spread_leaderships(
-    cluster: &Arc<Cluster>,
-    uplinks: &Uplinks,
-    leaders: &mut Leaders,
-) {
-    leaders.update(cluster);
-    let mut led = leaders.led.clone();
-    if cluster.servers.is_evacuating()
-        || !led.values().any(|(own, theirs)| has_surplus(*own, *theirs))
-    {
-        return;
+/// Transfers leaderships to the servers that have fewer.
+pub(super) struct Balancer {
+    env: Arc<Env>,
+    servers: Arc<Servers>,
+    registry: Arc<Registry>,
+    uplinks: Arc<Uplinks>,
+}
+
+impl Balancer {
+    pub(super) fn new(cluster: &Cluster, uplinks: Arc<Uplinks>) -> Balancer {
+        Balancer {
+            env: cluster.env.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+            uplinks,
+        }
     }
-    let replicas = cluster.registry.all();
-    let mut handed_over = 0;
-    for local in replicas.iter().filter(|local| is_at_rest(local)) {
-        let Some(group) = local.replica.group() else {
-            continue;
-        };
-        let Some(next) = relieved_by(cluster, group, &led) else {
-            continue;
-        };
-        if !uplinks
-            .may_lead(&*cluster.env.peers, next, &local.replica.key().0)
-            .await
+
+    /// Hands over some of what this server leads beyond others.
+    pub(super) async fn spread_leaderships(&self, leaders: &mut Leaders) {
+        leaders.update(&self.env, &self.registry);
+        let mut led = leaders.led.clone();
+        if self.servers.is_evacuating()
+            || !led.values().any(|(own, theirs)| has_surplus(*own, *theirs))
         {
-            continue;
-        }
-        if local.transfer_leader(next, None).await.is_ok() {
-            let replicas = local.replica.assignment.read().replicas.clone();
-            for (node, (own, theirs)) in &mut led {
-                *own = own.saturating_sub(usize::from(replicas.contains(node)));
-                *theirs += usize::from(*node == next);
-            }
-        }
-        handed_over += 1;
-        if handed_over == HAND_OVERS_MAX {
             return;
         }
+        let replicas = self.registry.all();
+        let mut handed_over = 0;
+        for local in replicas.iter().filter(|local| is_at_rest(local)) {
+            let Some(group) = local.replica.group() else {
+                continue;
+            };
+            let Some(next) = self.relieved_by(group, &led) else {
+                continue;
+            };
+            if !self
+                .uplinks
+                .may_lead(&*self.env.peers, next, &local.replica.key().0)
+                .await
+            {
+                continue;
+            }
+            if local.transfer_leader(next, None).await.is_ok() {
+                let replicas = local.replica.assignment.read().replicas.clone();
+                for (node, (own, theirs)) in &mut led {
+                    *own = own.saturating_sub(usize::from(replicas.contains(node)));
+                    *theirs += usize::from(*node == next);
+                }
+            }
+            handed_over += 1;
+            if handed_over == HAND_OVERS_MAX {
+                return;
+            }
+        }
+    }
+
+    /// The replica with the fewest leaderships, if this server has too many more.
+    fn relieved_by(&self, group: &Group, led: &Led) -> Option<NodeId> {
+        let replicas = group.replicas().into_iter();
+        let others = replicas
+            .filter(|replica| replica.current)
+            .filter_map(|replica| {
+                let (own, theirs) = led.get(&replica.node)?;
+                Some((*theirs, *own, replica.node))
+            });
+        let (theirs, own, fewest) = others.min()?;
+        if !has_surplus(own, theirs) {
+            return None;
+        }
+        succession::successor(&self.servers, group, |node| node == fewest)
     }
 }
 
@@ -112,22 +147,6 @@ fn compare(here: NodeId, groups: impl Iterator<Item = (NodeId, Vec<NodeId>)>) ->
         }
     }
     led
-}
-
-/// The replica with the fewest leaderships, if this server has too many more.
-fn relieved_by(cluster: &Arc<Cluster>, group: &Group, led: &Led) -> Option<NodeId> {
-    let replicas = group.replicas().into_iter();
-    let others = replicas
-        .filter(|replica| replica.current)
-        .filter_map(|replica| {
-            let (own, theirs) = led.get(&replica.node)?;
-            Some((*theirs, *own, replica.node))
-        });
-    let (theirs, own, fewest) = others.min()?;
-    if !has_surplus(own, theirs) {
-        return None;
-    }
-    succession::successor(&cluster.servers, group, |node| node == fewest)
 }
 
 fn has_surplus(own: usize, theirs: usize) -> bool {

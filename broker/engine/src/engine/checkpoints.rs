@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use crate::activity::Duty;
 use crate::cluster::Cluster;
 use crate::cluster::Registry;
+use crate::cluster::meta_group::MetaGroup;
 use crate::env::Env;
 use crate::leader::LocalStream;
 use crate::level::Level;
@@ -56,160 +57,204 @@ const SLOW_LOG_BYTES: u64 = 4 << 20;
 /// and, unless it is idle, if that frees this much for each checkpoint.
 const FREED_PER_GROUP_BYTES: u64 = 256 << 10;
 
-pub(super) async fn run(cluster: Arc<Cluster>) {
-    futures::join!(bound_log(&cluster), sweep(&cluster), trim(&cluster.env));
+/// Writes the checkpoints that are due.
+pub(super) struct Checkpointer {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    registry: Arc<Registry>,
 }
 
-/// Shortens the replay at the next start, longest logs first. The WAL has everything, so none of this is required.
-pub(super) async fn before_stop(cluster: &Cluster) {
-    let with_log = |local: Arc<LocalStream>| {
-        let log = cluster.env.wal.log(local.replica.group()?.id());
-        Some((log.size_bytes(), local))
-    };
-    let mut logs: Vec<_> = cluster
-        .registry
-        .all()
-        .into_iter()
-        .filter_map(with_log)
-        .collect();
-    logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
-    let long = logs.partition_point(|(bytes, _)| *bytes > SHORT_LOG_BYTES);
-    // Below the newest level an older release may start next, whose rules need not replay the log to the same result.
-    // A few take no longer than one, and leave nothing to replay.
-    if cluster.env.level.get() == Level::NEWEST && logs.len() > CONCURRENCY {
-        logs.truncate(long);
+impl Checkpointer {
+    pub(super) fn new(cluster: &Cluster) -> Checkpointer {
+        Checkpointer {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            registry: cluster.registry.clone(),
+        }
     }
-    let all =
-        futures::stream::iter(logs).for_each_concurrent(CONCURRENCY, |(_, local)| async move {
-            let indexes = local.replica.read(|it| it.store().pending_indexes());
-            // The first moves the indexes of finished segments to their files, and only the second records that.
-            if local.replica.checkpoint().await && indexes.finished_bytes > IDLE_BYTES_MAX {
-                local.replica.checkpoint().await;
-            }
-        });
-    tokio::time::timeout(STOP_DEADLINE, all).await.ok();
-}
 
-async fn bound_log(cluster: &Arc<Cluster>) {
-    let wal = &cluster.env.wal;
-    let (mut quiet, mut next_tick, mut next_retry) =
-        (Quiet::default(), Instant::now(), Instant::now());
-    let mut written = 0;
-    loop {
-        let mut due = wal.groups_to_checkpoint();
-        due.extend(groups_with_large_index(cluster));
-        let is_pressed = !due.is_empty();
-        if !cluster.env.is_clustered() && Instant::now() >= next_tick {
-            next_tick = Instant::now() + TICK;
-            due.extend(due_when_standalone(cluster, &mut quiet));
-        }
-        if Instant::now() >= next_retry {
-            next_retry = Instant::now() + RETRY_INTERVAL;
-            // Publishes are refused for their sake, so nothing else would make them write.
-            let is_full = |replica: &Replica| replica.read(|machine| machine.store().is_full());
-            let full = cluster
-                .registry
-                .due_while(Duty::RetryFull, is_full)
-                .into_iter();
-            due.extend(full.map(|local| local.replica.assignment.read().group_id()));
-        }
-        let firsts: BTreeMap<GroupId, u64> = due
+    pub(super) async fn run(self) {
+        futures::join!(self.bound_log(), self.sweep(), trim(&self.env));
+    }
+
+    /// Shortens the replay at the next start, longest logs first. The WAL has everything, so none of this is required.
+    pub(super) async fn before_stop(&self) {
+        let with_log = |local: Arc<LocalStream>| {
+            let log = self.env.wal.log(local.replica.group()?.id());
+            Some((log.size_bytes(), local))
+        };
+        let mut logs: Vec<_> = self
+            .registry
+            .all()
             .into_iter()
-            .map(|group| (group, wal.log(group).first_index()))
+            .filter_map(with_log)
             .collect();
-        checkpoint_all(cluster, firsts.keys().copied().collect()).await;
-        if wal.is_full() {
-            sync_purges(&cluster.env).await;
+        logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
+        let long = logs.partition_point(|(bytes, _)| *bytes > SHORT_LOG_BYTES);
+        // Below the newest level an older release may start next, whose rules need not replay the log to the same result.
+        // A few take no longer than one, and leave nothing to replay.
+        if self.env.level.get() == Level::NEWEST && logs.len() > CONCURRENCY {
+            logs.truncate(long);
         }
-        wal.reviewed();
-        if is_pressed {
-            tokio::time::sleep(PRESSED_TICK).await;
-        }
-        if !is_pressed
-            || firsts
-                .iter()
-                .all(|(group, first)| wal.log(*group).first_index() == *first)
-        {
-            // A fast writer can fill a small log within a tick.
-            let steps = if std::mem::replace(&mut written, wal.stats().bytes_written)
-                + IDLE_BYTES_MAX
-                > written
+        let all =
+            futures::stream::iter(logs).for_each_concurrent(CONCURRENCY, |(_, local)| async move {
+                let indexes = local.replica.read(|it| it.store().pending_indexes());
+                // The first moves the indexes of finished segments to their files, and only the second records that.
+                if local.replica.checkpoint().await && indexes.finished_bytes > IDLE_BYTES_MAX {
+                    local.replica.checkpoint().await;
+                }
+            });
+        tokio::time::timeout(STOP_DEADLINE, all).await.ok();
+    }
+
+    async fn bound_log(&self) {
+        let wal = &self.env.wal;
+        let (mut quiet, mut next_tick, mut next_retry) =
+            (Quiet::default(), Instant::now(), Instant::now());
+        let mut written = 0;
+        loop {
+            let mut due = wal.groups_to_checkpoint();
+            due.extend(self.groups_with_large_index());
+            let is_pressed = !due.is_empty();
+            if !self.env.is_clustered() && Instant::now() >= next_tick {
+                next_tick = Instant::now() + TICK;
+                due.extend(self.due_when_standalone(&mut quiet));
+            }
+            if Instant::now() >= next_retry {
+                next_retry = Instant::now() + RETRY_INTERVAL;
+                // Publishes are refused for their sake, so nothing else would make them write.
+                let is_full = |replica: &Replica| replica.read(|machine| machine.store().is_full());
+                let full = self
+                    .registry
+                    .due_while(Duty::RetryFull, is_full)
+                    .into_iter();
+                due.extend(full.map(|local| local.replica.assignment.read().group_id()));
+            }
+            let firsts: BTreeMap<GroupId, u64> = due
+                .into_iter()
+                .map(|group| (group, wal.log(group).first_index()))
+                .collect();
+            self.checkpoint_all(firsts.keys().copied().collect()).await;
+            if wal.is_full() {
+                sync_purges(&self.env).await;
+            }
+            wal.reviewed();
+            if is_pressed {
+                tokio::time::sleep(PRESSED_TICK).await;
+            }
+            if !is_pressed
+                || firsts
+                    .iter()
+                    .all(|(group, first)| wal.log(*group).first_index() == *first)
             {
-                1
-            } else {
-                TICK.div_duration_f32(PRESSED_TICK) as u32
-            };
-            for _ in 0..steps {
-                tokio::time::sleep(TICK / steps).await;
-                if wal.is_ahead_of_checkpoints() || !groups_with_large_index(cluster).is_empty() {
-                    break;
+                // A fast writer can fill a small log within a tick.
+                let steps = if std::mem::replace(&mut written, wal.stats().bytes_written)
+                    + IDLE_BYTES_MAX
+                    > written
+                {
+                    1
+                } else {
+                    TICK.div_duration_f32(PRESSED_TICK) as u32
+                };
+                for _ in 0..steps {
+                    tokio::time::sleep(TICK / steps).await;
+                    if wal.is_ahead_of_checkpoints() || !self.groups_with_large_index().is_empty() {
+                        break;
+                    }
                 }
             }
         }
     }
-}
 
-/// The groups whose next checkpoint must not be delayed, because it would need too much memory later.
-fn groups_with_large_index(cluster: &Cluster) -> Vec<GroupId> {
-    let (wal, pool) = (&cluster.env.wal, &cluster.env.memory.pool);
-    let limit = SMALL_INDEX_BYTES.max(pool.free() / FREE_MEMORY_PER_INDEX);
-    let mut groups = wal.groups_above(limit);
-    groups.retain(|group| {
-        serving(&cluster.registry, *group).is_some_and(|local| {
-            let indexes = local.replica.read(|it| it.store().pending_indexes());
-            indexes.finished_bytes > limit
-        })
-    });
-    groups
-}
-
-fn due_when_standalone(cluster: &Arc<Cluster>, quiet: &mut Quiet) -> Vec<GroupId> {
-    let wal = &cluster.env.wal;
-    let logs = wal.groups_above(IDLE_BYTES_MAX).into_iter();
-    let mut due = quiet.look(logs.map(|group| (group, wal.log(group).next_index())));
-    due.extend(wal.groups_above(LOCAL_LOG_BYTES_MAX));
-    due.retain(|group| {
-        serving(&cluster.registry, *group).is_some_and(|local| {
-            wal.log(*group).size_bytes() >= LOG_PER_STATE * local.replica.checkpoint_bytes()
-        })
-    });
-    let oldest = wal.groups_in_oldest_segment(LOCAL_SEGMENTS_BYTES_MAX);
-    if oldest.len() <= FEW_GROUPS {
-        due.extend(oldest);
+    /// The groups whose next checkpoint must not be delayed, because it would need too much memory later.
+    fn groups_with_large_index(&self) -> Vec<GroupId> {
+        let (wal, pool) = (&self.env.wal, &self.env.memory.pool);
+        let limit = SMALL_INDEX_BYTES.max(pool.free() / FREE_MEMORY_PER_INDEX);
+        let mut groups = wal.groups_above(limit);
+        groups.retain(|group| {
+            serving(&self.registry, *group).is_some_and(|local| {
+                let indexes = local.replica.read(|it| it.store().pending_indexes());
+                indexes.finished_bytes > limit
+            })
+        });
+        groups
     }
-    due
-}
 
-/// Frees the space of a log that has gone quiet, and that of removed messages.
-async fn sweep(cluster: &Arc<Cluster>) {
-    let (env, mut written) = (&cluster.env, 0);
-    loop {
-        tokio::time::sleep(SWEEP_INTERVAL).await;
-        let (stats, groups) = (env.wal.stats(), env.wal.groups_in_sealed_segments());
-        let grown = stats.bytes_written - std::mem::replace(&mut written, stats.bytes_written);
-        let is_worth_it = grown < IDLE_BYTES_MAX
-            || grown < SLOW_LOG_BYTES
-                && stats.size_bytes >= groups.len() as u64 * FREED_PER_GROUP_BYTES;
-        // A replica of the first release that misses purged entries gets the whole stream again.
-        if env.is_clustered() && env.level.get() < Level::V2 {
-            continue;
+    fn due_when_standalone(&self, quiet: &mut Quiet) -> Vec<GroupId> {
+        let wal = &self.env.wal;
+        let logs = wal.groups_above(IDLE_BYTES_MAX).into_iter();
+        let mut due = quiet.look(logs.map(|group| (group, wal.log(group).next_index())));
+        due.extend(wal.groups_above(LOCAL_LOG_BYTES_MAX));
+        due.retain(|group| {
+            serving(&self.registry, *group).is_some_and(|local| {
+                wal.log(*group).size_bytes() >= LOG_PER_STATE * local.replica.checkpoint_bytes()
+            })
+        });
+        let oldest = wal.groups_in_oldest_segment(LOCAL_SEGMENTS_BYTES_MAX);
+        if oldest.len() <= FEW_GROUPS {
+            due.extend(oldest);
         }
-        if is_worth_it {
-            checkpoint_all(cluster, groups).await;
-        }
-        let is_overdue =
-            |replica: &Replica| replica.read(|it| it.store().pending_indexes().is_overdue);
-        let has_work = |replica: &Replica| {
-            replica.may_have_staging() || garbage_bytes(replica).is_some() || is_overdue(replica)
-        };
-        for local in cluster.registry.due_while(Duty::Sweep, has_work) {
-            local.replica.expire_staging();
-            if is_overdue(&local.replica) {
-                local.replica.checkpoint().await;
+        due
+    }
+
+    /// Frees the space of a log that has gone quiet, and that of removed messages.
+    async fn sweep(&self) {
+        let (env, mut written) = (&self.env, 0);
+        loop {
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            let (stats, groups) = (env.wal.stats(), env.wal.groups_in_sealed_segments());
+            let grown = stats.bytes_written - std::mem::replace(&mut written, stats.bytes_written);
+            let is_worth_it = grown < IDLE_BYTES_MAX
+                || grown < SLOW_LOG_BYTES
+                    && stats.size_bytes >= groups.len() as u64 * FREED_PER_GROUP_BYTES;
+            // A replica of the first release that misses purged entries gets the whole stream again.
+            if env.is_clustered() && env.level.get() < Level::V2 {
+                continue;
             }
-            collect_garbage(&local.replica).await;
+            if is_worth_it {
+                self.checkpoint_all(groups).await;
+            }
+            let is_overdue =
+                |replica: &Replica| replica.read(|it| it.store().pending_indexes().is_overdue);
+            let has_work = |replica: &Replica| {
+                replica.may_have_staging()
+                    || garbage_bytes(replica).is_some()
+                    || is_overdue(replica)
+            };
+            for local in self.registry.due_while(Duty::Sweep, has_work) {
+                local.replica.expire_staging();
+                if is_overdue(&local.replica) {
+                    local.replica.checkpoint().await;
+                }
+                collect_garbage(&local.replica).await;
+            }
+            sync_purges(&self.env).await;
         }
-        sync_purges(&cluster.env).await;
+    }
+
+    async fn checkpoint_all(&self, groups: Vec<GroupId>) {
+        futures::stream::iter(groups)
+            .for_each_concurrent(CONCURRENCY, |group| self.checkpoint(group))
+            .await;
+    }
+
+    async fn checkpoint(&self, group: GroupId) {
+        if group == META_GROUP {
+            if let Some(meta) = self.meta.group()
+                && let Err(error) = meta.checkpoint().await
+            {
+                tracing::warn!(%error, "meta group checkpoint failed");
+            }
+            return;
+        }
+        // Installing a snapshot takes long and ends with a checkpoint.
+        let is_done = match serving(&self.registry, group) {
+            Some(local) => local.replica.is_merging() || local.replica.checkpoint().await,
+            None => false,
+        };
+        if !is_done {
+            make_way(&self.env, group).await;
+        }
     }
 }
 
@@ -262,31 +307,6 @@ fn serving(registry: &Registry, group: GroupId) -> Option<Arc<LocalStream>> {
     registry
         .of_group(group.0)
         .filter(|local| local.replica.stop_reason().is_none())
-}
-
-async fn checkpoint_all(cluster: &Arc<Cluster>, groups: Vec<GroupId>) {
-    futures::stream::iter(groups)
-        .for_each_concurrent(CONCURRENCY, |group| checkpoint(cluster, group))
-        .await;
-}
-
-async fn checkpoint(cluster: &Arc<Cluster>, group: GroupId) {
-    if group == META_GROUP {
-        if let Some(meta) = cluster.meta.group()
-            && let Err(error) = meta.checkpoint().await
-        {
-            tracing::warn!(%error, "meta group checkpoint failed");
-        }
-        return;
-    }
-    // Installing a snapshot takes long and ends with a checkpoint.
-    let is_done = match serving(&cluster.registry, group) {
-        Some(local) => local.replica.is_merging() || local.replica.checkpoint().await,
-        None => false,
-    };
-    if !is_done {
-        make_way(&cluster.env, group).await;
-    }
 }
 
 /// Moves what a group has in the oldest segment that cannot let go of it, so that the log does not grow for all.

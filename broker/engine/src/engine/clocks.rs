@@ -14,6 +14,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 use crate::activity::Duty;
 use crate::clock::Reading;
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
+use crate::cluster::Servers;
+use crate::cluster::meta_group::MetaGroup;
 use crate::env::Env;
 use crate::format::json_version;
 use crate::level::Level;
@@ -60,122 +63,147 @@ pub(super) fn resume(env: &Env) {
     }
 }
 
-/// Compares the clock with those of peers before streams are opened. Downtime that they do not confirm does not count
-/// toward the age of messages: the clock may be ahead, or may have been slow before.
-pub(super) async fn compare(cluster: &Arc<Cluster>) -> Votes {
-    let (env, mut votes) = (&cluster.env, Votes::default());
-    let voters = cluster.meta.group().map(|group| group.members().voters);
-    if !env.is_clustered() || voters == Some(BTreeSet::from([env.node()])) {
-        return votes;
+/// Compares this broker's clock with those of its peers, and corrects the streams that it leads.
+pub(super) struct ClockMonitor {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    registry: Arc<Registry>,
+}
+
+impl ClockMonitor {
+    pub(super) fn new(cluster: &Cluster) -> ClockMonitor {
+        ClockMonitor {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+        }
     }
-    let asked = ask_peers(cluster, &mut votes);
-    match tokio::time::timeout(START_TIMEOUT, asked).await {
-        Ok(trusted_ns) if env.clock.verify_downtime(trusted_ns) => env.clock.confirm(),
-        Ok(_) => {}
-        // Below level 3 a stream cannot leave time out.
-        Err(_) if env.level.get() < Level::V3 => {}
-        Err(_) => {
-            if let Some(recorded_ns) = read_ns(env, FILE) {
-                env.clock.verify_downtime(recorded_ns);
-                votes.is_downtime_open = true;
+
+    /// Compares the clock with those of peers before streams are opened. Downtime that they do not confirm does not count
+    /// toward the age of messages: the clock may be ahead, or may have been slow before.
+    pub(super) async fn compare(&self) -> Votes {
+        let (env, mut votes) = (&self.env, Votes::default());
+        let voters = self.meta.group().map(|group| group.members().voters);
+        if !env.is_clustered() || voters == Some(BTreeSet::from([env.node()])) {
+            return votes;
+        }
+        let asked = self.ask_peers(&mut votes);
+        match tokio::time::timeout(START_TIMEOUT, asked).await {
+            Ok(trusted_ns) if env.clock.verify_downtime(trusted_ns) => env.clock.confirm(),
+            Ok(_) => {}
+            // Below level 3 a stream cannot leave time out.
+            Err(_) if env.level.get() < Level::V3 => {}
+            Err(_) => {
+                if let Some(recorded_ns) = read_ns(env, FILE) {
+                    env.clock.verify_downtime(recorded_ns);
+                    votes.is_downtime_open = true;
+                }
+            }
+        }
+        votes
+    }
+
+    /// Waits for a peer, and collects the votes. Returns the earliest time that a peer trusts.
+    async fn ask_peers(&self, votes: &mut Votes) -> i64 {
+        let env = &self.env;
+        loop {
+            let peers = self.servers.connected();
+            let has_trusted_time = env.level.get() >= Level::V3;
+            let ask =
+                |peer: &NodeId| rpc::call(&*env.peers, *peer, &rpc::TrustedTime {}, RPC_TIMEOUT);
+            let answers = join_all(peers.iter().filter(|_| has_trusted_time).map(ask));
+            // At the same time, or one silent peer would use up `START_TIMEOUT`.
+            let ((), answers) = join(votes.collect(env, peers.clone()), answers).await;
+            let trusted_ns = match has_trusted_time {
+                true => answers.into_iter().flatten().min(),
+                false => (!votes.clocks.is_empty()).then(|| env.now_ns()),
+            };
+            match trusted_ns {
+                Some(trusted_ns) => return trusted_ns,
+                None => tokio::time::sleep(START_RETRY).await,
             }
         }
     }
-    votes
-}
 
-/// Waits for a peer, and collects the votes. Returns the earliest time that a peer trusts.
-async fn ask_peers(cluster: &Cluster, votes: &mut Votes) -> i64 {
-    let env = &cluster.env;
-    loop {
-        let peers = peers_up(cluster);
-        let has_trusted_time = env.level.get() >= Level::V3;
-        let ask = |peer: &NodeId| rpc::call(&*env.peers, *peer, &rpc::TrustedTime {}, RPC_TIMEOUT);
-        let answers = join_all(peers.iter().filter(|_| has_trusted_time).map(ask));
-        // At the same time, or one silent peer would use up `START_TIMEOUT`.
-        let ((), answers) = join(votes.collect(env, peers.clone()), answers).await;
-        let trusted_ns = match has_trusted_time {
-            true => answers.into_iter().flatten().min(),
-            false => (!votes.clocks.is_empty()).then(|| env.now_ns()),
+    /// Runs as long as the broker does.
+    pub(super) async fn run(self, votes: Votes) {
+        let is_downtime_open = votes.is_downtime_open;
+        let verify_downtime = async {
+            // For the replicated streams, which cannot elect a leader before a peer is up.
+            if is_downtime_open {
+                let trusted_ns = self.ask_peers(&mut Votes::default()).await;
+                self.env.clock.verify_downtime(trusted_ns);
+            }
         };
-        match trusted_ns {
-            Some(trusted_ns) => return trusted_ns,
-            None => tokio::time::sleep(START_RETRY).await,
-        }
+        join(verify_downtime, self.monitor(votes)).await;
     }
-}
 
-/// Runs as long as the broker does.
-pub(super) async fn run(cluster: Arc<Cluster>, mut votes: Votes) {
-    let env = &cluster.env;
-    if votes.is_downtime_open {
-        // For the replicated streams, which cannot elect a leader before a peer is up.
-        let cluster = cluster.clone();
-        cluster.clone().tasks.spawn(async move {
-            let trusted_ns = ask_peers(&cluster, &mut Votes::default()).await;
-            cluster.env.clock.verify_downtime(trusted_ns);
-        });
+    /// Corrects the streams that may differ from the clock, and returns their lags. An idle stream can only come to differ
+    /// when the clock steps, and gets new means of correction with the feature level. `followed` has both from last time.
+    fn follow_clock(&self, followed: &mut Option<(i64, Level)>) -> Vec<i64> {
+        let now = self.env.clock.read();
+        let current = (
+            now.wall_ns.saturating_sub(now.steady_ns),
+            self.env.level.get(),
+        );
+        let is_steady = followed.replace(current) == Some(current);
+        let replicas = match is_steady {
+            true => self.registry.due(Duty::FollowClock),
+            false => self.registry.all(),
+        };
+        replicas
+            .iter()
+            .map(|local| {
+                let before_ns = local.replica.now_ns();
+                let lag_ns = local.replica.follow_clock();
+                // The leader sleeps by the monotonic clock.
+                if (!is_steady || local.replica.now_ns().saturating_sub(before_ns) > SECOND_NS)
+                    && let Some(leadership) = local.leadership()
+                {
+                    leadership.inbox.wake.notify_one();
+                }
+                lag_ns
+            })
+            .collect()
     }
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut next_record, mut reported) = (Instant::now(), Report::default());
-    let mut followed = None;
-    let mut recorded_setback_ns = read_ns(env, SETBACK_FILE).unwrap_or(0);
-    loop {
-        ticks.tick().await;
-        let peers = peers_up(&cluster);
-        if votes.is_stale(&peers) || env.clock.read().is_outvoted {
-            votes.collect(env, peers).await;
-        }
-        let lags = follow_clock(&cluster, &mut followed);
-        let now = env.clock.read();
-        let streams_off = lags.iter().filter(|lag_ns| **lag_ns != 0).count();
-        env.clock.set_streams_off(streams_off);
-        reported = reported.update(now, streams_off);
-        let setback_ns = env.clock.setback_ns();
-        let is_due = Instant::now() >= next_record || setback_ns != recorded_setback_ns;
-        // The next start must not take a step for downtime while a stream has yet to account for it.
-        if is_due && lags.iter().all(|lag_ns| *lag_ns <= 0) {
-            // A crash between the writes leaves the larger setback.
-            if setback_ns > recorded_setback_ns {
-                write_ns(env, SETBACK_FILE, setback_ns).await;
-            }
-            write_ns(env, FILE, now.trusted_ns()).await;
-            if setback_ns < recorded_setback_ns {
-                write_ns(env, SETBACK_FILE, setback_ns).await;
-            }
-            (next_record, recorded_setback_ns) = (Instant::now() + RECORD_INTERVAL, setback_ns);
-        }
-    }
-}
 
-/// Corrects the streams that may differ from the clock, and returns their lags. An idle stream can only come to differ
-/// when the clock steps, and gets new means of correction with the feature level. `followed` has both from last time.
-fn follow_clock(cluster: &Cluster, followed: &mut Option<(i64, Level)>) -> Vec<i64> {
-    let now = cluster.env.clock.read();
-    let current = (
-        now.wall_ns.saturating_sub(now.steady_ns),
-        cluster.env.level.get(),
-    );
-    let is_steady = followed.replace(current) == Some(current);
-    let replicas = match is_steady {
-        true => cluster.registry.due(Duty::FollowClock),
-        false => cluster.registry.all(),
-    };
-    replicas
-        .iter()
-        .map(|local| {
-            let before_ns = local.replica.now_ns();
-            let lag_ns = local.replica.follow_clock();
-            // The leader sleeps by the monotonic clock.
-            if (!is_steady || local.replica.now_ns().saturating_sub(before_ns) > SECOND_NS)
-                && let Some(leadership) = local.leadership()
-            {
-                leadership.inbox.wake.notify_one();
+    async fn monitor(&self, mut votes: Votes) {
+        let env = &self.env;
+
+        let mut ticks = tokio::time::interval(POLL_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut next_record, mut reported) = (Instant::now(), Report::default());
+        let mut followed = None;
+        let mut recorded_setback_ns = read_ns(env, SETBACK_FILE).unwrap_or(0);
+        loop {
+            ticks.tick().await;
+            let peers = self.servers.connected();
+            if votes.is_stale(&peers) || env.clock.read().is_outvoted {
+                votes.collect(env, peers).await;
             }
-            lag_ns
-        })
-        .collect()
+            let lags = self.follow_clock(&mut followed);
+            let now = env.clock.read();
+            let streams_off = lags.iter().filter(|lag_ns| **lag_ns != 0).count();
+            env.clock.set_streams_off(streams_off);
+            reported = reported.update(now, streams_off);
+            let setback_ns = env.clock.setback_ns();
+            let is_due = Instant::now() >= next_record || setback_ns != recorded_setback_ns;
+            // The next start must not take a step for downtime while a stream has yet to account for it.
+            if is_due && lags.iter().all(|lag_ns| *lag_ns <= 0) {
+                // A crash between the writes leaves the larger setback.
+                if setback_ns > recorded_setback_ns {
+                    write_ns(env, SETBACK_FILE, setback_ns).await;
+                }
+                write_ns(env, FILE, now.trusted_ns()).await;
+                if setback_ns < recorded_setback_ns {
+                    write_ns(env, SETBACK_FILE, setback_ns).await;
+                }
+                (next_record, recorded_setback_ns) = (Instant::now() + RECORD_INTERVAL, setback_ns);
+            }
+        }
+    }
 }
 
 /// This broker's answer to [`rpc::Time`].
@@ -183,10 +211,6 @@ pub(super) fn vote(env: &Env) -> Option<i64> {
     // Older releases believe a single answer.
     let abstains = env.level.get() < Level::V3 && env.clock.read().is_outvoted;
     env.clock.vote_ns().filter(|_| !abstains)
-}
-
-fn peers_up(cluster: &Cluster) -> BTreeSet<NodeId> {
-    cluster.servers.connected()
 }
 
 /// What peers have said about the time.

@@ -17,9 +17,12 @@ use tokio::sync::Notify;
 
 use crate::activity::Duty;
 use crate::api::readers;
+use crate::cluster::Servers;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::read_index;
 use crate::cluster::{Cluster, Registry};
+use crate::env::Env;
 use crate::federation::Federation;
 use crate::federation::wire::Refresh;
 use crate::leader::LocalStream;
@@ -36,19 +39,94 @@ struct Abandoned {
     deliver_subject: String,
 }
 
-/// Looks after each change of a stream, and now and then. Never ends.
-pub(super) async fn run(
-    cluster: Arc<Cluster>,
+/// Deletes the consumers that no mirror or source needs.
+pub(super) struct CopyConsumers {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    registry: Arc<Registry>,
     accounts: Arc<Accounts>,
     federation: Arc<Federation>,
-    streams_changed: Arc<Notify>,
-) {
-    loop {
-        let changed = streams_changed.notified();
-        let origins = origins(&cluster.registry);
-        end_abandoned(&cluster, &federation, &origins).await;
-        end_short_lived(&cluster, &accounts, origins).await;
-        let _ = tokio::time::timeout(LOOK, changed).await;
+}
+
+impl CopyConsumers {
+    pub(super) fn new(
+        cluster: &Cluster,
+        accounts: Arc<Accounts>,
+        federation: Arc<Federation>,
+    ) -> CopyConsumers {
+        CopyConsumers {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+            accounts,
+            federation,
+        }
+    }
+
+    /// Looks after each change of a stream, and now and then. Never ends.
+    pub(super) async fn run(self, streams_changed: Arc<Notify>) {
+        loop {
+            let changed = streams_changed.notified();
+            let origins = origins(&self.registry);
+            self.end_abandoned(&origins).await;
+            self.end_short_lived(origins).await;
+            let _ = tokio::time::timeout(LOOK, changed).await;
+        }
+    }
+
+    /// Has mirrors and sources that go on with a consumer from before the stream removed what was read ask for the one
+    /// that is kept: they do when they hear nothing more.
+    async fn end_short_lived(&self, origins: Vec<Arc<LocalStream>>) {
+        for local in origins {
+            if !local.replica.is_leader() || local.replica.config().retention == Retention::Limits {
+                continue;
+            }
+            let short_lived: Vec<String> = local.replica.read(|machine| {
+                let consumers = machine.consumers().copying();
+                let short_lived =
+                    consumers.filter(|(_, one)| one.config.kept_successor().is_some());
+                short_lived.map(|(name, _)| name.clone()).collect()
+            });
+            if !short_lived.is_empty() {
+                keep_for_copies(&self.env, &self.accounts, &local.replica).await;
+            }
+            for name in short_lived {
+                local.replica.request(Action::DeleteConsumer { name }).await;
+            }
+        }
+    }
+
+    async fn end_abandoned(&self, origins: &[Arc<LocalStream>]) {
+        let seen = abandoned(&self.env, &self.meta, origins);
+        if seen.is_empty()
+            || !is_directory_current(&self.federation).await
+            || !read_index::catch_up(&self.servers).await
+        {
+            return;
+        }
+        for Abandoned {
+            local,
+            name,
+            deliver_subject,
+        } in abandoned(&self.env, &self.meta, origins)
+        {
+            let is_same = |seen: &Abandoned| {
+                Arc::ptr_eq(&seen.local, &local)
+                    && (&seen.name, &seen.deliver_subject) == (&name, &deliver_subject)
+            };
+            if seen.iter().any(is_same) {
+                let (account, stream) = local.replica.key();
+                tracing::info!(
+                    account,
+                    stream,
+                    name,
+                    "deleting consumer whose mirror or source no longer exists"
+                );
+                local.replica.request(Action::DeleteConsumer { name }).await;
+            }
+        }
     }
 }
 
@@ -61,12 +139,8 @@ fn origins(registry: &Registry) -> Vec<Arc<LocalStream>> {
 }
 
 /// Keeps what mirrors and sources have not stored, if they read this stream with consumers that end by themselves.
-pub(super) async fn keep_for_copies(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    replica: &Replica,
-) {
-    let limits = crate::api::consumer_limits(cluster, accounts, replica, 1, false);
+pub(super) async fn keep_for_copies(env: &Env, accounts: &Accounts, replica: &Replica) {
+    let limits = crate::api::consumer_limits(env, accounts, replica, 1, false);
     let kept: Vec<ConsumerConfig> = replica.read(|machine| {
         let facts = StreamFacts {
             config: machine.config(),
@@ -87,73 +161,13 @@ pub(super) async fn keep_for_copies(
     }
 }
 
-/// Has mirrors and sources that go on with a consumer from before the stream removed what was read ask for the one
-/// that is kept: they do when they hear nothing more.
-async fn end_short_lived(
-    cluster: &Arc<Cluster>,
-    accounts: &Accounts,
-    origins: Vec<Arc<LocalStream>>,
-) {
-    for local in origins {
-        if !local.replica.is_leader() || local.replica.config().retention == Retention::Limits {
-            continue;
-        }
-        let short_lived: Vec<String> = local.replica.read(|machine| {
-            let consumers = machine.consumers().copying();
-            let short_lived = consumers.filter(|(_, one)| one.config.kept_successor().is_some());
-            short_lived.map(|(name, _)| name.clone()).collect()
-        });
-        if !short_lived.is_empty() {
-            keep_for_copies(cluster, accounts, &local.replica).await;
-        }
-        for name in short_lived {
-            local.replica.request(Action::DeleteConsumer { name }).await;
-        }
-    }
-}
-
 /// Whether the directory has what every other cluster has now. A reader may be in any of them.
 async fn is_directory_current(federation: &Arc<Federation>) -> bool {
     !federation.is_active() || federation.call(&federation.name(), Refresh).await == Some(true)
 }
 
-async fn end_abandoned(
-    cluster: &Arc<Cluster>,
-    federation: &Arc<Federation>,
-    origins: &[Arc<LocalStream>],
-) {
-    let seen = abandoned(cluster, origins);
-    if seen.is_empty()
-        || !is_directory_current(federation).await
-        || !read_index::catch_up(&cluster.servers).await
-    {
-        return;
-    }
-    for Abandoned {
-        local,
-        name,
-        deliver_subject,
-    } in abandoned(cluster, origins)
-    {
-        let is_same = |seen: &Abandoned| {
-            Arc::ptr_eq(&seen.local, &local)
-                && (&seen.name, &seen.deliver_subject) == (&name, &deliver_subject)
-        };
-        if seen.iter().any(is_same) {
-            let (account, stream) = local.replica.key();
-            tracing::info!(
-                account,
-                stream,
-                name,
-                "deleting consumer whose mirror or source no longer exists"
-            );
-            local.replica.request(Action::DeleteConsumer { name }).await;
-        }
-    }
-}
-
 /// As far as this server knows.
-fn abandoned(cluster: &Arc<Cluster>, origins: &[Arc<LocalStream>]) -> Vec<Abandoned> {
+fn abandoned(env: &Env, meta: &MetaGroup, origins: &[Arc<LocalStream>]) -> Vec<Abandoned> {
     let mut found = Vec::new();
     for local in origins {
         if !local.replica.is_leader() {
@@ -170,7 +184,7 @@ fn abandoned(cluster: &Arc<Cluster>, origins: &[Arc<LocalStream>]) -> Vec<Abando
         });
         for consumer in kept
             .iter()
-            .filter(|one| !is_in_use(cluster, &local.replica, one, &kept))
+            .filter(|one| !is_in_use(env, meta, &local.replica, one, &kept))
         {
             found.push(Abandoned {
                 local: local.clone(),
@@ -185,7 +199,8 @@ fn abandoned(cluster: &Arc<Cluster>, origins: &[Arc<LocalStream>]) -> Vec<Abando
 /// Whether the stream for which the consumer is kept copies this one. If it asks for consumers of other names
 /// now, this one stays until they are there.
 fn is_in_use(
-    cluster: &Arc<Cluster>,
+    env: &Env,
+    meta: &MetaGroup,
     replica: &Replica,
     consumer: &ConsumerConfig,
     kept: &[ConsumerConfig],
@@ -193,7 +208,7 @@ fn is_in_use(
     if !consumer.has_local_reader() {
         return true;
     }
-    let wanted = readers::wanted_names(cluster, replica, consumer);
+    let wanted = readers::wanted_names(env, meta, replica, consumer);
     let is_there = |name: &String| kept.iter().any(|other| other.name == *name);
     wanted.contains(&consumer.name) || !wanted.iter().all(is_there)
 }

@@ -18,7 +18,8 @@ use jetstream::dead_letter::Failure;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use crate::cluster::Cluster;
+use crate::cluster::Registry;
+use crate::cluster::meta_group::MetaGroup;
 use crate::leader::{Leadership, LocalStream};
 use crate::peer::holders;
 use crate::peer::{DeadLetterReceipt, rpc};
@@ -30,7 +31,12 @@ const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 
 /// Runs as long as the leadership, and does nothing until a consumer has a dead letter.
-pub(super) async fn run(cluster: &Cluster, local: &LocalStream, leadership: &Leadership) {
+pub(super) async fn run(
+    meta: &MetaGroup,
+    registry: &Registry,
+    local: &LocalStream,
+    leadership: &Leadership,
+) {
     let mut names = leadership.dead_letters().await;
     let slots = Semaphore::new(BATCHES_IN_FLIGHT_MAX);
     let mut copiers = FuturesUnordered::new();
@@ -43,7 +49,8 @@ pub(super) async fn run(cluster: &Cluster, local: &LocalStream, leadership: &Lea
                 continue;
             }
             let copier = Copier {
-                cluster,
+                meta,
+                registry,
                 local,
                 leadership,
                 name,
@@ -65,7 +72,8 @@ pub(super) async fn run(cluster: &Cluster, local: &LocalStream, leadership: &Lea
 
 /// Copies the dead letters of one consumer.
 struct Copier<'a> {
-    cluster: &'a Cluster,
+    meta: &'a MetaGroup,
+    registry: &'a Registry,
     local: &'a LocalStream,
     leadership: &'a Leadership,
     name: String,
@@ -167,14 +175,14 @@ impl Copier<'_> {
         target: String,
         batch: DeadLetterBatch,
     ) -> Result<DeadLetterReceipt, String> {
-        let (env, origin) = (&self.cluster.env, self.local.replica.key());
+        let (env, origin) = (&self.local.replica.env, self.local.replica.key());
         let mut holders = crate::cluster::dead_letters::route(
-            &self.cluster.env,
-            &self.cluster.meta,
+            &self.local.replica.env,
+            self.meta,
             &origin,
             &target,
         )?;
-        let local = self.cluster.registry.get(&origin.0, &target);
+        let local = self.registry.get(&origin.0, &target);
         let likely = local
             .and_then(|local| local.replica.leader())
             .or(self.target_leader);
@@ -185,7 +193,7 @@ impl Copier<'_> {
             batch,
         };
         for node in holders {
-            let here = async { target::store(&self.cluster.registry, request.clone()).await };
+            let here = async { target::store(self.registry, request.clone()).await };
             if let Some(receipt) = holders::offer(env, node, &request, here).await {
                 self.target_leader = Some(node);
                 return Ok(receipt);

@@ -7,7 +7,6 @@ use consensus::BoxFuture;
 use serde_json::Value;
 
 use super::Engine;
-use crate::api;
 use crate::federation::Membership;
 use crate::federation::service::{self, Host};
 use crate::meta::allowance::UsageByAccount;
@@ -41,7 +40,7 @@ impl Host for Engine {
         account: &'a str,
         names: &'a [String],
     ) -> BoxFuture<'a, Vec<Value>> {
-        Box::pin(api::gather_infos(&self.cluster, account, names))
+        Box::pin(self.api.infos.gather_infos(account, names))
     }
 
     fn take_relayed(&self, request: Bytes) {

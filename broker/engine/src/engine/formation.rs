@@ -1,7 +1,6 @@
 //! Drives the bootstrap and join protocol of `consensus::formation`.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -12,12 +11,13 @@ use consensus::{NodeId, Start as GroupStart};
 use tokio::sync::mpsc;
 
 use super::Engine;
-use crate::cluster::Cluster;
 
+use crate::cluster::LocalMember;
 use crate::cluster::meta_group::Change;
 use crate::identity::store_identity;
 use crate::peer::{Lineage, rpc};
-use crate::recovery::{self, migration};
+use crate::recovery::migration;
+use crate::recovery::replica::ReplicaRecovery;
 
 /// The interval at which requests are repeated.
 const TICK: Duration = Duration::from_millis(250);
@@ -58,16 +58,14 @@ impl Founding {
     }
 }
 
-pub(super) fn receive(cluster: &Arc<Cluster>, from: NodeId, message: &[u8]) {
+pub(super) fn receive(member: &LocalMember, from: NodeId, message: &[u8]) {
     if let Some(message) = Message::decode(message) {
-        cluster
-            .member
-            .notify_formation(Event::Received(from, message));
+        member.notify_formation(Event::Received(from, message));
     }
 }
 
-pub(super) fn peer_changed(cluster: &Arc<Cluster>, node: NodeId, is_up: bool) {
-    cluster.member.notify_formation(if is_up {
+pub(super) fn peer_changed(member: &LocalMember, node: NodeId, is_up: bool) {
+    member.notify_formation(if is_up {
         Event::Connected(node)
     } else {
         Event::Disconnected(node)
@@ -87,8 +85,14 @@ pub(super) async fn run(
         waiting: mut events,
         ..
     } = founding;
-    let identity = migration::migrate_store(&engine.cluster, settings.cluster, identity).await;
-    announce(&engine.cluster, &identity);
+    let identity = migration::migrate_store(
+        &engine.cluster.env,
+        &engine.cluster.meta,
+        settings.cluster,
+        identity,
+    )
+    .await;
+    announce(&engine.cluster.member, &identity);
     let started = tokio::time::Instant::now();
     engine.cluster.servers.set_start(started, settings.expected);
     let mut formation = Formation::new(settings, identity);
@@ -120,13 +124,13 @@ pub(super) async fn run(
     }
 }
 
-fn announce(cluster: &Cluster, identity: &Identity) {
+fn announce(member: &LocalMember, identity: &Identity) {
     let lineage = Lineage {
-        fenced_stores: cluster.member.lineage.borrow().fenced_stores.clone(),
+        fenced_stores: member.lineage.borrow().fenced_stores.clone(),
         ..Lineage::of(identity)
     };
-    if *cluster.member.lineage.borrow() != lineage {
-        cluster.member.lineage.send_replace(lineage);
+    if *member.lineage.borrow() != lineage {
+        member.lineage.send_replace(lineage);
     }
 }
 
@@ -170,7 +174,7 @@ impl Driver {
     fn act(&mut self, action: Action) {
         match action {
             // It is stored already.
-            Action::Persist(identity) => announce(&self.engine.cluster, &identity),
+            Action::Persist(identity) => announce(&self.engine.cluster.member, &identity),
             Action::Send(to, message) => self.send(to, &message),
             Action::Start(membership) => self.start(membership),
             Action::Admit { node, name, .. } => {
@@ -234,7 +238,7 @@ impl Driver {
                 true => GroupStart::Founding(membership.founders),
                 false => GroupStart::Join,
             };
-            recovery::replica::open_meta(&engine.cluster, start).await;
+            ReplicaRecovery::new(&engine.cluster).open_meta(start).await;
             engine.run_meta(changes).await;
         });
     }

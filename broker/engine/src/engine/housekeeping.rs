@@ -8,31 +8,51 @@ use super::stalls::Stalls;
 use super::usage::{Quotas, UsageTracker};
 use crate::activity::Duty;
 use crate::cluster::{Cluster, Registry};
+use crate::env::Env;
 
 const TICK: Duration = Duration::from_millis(250);
 const TICKS_PER_RELEASE: u32 = 8;
 const TICKS_PER_SECOND: u32 = 4;
 
-pub(super) async fn run(cluster: Arc<Cluster>, quotas: Arc<Quotas>) {
-    let (mut usage, mut stalls) = (UsageTracker::default(), Stalls::default());
-    let mut used = BTreeSet::new();
-    let mut ticks = tokio::time::interval(TICK);
-    for tick in (1..=TICKS_PER_RELEASE).cycle() {
-        ticks.tick().await;
-        usage.update(&quotas);
-        cluster.env.memory.fit_read_cache();
-        if tick == TICKS_PER_RELEASE {
-            release_buffers(&cluster.registry, &mut used);
+/// Runs the periodic checks that are too small for a task of their own.
+pub(super) struct Housekeeping {
+    env: Arc<Env>,
+    registry: Arc<Registry>,
+    quotas: Arc<Quotas>,
+    stalls: Stalls,
+}
+
+impl Housekeeping {
+    pub(super) fn new(cluster: &Cluster, quotas: Arc<Quotas>) -> Housekeeping {
+        Housekeeping {
+            env: cluster.env.clone(),
+            registry: cluster.registry.clone(),
+            quotas,
+            stalls: Stalls::new(cluster),
         }
-        if tick.is_multiple_of(TICKS_PER_SECOND) {
-            stalls.look(&cluster);
-            if let Some(archive) = &cluster.env.archive
-                && cluster.env.wal.is_full()
-            {
-                archive.trim_cache(0, cluster.env.free_bytes());
+    }
+
+    pub(super) async fn run(mut self) {
+        let mut usage = UsageTracker::default();
+        let mut used = BTreeSet::new();
+        let mut ticks = tokio::time::interval(TICK);
+        for tick in (1..=TICKS_PER_RELEASE).cycle() {
+            ticks.tick().await;
+            usage.update(&self.quotas);
+            self.env.memory.fit_read_cache();
+            if tick == TICKS_PER_RELEASE {
+                release_buffers(&self.registry, &mut used);
             }
-            for local in cluster.registry.due(Duty::CountMemory) {
-                local.replica.update_memory();
+            if tick.is_multiple_of(TICKS_PER_SECOND) {
+                self.stalls.check();
+                if let Some(archive) = &self.env.archive
+                    && self.env.wal.is_full()
+                {
+                    archive.trim_cache(0, self.env.free_bytes());
+                }
+                for local in self.registry.due(Duty::CountMemory) {
+                    local.replica.update_memory();
+                }
             }
         }
     }

@@ -6,7 +6,6 @@ use jetstream::api::{ClusterInfo, stream::StreamInfo};
 use jetstream::consumer::{ConsumerInfo, DeadLetterInfo, SchedulingInfo};
 
 use crate::Engine;
-use crate::api;
 use crate::cluster::info::MetaCluster;
 use crate::leader::LocalStream;
 
@@ -33,7 +32,7 @@ pub struct ConsumerNumbers {
 impl Engine {
     /// Everything the API tells about a stream, as this replica knows it.
     pub fn stream_info(&self, replica: &LocalStream) -> StreamInfo {
-        api::stream_info(&self.cluster, replica)
+        self.api.infos.stream_info(replica)
     }
 
     /// Everything the API tells about a consumer, as this replica knows it. What waits and what is
@@ -43,7 +42,7 @@ impl Engine {
         replica: &LocalStream,
         name: &str,
     ) -> Option<ConsumerInfo<ClusterInfo>> {
-        api::consumer_info(&self.cluster, replica, name)
+        self.api.infos.consumer_info(replica, name)
     }
 
     /// The state of a stream's mirror or sources; empty unless this server leads it.

@@ -42,7 +42,9 @@ impl Engine {
             // A pending archive operation must not touch the files of the next start.
             local.replica.end();
         }
-        super::checkpoints::before_stop(&self.cluster).await;
+        super::checkpoints::Checkpointer::new(&self.cluster)
+            .before_stop()
+            .await;
         self.cluster.env.consensus.shutdown().await;
     }
 

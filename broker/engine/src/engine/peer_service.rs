@@ -9,6 +9,7 @@ use crate::cluster::{exclusion, read_index};
 use crate::health::stop_safety;
 use crate::peer::{Request, Rpc, UnsupportedRpc};
 use crate::recovery;
+use crate::recovery::replica::ReplicaRecovery;
 use crate::replica::{archive, repair};
 use crate::router::{publishes, pulls, waiting_pulls};
 
@@ -21,7 +22,7 @@ impl Engine {
         let local = |group| cluster.registry.of_group(group);
         Ok(match &Request::decode(request)? {
             Request::Formation(rpc) => {
-                formation::receive(cluster, from, &rpc.message);
+                formation::receive(&cluster.member, from, &rpc.message);
                 rpc.reply(())
             }
             Request::ReportFacts(rpc) => {
@@ -37,13 +38,15 @@ impl Engine {
             Request::Time(rpc) => rpc.reply(super::clocks::vote(env)),
             Request::TrustedTime(rpc) => rpc.reply(env.clock.read().trusted_ns()),
             Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(&cluster.meta).await),
-            Request::IsExcluded(rpc) => rpc.reply(exclusion::judge(cluster, from, rpc).await),
+            Request::IsExcluded(rpc) => {
+                rpc.reply(exclusion::decide(&cluster.member, from, rpc).await)
+            }
             Request::ReportGroups(rpc) => {
                 rpc.reply(stop_safety::report_groups(cluster, rpc.node).await)
             }
 
             Request::StreamInfos(rpc) => {
-                rpc.reply(api::local_stream_infos(cluster, &rpc.account, &rpc.names))
+                rpc.reply(api.infos.local_stream_infos(&rpc.account, &rpc.names))
             }
             Request::AccountUsage(rpc) => {
                 rpc.reply(api.accounts.account_report(&cluster.registry, &rpc.account))
@@ -64,7 +67,9 @@ impl Engine {
                 env.consensus.set_disk_fault(from, rpc.fault);
                 rpc.reply(())
             }
-            Request::ReportSpace(rpc) => rpc.reply(usage::space(cluster, &rpc.groups)),
+            Request::ReportSpace(rpc) => {
+                rpc.reply(usage::space(&cluster.env, &cluster.registry, &rpc.groups))
+            }
             Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(
                 &cluster.registry,
                 &rpc.account,
@@ -110,7 +115,7 @@ impl Engine {
                 rpc.reply(())
             }
             Request::DescribeRequester(rpc) => rpc.reply(api::audit::client_here(
-                &api.cluster,
+                &api.cluster.env,
                 &api.router,
                 &rpc.reply,
                 &rpc.request,
@@ -126,9 +131,11 @@ impl Engine {
                 rpc.reply(dead_letters::target::store(&cluster.registry, rpc.clone()).await)
             }
 
-            Request::ReleaseReplica(rpc) => {
-                rpc.reply(recovery::replica::release(cluster, GroupId(rpc.group), from).await)
-            }
+            Request::ReleaseReplica(rpc) => rpc.reply(
+                ReplicaRecovery::new(cluster)
+                    .release(GroupId(rpc.group), from)
+                    .await,
+            ),
             Request::FetchMessage(rpc) => rpc.reply(match local(rpc.group) {
                 Some(local) => repair::copy(&local.replica, rpc.seq).await,
                 None => None,
@@ -141,7 +148,8 @@ impl Engine {
                 rpc.reply(local(rpc.group).map(|local| archive::settled_version(&local.replica)))
             }
             Request::LogEnds(rpc) => rpc.reply(recovery::streams::log_ends(
-                cluster,
+                &cluster.member,
+                &cluster.registry,
                 &rpc.groups,
                 &rpc.fenced,
             )),

@@ -29,7 +29,8 @@ use crate::cluster::offline::Reason;
 use crate::cluster::{Cluster, read_index};
 use crate::leader::LocalStream;
 use crate::meta::{Assignment, MetaEvent, ReplyTo, StreamKey};
-use crate::recovery::{self, orphans};
+use crate::recovery::orphans;
+use crate::recovery::replica::ReplicaRecovery;
 use crate::replica::{Replica, advisory};
 use operations::{Bound, Operations};
 
@@ -288,7 +289,12 @@ impl Reconciler {
             MetaEvent::Added { group, .. } => {
                 let reply = self.creations.remove(group);
                 if let Some((stream, _)) = self.removals.get(group) {
-                    responses::deleted_before_led(&self.cluster, stream, reply);
+                    responses::deleted_before_led(
+                        &self.cluster.env,
+                        &self.cluster.meta,
+                        stream,
+                        reply,
+                    );
                 }
             }
             MetaEvent::Removed { stream, .. } => {
@@ -302,7 +308,13 @@ impl Reconciler {
             MetaEvent::ServerRemoved(node) => self.cluster.member.keep_out(*node),
             _ => {}
         }
-        responses::respond_to(&self.cluster, &self.api.router, event);
+        responses::respond_to(
+            &self.cluster.env,
+            &self.cluster.meta,
+            &self.cluster.registry,
+            &self.api.router,
+            event,
+        );
     }
 
     fn open(&mut self, stream: Assignment) {
@@ -361,7 +373,12 @@ impl Reconciler {
                 }
                 if !local.replica.has_followed() {
                     let reply = local.replica.take_announcements().pop();
-                    responses::deleted_before_led(&self.cluster, &stream, reply);
+                    responses::deleted_before_led(
+                        &self.cluster.env,
+                        &self.cluster.meta,
+                        &stream,
+                        reply,
+                    );
                 }
                 // The final ownership decides how its leader ends.
                 local.replica.assignment.write().ownership = stream.ownership;
@@ -402,7 +419,8 @@ impl Reconciler {
                 start = failed.replica.lost_voters.lock().take().map(Start::Alone);
                 failed.replica.close().await;
             }
-            let reopened = recovery::replica::reopen(&cluster, stream.clone(), missing, start);
+            let recovery = ReplicaRecovery::new(&cluster);
+            let reopened = recovery.reopen(stream.clone(), missing, start);
             let outcome =
                 Finished::Recovery(Box::new(stream), blocking::off_worker(reopened).await);
             finished.send(outcome).ok();
@@ -437,9 +455,14 @@ impl Reconciler {
                 if self.operations.is_idle()
                     && !std::mem::replace(&mut self.has_deleted_orphans, true)
                 {
-                    orphans::delete_all(&self.cluster).await;
+                    orphans::delete_all(
+                        &self.cluster.env,
+                        &self.cluster.meta,
+                        &self.cluster.registry,
+                    )
+                    .await;
                 }
-                recovery::replica::settle_wal_damage(&self.cluster);
+                ReplicaRecovery::new(&self.cluster).settle_wal_damage();
             }
         }
     }

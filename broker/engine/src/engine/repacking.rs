@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::activity::Duty;
-use crate::cluster::Cluster;
+use crate::cluster::Registry;
 use crate::leader::LocalStream;
 
 /// Time between two looks at the streams.
@@ -19,7 +19,7 @@ const LOOKS_PER_RELEASE: u32 = 5;
 /// How long a stream is left alone whose device has no room or does not work.
 const REST: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(cluster: Arc<Cluster>) {
+pub(super) async fn run(registry: Arc<Registry>) {
     let mut ticks = tokio::time::interval(LOOK);
     let mut looks = 0u32;
     let mut changed: BTreeMap<u64, Weak<LocalStream>> = BTreeMap::new();
@@ -27,7 +27,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     loop {
         ticks.tick().await;
         resting.retain(|_, until| *until > Instant::now());
-        for local in cluster.registry.due(Duty::Repack) {
+        for local in registry.due(Duty::Repack) {
             let group = local.replica.assignment.read().group;
             if resting.contains_key(&group) {
                 local.replica.activity.revisit(Duty::Repack);

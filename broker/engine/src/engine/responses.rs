@@ -5,7 +5,9 @@ use jetstream::api::advisory::ActionKind;
 use jetstream::api::{SUCCESS, Verb, refuse, respond};
 
 use crate::api::answer;
-use crate::cluster::Cluster;
+use crate::cluster::Registry;
+use crate::cluster::meta_group::MetaGroup;
+use crate::env::Env;
 use crate::meta::{Assignment, MetaCommand, MetaEvent, ReplyTo};
 use crate::replica::advisory;
 use crate::router::Router;
@@ -25,55 +27,50 @@ pub(super) fn is_deletion(stream: &Assignment, reply: &Option<ReplyTo>) -> bool 
 }
 
 /// Responds to the creation of a stream that was deleted before this server saw it led. Only one server does.
-pub(super) fn deleted_before_led(cluster: &Cluster, stream: &Assignment, reply: Option<ReplyTo>) {
-    let is_responder = stream.replicas.len() == 1 || cluster.meta.is_leader();
-    if is_responder && stream.is_held_by(cluster.env.node()) {
+pub(super) fn deleted_before_led(
+    env: &Env,
+    meta: &MetaGroup,
+    stream: &Assignment,
+    reply: Option<ReplyTo>,
+) {
+    let is_responder = stream.replicas.len() == 1 || meta.is_leader();
+    if is_responder && stream.is_held_by(env.node()) {
         let error = ApiError::stream_create("stream was deleted while it was being created");
-        refuse_creation(cluster, stream, reply, &error);
+        refuse_creation(env, stream, reply, &error);
     }
 }
 
 /// Responds to the creation of a stream whose replica here cannot be opened, unless another one may lead.
-pub(super) fn failed_to_open(
-    cluster: &Cluster,
-    stream: &Assignment,
-    reply: Option<ReplyTo>,
-    reason: &str,
-) {
+pub(super) fn failed_to_open(env: &Env, stream: &Assignment, reply: Option<ReplyTo>, reason: &str) {
     if stream.replicas.len() == 1 {
-        refuse_creation(
-            cluster,
-            stream,
-            reply,
-            &ApiError::stream_offline_reason(reason),
-        );
+        refuse_creation(env, stream, reply, &ApiError::stream_offline_reason(reason));
     }
 }
 
-fn refuse_creation(
-    cluster: &Cluster,
-    stream: &Assignment,
-    reply: Option<ReplyTo>,
-    error: &ApiError,
-) {
+fn refuse_creation(env: &Env, stream: &Assignment, reply: Option<ReplyTo>, error: &ApiError) {
     let verb = match stream.is_restored {
         true => Verb::StreamRestore,
         false => Verb::StreamCreate,
     };
-    answer(&cluster.env, reply, refuse(verb.response_name(), error));
+    answer(env, reply, refuse(verb.response_name(), error));
 }
 
 /// Call it after the event's stream has been reconciled. A stream's leader responds to its creation and updates.
-pub(super) fn respond_to(cluster: &Cluster, router: &Router, event: MetaEvent) {
+pub(super) fn respond_to(
+    env: &Env,
+    meta: &MetaGroup,
+    registry: &Registry,
+    router: &Router,
+    event: MetaEvent,
+) {
     // The proposer responds even if it has just stepped down.
     let is_responder = |reply: &Option<ReplyTo>| {
         let take = |to: &ReplyTo| router.proposed.take(&to.account, &to.subject);
-        reply.as_ref().and_then(take).is_some() || cluster.meta.is_leader()
+        reply.as_ref().and_then(take).is_some() || meta.is_leader()
     };
-    let env = &cluster.env;
     match event {
         MetaEvent::Updated { group, reply, .. } => {
-            if let Some(local) = cluster.registry.of_group(group) {
+            if let Some(local) = registry.of_group(group) {
                 local.updates.push(reply);
                 local.replica.wake_convergence();
             }

@@ -1,4 +1,4 @@
-//! Notices streams that cannot go on and servers that have no room, and tells of them now and then.
+//! Detects streams without a quorum and a full disk, and reports them in logs and advisories.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,36 +7,51 @@ use consensus::NodeId;
 
 use crate::activity::Duty;
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
+use crate::cluster::Servers;
+use crate::cluster::meta_group::MetaGroup;
+use crate::env::Env;
 use crate::replica::Replica;
 
 /// Time between two reports of a stream that stays without a quorum.
-const REPORT_AGAIN_NS: i64 = 10_000_000_000;
+const REPORT_INTERVAL_NS: i64 = 10_000_000_000;
 
-/// What was told, and when.
-#[derive(Default)]
+/// Remembers what was reported, and when.
 pub(super) struct Stalls {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    registry: Arc<Registry>,
     /// Streams without a quorum, by group.
     lost: BTreeMap<u64, i64>,
     is_full: bool,
 }
 
 impl Stalls {
-    pub(super) fn look(&mut self, cluster: &Arc<Cluster>) {
-        self.look_for_quorums(cluster);
-        self.look_for_room(cluster);
+    pub(super) fn new(cluster: &Cluster) -> Stalls {
+        Stalls {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+            lost: BTreeMap::new(),
+            is_full: false,
+        }
     }
 
-    fn look_for_quorums(&mut self, cluster: &Arc<Cluster>) {
-        let holders: Vec<NodeId> = cluster.meta.read(|meta| meta.streams().holders().collect());
-        if holders
-            .into_iter()
-            .all(|node| cluster.servers.is_online(node))
-        {
+    pub(super) fn check(&mut self) {
+        self.check_quorums();
+        self.check_space();
+    }
+
+    fn check_quorums(&mut self) {
+        let holders: Vec<NodeId> = self.meta.read(|meta| meta.streams().holders().collect());
+        if holders.into_iter().all(|node| self.servers.is_online(node)) {
             return self.lost.clear();
         }
-        let (here, now_ns) = (cluster.env.node(), cluster.env.clock.monotonic_ns());
+        let (here, now_ns) = (self.env.node(), self.env.clock.monotonic_ns());
         let mut stalled = BTreeMap::new();
-        for local in cluster.registry.all() {
+        for local in self.registry.all() {
             let (group, replicas) = {
                 let assignment = local.replica.assignment.read();
                 (assignment.group, assignment.replicas.clone())
@@ -44,42 +59,41 @@ impl Stalls {
             let online: Vec<NodeId> = replicas
                 .iter()
                 .copied()
-                .filter(|node| cluster.servers.is_online(*node))
+                .filter(|node| self.servers.is_online(*node))
                 .collect();
             if !has_lost_quorum(replicas.len(), &online, here) {
                 continue;
             }
-            let told_ns = self.lost.get(&group).copied();
-            let is_due = told_ns.is_none_or(|told_ns| now_ns - told_ns >= REPORT_AGAIN_NS);
+            let reported_ns = self.lost.get(&group).copied();
+            let is_due =
+                reported_ns.is_none_or(|reported_ns| now_ns - reported_ns >= REPORT_INTERVAL_NS);
             if is_due {
                 let (account, stream) = local.replica.key();
                 tracing::warn!(account, stream, "stream has no quorum and is stalled");
-                crate::cluster::advisory::quorum_lost(&cluster.servers, &local);
+                crate::cluster::advisory::quorum_lost(&self.servers, &local);
             }
-            stalled.insert(group, told_ns.filter(|_| !is_due).unwrap_or(now_ns));
+            stalled.insert(group, reported_ns.filter(|_| !is_due).unwrap_or(now_ns));
         }
         self.lost = stalled;
     }
 
-    fn look_for_room(&mut self, cluster: &Arc<Cluster>) {
-        let full = cluster
-            .registry
-            .due_while(Duty::ReportFull, Replica::is_full);
-        let is_full = cluster.env.wal.is_full() || !full.is_empty();
+    fn check_space(&mut self) {
+        let full = self.registry.due_while(Duty::ReportFull, Replica::is_full);
+        let is_full = self.env.wal.is_full() || !full.is_empty();
         if is_full && !self.is_full {
-            let full = cluster
+            let full = self
                 .registry
                 .all()
                 .into_iter()
                 .find(|local| local.replica.is_full());
             let stream = full.map(|local| local.replica.key().1);
-            crate::cluster::advisory::out_of_storage(&cluster.servers, stream.unwrap_or_default());
+            crate::cluster::advisory::out_of_storage(&self.servers, stream.unwrap_or_default());
         }
         self.is_full = is_full;
     }
 }
 
-/// Whether too few of a stream's servers are there, and this is the one of them that tells so.
+/// Whether too few of a stream's servers are online, and this is the one that reports it.
 fn has_lost_quorum(replicas: usize, online: &[NodeId], here: NodeId) -> bool {
     let needed = replicas / 2 + 1;
     online.len() < needed && online.iter().min() == Some(&here)

@@ -11,8 +11,8 @@ use jetstream::consumer::End;
 use mqtt::limits::STREAM;
 
 use super::{convergence, dead_letters};
+use crate::api::Api;
 use crate::api::backup::restore;
-use crate::api::{self, Api};
 use crate::cluster::meta_group::MetaGroup;
 use crate::federation::transfer;
 use crate::leader::Leader;
@@ -85,13 +85,13 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
             let leader = leader.insert(Leader::start(&local, role_count));
             routes.lead(leader.leadership()).await;
             drop(restored);
-            api::announce(&api.cluster, &api.accounts, &local);
+            api.infos.announce(&api.accounts, &local);
             let leadership = leader.leadership().clone();
             tokio::select! {
                 biased;
                 () = leader.run() => {}
                 () = api.mqtt_stores.run(&api.cluster.tasks, &local.replica, role_count) => {}
-                () = dead_letters::run(&api.cluster, &local, &leadership) => {}
+                () = dead_letters::run(&api.cluster.meta, &api.cluster.registry, &local, &leadership) => {}
                 is_due = transfer::until_suspended(&api.federation, &local) => is_cut_over_due = is_due,
             }
         };
@@ -101,12 +101,18 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
             // The sender lives as long as the replica.
             _ = roles.changed() => {}
             () = work => {}
-            () = Box::pin(convergence::run(&api.cluster, &api.accounts, &local)), if leads => {}
+            () = Box::pin(converge(&api, &local)), if leads => {}
         }
         if let Some(leader) = leader {
             routes.step_down(leader, reason(&api.cluster.meta, &local.replica));
         }
     }
+}
+
+async fn converge(api: &Api, local: &LocalStream) {
+    convergence::Convergence::new(&api.cluster, api.accounts.clone(), api.infos.clone())
+        .run(local)
+        .await;
 }
 
 /// The status for waiting pulls. Clients retry after a leader change, and stop after a deletion.

@@ -12,6 +12,7 @@ use consensus::NodeId;
 use futures::future::join_all;
 
 use crate::cluster::Cluster;
+use crate::cluster::Servers;
 use crate::cluster::meta_group::MetaGroup;
 use crate::env::Env;
 use crate::level::Level;
@@ -31,8 +32,8 @@ pub(super) fn accepted(env: &Env) -> Level {
 }
 
 /// Activates the level that the store allows.
-pub(super) fn activate(cluster: &Arc<Cluster>) {
-    let (env, stored) = (&cluster.env, cluster.meta.stored_level());
+pub(super) fn activate(env: &Env, meta: &MetaGroup) {
+    let stored = meta.stored_level();
     env.level.set(match env.is_clustered() {
         true => stored,
         false => stored.max(accepted(env).min(UNRECORDED_MAX)),
@@ -47,38 +48,83 @@ pub(super) fn activate(cluster: &Arc<Cluster>) {
         .coalesce_heartbeats(env.level.get() >= Level::V3);
 }
 
-/// Runs until this server is at the newest level that it supports.
-pub(super) async fn run(cluster: Arc<Cluster>) {
-    let (env, meta) = (&cluster.env, &cluster.meta);
-    let (mut reported, mut roles) = (Vec::new(), meta.role_changes());
-    loop {
-        let committed = meta.read(MetaState::level);
-        if committed > meta.stored_level() {
-            record(&cluster.meta, committed).await;
+/// Proposes and records higher feature levels.
+pub(super) struct LevelRaiser {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+}
+
+impl LevelRaiser {
+    pub(super) fn new(cluster: &Cluster) -> LevelRaiser {
+        LevelRaiser {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
         }
-        activate(&cluster);
-        let current = env.level.get().max(committed);
-        if env.level.get() == Level::NEWEST {
-            return;
-        }
-        if meta.is_leader() && accepted(env) > current {
-            let blockers = try_raise(&cluster, current).await;
-            if !blockers.is_empty() && blockers != reported {
-                tracing::info!(
-                    level = %current,
-                    servers = blockers.join(","),
-                    "feature level is held back by servers that are offline, older or pinned"
-                );
+    }
+
+    /// Runs until this server is at the newest level that it supports.
+    pub(super) async fn run(self) {
+        let (env, meta) = (&self.env, &self.meta);
+        let (mut reported, mut roles) = (Vec::new(), meta.role_changes());
+        loop {
+            let committed = meta.read(MetaState::level);
+            if committed > meta.stored_level() {
+                record(&self.meta, committed).await;
             }
-            reported = blockers;
+            activate(&self.env, &self.meta);
+            let current = env.level.get().max(committed);
+            if env.level.get() == Level::NEWEST {
+                return;
+            }
+            if meta.is_leader() && accepted(env) > current {
+                let blockers = self.try_raise(current).await;
+                if !blockers.is_empty() && blockers != reported {
+                    tracing::info!(
+                        level = %current,
+                        servers = blockers.join(","),
+                        "feature level is held back by servers that are offline, older or pinned"
+                    );
+                }
+                reported = blockers;
+            }
+            // A new cluster is to have its level before its first requests.
+            tokio::select! {
+                biased;
+                () = meta.level_raised.notified() => {}
+                Ok(()) = roles.changed() => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+            }
         }
-        // A new cluster is to have its level before its first requests.
-        tokio::select! {
-            biased;
-            () = meta.level_raised.notified() => {}
-            Ok(()) = roles.changed() => {}
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
+    }
+
+    /// Proposes the highest level that all members accept. Returns the names of those that accept none above `current`.
+    async fn try_raise(&self, current: Level) -> Vec<String> {
+        let asked = self.members();
+        let levels = join_all(asked.iter().map(|node| ask(&self.env, *node))).await;
+        let level = levels.iter().copied().min().unwrap_or(current);
+        if level > current && self.members() == asked {
+            // The next round repeats a proposal that fails.
+            self.meta.propose(&MetaCommand::RaiseLevel { level }).ok();
         }
+        let answers = asked.into_iter().zip(levels);
+        let blockers = answers.filter(|(_, level)| *level <= current);
+        blockers
+            .map(|(node, _)| self.servers.server_name(node))
+            .collect()
+    }
+
+    /// All members, online or not, and the connected servers that may be about to join.
+    fn members(&self) -> BTreeSet<NodeId> {
+        let mut nodes = self.servers.connected();
+        nodes.insert(self.env.node());
+        if let Some(group) = self.meta.group() {
+            let members = group.members();
+            nodes.extend(members.voters);
+            nodes.extend(members.learners);
+        }
+        nodes
     }
 }
 
@@ -95,39 +141,8 @@ async fn record(meta: &MetaGroup, level: Level) {
     }
 }
 
-/// Proposes the highest level that all members accept. Returns the names of those that accept none above `current`.
-async fn try_raise(cluster: &Arc<Cluster>, current: Level) -> Vec<String> {
-    let asked = members(cluster);
-    let levels = join_all(asked.iter().map(|node| ask(&cluster.env, *node))).await;
-    let level = levels.iter().copied().min().unwrap_or(current);
-    if level > current && members(cluster) == asked {
-        // The next round repeats a proposal that fails.
-        cluster
-            .meta
-            .propose(&MetaCommand::RaiseLevel { level })
-            .ok();
-    }
-    let answers = asked.into_iter().zip(levels);
-    let blockers = answers.filter(|(_, level)| *level <= current);
-    blockers
-        .map(|(node, _)| cluster.servers.server_name(node))
-        .collect()
-}
-
-/// All members, online or not, and the connected servers that may be about to join.
-fn members(cluster: &Arc<Cluster>) -> BTreeSet<NodeId> {
-    let mut nodes = cluster.servers.connected();
-    nodes.insert(cluster.env.node());
-    if let Some(group) = cluster.meta.group() {
-        let members = group.members();
-        nodes.extend(members.voters);
-        nodes.extend(members.learners);
-    }
-    nodes
-}
-
 /// The level that a server accepts; the base level if it does not say.
-async fn ask(env: &Arc<Env>, node: NodeId) -> Level {
+async fn ask(env: &Env, node: NodeId) -> Level {
     if node == env.node() {
         return accepted(env);
     }

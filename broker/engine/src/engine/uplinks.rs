@@ -3,14 +3,16 @@
 //! They only go to a server whose own remote is up. When the whole cluster is cut off, its streams keep their leaders.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::NodeId;
 use parking_lot::RwLock;
 
 use super::Engine;
-use crate::cluster::{Cluster, succession};
+use crate::cluster::Registry;
+use crate::cluster::Servers;
+use crate::cluster::succession;
+use crate::env::Env;
 use crate::env::PeerCalls;
 use crate::peer::rpc;
 
@@ -50,27 +52,26 @@ impl Engine {
 }
 
 /// Hands over what this server leads in accounts whose remote is down.
-pub(super) async fn migrate(cluster: &Arc<Cluster>, uplinks: &Uplinks) {
+pub(super) async fn migrate(env: &Env, servers: &Servers, registry: &Registry, uplinks: &Uplinks) {
     let accounts = uplinks.0.read().clone();
     for (account, _) in accounts.iter().filter(|(_, is_down)| **is_down) {
-        let mut led = cluster.registry.of_account(account);
+        let mut led = registry.of_account(account);
         led.retain(|local| local.replica.is_leader());
         if led.is_empty() {
             continue;
         }
         let mut linked = Vec::new();
-        for node in cluster.env.peers.online() {
-            if uplinks.may_lead(&*cluster.env.peers, node, account).await {
+        for node in env.peers.online() {
+            if uplinks.may_lead(&*env.peers, node, account).await {
                 linked.push(node);
             }
         }
         let moves = led.iter().filter_map(|local| {
             let group = local.replica.group()?;
-            let next =
-                succession::successor(&cluster.servers, group, |node| linked.contains(&node))?;
+            let next = succession::successor(servers, group, |node| linked.contains(&node))?;
             Some(async move {
                 if local.transfer_leader(next, None).await.is_ok() {
-                    let (stream, to) = (local.replica.key().1, cluster.servers.server_name(next));
+                    let (stream, to) = (local.replica.key().1, servers.server_name(next));
                     tracing::info!(
                         account,
                         stream,

@@ -18,13 +18,17 @@ use parking_lot::Mutex;
 
 use crate::activity::Duty;
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
+use crate::cluster::Servers;
 use crate::cluster::accounts::Accounts;
+use crate::cluster::meta_group::MetaGroup;
 use crate::env::{Env, OFFERED_PERCENT};
 use crate::federation::Federation;
 use crate::meta::allowance::{self, TierUsage, UsageByAccount, replicas_of};
 use crate::peer::Space;
 use crate::replica::Replica;
 use crate::replica::quota::{Quota, Share};
+use crate::tasks::Tasks;
 use ledger::{Ledger, StreamUsage};
 use overcommit::Overcommit;
 use reports::{Report, Reporter};
@@ -36,7 +40,11 @@ type AccountQuotas = BTreeMap<(Option<u64>, bool), Arc<Quota>>;
 
 /// The remaining quotas of the streams on this server.
 pub(crate) struct Quotas {
-    cluster: Arc<Cluster>,
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    registry: Arc<Registry>,
+    tasks: Arc<Tasks>,
     accounts: Arc<Accounts>,
     federation: Arc<Federation>,
     ledger: Mutex<Ledger>,
@@ -54,12 +62,16 @@ pub(crate) struct Quotas {
 
 impl Quotas {
     pub(super) fn new(
-        cluster: Arc<Cluster>,
+        cluster: &Cluster,
         accounts: Arc<Accounts>,
         federation: Arc<Federation>,
     ) -> Arc<Self> {
         Arc::new(Quotas {
-            cluster,
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+            tasks: cluster.tasks.clone(),
             accounts,
             federation,
             ledger: Mutex::default(),
@@ -109,7 +121,7 @@ impl Quotas {
     /// Puts an account's new limits into force.
     pub(super) fn apply_limits(&self, account: &str) {
         self.has_new_limits.store(true, Ordering::Release);
-        for local in self.cluster.registry.of_account(account) {
+        for local in self.registry.of_account(account) {
             self.connect(&local.replica);
         }
         self.recount(account);
@@ -167,7 +179,7 @@ impl Quotas {
 
     /// Recomputes an account's quotas between two updates, when the ledger lags.
     fn recount(&self, account: &str) {
-        self.recompute(account, self.cluster.registry.account_usage(account));
+        self.recompute(account, self.registry.account_usage(account));
         // This may have overwritten what a concurrent update set.
         self.invalidate([account.to_owned()]);
     }
@@ -176,7 +188,7 @@ impl Quotas {
         let mut used = self.in_cluster(account, here);
         self.federation.add_usage(account, &mut used);
         let mut all = self.of_accounts.lock();
-        if !self.cluster.registry.has_account(account) {
+        if !self.registry.has_account(account) {
             all.remove(account);
         }
         // Read under the lock, so that an old limit never overwrites a new one.
@@ -207,10 +219,7 @@ impl Quotas {
         {
             allowance::add(&mut used, reported);
         }
-        let tiers = self
-            .cluster
-            .meta
-            .read(|meta| meta.streams().promises(account));
+        let tiers = self.meta.read(|meta| meta.streams().promises(account));
         let existing: usize = tiers.values().map(|tier| tier.streams).sum();
         if allowance::total(&used).streams <= existing as u64 {
             return used;
@@ -237,7 +246,7 @@ impl UsageTracker {
     pub(super) fn update(&mut self, quotas: &Quotas) {
         // Taken first, so that the ledger is at least as new as each invalidation.
         let mut stale = std::mem::take(&mut *quotas.stale.lock());
-        for (group, local) in quotas.cluster.registry.changes(Duty::CountUsage) {
+        for (group, local) in quotas.registry.changes(Duty::CountUsage) {
             let usage = local.map(|local| {
                 // An update of the stream may have changed its tier.
                 quotas.connect(&local.replica);
@@ -257,13 +266,17 @@ impl UsageTracker {
         }
         self.update_capacity(quotas);
         self.overcommit.check(quotas);
-        self.reporter
-            .report(&quotas.cluster, &mut quotas.ledger.lock());
+        self.reporter.report(
+            &quotas.env,
+            &quotas.servers,
+            &quotas.tasks,
+            &mut quotas.ledger.lock(),
+        );
     }
 
     /// Updates this server's remaining capacity, and logs when it is exhausted.
     fn update_capacity(&mut self, quotas: &Quotas) {
-        let env = &quotas.cluster.env;
+        let env = &quotas.env;
         let was_exhausted = std::mem::take(&mut self.exhausted);
         let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         let left_of = |medium| {
@@ -293,7 +306,7 @@ impl UsageTracker {
 }
 
 /// Bytes that this server offers to streams; `None` is no limit.
-fn offered(env: &Arc<Env>, storage: Storage) -> Option<u64> {
+fn offered(env: &Env, storage: Storage) -> Option<u64> {
     let offer = env.offer();
     match storage {
         Storage::Memory => Some(offer.max_memory_bytes),
@@ -303,20 +316,20 @@ fn offered(env: &Arc<Env>, storage: Storage) -> Option<u64> {
 }
 
 /// Adds stored bytes to a capacity derived from free space, so that it is the same after each start.
-pub(super) fn settle_offer(cluster: &Arc<Cluster>) {
-    if cluster.env.options.offers_free_space {
-        let stored = bytes_here(cluster, Storage::File);
-        let mut offer = cluster.env.offer.write();
+pub(super) fn settle_offer(env: &Env, registry: &Registry) {
+    if env.options.offers_free_space {
+        let stored = bytes_here(env, registry, Storage::File);
+        let mut offer = env.offer.write();
         let own = stored / 100 * OFFERED_PERCENT;
         offer.max_file_bytes = offer.max_file_bytes.saturating_add(own);
     }
 }
 
-pub(super) fn space(cluster: &Arc<Cluster>, groups: &[u64]) -> Space {
-    let offer = cluster.env.offer();
-    let free = |offered: u64, medium| offered.saturating_sub(bytes_here(cluster, medium));
+pub(super) fn space(env: &Env, registry: &Registry, groups: &[u64]) -> Space {
+    let offer = env.offer();
+    let free = |offered: u64, medium| offered.saturating_sub(bytes_here(env, registry, medium));
     let size = |group: &u64| {
-        let local = cluster.registry.of_group(*group)?;
+        let local = registry.of_group(*group)?;
         Some((*group, local.replica.read(|it| it.store().bytes())))
     };
     Space {
@@ -332,15 +345,15 @@ fn occupies(env: &Env, storage: Storage, medium: Storage) -> bool {
 }
 
 /// Bytes of messages that the replicas on this server have on a medium.
-fn bytes_here(cluster: &Arc<Cluster>, medium: Storage) -> u64 {
-    let replicas = cluster.registry.all();
+fn bytes_here(env: &Env, registry: &Registry, medium: Storage) -> u64 {
+    let replicas = registry.all();
     let sizes = replicas.iter().map(|local| {
-        local.replica.read(|machine| {
-            match occupies(&cluster.env, machine.config().storage, medium) {
+        local.replica.read(
+            |machine| match occupies(env, machine.config().storage, medium) {
                 true => machine.store().bytes(),
                 false => 0,
-            }
-        })
+            },
+        )
     });
     sizes.sum()
 }

@@ -126,7 +126,7 @@ impl Engine {
 
     /// The groups that the loss of one zone would stop. Lists up to `listed` of them.
     pub fn zones(&self, listed: usize) -> ZoneReport {
-        zones::report(&self.cluster, listed)
+        zones::report(&self.cluster.meta, listed)
     }
 
     /// Whether the server of this name, or this one, can be stopped; `None` if there is no such server.

@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::zones::{self, ZoneReport};
 use crate::cluster::Cluster;
+use crate::cluster::Servers;
 use crate::recovery::streams::Losses;
 
 /// Streams that are listed of each kind; the rest is only counted.
@@ -117,8 +118,8 @@ pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport
         }),
         members: members.collect(),
         under_replicated: super::under_replicated(cluster),
-        zones: zones::report(cluster, listed.min(LISTED_MAX)),
-        lost_quorum: lost_quorum(cluster, losses, listed.min(LISTED_MAX)),
+        zones: zones::report(&cluster.meta, listed.min(LISTED_MAX)),
+        lost_quorum: lost_quorum(&cluster.servers, losses, listed.min(LISTED_MAX)),
         ..QuorumReport::default()
     };
     let streams: Vec<_> = cluster.meta.read(|meta| {
@@ -149,16 +150,13 @@ pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport
     report
 }
 
-fn lost_quorum(cluster: &Cluster, losses: &Losses, listed: usize) -> Option<LostQuorum> {
+fn lost_quorum(servers: &Servers, losses: &Losses, listed: usize) -> Option<LostQuorum> {
     let losses = losses.lock();
     let mut report = LostQuorum::default();
     for loss in losses.iter() {
         if !loss.silent.is_empty() {
             report.undecided_count += 1;
-            let silent = loss
-                .silent
-                .iter()
-                .map(|node| cluster.servers.server_name(*node));
+            let silent = loss.silent.iter().map(|node| servers.server_name(*node));
             report.waiting_for.extend(silent);
             continue;
         }

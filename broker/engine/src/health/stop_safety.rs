@@ -11,6 +11,8 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::ReplicaProblem;
+use crate::cluster::Registry;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::{Cluster, read_index};
 use crate::meta::{META_GROUP, MetaState};
 use crate::peer::{GroupReports, rpc};
@@ -111,7 +113,7 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
         });
     });
     let mut safety = combine(&expected_before, node, &reports);
-    let unsettled = inherited + unrecorded_moves(cluster, node);
+    let unsettled = inherited + unrecorded_moves(&cluster.meta, &cluster.registry, node);
     safety.behind += unsettled;
     safety.current &= unsettled == 0 && is_meta_current;
     safety.server = cluster.servers.server_name(node);
@@ -129,14 +131,14 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
 
 /// The server's streams whose new replicas all vote, but whose move has not ended in the meta state. They still count as
 /// under-replicated, so the server must not count as current.
-fn unrecorded_moves(cluster: &Cluster, node: NodeId) -> usize {
-    let moving: Vec<(u64, Vec<NodeId>)> = cluster.meta.read(|meta| {
+fn unrecorded_moves(meta: &MetaGroup, registry: &Registry, node: NodeId) -> usize {
+    let moving: Vec<(u64, Vec<NodeId>)> = meta.read(|meta| {
         let streams = meta.streams().iter();
         let moving = streams.filter(|it| it.moving.is_some() && it.replicas.contains(&node));
         moving.map(|it| (it.group, it.replicas.clone())).collect()
     });
     let is_complete = |(group, replicas): &&(u64, Vec<NodeId>)| {
-        let local = cluster.registry.of_group(*group);
+        let local = registry.of_group(*group);
         let voters = local.and_then(|it| Some(it.replica.group()?.members().voters));
         voters.is_some_and(|voters| replicas.iter().all(|node| voters.contains(node)))
     };

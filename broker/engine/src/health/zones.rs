@@ -6,7 +6,7 @@ use consensus::NodeId;
 use jetstream::spread::{Location, critical_zone};
 use serde::Serialize;
 
-use crate::cluster::Cluster;
+use crate::cluster::meta_group::MetaGroup;
 use crate::meta::{Assignment, MetaState, StreamKey};
 
 /// The meta group's name among the streams.
@@ -35,10 +35,10 @@ pub struct ZoneDependency {
 }
 
 /// Lists up to `listed` groups.
-pub(crate) fn report(cluster: &Cluster, listed: usize) -> ZoneReport {
-    let group = cluster.meta.group();
+pub(crate) fn report(meta: &MetaGroup, listed: usize) -> ZoneReport {
+    let group = meta.group();
     let voters: Vec<NodeId> = group.iter().flat_map(|it| it.members().voters).collect();
-    cluster.meta.read(|meta| {
+    meta.read(|meta| {
         let names: BTreeSet<String> = zones(meta).into_iter().map(str::to_owned).collect();
         let servers = meta.servers().values();
         let without_zone = servers.filter(|server| Location::of(&server.tags).zone.is_none());

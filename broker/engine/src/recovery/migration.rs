@@ -10,7 +10,6 @@ use consensus::Group;
 use consensus::formation::{ClusterId, Identity, Membership};
 use jetstream::config::Storage;
 
-use crate::cluster::Cluster;
 use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::offline::Reason;
 use crate::env::Env;
@@ -25,12 +24,13 @@ const APPLY_POLL: Duration = Duration::from_millis(5);
 
 /// Migrates the store if it is a standalone one, and returns the server's identity. `id` names the cluster that results.
 pub(crate) async fn migrate_store(
-    cluster: &Arc<Cluster>,
+    env: &Env,
+    meta: &Arc<MetaGroup>,
     id: ClusterId,
     identity: Identity,
 ) -> Identity {
     loop {
-        match try_migrate(cluster, id, identity.clone()).await {
+        match try_migrate(env, meta, id, identity.clone()).await {
             Ok(identity) => return identity,
             Err(error) => tracing::error!(
                 error,
@@ -42,11 +42,11 @@ pub(crate) async fn migrate_store(
 }
 
 async fn try_migrate(
-    cluster: &Arc<Cluster>,
+    env: &Env,
+    meta: &Arc<MetaGroup>,
     id: ClusterId,
     mut identity: Identity,
 ) -> Result<Identity, String> {
-    let (env, meta) = (&cluster.env, &cluster.meta);
     if !env.consensus.is_local(META_GROUP) {
         return Ok(identity);
     }

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use consensus::GroupId;
 
-use crate::cluster::Cluster;
+use crate::cluster::Registry;
+use crate::cluster::meta_group::MetaGroup;
 use crate::env::Env;
 use crate::replica::{Replica, groups_with_files};
 
 /// The meta state must be current.
-pub(crate) async fn delete_all(cluster: &Cluster) {
-    let (env, registry) = (&cluster.env, &cluster.registry);
+pub(crate) async fn delete_all(env: &Arc<Env>, meta: &MetaGroup, registry: &Registry) {
     let remaining: BTreeSet<u64> =
-        (cluster.meta).read(|meta| meta.streams().iter().map(|stream| stream.group).collect());
+        meta.read(|meta| meta.streams().iter().map(|stream| stream.group).collect());
     // The others are tombstones, which are kept as long as their streams.
     let is_log =
         |group: &GroupId| !remaining.contains(&group.0) || !env.consensus.is_retired(*group);
@@ -30,7 +30,7 @@ pub(crate) async fn delete_all(cluster: &Cluster) {
     for group in stored {
         if registry.of_group(group).is_none()
             && env.consensus.group(GroupId(group)).is_none()
-            && cluster.meta.read(|meta| meta.has_left(group, env.node()))
+            && meta.read(|meta| meta.has_left(group, env.node()))
         {
             tracing::warn!(group, "deleting orphaned data of a removed stream");
             delete(env, GroupId(group), remaining.contains(&group)).await;

@@ -9,11 +9,15 @@ use consensus::{GroupId, NodeId, OpenError, Release, Start};
 use super::{migration, standalone};
 use crate::activity::Duty;
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
+use crate::cluster::Servers;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
 use crate::env::Env;
 use crate::meta::{Assignment, META_GROUP, StreamKey};
 use crate::peer::rpc;
 use crate::replica::{self, Replica, repair};
+use crate::tasks::Tasks;
 
 /// How long a leader may take to release a replica.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,231 +25,247 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CHECKS_PER_REPAIR: u32 = 8;
 
-/// Watches the meta group's replica, and repairs corrupt messages. The reconciler watches the streams' replicas.
-pub(crate) async fn run(cluster: Arc<Cluster>) {
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-    for check in (1..=CHECKS_PER_REPAIR).cycle() {
-        ticks.tick().await;
-        reopen_meta(&cluster).await;
-        if check == CHECKS_PER_REPAIR {
-            repair_messages(&cluster);
+/// Reopens and repairs this server's replicas.
+pub(crate) struct ReplicaRecovery {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    registry: Arc<Registry>,
+    tasks: Arc<Tasks>,
+}
+
+impl ReplicaRecovery {
+    pub(crate) fn new(cluster: &Cluster) -> ReplicaRecovery {
+        ReplicaRecovery {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+            tasks: cluster.tasks.clone(),
         }
     }
-}
 
-/// Fetches known corrupt messages from other replicas, before a client needs them.
-fn repair_messages(cluster: &Arc<Cluster>) {
-    let is_repairable = |replica: &Replica| {
-        let has_others = replica.assignment.read().replicas.len() > 1;
-        has_others && !repair::known(replica).is_empty()
-    };
-    for local in cluster.registry.due_while(Duty::Repair, is_repairable) {
-        cluster
-            .tasks
-            .spawn(repair::repair_known(Arc::clone(&local.replica)));
-    }
-}
-
-/// Reopens the meta group's replica if it has stopped.
-async fn reopen_meta(cluster: &Arc<Cluster>) {
-    let meta = &cluster.meta;
-    let Some(group) = meta.group().filter(consensus::Group::is_stopped) else {
-        return;
-    };
-    tracing::error!("meta group replica stopped; reopening it");
-    group.halt().await;
-    if cluster.env.is_clustered() {
-        open_meta(cluster, Start::Join).await;
-    } else {
-        match cluster.env.consensus.local(META_GROUP, meta.clone()).await {
-            Ok(group) => meta.attach(group, &cluster.env.executions),
-            Err(error) => tracing::error!(%error, "cannot open the meta group"),
-        }
-    }
-}
-
-/// Opens the meta group's replica, retrying until it succeeds.
-pub(crate) async fn open_meta(cluster: &Arc<Cluster>, start: Start) {
-    let (consensus, meta) = (&cluster.env.consensus, &cluster.meta);
-    let mut wait = FIRST_WAIT;
-    let mut start = start;
-    loop {
-        match consensus
-            .replicated(META_GROUP, start.clone(), meta.clone())
-            .await
-        {
-            Ok(group) => return meta.attach(group, &cluster.env.executions),
-            Err(OpenError::Damaged(_)) => {
-                tracing::error!(
-                    "meta group log is corrupt; asking the other servers to let this replica rejoin"
-                );
-                if let Some(release) = ask_release(cluster, META_GROUP).await {
-                    meta.is_rejoining.store(true, Ordering::Relaxed);
-                    start = Start::Rejoin(release);
-                    continue;
-                }
+    /// Watches the meta group's replica, and repairs corrupt messages. The reconciler watches the streams' replicas.
+    pub(crate) async fn run(self) {
+        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+        for check in (1..=CHECKS_PER_REPAIR).cycle() {
+            ticks.tick().await;
+            self.reopen_meta().await;
+            if check == CHECKS_PER_REPAIR {
+                self.repair_messages();
             }
-            Err(error) => tracing::error!(%error, "cannot open the meta group"),
         }
-        tokio::time::sleep(wait).await;
-        wait = (wait * 2).min(LONGEST_WAIT);
     }
-}
 
-/// Opens a closed replica. `missing` is a corrupt message that its log cannot be applied without. `start` overrides
-/// [`start_of`].
-pub(crate) async fn reopen(
-    cluster: &Arc<Cluster>,
-    assignment: Assignment,
-    missing: Option<u64>,
-    start: Option<Start>,
-) -> Result<Arc<Replica>, Reason> {
-    let group = assignment.group_id();
-    let others = assignment.holders().any(|node| node != cluster.env.node());
-    let is_volatile = replica::is_volatile(&cluster.env, &assignment);
-    convert_group(&cluster.env, &assignment).await?;
-    let opened = Replica::open(cluster.env.clone(), assignment.clone());
-    let replica = match opened {
-        Ok(replica) => replica,
-        Err(error) if error.is_damage() && others => {
-            return rebuild(cluster, assignment).await;
-        }
-        Err(error) => return Err(error.into()),
-    };
-    if is_volatile {
-        replica.attach_volatile();
-        return Ok(replica);
-    }
-    let home = replica.come_home().await;
-    home.map_err(|error| error.to_string())?;
-    let consensus = &cluster.env.consensus;
-    if !cluster.env.is_clustered() {
-        let group = consensus.local(group, replica.clone()).await;
-        replica.attach(group.map_err(|error| error.to_string())?);
-        return Ok(replica);
-    }
-    if let Some(seq) = missing.filter(|_| others) {
-        let restored = crate::replica::repair::restore(&replica, seq).await;
-        if !restored.map_err(|error| error.to_string())? {
-            // The others have removed it since, so only their state has its effects.
-            drop(replica);
-            return rebuild(cluster, assignment).await;
+    /// Fetches known corrupt messages from other replicas, before a client needs them.
+    fn repair_messages(&self) {
+        let is_repairable = |replica: &Replica| {
+            let has_others = replica.assignment.read().replicas.len() > 1;
+            has_others && !repair::known(replica).is_empty()
+        };
+        for local in self.registry.due_while(Duty::Repair, is_repairable) {
+            self.tasks
+                .spawn(repair::repair_known(Arc::clone(&local.replica)));
         }
     }
-    let start = start.unwrap_or_else(|| start_of(&cluster.env, &assignment));
-    let group = match consensus.replicated(group, start, replica.clone()).await {
-        Err(OpenError::Damaged(group)) if others => {
-            let release = ask_release(cluster, group)
+
+    /// Reopens the meta group's replica if it has stopped.
+    async fn reopen_meta(&self) {
+        let meta = &self.meta;
+        let Some(group) = meta.group().filter(consensus::Group::is_stopped) else {
+            return;
+        };
+        tracing::error!("meta group replica stopped; reopening it");
+        group.halt().await;
+        if self.env.is_clustered() {
+            self.open_meta(Start::Join).await;
+        } else {
+            match self.env.consensus.local(META_GROUP, meta.clone()).await {
+                Ok(group) => meta.attach(group, &self.env.executions),
+                Err(error) => tracing::error!(%error, "cannot open the meta group"),
+            }
+        }
+    }
+
+    /// Opens the meta group's replica, retrying until it succeeds.
+    pub(crate) async fn open_meta(&self, start: Start) {
+        let (consensus, meta) = (&self.env.consensus, &self.meta);
+        let mut wait = FIRST_WAIT;
+        let mut start = start;
+        loop {
+            match consensus
+                .replicated(META_GROUP, start.clone(), meta.clone())
+                .await
+            {
+                Ok(group) => return meta.attach(group, &self.env.executions),
+                Err(OpenError::Damaged(_)) => {
+                    tracing::error!(
+                        "meta group log is corrupt; asking the other servers to let this replica rejoin"
+                    );
+                    if let Some(release) = self.ask_release(META_GROUP).await {
+                        meta.is_rejoining.store(true, Ordering::Relaxed);
+                        start = Start::Rejoin(release);
+                        continue;
+                    }
+                }
+                Err(error) => tracing::error!(%error, "cannot open the meta group"),
+            }
+            tokio::time::sleep(wait).await;
+            wait = (wait * 2).min(LONGEST_WAIT);
+        }
+    }
+
+    /// Opens a closed replica. `missing` is a corrupt message that its log cannot be applied without. `start` overrides
+    /// [`start_of`].
+    pub(crate) async fn reopen(
+        &self,
+
+        assignment: Assignment,
+        missing: Option<u64>,
+        start: Option<Start>,
+    ) -> Result<Arc<Replica>, Reason> {
+        let group = assignment.group_id();
+        let others = assignment.holders().any(|node| node != self.env.node());
+        let is_volatile = replica::is_volatile(&self.env, &assignment);
+        convert_group(&self.env, &assignment).await?;
+        let opened = Replica::open(self.env.clone(), assignment.clone());
+        let replica = match opened {
+            Ok(replica) => replica,
+            Err(error) if error.is_damage() && others => {
+                return self.rebuild(assignment).await;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        if is_volatile {
+            replica.attach_volatile();
+            return Ok(replica);
+        }
+        let home = replica.come_home().await;
+        home.map_err(|error| error.to_string())?;
+        let consensus = &self.env.consensus;
+        if !self.env.is_clustered() {
+            let group = consensus.local(group, replica.clone()).await;
+            replica.attach(group.map_err(|error| error.to_string())?);
+            return Ok(replica);
+        }
+        if let Some(seq) = missing.filter(|_| others) {
+            let restored = crate::replica::repair::restore(&replica, seq).await;
+            if !restored.map_err(|error| error.to_string())? {
+                // The others have removed it since, so only their state has its effects.
+                drop(replica);
+                return self.rebuild(assignment).await;
+            }
+        }
+        let start = start.unwrap_or_else(|| start_of(&self.env, &assignment));
+        let group = match consensus.replicated(group, start, replica.clone()).await {
+            Err(OpenError::Damaged(group)) if others => {
+                let release = self.ask_release( group)
                 .await
                 .ok_or("Raft log is corrupt; waiting for a leader to remove this replica so that it can rejoin")?;
-            let start = Start::Rejoin(release);
-            consensus.replicated(group, start, replica.clone()).await
-        }
-        opened => opened,
-    };
-    replica.attach(group.map_err(|error| error.to_string())?);
-    Ok(replica)
-}
+                let start = Start::Rejoin(release);
+                consensus.replicated(group, start, replica.clone()).await
+            }
+            opened => opened,
+        };
+        replica.attach(group.map_err(|error| error.to_string())?);
+        Ok(replica)
+    }
 
-/// Deletes a replica's files and rejoins its group with an empty one.
-async fn rebuild(cluster: &Arc<Cluster>, assignment: Assignment) -> Result<Arc<Replica>, Reason> {
-    let group = assignment.group_id();
-    let release = ask_release(cluster, group)
+    /// Deletes a replica's files and rejoins its group with an empty one.
+    async fn rebuild(&self, assignment: Assignment) -> Result<Arc<Replica>, Reason> {
+        let group = assignment.group_id();
+        let release = self.ask_release( group)
         .await
         .ok_or("replica files are corrupt; waiting for a leader to remove this replica so that it can be rebuilt")?;
-    let discarded = Replica::discard(&cluster.env, &assignment).await;
-    discarded.map_err(|error| error.to_string())?;
-    let replica = Replica::open(cluster.env.clone(), assignment)?;
-    let start = Start::Rejoin(release);
-    let group = cluster
-        .env
-        .consensus
-        .replicated(group, start, replica.clone())
-        .await;
-    replica.attach(group.map_err(|error| error.to_string())?);
-    Ok(replica)
-}
+        let discarded = Replica::discard(&self.env, &assignment).await;
+        discarded.map_err(|error| error.to_string())?;
+        let replica = Replica::open(self.env.clone(), assignment)?;
+        let start = Start::Rejoin(release);
+        let group = self
+            .env
+            .consensus
+            .replicated(group, start, replica.clone())
+            .await;
+        replica.attach(group.map_err(|error| error.to_string())?);
+        Ok(replica)
+    }
 
-/// Asks the group's leader, whichever peer that is, to remove this server's replica.
-async fn ask_release(cluster: &Arc<Cluster>, group: GroupId) -> Option<Release> {
-    let peers = cluster.servers.connected();
-    let request = rpc::ReleaseReplica { group: group.0 };
-    let peer_calls = &*cluster.env.peers;
-    let calls: Vec<_> = peers
-        .into_iter()
-        .map(|peer| rpc::call(peer_calls, peer, &request, RELEASE_TIMEOUT))
-        .collect();
-    for call in calls {
-        if let Some(Some(release)) = call.await {
-            return Some(release);
+    /// Asks the group's leader, whichever peer that is, to remove this server's replica.
+    async fn ask_release(&self, group: GroupId) -> Option<Release> {
+        let peers = self.servers.connected();
+        let request = rpc::ReleaseReplica { group: group.0 };
+        let peer_calls = &*self.env.peers;
+        let calls: Vec<_> = peers
+            .into_iter()
+            .map(|peer| rpc::call(peer_calls, peer, &request, RELEASE_TIMEOUT))
+            .collect();
+        for call in calls {
+            if let Some(Some(release)) = call.await {
+                return Some(release);
+            }
+        }
+        None
+    }
+
+    /// Handles [`rpc::ReleaseReplica`].
+    pub(crate) async fn release(&self, group: GroupId, node: NodeId) -> Option<Release> {
+        let group = match group {
+            META_GROUP => self.meta.group(),
+            group => self.env.consensus.group(group),
+        }?;
+        if group.leader() != Some(self.env.node()) {
+            return None;
+        }
+        let released = group.release(node).await;
+        let name = self.servers.server_name(node);
+        match released {
+            Ok(release) => {
+                tracing::warn!(group = %group.id(), server = name, "removed corrupt replica from its Raft group so that it can rejoin");
+                Some(release)
+            }
+            Err(error) => {
+                tracing::warn!(group = %group.id(), server = name, %error, "cannot remove corrupt replica from its Raft group");
+                None
+            }
         }
     }
-    None
-}
 
-/// Handles [`rpc::ReleaseReplica`].
-pub(crate) async fn release(
-    cluster: &Arc<Cluster>,
-    group: GroupId,
-    node: NodeId,
-) -> Option<Release> {
-    let group = match group {
-        META_GROUP => cluster.meta.group(),
-        group => cluster.env.consensus.group(group),
-    }?;
-    if group.leader() != Some(cluster.env.node()) {
-        return None;
-    }
-    let released = group.release(node).await;
-    let name = cluster.servers.server_name(node);
-    match released {
-        Ok(release) => {
-            tracing::warn!(group = %group.id(), server = name, "removed corrupt replica from its Raft group so that it can rejoin");
-            Some(release)
-        }
-        Err(error) => {
-            tracing::warn!(group = %group.id(), server = name, %error, "cannot remove corrupt replica from its Raft group");
-            None
-        }
-    }
-}
-
-/// Clears the WAL's corruption report once no replica needs it. The meta state must be current.
-pub(crate) fn settle_wal_damage(cluster: &Arc<Cluster>) {
-    let wal = &cluster.env.wal;
-    if !wal.damaged().is_empty() && is_damage_settled(cluster) {
-        tracing::warn!(
-            "WAL corruption handled: every affected replica has recovered or is offline and \
+    /// Clears the WAL's corruption report once no replica needs it. The meta state must be current.
+    pub(crate) fn settle_wal_damage(&self) {
+        let wal = &self.env.wal;
+        if !wal.damaged().is_empty() && self.is_damage_settled() {
+            tracing::warn!(
+                "WAL corruption handled: every affected replica has recovered or is offline and \
              marked corrupt"
-        );
-        wal.damage_handled();
-    }
-}
-
-/// Whether every assigned replica is either open, or offline with its loss recorded in the WAL.
-fn is_damage_settled(cluster: &Arc<Cluster>) -> bool {
-    let here = cluster.env.node();
-    let expected: Vec<(StreamKey, u64)> = cluster.meta.read(|meta| {
-        let held = meta
-            .streams()
-            .iter()
-            .filter(|stream| stream.is_held_by(here));
-        held.map(|stream| (stream.key(), stream.group)).collect()
-    });
-
-    let is_open = |group| {
-        cluster
-            .registry
-            .of_group(group)
-            .is_some_and(|local| local.replica.is_attached())
-    };
-    expected.iter().all(|stream| {
-        if cluster.registry.offline.is_known(&stream.0) {
-            let written = cluster.env.wal.remember_loss(GroupId(stream.1));
-            return written.unwrap_or(false);
+            );
+            wal.damage_handled();
         }
-        is_open(stream.1)
-    })
+    }
+
+    /// Whether every assigned replica is either open, or offline with its loss recorded in the WAL.
+    fn is_damage_settled(&self) -> bool {
+        let here = self.env.node();
+        let expected: Vec<(StreamKey, u64)> = self.meta.read(|meta| {
+            let held = meta
+                .streams()
+                .iter()
+                .filter(|stream| stream.is_held_by(here));
+            held.map(|stream| (stream.key(), stream.group)).collect()
+        });
+
+        let is_open = |group| {
+            self.registry
+                .of_group(group)
+                .is_some_and(|local| local.replica.is_attached())
+        };
+        expected.iter().all(|stream| {
+            if self.registry.offline.is_known(&stream.0) {
+                let written = self.env.wal.remember_loss(GroupId(stream.1));
+                return written.unwrap_or(false);
+            }
+            is_open(stream.1)
+        })
+    }
 }
 
 /// Converts a closed replica's group between local and replicated, to match how this server runs now.

@@ -7,27 +7,30 @@ use jetstream::ApiError;
 use jetstream::api::RescueRequest;
 
 use super::standalone;
-use crate::cluster::Cluster;
+use crate::cluster::Servers;
+use crate::env::Env;
+use std::sync::Arc;
 
 /// Always an error. If the quorum is lost, it permits a standalone start, and the error explains the steps.
-pub(crate) async fn handle(cluster: &Cluster, group: &Group, request: RescueRequest) -> ApiError {
+pub(crate) async fn handle(
+    env: &Arc<Env>,
+    servers: &Servers,
+    group: &Group,
+    request: RescueRequest,
+) -> ApiError {
     let voters = group.members().voters;
-    let has_leader = cluster.servers.meta_leader().is_some();
-    if let Some(reason) = reason(&request, &voters, has_leader, cluster.env.node()) {
+    let has_leader = servers.meta_leader().is_some();
+    if let Some(reason) = reason(&request, &voters, has_leader, env.node()) {
         return ApiError::cluster_rescue(reason);
     }
-    let missing = voters
-        .iter()
-        .filter(|node| !cluster.servers.is_online(**node));
-    let missing: Vec<String> = missing
-        .map(|node| cluster.servers.server_name(*node))
-        .collect();
+    let missing = voters.iter().filter(|node| !servers.is_online(**node));
+    let missing: Vec<String> = missing.map(|node| servers.server_name(*node)).collect();
     if voters.len() - missing.len() >= quorum(voters.len()) {
         return ApiError::cluster_rescue(
             "a quorum is connected and will elect a leader without a rescue",
         );
     }
-    match standalone::permit(&cluster.env).await {
+    match standalone::permit(env).await {
         Ok(()) => ApiError::cluster_rescue(advice(voters.len(), &missing)),
         Err(error) => ApiError::cluster_rescue(error),
     }

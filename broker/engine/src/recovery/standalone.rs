@@ -11,7 +11,7 @@ use std::time::Duration;
 use consensus::{GroupId, Machine, MachineError, NodeId, OpenError, StorageError};
 use storage::fs::write_file_atomic;
 
-use crate::cluster::Cluster;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::offline::Reason;
 use crate::env::Env;
 use crate::meta::{Assignment, MetaCommand};
@@ -84,18 +84,15 @@ pub(crate) async fn convert_stream(env: &Arc<Env>, assignment: &Assignment) -> R
 
 /// Removes the other servers from the meta state, and assigns each stream that is here to this server alone. Streams
 /// that only others had stay listed until an administrator deletes them.
-pub(crate) async fn remove_other_servers(cluster: Arc<Cluster>) {
-    let here = cluster.env.node();
-    let gone: Vec<NodeId> = cluster
-        .meta
-        .read(|meta| meta.servers().keys().copied().collect());
+pub(crate) async fn remove_other_servers(meta: Arc<MetaGroup>, here: NodeId) {
+    let gone: Vec<NodeId> = meta.read(|meta| meta.servers().keys().copied().collect());
     for node in gone {
         // A failure is harmless: a standalone server contacts none of them.
         let command = MetaCommand::RemoveServer { node };
-        cluster.meta.propose(&command).ok();
+        meta.propose(&command).ok();
     }
     loop {
-        let shared: Vec<Assignment> = cluster.meta.read(|meta| {
+        let shared: Vec<Assignment> = meta.read(|meta| {
             let held = meta
                 .streams()
                 .iter()
@@ -109,7 +106,7 @@ pub(crate) async fn remove_other_servers(cluster: Arc<Cluster>) {
         for stream in shared {
             for command in assign_to_survivor(stream, here) {
                 // The next batch repeats a proposal that fails.
-                cluster.meta.propose(&command).ok();
+                meta.propose(&command).ok();
             }
         }
         tokio::time::sleep(BATCH_INTERVAL).await;

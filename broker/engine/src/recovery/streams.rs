@@ -12,8 +12,10 @@ use futures::future::join_all;
 
 use super::lost_quorum::{Affected, Loss};
 use crate::cluster::Cluster;
+use crate::cluster::LocalMember;
 use crate::cluster::Registry;
 use crate::cluster::meta_group::MetaGroup;
+use crate::env::Env;
 use crate::meta::MetaCommand;
 use crate::peer::{LogEnd, rpc};
 
@@ -27,122 +29,144 @@ const CONTINUING: &str = "its quorum is permanently lost; reopening it as the on
 pub(crate) type Losses = parking_lot::Mutex<Vec<Loss>>;
 type VoterSets = Vec<BTreeSet<NodeId>>;
 
-pub(crate) async fn run(cluster: Arc<Cluster>, losses: Arc<Losses>) {
-    loop {
-        tokio::time::sleep(ROUND_INTERVAL).await;
-        let waiting = match cluster.meta.is_leader() {
-            true => round(&cluster).await,
-            false => Vec::new(),
-        };
-        let count = |losses: &[Loss]| losses.iter().filter(|it| it.silent.is_empty()).count();
-        let streams = count(&waiting);
-        let before = std::mem::replace(&mut *losses.lock(), waiting);
-        if streams > count(&before) {
-            tracing::error!(
-                streams,
-                "streams have permanently lost their quorum; see lost_quorum on this server's /quorumz"
-            );
-        }
-    }
+/// On the meta leader: continues streams whose quorum is lost for good.
+pub(crate) struct QuorumRecovery {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    member: Arc<LocalMember>,
+    registry: Arc<Registry>,
+    losses: Arc<Losses>,
 }
 
-/// Returns the losses that wait for an approval or an answer.
-async fn round(cluster: &Arc<Cluster>) -> Vec<Loss> {
-    let fenced = cluster.meta.read(|meta| meta.fenced_stores().clone());
-    let affected = affected(cluster);
-    let mut asked: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
-    for stream in &affected {
-        for node in &stream.remaining {
-            asked.entry(*node).or_default().push(stream.group);
+impl QuorumRecovery {
+    pub(crate) fn new(cluster: &Cluster, losses: Arc<Losses>) -> QuorumRecovery {
+        QuorumRecovery {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            member: cluster.member.clone(),
+            registry: cluster.registry.clone(),
+            losses,
         }
     }
-    let asked = asked.iter();
-    let answers = asked.map(|(node, groups)| ask(cluster, *node, groups, &fenced));
-    let ends = join_all(answers).await.into_iter().flatten().collect();
-    let (recoverable, waiting): (Vec<_>, _) = affected
-        .into_iter()
-        .filter_map(|stream| stream.assess(&ends))
-        .partition(|loss| loss.is_recoverable(&fenced));
-    let mut survivors: BTreeMap<NodeId, Vec<(u64, VoterSets)>> = BTreeMap::new();
-    for Loss {
-        stream, survivor, ..
-    } in recoverable
-    {
-        match survivor {
-            Some((node, end)) => {
-                let groups = survivors.entry(node).or_default();
-                groups.push((stream.group, end.voter_sets));
+
+    pub(crate) async fn run(self) {
+        loop {
+            tokio::time::sleep(ROUND_INTERVAL).await;
+            let waiting = match self.meta.is_leader() {
+                true => self.round().await,
+                false => Vec::new(),
+            };
+            let count = |losses: &[Loss]| losses.iter().filter(|it| it.silent.is_empty()).count();
+            let streams = count(&waiting);
+            let before = std::mem::replace(&mut *self.losses.lock(), waiting);
+            if streams > count(&before) {
+                tracing::error!(
+                    streams,
+                    "streams have permanently lost their quorum; see lost_quorum on this server's /quorumz"
+                );
             }
-            None => remove(&cluster.meta, stream),
         }
     }
-    for (node, groups) in survivors {
-        tell(cluster, node, groups).await;
-    }
-    waiting
-}
 
-fn affected(cluster: &Cluster) -> Vec<Affected> {
-    let online = cluster.env.peers.online();
-    cluster.meta.read(|meta| {
-        let is_gone = |node: &NodeId| {
-            !meta.servers().contains_key(node)
-                && !online.contains(node)
-                && *node != cluster.env.node()
-        };
-        if !meta.streams().holders().any(|node| is_gone(&node)) {
-            return Vec::new();
-        }
-        let streams = meta.streams().iter();
-        let streams = streams.filter(|stream| stream.holders().any(|node| is_gone(&node)));
-        let affected = streams.map(|stream| {
-            let (gone, remaining): (_, BTreeSet<_>) = stream.holders().partition(is_gone);
-            Affected {
-                key: stream.key(),
-                group: stream.group,
-                founders: stream.founders.clone(),
-                gone,
-                remaining,
+    /// Returns the losses that wait for an approval or an answer.
+    async fn round(&self) -> Vec<Loss> {
+        let fenced = self.meta.read(|meta| meta.fenced_stores().clone());
+        let affected = self.affected();
+        let mut asked: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
+        for stream in &affected {
+            for node in &stream.remaining {
+                asked.entry(*node).or_default().push(stream.group);
             }
-        });
-        affected.collect()
-    })
-}
-
-async fn ask(
-    cluster: &Cluster,
-    node: NodeId,
-    groups: &[u64],
-    fenced: &BTreeSet<NodeId>,
-) -> Vec<((u64, NodeId), LogEnd)> {
-    let mut ends = Vec::new();
-    for groups in groups.chunks(GROUPS_PER_RPC) {
-        if node == cluster.env.node() {
-            ends.extend(log_ends(cluster, groups, fenced));
-            continue;
         }
-        let request = rpc::LogEnds {
-            groups: groups.to_vec(),
-            fenced: fenced.clone(),
-        };
-        let answer = rpc::call(&*cluster.env.peers, node, &request, RPC_TIMEOUT);
-        match answer.await {
-            Some(answer) => ends.extend(answer),
-            None => break,
+        let asked = asked.iter();
+        let answers = asked.map(|(node, groups)| self.ask(*node, groups, &fenced));
+        let ends = join_all(answers).await.into_iter().flatten().collect();
+        let (recoverable, waiting): (Vec<_>, _) = affected
+            .into_iter()
+            .filter_map(|stream| stream.assess(&ends))
+            .partition(|loss| loss.is_recoverable(&fenced));
+        let mut survivors: BTreeMap<NodeId, Vec<(u64, VoterSets)>> = BTreeMap::new();
+        for Loss {
+            stream, survivor, ..
+        } in recoverable
+        {
+            match survivor {
+                Some((node, end)) => {
+                    let groups = survivors.entry(node).or_default();
+                    groups.push((stream.group, end.voter_sets));
+                }
+                None => remove(&self.meta, stream),
+            }
         }
+        for (node, groups) in survivors {
+            self.tell(node, groups).await;
+        }
+        waiting
     }
-    let ends = ends.into_iter();
-    ends.map(|(group, end)| ((group, node), end)).collect()
-}
 
-async fn tell(cluster: &Cluster, node: NodeId, groups: Vec<(u64, VoterSets)>) {
-    if node == cluster.env.node() {
-        return force_single_voter(&cluster.registry, groups);
+    fn affected(&self) -> Vec<Affected> {
+        let online = self.env.peers.online();
+        self.meta.read(|meta| {
+            let is_gone = |node: &NodeId| {
+                !meta.servers().contains_key(node)
+                    && !online.contains(node)
+                    && *node != self.env.node()
+            };
+            if !meta.streams().holders().any(|node| is_gone(&node)) {
+                return Vec::new();
+            }
+            let streams = meta.streams().iter();
+            let streams = streams.filter(|stream| stream.holders().any(|node| is_gone(&node)));
+            let affected = streams.map(|stream| {
+                let (gone, remaining): (_, BTreeSet<_>) = stream.holders().partition(is_gone);
+                Affected {
+                    key: stream.key(),
+                    group: stream.group,
+                    founders: stream.founders.clone(),
+                    gone,
+                    remaining,
+                }
+            });
+            affected.collect()
+        })
     }
-    for groups in groups.chunks(GROUPS_PER_RPC) {
-        let groups = groups.to_vec();
-        let request = rpc::ForceSingleVoter { groups };
-        rpc::call(&*cluster.env.peers, node, &request, RPC_TIMEOUT).await;
+
+    async fn ask(
+        &self,
+
+        node: NodeId,
+        groups: &[u64],
+        fenced: &BTreeSet<NodeId>,
+    ) -> Vec<((u64, NodeId), LogEnd)> {
+        let mut ends = Vec::new();
+        for groups in groups.chunks(GROUPS_PER_RPC) {
+            if node == self.env.node() {
+                ends.extend(log_ends(&self.member, &self.registry, groups, fenced));
+                continue;
+            }
+            let request = rpc::LogEnds {
+                groups: groups.to_vec(),
+                fenced: fenced.clone(),
+            };
+            let answer = rpc::call(&*self.env.peers, node, &request, RPC_TIMEOUT);
+            match answer.await {
+                Some(answer) => ends.extend(answer),
+                None => break,
+            }
+        }
+        let ends = ends.into_iter();
+        ends.map(|(group, end)| ((group, node), end)).collect()
+    }
+
+    async fn tell(&self, node: NodeId, groups: Vec<(u64, VoterSets)>) {
+        if node == self.env.node() {
+            return force_single_voter(&self.registry, groups);
+        }
+        for groups in groups.chunks(GROUPS_PER_RPC) {
+            let groups = groups.to_vec();
+            let request = rpc::ForceSingleVoter { groups };
+            rpc::call(&*self.env.peers, node, &request, RPC_TIMEOUT).await;
+        }
     }
 }
 
@@ -167,15 +191,16 @@ fn remove(meta: &MetaGroup, stream: Affected) {
 
 /// Answers [`rpc::LogEnds`]. A fenced store could otherwise still extend one of the logs that are compared.
 pub(crate) fn log_ends(
-    cluster: &Cluster,
+    member: &LocalMember,
+    registry: &Registry,
     groups: &[u64],
     fenced: &BTreeSet<NodeId>,
 ) -> Vec<(u64, LogEnd)> {
-    if !fenced.is_subset(&cluster.member.lineage.borrow().fenced_stores) {
+    if !fenced.is_subset(&member.lineage.borrow().fenced_stores) {
         return Vec::new();
     }
     let end_of = |id: &u64| {
-        let local = cluster.registry.of_group(*id)?;
+        let local = registry.of_group(*id)?;
         let group = local.replica.group().filter(|group| !group.is_stopped())?;
         let (progress, state) = (
             group.progress(),

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::Job;
 use crate::cluster::Cluster;
+use crate::cluster::Registry;
 use crate::cluster::meta_group::MetaGroup;
 use crate::meta::StreamKey;
 use crate::replica::Replica;
@@ -149,25 +150,32 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
 }
 
 /// What leaders have sent to this server's replica of the group that decides, see [`Group::taken`].
-pub fn taken(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> u64 {
-    let local = cluster
-        .registry
+pub fn taken(
+    meta: &MetaGroup,
+    registry: &Registry,
+    account: &str,
+    request: &ApiRequest<'_>,
+) -> u64 {
+    let local = registry
         .get(account, request.stream)
         .filter(|_| is_for_stream(request.verb));
     match local {
         Some(local) => local.replica.group().map_or(0, Group::taken),
-        None => cluster.meta.group().map_or(0, |group| group.taken()),
+        None => meta.group().map_or(0, |group| group.taken()),
     }
 }
 
 /// Whether this server answered such requests until a moment ago.
-pub fn has_just_led(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> bool {
-    let meta = &cluster.meta;
+pub fn has_just_led(
+    meta: &MetaGroup,
+    registry: &Registry,
+    account: &str,
+    request: &ApiRequest<'_>,
+) -> bool {
     let ended = match is_for_stream(request.verb)
         && meta.read(|meta| meta.stream(account, request.stream).is_some())
     {
-        true => cluster
-            .registry
+        true => registry
             .get(account, request.stream)
             .and_then(|local| local.replica.leadership_ended()),
         false => meta.leadership_ended(),

@@ -105,8 +105,8 @@ impl Router {
         let cluster = &self.cluster;
         // A server that has just been started may be the only one that got it: others do not hear its clients yet.
         let is_starting = !cluster.member.is_ready() && job.connection != 0;
-        let has_led = has_just_led(cluster, &job.account, &request);
-        let taken_before = taken(cluster, &job.account, &request);
+        let has_led = has_just_led(&cluster.meta, &cluster.registry, &job.account, &request);
+        let taken_before = taken(&cluster.meta, &cluster.registry, &job.account, &request);
         let connected_before = cluster.servers.connected();
         let leaders = self.next_leaders(&job, deadline).await;
         let (here, is_read) = (cluster.env.node(), is_read(request.verb));
@@ -124,7 +124,9 @@ impl Router {
                 ..Outgoing::new(job.subject, job.payload)
             };
             cluster.env.bus.publish(&job.account, &[request]);
-        } else if is_read || taken(cluster, &job.account, &request) == taken_before {
+        } else if is_read
+            || taken(&cluster.meta, &cluster.registry, &job.account, &request) == taken_before
+        {
             self.queue.add(job);
         }
     }
@@ -259,7 +261,7 @@ impl Router {
             return Admission::Overdue;
         }
         if !leaders.contains(&cluster.env.node()) {
-            return match has_just_led(cluster, &job.account, request) {
+            return match has_just_led(&cluster.meta, &cluster.registry, &job.account, request) {
                 true => Admission::Late,
                 false => Admission::Serve,
             };

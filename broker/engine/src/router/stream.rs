@@ -87,7 +87,11 @@ impl StreamRoutes {
                 .for_each(|request| buffer.hold(request));
         }
         if !is_handed_over {
-            waiting_pulls::dismissed(&self.router.cluster, &self.local);
+            waiting_pulls::dismissed(
+                &self.router.cluster.env,
+                &self.router.cluster.tasks,
+                &self.local,
+            );
         }
     }
 

@@ -14,10 +14,12 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{OFFER_TIMEOUT, Router};
 use crate::activity::Duty;
 use crate::bus::Outgoing;
-use crate::cluster::{Cluster, Registry};
+use crate::cluster::Registry;
+use crate::env::Env;
 use crate::leader::handover::report_requests;
 use crate::leader::{Leadership, LocalStream};
 use crate::peer::{Rpc, WaitingPulls, rpc};
+use crate::tasks::Tasks;
 
 /// Time between two rounds of reports while pulls keep changing.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
@@ -52,7 +54,7 @@ pub async fn run(router: Arc<Router>) {
         }
         for (node, reports) in changes(&router.cluster.registry) {
             for request in report_requests(reports) {
-                send(&router.cluster, node, request);
+                send(&router.cluster.env, &router.cluster.tasks, node, request);
             }
         }
     }
@@ -74,19 +76,19 @@ fn changes(registry: &Registry) -> BTreeMap<NodeId, Vec<WaitingPulls>> {
     changes
 }
 
-fn send(cluster: &Cluster, node: NodeId, request: impl Rpc<Reply = ()> + 'static) {
-    let call = rpc::call(&*cluster.env.peers, node, &request, OFFER_TIMEOUT);
-    cluster.tasks.spawn(async move {
+fn send(env: &Env, tasks: &Tasks, node: NodeId, request: impl Rpc<Reply = ()> + 'static) {
+    let call = rpc::call(&*env.peers, node, &request, OFFER_TIMEOUT);
+    tasks.spawn(async move {
         call.await;
     });
 }
 
 /// On a former leader that has ended its pulls: keeps the next one from continuing them.
-pub fn dismissed(cluster: &Cluster, local: &LocalStream) {
-    local.remote_pulls.clear(cluster.env.node());
+pub fn dismissed(env: &Env, tasks: &Tasks, local: &LocalStream) {
+    local.remote_pulls.clear(env.node());
     let group = local.replica.assignment.read().group;
     for node in local.other_replicas() {
-        send(cluster, node, rpc::PullsDismissed { group });
+        send(env, tasks, node, rpc::PullsDismissed { group });
     }
 }
 

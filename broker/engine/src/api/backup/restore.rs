@@ -21,9 +21,9 @@ use stream_snapshot::{BackupReader, Item};
 use tokio::sync::mpsc;
 
 use crate::api::Api;
-use crate::api::{consumer_limits, stream_info};
+use crate::api::consumer_limits;
 use crate::bus::{Handler, Incoming, Outgoing};
-use crate::cluster::Cluster;
+use crate::cluster::Servers;
 use crate::cluster::assignment::insufficient;
 use crate::leader::LocalStream;
 use crate::level::Level;
@@ -82,7 +82,7 @@ pub async fn run(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Confirmatio
         }
         _ => {}
     }
-    abandon(&api.cluster, &local.replica).await;
+    abandon(&api.cluster.servers, &local.replica).await;
     None
 }
 
@@ -144,7 +144,7 @@ async fn receive(
                 advisory::consumers_created(&local.replica);
             }
             let info = CreateResponse {
-                info: stream_info(&api.cluster, local),
+                info: api.infos.stream_info(local),
                 did_create: false,
             };
             Some(Confirmation {
@@ -164,14 +164,13 @@ async fn receive(
 }
 
 /// Has the stream deleted. Never ends, since that ends the stream's leadership.
-async fn abandon(cluster: &Arc<Cluster>, replica: &Replica) {
+async fn abandon(servers: &Servers, replica: &Replica) {
     loop {
         let given_up = replica.request(Action::Restore(Restore::Abandon)).await;
         if let Some(Ok(_)) = given_up {
             let assignment = replica.assignment.read().clone();
             let (group, name) = (assignment.group, assignment.config.name);
-            cluster
-                .servers
+            servers
                 .abandon_restore(assignment.account, name, group)
                 .await;
         }
@@ -251,7 +250,13 @@ struct Session<'a> {
 impl<'a> Session<'a> {
     fn new(api: &Arc<Api>, local: &'a LocalStream, memory: &Arc<Share>) -> Self {
         let replicas = local.replica.read(|machine| replicas_of(machine.config()));
-        let limits = consumer_limits(&api.cluster, &api.accounts, &local.replica, replicas, false);
+        let limits = consumer_limits(
+            &api.cluster.env,
+            &api.accounts,
+            &local.replica,
+            replicas,
+            false,
+        );
         Session {
             local,
             reader: BackupReader::new(ENTRY_BYTES_MAX),

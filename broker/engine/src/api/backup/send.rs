@@ -13,7 +13,6 @@ use super::interest::Interest;
 use super::pages::Pages;
 use crate::archive::ArchiveError;
 use crate::bus::{Handler, Incoming, Outgoing};
-use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::leader::LocalStream;
 use crate::listening::Listening;
@@ -79,7 +78,7 @@ impl Failure {
 
 /// Sends all of a backup, and tells that it began and ended.
 pub async fn send(
-    cluster: Arc<Cluster>,
+    env: Arc<Env>,
     local: Arc<LocalStream>,
     request: SnapshotRequest,
     contents: Contents,
@@ -88,7 +87,7 @@ pub async fn send(
     advisory::snapshot_begun(&local.replica, &contents.state, &transfer);
     let deliver = Bytes::from(request.deliver_subject.clone());
     let mut pages = Pages::new(local.clone(), contents);
-    let outcome = stream_out(&cluster.env, &local.replica, &request, &mut pages).await;
+    let outcome = stream_out(&env, &local.replica, &request, &mut pages).await;
     let headers = match &outcome {
         Ok(()) => Builder::with_status(204, ""),
         Err(failure) => {
@@ -112,7 +111,7 @@ pub async fn send(
 }
 
 async fn stream_out(
-    env: &Arc<Env>,
+    env: &Env,
     replica: &Replica,
     request: &SnapshotRequest,
     pages: &mut Pages,

@@ -12,10 +12,16 @@ use tokio::time::{Instant, sleep};
 
 use super::{Backoff, interval};
 use crate::archive::{Archive, ArchiveError, Folder, Owners};
+use crate::cluster::LocalMember;
+use crate::cluster::Registry;
+use crate::cluster::Servers;
+use crate::cluster::meta_group::MetaGroup;
 use crate::cluster::{Cluster, read_index};
+use crate::env::Env;
 use crate::meta::MetaState;
 use crate::replica::archive::delete_strays;
 use crate::replica::has_files;
+use std::sync::Arc;
 
 /// The time between two cleanups when no stream or server is removed.
 const FULL_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -72,90 +78,115 @@ fn fingerprint(meta: &MetaState) -> (u64, BTreeSet<NodeId>, Vec<usize>) {
     )
 }
 
-pub(super) async fn run(cluster: &Cluster, archive: &Archive, owners: Owners) {
-    // The present and former members, as far as this server knows of them.
-    let mut nodes = cluster.member.founders.lock().clone();
-    nodes.insert(cluster.env.node());
-    let (mut cleaned, mut next_full, mut backoff) = (None, Instant::now(), None::<Backoff>);
-    loop {
-        let seen = cluster.meta.read(fingerprint);
-        if cluster.env.is_clustered() {
-            nodes.extend(&seen.1);
+/// Deletes the objects that no replica needs.
+pub(super) struct Cleanup {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    member: Arc<LocalMember>,
+    registry: Arc<Registry>,
+}
+
+impl Cleanup {
+    pub(super) fn new(cluster: &Cluster) -> Cleanup {
+        Cleanup {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            member: cluster.member.clone(),
+            registry: cluster.registry.clone(),
         }
-        if !backoff.is_some_and(|it| it.is_running()) {
-            let (is_full, noted) = (next_full <= Instant::now(), archive.take_folders_to_check());
-            if is_full || !noted.is_empty() || cleaned.as_ref() != Some(&seen) {
-                match clean(cluster, archive, (owners, &nodes), &noted, is_full).await {
-                    Ok(()) => {
-                        (cleaned, backoff) = (Some(seen), None);
-                        next_full = if is_full {
-                            Instant::now() + FULL_INTERVAL
-                        } else {
-                            next_full
-                        };
-                    }
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot scan the archive for orphaned objects; will retry");
-                        noted
-                            .into_iter()
-                            .for_each(|folder| archive.check_later(folder));
-                        backoff = Some(Backoff::after(backoff));
+    }
+
+    pub(super) async fn run(&self, archive: &Archive, owners: Owners) {
+        // The present and former members, as far as this server knows of them.
+        let mut nodes = self.member.founders.lock().clone();
+        nodes.insert(self.env.node());
+        let (mut cleaned, mut next_full, mut backoff) = (None, Instant::now(), None::<Backoff>);
+        loop {
+            let seen = self.meta.read(fingerprint);
+            if self.env.is_clustered() {
+                nodes.extend(&seen.1);
+            }
+            if !backoff.is_some_and(|it| it.is_running()) {
+                let (is_full, noted) =
+                    (next_full <= Instant::now(), archive.take_folders_to_check());
+                if is_full || !noted.is_empty() || cleaned.as_ref() != Some(&seen) {
+                    match self.clean(archive, (owners, &nodes), &noted, is_full).await {
+                        Ok(()) => {
+                            (cleaned, backoff) = (Some(seen), None);
+                            next_full = if is_full {
+                                Instant::now() + FULL_INTERVAL
+                            } else {
+                                next_full
+                            };
+                        }
+                        Err(error) => {
+                            tracing::warn!(%error, "cannot scan the archive for orphaned objects; will retry");
+                            noted
+                                .into_iter()
+                                .for_each(|folder| archive.check_later(folder));
+                            backoff = Some(Backoff::after(backoff));
+                        }
                     }
                 }
             }
+            sleep(interval(archive)).await;
         }
-        sleep(interval(archive)).await;
     }
-}
 
-/// A full cleanup also searches the own folders of the replicas here.
-async fn clean(
-    cluster: &Cluster,
-    archive: &Archive,
-    (owners, nodes): (Owners, &BTreeSet<NodeId>),
-    noted: &BTreeSet<Folder>,
-    is_full: bool,
-) -> Result<(), ArchiveError> {
-    let is_ours = |folder: &Folder| match folder.is_shared {
-        true => owners.contains(folder.owner),
-        false => nodes.contains(&NodeId(folder.owner)),
-    };
-    let (mut folders, mut unknown) = (Vec::new(), Vec::new());
-    for owner in archive.owners().await? {
-        match owners.contains(owner) || nodes.contains(&NodeId(owner)) {
-            true => folders.extend(archive.folders_of(owner).await?.into_iter().filter(is_ours)),
-            false => unknown.push(owner),
-        }
-    }
-    let (here, assignments) = (cluster.env.node(), cluster.meta.read(Assignments::of));
-    for folder in folders {
-        let is_own = folder == Folder::own(here, folder.group);
-        if assignments.is_deleted(folder) {
-            archive.delete(folder, archive.list(folder).await?).await?;
-        } else if let Some(local) = cluster.registry.of_group(folder.group).filter(|_| is_own) {
-            if is_full || noted.contains(&folder) {
-                delete_strays(&local.replica, archive).await?;
-            }
-        } else if assignments.has_left(folder, here) {
-            // Listed first, because the replica may come back and upload again.
-            let objects = archive.list(folder).await?;
-            read_index::catch_up(&cluster.servers)
-                .await
-                .then_some(())
-                .ok_or(ArchiveError::NotCurrent)?;
-            if cluster.meta.read(Assignments::of).has_left(folder, here)
-                && !(is_own && has_files(&cluster.env, folder.group))
-            {
-                archive.delete(folder, objects).await?;
+    /// A full cleanup also searches the own folders of the replicas here.
+    async fn clean(
+        &self,
+
+        archive: &Archive,
+        (owners, nodes): (Owners, &BTreeSet<NodeId>),
+        noted: &BTreeSet<Folder>,
+        is_full: bool,
+    ) -> Result<(), ArchiveError> {
+        let is_ours = |folder: &Folder| match folder.is_shared {
+            true => owners.contains(folder.owner),
+            false => nodes.contains(&NodeId(folder.owner)),
+        };
+        let (mut folders, mut unknown) = (Vec::new(), Vec::new());
+        for owner in archive.owners().await? {
+            match owners.contains(owner) || nodes.contains(&NodeId(owner)) {
+                true => {
+                    folders.extend(archive.folders_of(owner).await?.into_iter().filter(is_ours))
+                }
+                false => unknown.push(owner),
             }
         }
+        let (here, assignments) = (self.env.node(), self.meta.read(Assignments::of));
+        for folder in folders {
+            let is_own = folder == Folder::own(here, folder.group);
+            if assignments.is_deleted(folder) {
+                archive.delete(folder, archive.list(folder).await?).await?;
+            } else if let Some(local) = self.registry.of_group(folder.group).filter(|_| is_own) {
+                if is_full || noted.contains(&folder) {
+                    delete_strays(&local.replica, archive).await?;
+                }
+            } else if assignments.has_left(folder, here) {
+                // Listed first, because the replica may come back and upload again.
+                let objects = archive.list(folder).await?;
+                read_index::catch_up(&self.servers)
+                    .await
+                    .then_some(())
+                    .ok_or(ArchiveError::NotCurrent)?;
+                if self.meta.read(Assignments::of).has_left(folder, here)
+                    && !(is_own && has_files(&self.env, folder.group))
+                {
+                    archive.delete(folder, objects).await?;
+                }
+            }
+        }
+        if is_full && !unknown.is_empty() {
+            let folders = Vec::from_iter(unknown.iter().map(|id| format!("{id:016x}"))).join(",");
+            tracing::info!(
+                folders,
+                "the archive has folders of other or former clusters and servers, which are kept"
+            );
+        }
+        Ok(())
     }
-    if is_full && !unknown.is_empty() {
-        let folders = Vec::from_iter(unknown.iter().map(|id| format!("{id:016x}"))).join(",");
-        tracing::info!(
-            folders,
-            "the archive has folders of other or former clusters and servers, which are kept"
-        );
-    }
-    Ok(())
 }

@@ -6,10 +6,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::api::Api;
-use crate::cluster::Cluster;
+use crate::cluster::Registry;
 use crate::cluster::offline::Reason;
 use crate::engine::usage::Quotas;
 use crate::engine::{responses, supervisor};
+use crate::env::Env;
 use crate::leader::LocalStream;
 use crate::meta::{Assignment, ReplyTo};
 use crate::recovery;
@@ -31,7 +32,7 @@ pub(super) async fn open(
     if cluster.member.exclusion().is_some() {
         return;
     }
-    match register(cluster, &stream).await {
+    match register(&cluster.env, &cluster.registry, &stream).await {
         Ok(local) => {
             let (is_new, share) = (creation.is_some(), local.replica.memory_share().clone());
             if let Some(reply) = creation {
@@ -44,7 +45,7 @@ pub(super) async fn open(
             }
         }
         Err(reason) => {
-            responses::failed_to_open(cluster, &stream, creation, &reason.text);
+            responses::failed_to_open(&cluster.env, &stream, creation, &reason.text);
             cluster
                 .registry
                 .offline
@@ -58,8 +59,12 @@ pub(super) fn serve(api: &Arc<Api>, quotas: &Quotas, local: Arc<LocalStream>) {
     supervisor::spawn(api, local);
 }
 
-async fn register(cluster: &Cluster, stream: &Assignment) -> Result<Arc<LocalStream>, Reason> {
-    let (env, group) = (&cluster.env, stream.group_id());
+async fn register(
+    env: &Arc<Env>,
+    registry: &Registry,
+    stream: &Assignment,
+) -> Result<Arc<LocalStream>, Reason> {
+    let group = stream.group_id();
     recovery::replica::convert_group(env, stream).await?;
     let replica = {
         let share = env.memory.pool.share(&stream.account);
@@ -70,7 +75,7 @@ async fn register(cluster: &Cluster, stream: &Assignment) -> Result<Arc<LocalStr
         Replica::open(env.clone(), stream.clone())?
     };
     let local = LocalStream::new(replica.clone());
-    cluster.registry.insert(&local);
+    registry.insert(&local);
     if is_volatile(env, stream) {
         replica.attach_volatile();
         return Ok(local);

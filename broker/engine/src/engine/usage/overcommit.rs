@@ -15,7 +15,7 @@ pub(super) struct Overcommit {
 impl Overcommit {
     /// Visits the accounts only after a change of limits, and logs only an excess that has grown.
     pub(super) fn check(&mut self, quotas: &Quotas) {
-        let env = &quotas.cluster.env;
+        let env = &quotas.env;
         if env.is_clustered() || !quotas.has_new_limits.swap(false, Ordering::AcqRel) {
             return;
         }

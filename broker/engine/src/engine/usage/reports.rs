@@ -12,10 +12,12 @@ use futures::FutureExt;
 use tokio::time::Instant;
 
 use super::ledger::Ledger;
-use crate::cluster::Cluster;
+use crate::cluster::Servers;
+use crate::env::Env;
 use crate::level::Level;
 use crate::meta::allowance::UsageByAccount;
 use crate::peer::{Rpc, rpc};
+use crate::tasks::Tasks;
 
 /// Intervals of the report, after a change and without one.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -64,12 +66,18 @@ struct Session {
 }
 
 impl Reporter {
-    pub(super) fn report(&mut self, cluster: &Cluster, ledger: &mut Ledger) {
+    pub(super) fn report(
+        &mut self,
+        env: &Env,
+        servers: &Servers,
+        tasks: &Tasks,
+        ledger: &mut Ledger,
+    ) {
         let since = self.sent_at.map_or(INTERVAL_MAX, |at| at.elapsed());
         if since < INTERVAL_MIN {
             return;
         }
-        let peers = cluster.servers.connected();
+        let peers = servers.connected();
         self.sessions
             .retain(|peer, it| peers.contains(peer) && !it.has_failed.load(Ordering::Relaxed));
         let changed = ledger.take_changed();
@@ -80,11 +88,11 @@ impl Reporter {
         let is_full_due = self
             .full_sent_at
             .is_none_or(|at| at.elapsed() >= FULL_INTERVAL);
-        if is_full_due || cluster.env.level.get() < Level::V3 {
+        if is_full_due || env.level.get() < Level::V3 {
             self.full_sent_at = self.sent_at;
             self.sessions.clear();
         }
-        let transport = &*cluster.env.peers;
+        let transport = &*env.peers;
         for peer in peers {
             let session = self
                 .sessions
@@ -110,7 +118,7 @@ impl Reporter {
                 }
             };
             let has_failed = session.has_failed.clone();
-            cluster.tasks.spawn(async move {
+            tasks.spawn(async move {
                 has_failed.fetch_or(!is_accepted.await, Ordering::Relaxed);
             });
         }
