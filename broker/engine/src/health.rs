@@ -85,7 +85,7 @@ pub(crate) fn problem(cluster: &Cluster, key: &StreamKey) -> Option<ReplicaProbl
     // A follower's log may be ahead of its meta state instead, and only a version tells the two apart.
     let logged = local.replica.read(|machine| machine.assignment_version());
     let is_behind = local.replica.is_leader() || logged < local.replica.assignment.read().version;
-    let is_overdue = local.replica.assigned_at().elapsed() >= GRACE;
+    let is_overdue = local.replica.assignment.since().elapsed() >= GRACE;
     let differs = drift == Some(Drift::Config) && !drift::has_assigned_config(&local.replica);
     (differs && is_behind && is_overdue).then_some(ReplicaProblem::StaleConfig)
 }

@@ -173,7 +173,7 @@ impl Leadership {
             self.with_settled_consumers(replica, |consumers| consumers.finished(replica));
         let removed = async {
             loop {
-                let applied = replica.applied.notified();
+                let applied = replica.log.applied.notified();
                 let is_applied = replica.read(|machine| {
                     finished.iter().all(|(name, count)| {
                         let consumer = machine.consumers().get(name);
@@ -269,7 +269,10 @@ fn begin(local: &LocalStream) -> Arc<Leadership> {
         is_over: watch::Sender::default(),
     });
     // From here on the log's changes are noted; consumers that exist are taken from the state.
-    local.replica.set_mailbox(Some(leadership.mailbox.clone()));
+    local
+        .replica
+        .role
+        .set_mailbox(Some(leadership.mailbox.clone()));
     crate::blocking::run(local.replica.is_large(), || {
         crate::blocking::lock(&leadership.consumers).load(&local.replica)
     });
@@ -305,7 +308,7 @@ async fn lead(
     let (mut followed, mut recheck, mut intake) = (0, RECHECK_MIN, Intake::new());
     loop {
         let woken = leadership.inbox.wake.notified();
-        let applied = replica.applied.notified();
+        let applied = replica.log.applied.notified();
         let more = round(replica, leadership, &mut intake, outbox);
         let changes = leadership.with_consumers(replica, |consumers| consumers.config_changes());
         let is_changed = changes != followed;

@@ -239,7 +239,7 @@ impl Infos {
 
     /// Answers the requests that created the stream, now that it has a leader.
     pub fn announce(&self, accounts: &Accounts, local: &Arc<LocalStream>) {
-        let replies = local.replica.take_announcements();
+        let replies = local.replica.role.take_creations();
         let (account, stream) = local.replica.key();
         crate::cluster::advisory::leader_elected(&self.servers, local);
         // Whoever led before answered before it did anything else.

@@ -187,7 +187,8 @@ impl Checkpointer {
         due.extend(wal.groups_above(LOCAL_LOG_BYTES_MAX));
         due.retain(|group| {
             serving(&self.registry, *group).is_some_and(|local| {
-                wal.log(*group).size_bytes() >= LOG_PER_STATE * local.replica.checkpoint_bytes()
+                wal.log(*group).size_bytes()
+                    >= LOG_PER_STATE * local.replica.files.checkpoint_bytes()
             })
         });
         let oldest = wal.groups_in_oldest_segment(LOCAL_SEGMENTS_BYTES_MAX);
@@ -261,7 +262,7 @@ impl Checkpointer {
 /// What checkpoints would free, if that is worth their cost.
 fn garbage_bytes(replica: &Replica) -> Option<u64> {
     let bytes = replica.reclaimable_bytes();
-    (bytes > IDLE_BYTES_MAX.max(replica.checkpoint_bytes())).then_some(bytes)
+    (bytes > IDLE_BYTES_MAX.max(replica.files.checkpoint_bytes())).then_some(bytes)
 }
 
 /// Each checkpoint rewrites a bounded amount, and the one after it deletes what was replaced.

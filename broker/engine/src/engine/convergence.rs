@@ -83,7 +83,7 @@ impl Convergence {
     }
 
     async fn converge_config(&self, local: &LocalStream) {
-        let mut changes = local.replica.assignment_changes();
+        let mut changes = local.replica.assignment.changes();
         if drift::has_assigned_config(&local.replica) {
             // An earlier leader wrote these, and responded.
             local.updates.take();
@@ -155,7 +155,7 @@ impl Convergence {
         let Some(group) = replica.group().filter(|_| self.env.is_clustered()) else {
             return;
         };
-        let mut changes = replica.assignment_changes();
+        let mut changes = replica.assignment.changes();
         loop {
             changes.mark_unchanged();
             if drift::has_assigned_members(replica) {
@@ -165,7 +165,7 @@ impl Convergence {
             let assignment = replica.assignment.read().clone();
             // Waiting for a replica to catch up is pointless once it is not assigned any more.
             let superseded = async {
-                let mut changes = replica.assignment_changes();
+                let mut changes = replica.assignment.changes();
                 while replica.assignment.read().replicas == assignment.replicas {
                     changes.changed().await.ok();
                 }
@@ -240,7 +240,7 @@ impl Convergence {
         match self.servers.meta_leader() {
             Some(leader) if leader == self.env.node() => self.meta.plan().finish_move(&report),
             Some(leader) => {
-                drop(rpc::call(&*self.env.peers, leader, &report, REPORT_TIMEOUT).await)
+                rpc::call(&*self.env.peers, leader, &report, REPORT_TIMEOUT).await;
             }
             None => {}
         }

@@ -192,7 +192,7 @@ impl Reconciler {
                     self.close(key, local);
                 }
                 (Drift::Config | Drift::Members, _, Some(local)) => {
-                    return local.replica.wake_convergence();
+                    return local.replica.assignment.notify_changed();
                 }
                 // The meta state has changed since the comparison.
                 _ => yield_now().await,
@@ -372,7 +372,7 @@ impl Reconciler {
                     advisory::consumers_deleted(&local.replica);
                 }
                 if !local.replica.has_followed() {
-                    let reply = local.replica.take_announcements().pop();
+                    let reply = local.replica.role.take_creations().pop();
                     responses::deleted_before_led(
                         &self.cluster.env,
                         &self.cluster.meta,
@@ -380,8 +380,10 @@ impl Reconciler {
                         reply,
                     );
                 }
-                // The final ownership decides how its leader ends.
-                local.replica.assignment.write().ownership = stream.ownership;
+                local
+                    .replica
+                    .assignment
+                    .set_final_ownership(stream.ownership);
             }
             None => tracing::info!(
                 account = key.0,
@@ -415,8 +417,11 @@ impl Reconciler {
         self.cluster.tasks.spawn(async move {
             let (mut missing, mut start) = (None, None);
             if let Some(failed) = failed {
-                missing = failed.replica.missing();
-                start = failed.replica.lost_voters.lock().take().map(Start::Alone);
+                let reopening = std::mem::take(&mut *failed.replica.reopening.lock());
+                (missing, start) = (
+                    reopening.missing_seq,
+                    reopening.lost_voters.map(Start::Alone),
+                );
                 failed.replica.close().await;
             }
             let recovery = ReplicaRecovery::new(&cluster);

@@ -72,7 +72,7 @@ pub(super) fn respond_to(
         MetaEvent::Updated { group, reply, .. } => {
             if let Some(local) = registry.of_group(group) {
                 local.updates.push(reply);
-                local.replica.wake_convergence();
+                local.replica.assignment.notify_changed();
             }
         }
         MetaEvent::Removed { stream, reply }

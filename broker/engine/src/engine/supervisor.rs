@@ -41,7 +41,7 @@ pub(super) fn spawn(api: &Arc<Api>, local: Arc<LocalStream>) {
 
 /// Wakes the replica's task when its assignment or its group changes, which counts as activity. Never returns.
 async fn wake_on_changes(replica: &Replica) {
-    let mut assignments = replica.assignment_changes();
+    let mut assignments = replica.assignment.changes();
     // The sender lives as long as the replica.
     let assignments = async { while assignments.changed().await.is_ok() {} };
     let group = OptionFuture::from(replica.group().map(Group::watch));
@@ -72,7 +72,7 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
     let mut is_cut_over_due = false;
     while !local.replica.has_ended() {
         let freezes = std::mem::take(&mut is_cut_over_due);
-        let role_count = local.replica.role_count();
+        let role_count = local.replica.role.count();
         let leads = matches!(*roles.borrow_and_update(), Role::Leader { .. });
         let mut leader = None;
         let work = async {

@@ -97,7 +97,7 @@ impl Quotas {
             (tier, storage == Storage::File),
         );
         let is_new = !quotas.contains_key(&key);
-        replica.set_share(Share {
+        replica.admission.set_storage(Share {
             room: quotas.entry(key).or_default().clone(),
             server: self.of_server(storage).clone(),
             replicas,
@@ -424,7 +424,7 @@ mod tests {
                 ..AccountLimits::default()
             };
             engine.enable_account(testing::ACCOUNT, limits);
-            assert_eq!(replica.share().room.left(), Some(max_storage));
+            assert_eq!(replica.admission.storage().room.left(), Some(max_storage));
         }
     }
 }

@@ -35,7 +35,7 @@ fn copying(ownership: &Option<Ownership>) -> Option<&Departure> {
 
 /// Returns once the ownership differs from `known`.
 async fn changed(replica: &Replica, known: &Option<Ownership>) {
-    let mut changes = replica.assignment_changes();
+    let mut changes = replica.assignment.changes();
     while ownership(replica) == *known {
         // The sender lives as long as the replica.
         changes.changed().await.ok();

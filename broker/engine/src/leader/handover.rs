@@ -63,7 +63,7 @@ struct Suspension<'a> {
 
 impl<'a> Suspension<'a> {
     fn begin(local: &'a LocalStream, leadership: &'a Leadership) -> Self {
-        let role_count = local.replica.role_count();
+        let role_count = local.replica.role.count();
         leadership.with_settled_consumers(&local.replica, Consumers::suspend);
         Suspension {
             local,
@@ -77,12 +77,12 @@ impl<'a> Suspension<'a> {
     }
 
     fn still_leads(&self) -> bool {
-        self.local.replica.is_leader() && self.local.replica.role_count() == self.role_count
+        self.local.replica.is_leader() && self.local.replica.role.count() == self.role_count
     }
 
     async fn progress_applied(&self) {
         loop {
-            let applied = self.local.replica.applied.notified();
+            let applied = self.local.replica.log.applied.notified();
             if self.with_consumers(|it| it.is_progress_applied(&self.local.replica)) {
                 return;
             }

@@ -76,7 +76,7 @@ impl Proposal {
     fn admit(&mut self, replica: &Replica) -> bool {
         let is_out_of_ids = replica.read(|machine| machine.free_message_ids())
             < replica.publishes_in_flight() + self.messages().len();
-        let has_quota = replica.share().room.left().is_some();
+        let has_quota = replica.admission.storage().room.left().is_some();
         let total = if has_quota {
             size(replica, self.messages())
         } else {
@@ -157,7 +157,7 @@ impl Proposal {
                     true => Action::FastBatch {
                         messages,
                         replies: batch.places(),
-                        bounds: replica.batches.bounds(),
+                        bounds: replica.admission.batches.bounds(),
                     },
                     false => Action::PublishBatch(messages),
                 }

@@ -53,7 +53,7 @@ impl LocalStream {
         let Some(leadership) = self.leadership.lock().take() else {
             return;
         };
-        self.replica.set_mailbox(None);
+        self.replica.role.set_mailbox(None);
         leadership.is_over.send_replace(true);
         let mut out = Vec::new();
         crate::blocking::lock(&leadership.consumers).end(&self.replica, why, &mut out);

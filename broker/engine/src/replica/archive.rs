@@ -103,7 +103,7 @@ pub(crate) async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, 
     let mut pass = Pass {
         replica,
         archive,
-        memory: &mut *replica.archiving.memory.lock().await,
+        memory: &mut *replica.files.archiving.memory.lock().await,
         owners,
         after,
         keeps_all: after.is_none() || archive.is_homebound(group),
@@ -130,6 +130,7 @@ pub(crate) async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, 
         objects.filter(|it| !owners.contains(it.name.owner)).count()
     });
     replica
+        .files
         .archiving
         .inherited
         .store(inherited as u64, Ordering::Relaxed);
@@ -144,7 +145,7 @@ pub(crate) async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, 
 
 /// The objects in a former cluster's folder that the stream still needs, as of the last pass.
 pub fn inherited_objects(replica: &Replica) -> u64 {
-    replica.archiving.inherited.load(Ordering::Relaxed)
+    replica.files.archiving.inherited.load(Ordering::Relaxed)
 }
 
 /// Has the folders of a replica checked that was deleted or replaced.
@@ -180,7 +181,7 @@ async fn with_files<T: Send + 'static>(
     replica: &Replica,
     work: impl FnOnce() -> Result<T, messages::Error> + Send + 'static,
 ) -> Result<T, ArchiveError> {
-    let _working = replica.repacking.lock().await;
+    let _working = replica.files.repacking.lock().await;
     if replica.has_ended() {
         return Err(ArchiveError::Closed);
     }

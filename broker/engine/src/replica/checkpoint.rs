@@ -12,7 +12,10 @@ use parking_lot::RwLockUpgradableReadGuard;
 use super::Replica;
 use super::directory::Sealed;
 use super::error::store_error;
+use super::pages;
 use crate::level::Level;
+use consensus::Machine;
+use std::sync::Arc;
 
 /// The state at one position of the log.
 pub(super) struct Captured {
@@ -22,12 +25,63 @@ pub(super) struct Captured {
 }
 
 impl Replica {
+    /// Disk space that the next checkpoints would free, besides the log.
+    pub fn reclaimable_bytes(&self) -> u64 {
+        let pages = self.files.directory.pages.count();
+        self.read(|machine| {
+            machine.store().reclaimable_bytes()
+                + pages.saturating_sub(machine.page_count()) as u64 * pages::FILE_BYTES
+        })
+    }
+
+    /// Makes durable what was repaired in a replica that has applied nothing since it was opened.
+    pub(crate) async fn store_as_opened(self: &Arc<Self>) -> Result<(), MachineError> {
+        let Some(seal) = self.files.directory.seal_at_open() else {
+            return Ok(());
+        };
+        let replica = self.clone();
+        let store = move || Machine::checkpoint(&*replica, seal);
+        self.env.consensus.blocking(store).await
+    }
+
+    /// Makes everything applied durable and drops the log before it. False if that cannot be done now.
+    pub async fn checkpoint(&self) -> bool {
+        let Some(group) = self.group() else {
+            return false;
+        };
+        let memory_bytes = self.checkpoint_memory_bytes();
+        let _admitted = self
+            .env
+            .memory
+            .admit_checkpoint(self.memory_share(), memory_bytes)
+            .await;
+        let mut done = group.checkpoint().await;
+        let is_store_full = || self.read(|machine| machine.store().is_full());
+        if done.is_err() && is_store_full() && self.release_log_spare().await {
+            done = group.checkpoint().await;
+        }
+        if let Err(error) = &done {
+            let (account, stream) = self.key();
+            tracing::warn!(account, stream, %error, "checkpoint failed; will retry");
+        }
+        done.is_ok()
+    }
+
+    /// Frees the spare segment of the WAL, which could only grow without checkpoints. False if there is none.
+    pub(super) async fn release_log_spare(&self) -> bool {
+        let wal = self.env.wal.clone();
+        let give_up = move || wal.give_up_spare().map_err(MachineError::new);
+        let given_up = self.env.consensus.blocking(give_up).await;
+        given_up.unwrap_or(false)
+    }
+
     /// Estimates the memory of its next checkpoint.
     pub(super) fn checkpoint_memory_bytes(&self) -> u64 {
         self.read(|machine| {
             let indexes = machine.store().pending_indexes();
             // The encoded state is copied once. Consumers take about a quarter of their memory there.
             let encoded_bytes = self
+                .files
                 .checkpoint_bytes()
                 .max(machine.consumers().state_bytes() / 4);
             indexes.finished_bytes + indexes.growing_bytes + 2 * encoded_bytes
@@ -55,14 +109,15 @@ impl Replica {
             // What was not applied must not count as done.
             return Err(MachineError::new(reason.as_str()));
         }
-        let is_paged = self.env.level.get() >= Level::V2 || self.directory.pages.count() > 0;
-        let mut pages = self.directory.pages.open(&*self.env.fs);
+        let is_paged = self.env.level.get() >= Level::V2 || self.files.directory.pages.count() > 0;
+        let mut pages = self.files.directory.pages.open(&*self.env.fs);
         let machine = match is_paged {
             true => state.machine.encode_paged_state(&mut pages),
             false => state.machine.encode_state(),
         };
         let segment_list_bytes = state.machine.store().pending_indexes().segment_list_bytes;
-        self.checkpoint_bytes
+        self.files
+            .checkpoint_bytes
             .store(machine.len() as u64 + segment_list_bytes, Ordering::Relaxed);
         let blob = Sealed {
             consensus: seal,
@@ -84,7 +139,7 @@ impl Replica {
     }
 
     pub(super) fn write_checkpoint(&self, captured: Captured) -> Result<(), MachineError> {
-        let (fs, directory) = (&*self.env.fs, &self.directory);
+        let (fs, directory) = (&*self.env.fs, &self.files.directory);
         let placed = directory.make_durable(fs);
         let done = match placed.and_then(|()| directory.pages.write(fs, &captured.pages)) {
             Ok(()) => captured.store.run(),
@@ -161,7 +216,7 @@ mod tests {
             Machine::checkpoint(&*replica, Bytes::new()).expect("durable");
             assert!(last_seq(&replica) > captured);
         }
-        assert!(replica.directory.pages.count() > 0);
+        assert!(replica.files.directory.pages.count() > 0);
         drop(replica);
         disk.crash();
         let replica = open();

@@ -10,7 +10,7 @@ use crate::level::Level;
 impl Replica {
     /// Stream time if this replica leads. Whatever waits in the stream and its consumers waits by it.
     pub fn now_ns(&self) -> i64 {
-        let clock = self.clock.lock();
+        let clock = self.role.clock.lock();
         clock.at(self.env.clock.read())
     }
 
@@ -21,7 +21,7 @@ impl Replica {
             return 0;
         }
         self.read(|machine| {
-            let mut clock = self.clock.lock();
+            let mut clock = self.role.clock.lock();
             let now = self.env.clock.read();
             if self.env.level.get() >= Level::V3 {
                 clock.repeat_unless_in(machine.timeline());
@@ -32,7 +32,7 @@ impl Replica {
         // The next call repeats a correction that fails.
         self.correct_clock(Group::propose, &Action::Tick).ok();
         self.read(|machine| {
-            let clock = self.clock.lock();
+            let clock = self.role.clock.lock();
             let now = self.env.clock.read();
             if !clock.is_settled(machine.timeline(), now) {
                 self.activity.revisit(Duty::FollowClock);
@@ -52,7 +52,7 @@ impl Replica {
             next,
             Action::Copy(_) | Action::Restore(Restore::Messages(_))
         );
-        let mut clock = self.clock.lock();
+        let mut clock = self.role.clock.lock();
         let now = self.env.clock.read();
         let (time_ns, lag_ns) = (clock.at(now), clock.lag_ns(now));
         let correction = may_correct.then(|| clock.correction(now, is_copying));
@@ -70,7 +70,7 @@ impl Replica {
             );
         }
         let proposed = self.propose_at(time_ns, propose, correction, None);
-        proposed.inspect_err(|_| self.clock.lock().repeat())?;
+        proposed.inspect_err(|_| self.role.clock.lock().repeat())?;
         Ok(time_ns)
     }
 }

@@ -29,15 +29,17 @@ impl Epochs {
 impl Replica {
     /// The epoch in which this leadership writes.
     pub(crate) fn epoch_id(&self) -> u64 {
-        self.epochs.seed.wrapping_add(self.role_count())
+        self.role.epochs.seed.wrapping_add(self.role.count())
     }
 
     /// Proposes this leadership's epoch, unless that was done. So an idle stream writes nothing.
     pub(super) fn begin_epoch(&self, time_ns: i64) -> Result<(), ProposeError> {
         let id = self.epoch_id();
-        if self.epochs.proposed.load(Ordering::Acquire) != id && self.env.level.get() >= Level::V3 {
+        if self.role.epochs.proposed.load(Ordering::Acquire) != id
+            && self.env.level.get() >= Level::V3
+        {
             self.append(time_ns, Group::propose, Action::BeginEpoch(id), None)?;
-            self.epochs.proposed.store(id, Ordering::Release);
+            self.role.epochs.proposed.store(id, Ordering::Release);
         }
         Ok(())
     }

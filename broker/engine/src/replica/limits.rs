@@ -6,12 +6,54 @@ use budget::{Pressure, Reason};
 use jetstream::{ApiError, StreamMachine};
 
 use super::Replica;
+use super::quota::Share;
+use crate::batches::OpenBatches;
+use crate::env::Env;
 use crate::memory;
+use budget::{Holding, Purpose};
+use parking_lot::RwLock;
+
+/// What a replica has taken of the limits of its account and its server.
+pub struct Admission {
+    /// The memory of its state.
+    pub(super) memory: Holding,
+    storage: RwLock<Share>,
+    /// Its open fast batches.
+    pub(crate) batches: OpenBatches,
+}
+
+impl Admission {
+    pub(super) fn new(env: &Env, account: &str) -> Admission {
+        Admission {
+            memory: env.memory.pool.share(account).holding(Purpose::State),
+            storage: RwLock::default(),
+            batches: env.batches.fast(account),
+        }
+    }
+
+    /// The storage quotas that the stream counts towards.
+    pub fn storage(&self) -> Share {
+        self.storage.read().clone()
+    }
+
+    pub(crate) fn set_storage(&self, share: Share) {
+        *self.storage.write() = share;
+    }
+
+    /// Counts a change of the stream's size. Only the leader counts it for the account.
+    pub(super) fn count_stored(&self, before: u64, after: u64, is_leader: bool) {
+        let share = self.storage.read();
+        share.count_here(before, after);
+        if is_leader {
+            share.count(before, after);
+        }
+    }
+}
 
 impl Replica {
     /// Its account's share of the server's memory.
     pub(crate) fn memory_share(&self) -> &Arc<budget::Share> {
-        self.memory.share()
+        self.admission.memory.share()
     }
 
     /// Reports its memory to the server's pool.
@@ -21,7 +63,7 @@ impl Replica {
 
     pub(super) fn charge_memory(&self, machine: &StreamMachine) {
         let bytes = memory::idle_stream_bytes(self.env.is_clustered());
-        self.memory.set(bytes + machine.memory_bytes());
+        self.admission.memory.set(bytes + machine.memory_bytes());
         self.env.memory.watch(self.memory_share());
     }
 
@@ -37,7 +79,8 @@ impl Replica {
         bytes: u64,
         adds_state: impl FnOnce() -> bool,
     ) -> Result<(), Reason> {
-        let (storage, (pressure, memory_limit)) = (self.share(), self.memory_pressure());
+        let (storage, (pressure, memory_limit)) =
+            (self.admission.storage(), self.memory_pressure());
         if storage.is_used_up() {
             Err(Reason::ServerStorage)
         } else if pressure == Pressure::Overdrawn || pressure == Pressure::Exhausted && adds_state()
@@ -64,7 +107,7 @@ impl Replica {
     pub(crate) fn refusal(&self, reason: Reason, count: usize) -> ApiError {
         let error = memory::refuse(self.memory_share(), reason, count);
         match reason {
-            Reason::AccountStorage => self.share().prohibition.unwrap_or(error),
+            Reason::AccountStorage => self.admission.storage().prohibition.unwrap_or(error),
             _ => error,
         }
     }

@@ -2,7 +2,6 @@
 
 use std::iter::Peekable;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use consensus::{Machine, MachineError, Role, SnapshotReader, SnapshotWriter, WriteCheckpoint};
@@ -16,7 +15,6 @@ use jetstream::stream::{Answer, ApplyError};
 use jetstream::{ApiError, Command, Effect, StreamMachine};
 use messages::{Backlog, ColdRead};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
 
 use super::acks::{PUBLISH_ACK_BYTES, publish_reply};
 use super::batch::{PublishBatch, Unanswered};
@@ -46,30 +44,21 @@ impl Machine for Replica {
     }
 
     fn role(&self, role: Role) {
-        self.role_count.fetch_add(1, Ordering::AcqRel);
-        match role {
-            // All that was ever proposed here and is in the log has been applied.
-            Role::Leader { .. } => {
-                *self.elected.lock() = Some(Instant::now());
-                self.proposals.lock().forget_all();
-                self.read(|machine| {
-                    let mut clock = self.clock.lock();
-                    clock.take_over(machine.timeline(), self.env.clock.read());
-                });
-            }
-            Role::Follower { .. } if self.is_leader() => {
-                *self.leadership_ended.lock() = Some(Instant::now());
-            }
-            Role::Follower { .. } => {}
-        }
-        self.role.send_replace(role);
+        self.role.set(role, || {
+            // Every earlier proposal of this server that reached the log has been applied.
+            self.log.proposals.lock().forget_all();
+            self.read(|machine| {
+                let mut clock = self.role.clock.lock();
+                clock.take_over(machine.timeline(), self.env.clock.read());
+            });
+        });
     }
 
     fn refused(&self, command: Bytes) {
         if let Ok(command) = Command::decode(command) {
             let waiter = command
                 .proposal
-                .and_then(|id| self.proposals.lock().take(id));
+                .and_then(|id| self.log.proposals.lock().take(id));
             match (command.action, waiter) {
                 (
                     Action::PublishBatch(publishes)
@@ -90,7 +79,7 @@ impl Machine for Replica {
                     requester.send(Err(Undecided::Refused)).ok();
                 }
                 (Action::Copy(copied), _) => {
-                    if let Some(mailbox) = self.mailbox() {
+                    if let Some(mailbox) = self.role.mailbox() {
                         let (source, stalled) = (copied.source, Some(ApiError::CLUSTER_NOT_AVAIL));
                         mailbox.post(ChangeEvent::Copied { source, stalled });
                     }
@@ -98,7 +87,7 @@ impl Machine for Replica {
                 _ => {}
             }
         }
-        self.applied.notify_waiters();
+        self.log.applied.notify_waiters();
     }
 
     fn takes_space(&self, command: &Bytes) -> bool {
@@ -125,7 +114,7 @@ impl Machine for Replica {
     }
 
     fn seal(&self) -> Option<Bytes> {
-        self.directory.seal_at_open()
+        self.files.directory.seal_at_open()
     }
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotReader>, MachineError> {
@@ -323,13 +312,13 @@ impl Replica {
         applied.map_err(|error| self.note_failure(index, &error))?;
         if let Some(id) = command.proposal
             && let Some(request) = RequestId::from_proposal_number(id.number)
-            && let Some(recorder) = self.recorder.get()
+            && let Some(recorder) = self.log.recorder.get()
         {
             recorder.applied(index, request);
         }
         let mut waiter = command
             .proposal
-            .and_then(|id| self.proposals.lock().take(id));
+            .and_then(|id| self.log.proposals.lock().take(id));
         if let Some(Waiter::Publishers(replies, _, traces)) = &mut waiter {
             if machine.config().no_ack {
                 // Publishers to such a stream may have used a reply subject of their own.
@@ -351,7 +340,7 @@ impl Replica {
                 archive.keep_home(self.assignment.read().group);
             }
             (ApplyError::Store(messages::Error::Damaged { seq }), _) => {
-                *self.missing.lock() = Some(*seq);
+                self.reopening.lock().missing_seq = Some(*seq);
             }
             _ => {}
         }
@@ -364,9 +353,9 @@ impl Replica {
     /// Updates what has to change together with the state.
     fn account_for(&self, machine: &StreamMachine, before: Sizes, outcome: &mut Outcome) {
         let now = self.env.clock.read();
-        self.clock.lock().applied(machine.timeline(), now);
+        self.role.clock.lock().applied(machine.timeline(), now);
         if !outcome.purges.is_empty()
-            && let Some(mailbox) = self.mailbox()
+            && let Some(mailbox) = self.role.mailbox()
         {
             mailbox.purges.lock().append(&mut outcome.purges);
         }
@@ -376,19 +365,16 @@ impl Replica {
         {
             self.charge_memory(machine);
         }
-        self.batches.set(machine.open_batch_count());
+        self.admission.batches.set(machine.open_batch_count());
         if after.bytes != before.bytes {
-            let share = self.share.read();
-            share.count_here(before.bytes, after.bytes);
-            if outcome.is_leader {
-                share.count(before.bytes, after.bytes);
-            }
+            self.admission
+                .count_stored(before.bytes, after.bytes, outcome.is_leader);
         }
     }
 
     fn deliver(&self, mut outcome: Outcome) {
         // First: a client that gets its response may look at the consumers at once.
-        let mailbox = self.mailbox().filter(|_| !outcome.events.is_empty());
+        let mailbox = self.role.mailbox().filter(|_| !outcome.events.is_empty());
         if let Some(mailbox) = &mailbox {
             mailbox.events.lock().append(&mut outcome.events);
         }
@@ -408,7 +394,7 @@ impl Replica {
         for (requester, answer) in outcome.answers {
             requester.send(Ok(answer)).ok();
         }
-        self.applied.notify_waiters();
+        self.log.applied.notify_waiters();
     }
 
     pub(crate) fn take_out_of_service(&self, reason: String) {
@@ -575,7 +561,7 @@ mod tests {
         apply(1, None, create);
         let reply = Some(Bytes::from_static(b"_INBOX.1"));
         let publisher = Waiter::Publishers(vec![reply], Unanswered::default(), Traces::default());
-        let proposal = local.replica.proposals.lock().register(publisher);
+        let proposal = local.replica.log.proposals.lock().register(publisher);
         let message = Publish {
             subject: Bytes::from_static(b"a"),
             ..Publish::default()

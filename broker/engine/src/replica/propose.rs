@@ -1,6 +1,5 @@
 //! Hands commands to a stream's log. Every command of a leader passes through here.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use consensus::{Group, ProposeError, Role};
@@ -12,15 +11,16 @@ use jetstream::{ApiError, Command};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::Replica;
+use super::log::{Propose, Sink};
 use super::log_gate::LogGate;
 use super::proposals::{Decision, Undecided, Waiter};
-use super::{Log, Propose, Replica};
 use crate::blocking;
 use crate::executions::RequestId;
 use crate::level::Level;
 
 /// How long a request waits for its outcome when the leadership that took it has ended.
-const AFTERMATH: Duration = Duration::from_secs(1);
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two checks of the [`LogGate`] for a request that waits there.
 const GATE_RECHECK: Duration = Duration::from_millis(10);
 
@@ -60,7 +60,7 @@ impl Replica {
             let leads = |role: &Role| matches!(role, Role::Leader { .. });
             roles.wait_for(|role| !leads(role)).await.ok();
             // The next leader may have it in its log.
-            tokio::time::sleep(AFTERMATH).await;
+            tokio::time::sleep(OUTCOME_TIMEOUT).await;
         };
         tokio::select! {
             biased;
@@ -102,7 +102,7 @@ impl Replica {
             return false;
         }
         let is_log_ahead = self.env.wal.is_ahead_of_checkpoints();
-        let waited = self.log_gate.lock().hold(is_log_ahead);
+        let waited = self.log.gate.lock().hold(is_log_ahead);
         waited
             .inspect(|it| self.memory_share().add_paused(*it))
             .is_some()
@@ -118,35 +118,30 @@ impl Replica {
         if self.is_held_back(&action) {
             return Err(ProposeError::Busy);
         }
-        let proposal = waiter.map(|waiter| self.proposals.lock().register(waiter));
+        let proposal = waiter.map(|waiter| self.log.proposals.lock().register(waiter));
         let command = Command {
             time_ns,
             proposal,
             action,
         };
-        let outcome = match self.log.get() {
-            Some(Log::Group(group)) => {
+        let outcome = match self.log.sink.get() {
+            Some(Sink::Group(group)) => {
                 let bytes = command.encode();
                 if self.env.wal.is_ahead_of_checkpoints() {
-                    self.log_gate.lock().spend(bytes.len());
+                    self.log.gate.lock().spend(bytes.len());
                 }
                 propose(group, bytes)
             }
-            Some(Log::Volatile(index)) => {
+            Some(Sink::Volatile(index)) => {
                 self.apply_here(index, command);
                 Ok(())
             }
             None => Err(ProposeError::Closed),
         };
         if let (Err(_), Some(id)) = (&outcome, proposal) {
-            self.proposals.lock().take(id);
+            self.log.proposals.lock().take(id);
         }
         outcome
-    }
-
-    /// The role's number, for [`Replica::propose_as`]; to be read before the role.
-    pub(crate) fn role_count(&self) -> u64 {
-        self.role_count.load(Ordering::Acquire)
     }
 
     /// Proposes what was made of the state as of a leadership, unless that has ended: under another
@@ -158,7 +153,7 @@ impl Replica {
         action: Action,
         waiter: Option<Waiter>,
     ) -> Result<(), ProposeError> {
-        match self.role_count() == role_count {
+        match self.role.count() == role_count {
             true => self.propose_by(propose, action, waiter),
             false => Err(ProposeError::NotLeader { leader: None }),
         }

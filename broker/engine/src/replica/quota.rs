@@ -82,11 +82,6 @@ impl Share {
         self.server.left().is_some_and(|left| left < 0)
     }
 
-    /// Whether this many bytes more may be stored.
-    pub fn fits(&self, bytes: u64) -> bool {
-        !self.is_used_up() && self.is_allowed(bytes)
-    }
-
     /// Whether the account may store this many bytes more.
     pub fn is_allowed(&self, bytes: u64) -> bool {
         self.room.left().is_none_or(|left| {
@@ -100,21 +95,25 @@ impl Share {
 mod tests {
     use super::*;
 
+    fn fits(share: &Share, bytes: u64) -> bool {
+        !share.is_used_up() && share.is_allowed(bytes)
+    }
+
     #[test]
     fn what_is_stored_and_removed_counts_for_every_replica() {
         let share = Share {
             replicas: 3,
             ..Share::default()
         };
-        assert!(share.fits(u64::MAX));
+        assert!(fits(&share, u64::MAX));
         share.room.set(Some(300));
-        assert!(share.fits(100) && !share.fits(101));
+        assert!(fits(&share, 100) && !fits(&share, 101));
         share.count(0, 60);
-        assert!(share.fits(40) && !share.fits(41));
+        assert!(fits(&share, 40) && !fits(&share, 41));
         share.count(60, 10);
-        assert!(share.fits(90) && !share.fits(91));
+        assert!(fits(&share, 90) && !fits(&share, 91));
         share.room.set(Some(-5));
-        assert!(!share.fits(0));
+        assert!(!fits(&share, 0));
     }
 
     #[test]
@@ -122,12 +121,12 @@ mod tests {
         let share = Share::default();
         share.server.set(Some(100));
         share.count_here(0, 100);
-        assert!(share.fits(1) && !share.is_used_up());
+        assert!(fits(&share, 1) && !share.is_used_up());
         share.count_here(100, 101);
-        assert!(!share.fits(1) && share.is_used_up());
+        assert!(!fits(&share, 1) && share.is_used_up());
         assert!(share.is_allowed(1), "the account has no limit");
         share.count_here(101, 50);
-        assert!(share.fits(1));
+        assert!(fits(&share, 1));
     }
 
     #[test]

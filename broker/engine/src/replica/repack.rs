@@ -27,7 +27,7 @@ impl Replica {
             {
                 return Ok(true);
             }
-            let _working = self.repacking.lock().await;
+            let _working = self.files.repacking.lock().await;
             let work = self.read(|machine| {
                 let compression = match machine.config().compression {
                     config::Compression::None => Compression::None,

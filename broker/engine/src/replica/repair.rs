@@ -43,7 +43,7 @@ pub fn request(replica: &Replica, seq: u64) {
 
 /// Repairs all messages of a stream that are known to be damaged, unless that is going on already.
 pub async fn repair_known(replica: Arc<Replica>) {
-    if let Ok(_turn) = replica.repairing.try_lock() {
+    if let Ok(_turn) = replica.files.repairing.try_lock() {
         repair_all(&replica, known(&replica)).await;
     }
 }

@@ -66,7 +66,7 @@ impl Replica {
             return;
         }
         batch.traces.refuse("deferred to the next stream leader");
-        let mut waiting = self.unproposed.waiting.lock();
+        let mut waiting = self.log.unproposed.waiting.lock();
         if waiting.1.len() >= WAITING_MAX {
             drop(waiting);
             (self.memory_share()).refuse(budget::Reason::StreamStalled, batch.publishes.len());
@@ -76,7 +76,7 @@ impl Replica {
             );
         }
         waiting.1.push_back(batch);
-        self.unproposed.arrived.notify_one();
+        self.log.unproposed.arrived.notify_one();
     }
 
     /// Tells publishers that their messages are not stored and will not be.

@@ -16,7 +16,7 @@ pub(super) fn is_long_backlog(backlog: &Backlog) -> bool {
 impl Replica {
     /// Each write takes a thread. While many wait for the disk, a short backlog is left to the next command or checkpoint.
     pub(super) fn write_backlog(&self, backlog: &Backlog) {
-        let _writing = self.writing.lock();
+        let _writing = self.files.writing.lock();
         let slot = self.env.memory.try_admit_disk_write();
         if (slot.is_some() || is_long_backlog(backlog))
             && !self.has_ended()

@@ -44,7 +44,7 @@ async fn run(stream: Arc<LocalStream>) {
         if is_allowed != listening.is_some() {
             listening = is_allowed.then(|| listen(replica, &handler));
         }
-        replica.reassigned.notified().await;
+        replica.assignment.replaced.notified().await;
     }
 }
 

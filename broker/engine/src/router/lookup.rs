@@ -177,7 +177,7 @@ pub fn has_just_led(
     {
         true => registry
             .get(account, request.stream)
-            .and_then(|local| local.replica.leadership_ended()),
+            .and_then(|local| local.replica.role.leadership_ended()),
         false => meta.leadership_ended(),
     };
     ended.is_some_and(|ended| ended.elapsed() < SKEW)
@@ -203,5 +203,5 @@ pub fn recent_predecessors(
         return of(cluster.meta.leader_since()?, &cluster.meta.group()?);
     }
     let local = cluster.registry.get(account, request.stream)?;
-    of(local.replica.leader_since()?, local.replica.group()?)
+    of(local.replica.role.leader_since()?, local.replica.group()?)
 }

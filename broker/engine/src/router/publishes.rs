@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Forwards what was deferred, or puts it into this replica's own inbox if it leads again.
 pub async fn forward(local: &LocalStream, in_doubt: &mut Option<consensus::NodeId>) {
     let deadline = Instant::now() + PATIENCE;
-    while let Some((number, messages)) = local.replica.unproposed.front() {
+    while let Some((number, messages)) = local.replica.log.unproposed.front() {
         let batch = Some(BatchId {
             start: local.replica.env.options.start_id,
             number,
@@ -57,7 +57,7 @@ pub async fn forward(local: &LocalStream, in_doubt: &mut Option<consensus::NodeI
         if in_doubt.take().is_none() && !is_over {
             refuse(&local.replica, &messages, ApiError::CLUSTER_NOT_AVAIL);
         }
-        local.replica.unproposed.pop();
+        local.replica.log.unproposed.pop();
     }
 }
 
@@ -91,7 +91,7 @@ pub fn accept(local: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) 
     let Some(leadership) = local.leadership() else {
         return false;
     };
-    if id.is_some_and(|id| !local.replica.unproposed.accept(id)) {
+    if id.is_some_and(|id| !local.replica.log.unproposed.accept(id)) {
         return true;
     }
     let account = local.replica.account();

@@ -102,7 +102,7 @@ impl StreamRoutes {
         self.buffer_pulls();
         loop {
             publishes::forward(&self.local, &mut self.in_doubt).await;
-            self.local.replica.unproposed.arrived.notified().await;
+            self.local.replica.log.unproposed.arrived.notified().await;
         }
     }
 

@@ -65,7 +65,7 @@ pub async fn run(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Confirmatio
     if restoration == Restoration::Complete {
         return None;
     }
-    let client = local.replica.take_announcements().into_iter().next();
+    let client = local.replica.role.take_creations().into_iter().next();
     match (restoration, &client) {
         (Restoration::Awaited, Some(client)) => {
             if let Some(confirmation) = receive(api, local, client).await {

@@ -36,7 +36,7 @@ pub(super) async fn open(
         Ok(local) => {
             let (is_new, share) = (creation.is_some(), local.replica.memory_share().clone());
             if let Some(reply) = creation {
-                local.replica.announce(reply);
+                local.replica.role.add_creation(reply);
             }
             serve(&api, &quotas, local);
             if is_new && (cluster.env.contention).affects(&stream.account, Instant::now()) {

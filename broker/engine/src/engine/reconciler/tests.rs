@@ -126,7 +126,7 @@ async fn a_slow_deletion_delays_only_its_own_stream() {
     engine.meta().apply(1, add().encode());
     resync(&mut reconciler).await;
     let old = engine.replica(testing::ACCOUNT, "S").unwrap();
-    let blocks_deletion = old.replica.pause_repacking().await;
+    let blocks_deletion = old.replica.files.pause_repacking().await;
     let (mut stream, reply) = (stream(1), None);
     stream.config.name = "OTHER".into();
     for (index, command) in

@@ -33,7 +33,11 @@ pub(super) struct Settling {
 /// This replica needs no object that was retired up to this version of the table.
 pub(crate) fn settled_version(replica: &Replica) -> u64 {
     match replica.env.archive {
-        Some(_) => replica.archiving.settled_version.load(Ordering::Acquire),
+        Some(_) => replica
+            .files
+            .archiving
+            .settled_version
+            .load(Ordering::Acquire),
         None => replica.read(|machine| match machine.store().archived() {
             (_, 0) => machine.archive().version(),
             _ => 0,
@@ -125,6 +129,7 @@ impl Pass<'_> {
             self.memory.settled_at = Some(Instant::now());
             let version = self.memory.settling.take().map_or(settled, |it| it.version);
             replica
+                .files
                 .archiving
                 .settled_version
                 .store(version, Ordering::Release);
@@ -221,8 +226,9 @@ impl Pass<'_> {
 
     async fn list_folder(&mut self) -> Result<(), ArchiveError> {
         let now = Instant::now();
-        let is_recent =
-            |at: Instant| now < at + LISTING_INTERVAL && self.replica.leader_since() <= Some(at);
+        let is_recent = |at: Instant| {
+            now < at + LISTING_INTERVAL && self.replica.role.leader_since() <= Some(at)
+        };
         if self.memory.listed_at.is_some_and(is_recent) {
             return Ok(());
         }

@@ -91,7 +91,7 @@ impl CopyHolder for Replica {
 
 /// Begins to download a message for a reader that asks again until it is here.
 pub fn request(replica: &Replica, seq: u64) {
-    let archiving = &replica.archiving;
+    let archiving = &replica.files.archiving;
     let is_idle = archiving
         .retry_at
         .lock()
@@ -111,7 +111,7 @@ pub fn request(replica: &Replica, seq: u64) {
 /// Downloads a copy of a message's segment, unless the message is readable.
 async fn fetch(replica: &Replica, seq: u64) -> Result<(), ArchiveError> {
     let archive = replica.env.archive.as_deref().ok_or(ArchiveError::None)?;
-    let _fetching = replica.archiving.fetching.lock().await;
+    let _fetching = replica.files.archiving.fetching.lock().await;
     let work = match replica.message(seq).await {
         Err(messages::Error::Archived { .. }) => {
             replica.read(|machine| machine.store().download(seq))
@@ -135,7 +135,8 @@ async fn fetch(replica: &Replica, seq: u64) -> Result<(), ArchiveError> {
         Ok(())
     };
     let fetched = fetched.await;
-    *replica.archiving.retry_at.lock() = fetched.is_err().then(|| Instant::now() + RETRY_DELAY);
+    *replica.files.archiving.retry_at.lock() =
+        fetched.is_err().then(|| Instant::now() + RETRY_DELAY);
     fetched
 }
 

@@ -45,7 +45,7 @@ impl Pass<'_> {
             let stored = self.archive.put(folder, &object, work.content()).await?;
             // Its index has to be written before its file can go.
             if replica.env.free_bytes() < stored.len() as u64 / INDEX_PARTS {
-                replica.take_room_of_log().await;
+                replica.release_log_spare().await;
             }
             let done = with_files(replica, move || work.confirm(&stored)).await?;
             Ok(self.note_archived(done.ok_or_else(|| ArchiveError::Damaged(object.clone()))?))
@@ -88,7 +88,7 @@ pub(crate) async fn delete_strays(
 ) -> Result<(), ArchiveError> {
     let mut stored = archive.list(own_folder(replica)).await?;
     // No upload runs while this is held, so the store knows all that it needs of the list.
-    let no_pass = replica.archiving.memory.lock().await;
+    let no_pass = replica.files.archiving.memory.lock().await;
     let needed = replica.read(|machine| machine.store().objects());
     drop(no_pass);
     stored.retain(|object| !needed.contains(object));

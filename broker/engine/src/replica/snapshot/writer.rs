@@ -102,7 +102,10 @@ impl Staging {
 
     fn discard(&mut self, replica: &Replica) {
         if let Some(Staged { generation, .. }) = self.staged.take() {
-            replica.directory.give_up(&*replica.env.fs, generation);
+            replica
+                .files
+                .directory
+                .give_up(&*replica.env.fs, generation);
         }
     }
 
@@ -124,6 +127,7 @@ impl Staging {
         }
         let assignment = replica.assignment.read().clone();
         let (generation, store) = replica
+            .files
             .directory
             .next_store(&replica.env, &assignment)
             .map_err(MachineError::new)?;
@@ -140,7 +144,7 @@ impl Staging {
 }
 
 pub(in crate::replica) fn resume_point(replica: &Replica) -> Bytes {
-    let (staging, mut point) = (replica.staging.lock(), FieldWriter::default());
+    let (staging, mut point) = (replica.files.staging.lock(), FieldWriter::default());
     point.u64(
         staging
             .own_seq(replica)
@@ -153,14 +157,15 @@ pub(in crate::replica) fn resume_point(replica: &Replica) -> Bytes {
 impl Replica {
     /// Whether a transfer is running or has left files.
     pub fn may_have_staging(&self) -> bool {
-        self.staging
+        self.files
+            .staging
             .try_lock()
             .is_none_or(|staging| staging.staged.is_some())
     }
 
     /// Deletes what a transfer has left that nobody resumed.
     pub fn expire_staging(&self) {
-        if let Some(mut staging) = self.staging.try_lock()
+        if let Some(mut staging) = self.files.staging.try_lock()
             && staging
                 .staged
                 .as_ref()
@@ -194,7 +199,7 @@ struct Complete {
 impl Writer {
     pub fn new(replica: Arc<Replica>) -> Self {
         let number = {
-            let mut staging = replica.staging.lock();
+            let mut staging = replica.files.staging.lock();
             staging.writer += 1;
             staging.writer
         };
@@ -383,6 +388,7 @@ impl Complete {
             }
         };
         let switched = replica
+            .files
             .directory
             .switch_to(&*replica.env.fs, *generation, adopt);
         switched.map_err(store_error)
@@ -417,6 +423,7 @@ impl Complete {
             **state = State::new(machine);
         }
         replica
+            .files
             .directory
             .give_up(&*replica.env.fs, self.staged.generation);
         Machine::checkpoint(replica, seal)
@@ -513,7 +520,10 @@ impl Drop for Writer {
     fn drop(&mut self) {
         // After a failed switch the disk may name this generation, so only a later change deletes it.
         if let Some(complete) = &self.complete {
-            self.replica.directory.release(complete.staged.generation);
+            self.replica
+                .files
+                .directory
+                .release(complete.staged.generation);
         }
     }
 }
@@ -521,7 +531,7 @@ impl Drop for Writer {
 impl SnapshotWriter for Writer {
     fn chunk(&mut self, chunk: Bytes) -> Result<(), MachineError> {
         let replica = self.replica.clone();
-        let mut staging = replica.staging.lock();
+        let mut staging = replica.files.staging.lock();
         if staging.writer != self.number {
             return Err(MachineError::new("superseded by a newer snapshot transfer"));
         }
