@@ -33,34 +33,29 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
+pub use changes::check_consumers_here;
+use cluster::accounts::Accounts;
+use cluster::membership::MembershipChanges;
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, assignment};
 use consensus::BoxFuture;
+pub use consumers::limits as consumer_limits;
+use federation::Federation;
 use jetstream::ApiError;
 use jetstream::api::{self, ApiRequest, Verb};
+use mqtt_runtime::Stores;
+use replicas::bus::{Handler, Outgoing, SubscriptionId};
+use replicas::env::Env;
+use replicas::leader::{ConsumerLock, LocalStream};
+use replicas::meta::ReplyTo;
+use replicas::replica::{Replica, Undecided};
 use serde::Serialize;
-use tokio::sync::Semaphore;
-
-use crate::bus::{Handler, Outgoing, SubscriptionId};
-use crate::cluster::Cluster;
-use crate::cluster::accounts::Accounts;
-use crate::cluster::assignment;
-use crate::cluster::membership::MembershipChanges;
-use crate::cluster::meta_group::MetaGroup;
-use crate::env::Env;
-use crate::federation::Federation;
-use crate::leader::ConsumerLock;
-use crate::leader::LocalStream;
-use crate::meta::ReplyTo;
-use crate::mqtt_runtime::Stores;
-use crate::recovery::streams::Losses;
-use crate::replica::Replica;
-use crate::replica::Undecided;
-use crate::router::{Admission, Job, RequestQueue, Router, lookup};
-
-pub use changes::check_consumers_here;
-pub use consumers::limits as consumer_limits;
-
 pub(crate) use streams::Infos;
+use tokio::sync::Semaphore;
 pub(crate) use workers::start as serve_requests;
+
+use crate::recovery::streams::Losses;
+use crate::router::{Admission, Job, RequestQueue, Router, lookup};
 
 /// The handlers of requests, and what dispatching needs.
 pub struct Api {
@@ -470,7 +465,7 @@ async fn dispatch_to_stream(
         return Outcome::Leaderless;
     }
     match request.verb {
-        StreamInfo => crate::blocking::run(
+        StreamInfo => replicas::blocking::run(
             job.payload.len() > "{}".len() && local.replica.is_large(),
             || api.infos.info(local, job),
         ),

@@ -1,63 +1,45 @@
-//! Assembles the layers, and runs the controllers that keep this server in line with the cluster's metadata.
+//! Assembles the layers and starts the controllers. [`Engine`] is the interface for the rest of the server.
 
 mod accounts;
-mod archiving;
-mod balance;
-mod checkpoints;
-mod clocks;
-mod convergence;
-mod copied;
-mod dead_letters;
-mod disk_health;
 mod federation;
 mod formation;
-mod housekeeping;
 mod inspect;
 mod leaving;
-mod memory_reports;
 mod mqtt;
 mod peer_service;
-mod reconciler;
-mod relocation;
-mod repacking;
-mod responses;
 mod running;
-mod spread;
-mod stalls;
-mod supervisor;
 
-mod failover;
-mod upgrade;
-mod uplinks;
-mod usage;
 mod view;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use cluster::meta_group::{Change, MetaGroup};
+use cluster::{Cluster, exclusion};
 use consensus::formation::{ClusterId, Identity};
 use consensus::{NodeId, Role};
+pub use formation::Founding;
+pub use inspect::{ConsumerNumbers, Queue, RaftGroup};
+pub use leaving::ShutdownGuard;
+use mqtt_runtime::Capture;
+use replicas::env::{Env, Offer};
+use replicas::meta::{META_GROUP, ServerFacts};
+use replicas::peer::Lineage;
+pub use running::Running;
 use storage::fs::FileSystem;
 use tokio::sync::{Notify, mpsc};
 
 use crate::api::{self, Api};
-use crate::cluster::meta_group::{Change, MetaGroup};
-use crate::cluster::{Cluster, exclusion};
-use crate::env::{Env, Offer};
-use crate::meta::{META_GROUP, ServerFacts};
-use crate::mqtt_runtime::Capture;
-use crate::peer::Lineage;
+use crate::controllers::reconciler::Reconciler;
+use crate::controllers::{
+    archiving, checkpoints, clocks, copied, disk_health, failover, housekeeping, memory_reports,
+    relocation, repacking, upgrade, uplinks, usage,
+};
 use crate::recovery::replica::ReplicaRecovery;
 use crate::recovery::streams::QuorumRecovery;
 use crate::recovery::{forced, standalone};
 use crate::router::waiting_pulls;
-use reconciler::Reconciler;
-
-pub use formation::Founding;
-pub use inspect::{ConsumerNumbers, Queue, RaftGroup};
-pub use leaving::ShutdownGuard;
-pub use running::Running;
 
 /// Directory of the meta group's checkpoint in the store.
 const META_DIR: &str = "meta";
@@ -73,7 +55,7 @@ pub fn check_store(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<()>
 pub struct Engine {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) api: Arc<Api>,
-    quotas: Arc<usage::Quotas>,
+    pub(crate) quotas: Arc<usage::Quotas>,
     uplinks: Arc<uplinks::Uplinks>,
     mqtt_capture: Arc<Capture>,
 
@@ -173,6 +155,11 @@ impl Engine {
         self.cluster.servers.set_cluster_name(name);
     }
 
+    /// Names the accounts whose leaderships follow a leafnode remote, each with whether that is down.
+    pub fn set_uplinks(&self, is_down: BTreeMap<String, bool>) {
+        self.uplinks.set(is_down);
+    }
+
     /// Changes this server's storage capacity and limits.
     pub fn set_offer(&self, offer: Offer) {
         *self.env().offer.write() = offer;
@@ -208,7 +195,7 @@ impl Engine {
         let mut roles = self.meta().role_changes();
         loop {
             if matches!(*roles.borrow_and_update(), Role::Leader { .. }) {
-                crate::cluster::advisory::domain_leader_elected(&self.cluster.servers);
+                cluster::advisory::domain_leader_elected(&self.cluster.servers);
             }
             if roles.changed().await.is_err() {
                 return;
@@ -253,7 +240,7 @@ impl Engine {
 
 /// Consumed by starting the engine, so that it starts once.
 pub struct Start {
-    changes: mpsc::UnboundedReceiver<Change>,
+    pub(crate) changes: mpsc::UnboundedReceiver<Change>,
 }
 
 impl Engine {

@@ -10,13 +10,12 @@ pub(crate) mod zones;
 use std::fmt;
 use std::time::Duration;
 
-use crate::cluster::Cluster;
-use crate::cluster::Registry;
-use crate::cluster::candidates::wanted_replicas;
-use crate::cluster::drift::{self, Drift};
-use crate::cluster::membership::Standing;
-use crate::env::Env;
-use crate::meta::{Assignment, MetaState, StreamKey};
+use cluster::Standing;
+use cluster::candidates::wanted_replicas;
+use cluster::drift::{self, Drift};
+use cluster::{Cluster, Registry};
+use replicas::env::Env;
+use replicas::meta::{Assignment, MetaState, StreamKey};
 
 /// Entries that a healthy replica may still have to apply.
 pub const APPLY_LAG_MAX: u64 = 10_000;

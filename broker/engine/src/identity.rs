@@ -8,10 +8,9 @@ use std::path::Path;
 
 use consensus::NodeId;
 use consensus::formation::Identity;
+use replicas::format::json_version;
 use storage::format::Format;
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
-
-use crate::format::json_version;
 
 const FORMAT: Format = Format::new("identity", 1);
 const FILE: &str = "identity";

@@ -20,19 +20,17 @@ pub(crate) mod waiting_pulls;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::Cluster;
 use consensus::NodeId;
-use tokio::sync::{Notify, Semaphore};
-use tokio::time::Instant;
-
-use crate::bus::{Bus, SubscriptionId};
-use crate::cluster::Cluster;
-use crate::env::Env;
-use crate::peer::{Rpc, rpc};
-
 pub use job::{Job, Routing};
 pub use queue::{Lane, RequestQueue};
+use replicas::bus::{Bus, SubscriptionId};
+use replicas::env::Env;
+use replicas::peer::{Rpc, rpc};
 pub use requests::Admission;
 pub use stream::StreamRoutes;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
 
 /// Time between two attempts to reach a leader.
 const RETRY: Duration = Duration::from_millis(10);

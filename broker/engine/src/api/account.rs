@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use budget::Share;
+use cluster::accounts::Accounts;
+use cluster::meta_group::MetaGroup;
 use futures::future::join_all;
 use jetstream::ApiError;
 use jetstream::api::Verb;
@@ -12,15 +14,13 @@ use jetstream::api::account::{AccountInfo, AccountLimits, ApiStats, Tier};
 use jetstream::config::Limits;
 use jetstream::level::API_LEVEL;
 use jetstream::stream::config_memory;
+use replicas::env::Env;
+use replicas::meta::Promised;
+use replicas::meta::allowance::{Allowance, TierUsage, add, total};
+use replicas::peer::{AccountReport, rpc};
 
 use super::{Job, Outcome};
 use crate::api::Api;
-use crate::cluster::accounts::Accounts;
-use crate::cluster::meta_group::MetaGroup;
-use crate::env::Env;
-use crate::meta::Promised;
-use crate::meta::allowance::{Allowance, TierUsage, add, total};
-use crate::peer::{AccountReport, rpc};
 
 /// How long other servers are waited for.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(1);

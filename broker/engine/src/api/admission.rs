@@ -1,18 +1,18 @@
 //! Decides whether an account may have a stream. Creations, restores, updates and scaling all pass through [`check`].
 
 use budget::{Pressure, Reason, Share};
+use cluster::Registry;
+use cluster::accounts::Accounts;
+use cluster::assignment::insufficient;
+use cluster::meta_group::plan::Plan;
 use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};
+use replicas::env::Env;
+use replicas::memory;
+use replicas::meta::Promises;
+use replicas::meta::allowance::{Allowance, max_bytes, replicas_of};
 
 use super::account::{allowance_of, config_fits};
-use crate::cluster::Registry;
-use crate::cluster::accounts::Accounts;
-use crate::cluster::assignment::insufficient;
-use crate::cluster::meta_plan::Plan;
-use crate::env::Env;
-use crate::memory;
-use crate::meta::Promises;
-use crate::meta::allowance::{Allowance, max_bytes, replicas_of};
 
 /// A stream that is admitted.
 #[derive(Debug, PartialEq, Eq)]

@@ -3,17 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::Cluster;
 use jetstream::api::advisory::ApiAudit;
+use replicas::env::Env;
+use replicas::meta::{Audit, ReplyTo};
+use replicas::peer::{RequestKey, rpc};
+use replicas::replica::advisory;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use crate::cluster::Cluster;
-use crate::env::Env;
-use crate::meta::{Audit, ReplyTo};
-use crate::peer::{RequestKey, rpc};
-use crate::replica::advisory;
-use crate::router::Job;
-use crate::router::Router;
+use crate::router::{Job, Router};
 
 const SUBJECT: &str = "$JS.EVENT.ADVISORY.API";
 /// How long another server may take to say whose request it was.

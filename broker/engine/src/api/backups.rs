@@ -2,22 +2,20 @@
 
 use std::sync::Arc;
 
+use cluster::assignment;
+use cluster::meta_group::plan::Plan;
 use jetstream::api::stream::{RestoreRequest, SnapshotRequest, SnapshotResponse};
 use jetstream::api::{ApiRequest, Verb, respond};
 use jetstream::config::validate_create;
-use jetstream::level;
 use jetstream::snapshot::Contents;
-use jetstream::{ApiError, StreamConfig};
+use jetstream::{ApiError, StreamConfig, level};
+use replicas::leader::LocalStream;
+use replicas::meta::{Assignment, MetaCommand};
+use replicas::replica::advisory::Transfer;
 
 use super::changes::StreamChanges;
 use super::{Job, Outcome, admission, changes};
-use crate::api::Api;
-use crate::api::backup;
-use crate::cluster::assignment;
-use crate::cluster::meta_plan::Plan;
-use crate::leader::LocalStream;
-use crate::meta::{Assignment, MetaCommand};
-use crate::replica::advisory::Transfer;
+use crate::api::{Api, backup};
 
 pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome {
     if jetstream::json::says_nothing(&job.payload) {

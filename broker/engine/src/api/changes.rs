@@ -4,31 +4,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::accounts::Accounts;
+use cluster::meta_group::MetaGroup;
+use cluster::meta_group::plan::{Commit, Plan};
+use cluster::{Cluster, Registry, Servers, assignment};
 use consensus::{NodeId, ProposeError};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use jetstream::api::stream::ConfigRequest;
 use jetstream::api::{ApiRequest, Verb};
 use jetstream::config::{
     ConsumerLimits, Context, is_same_config, validate_create, validate_update,
 };
 use jetstream::consumer::config::check_consumers;
-use jetstream::level;
-use jetstream::{ApiError, StreamConfig};
+use jetstream::{ApiError, StreamConfig, level};
+use replicas::env::Env;
+use replicas::meta::allowance::replicas_of;
+use replicas::meta::{Assignment, MetaCommand, Move, Origin};
+use replicas::peer::rpc;
 
-use super::Infos;
-use super::{Job, Outcome, account, admission, offline};
-use crate::cluster::Cluster;
-use crate::cluster::Registry;
-use crate::cluster::Servers;
-use crate::cluster::accounts::Accounts;
-use crate::cluster::assignment;
-use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::meta_plan::{Commit, Plan};
-use crate::env::Env;
-use crate::meta::allowance::replicas_of;
-use crate::meta::{Assignment, MetaCommand, Move, Origin};
-use crate::peer::rpc;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use super::{Infos, Job, Outcome, account, admission, offline};
 
 /// Timeout of a peer RPC.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);

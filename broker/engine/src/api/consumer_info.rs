@@ -4,10 +4,10 @@ use jetstream::api::ClusterInfo;
 use jetstream::consumer::{AckPolicy, ConsumerInfo, Delivery};
 use jetstream::level;
 use jetstream::timestamp::Timestamp;
+use replicas::leader::LocalStream;
+use replicas::replica::Replica;
 
 use super::Infos;
-use crate::leader::LocalStream;
-use crate::replica::Replica;
 
 type Info = ConsumerInfo<ClusterInfo>;
 
@@ -25,9 +25,9 @@ impl Infos {
 
     /// Adds the fields that depend on the cluster.
     pub(super) fn complete(&self, local: &LocalStream, mut info: Info) -> Info {
-        info.cluster = crate::cluster::info::cluster_info(&self.servers, local);
+        info.cluster = cluster::info::cluster_info(&self.servers, local);
         if let Some(dead_letter) = &mut info.dead_letter {
-            crate::cluster::dead_letters::check_route(
+            cluster::dead_letters::check_route(
                 &self.env,
                 &self.meta,
                 &local.replica.key(),

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use jetstream::ApiError;
+use cluster::accounts::Accounts;
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Servers};
 use jetstream::api::consumer::{
     CreateAction, CreateRequest, ListRequest, ListResponse, NamesResponse, PauseRequest,
     PauseResponse, ResetRequest, ResetResponse, UnpinRequest,
@@ -10,22 +12,16 @@ use jetstream::api::consumer::{
 use jetstream::api::{ApiRequest, LIST_PAGE, NAMES_PAGE, Paged, SUCCESS, Verb, respond};
 use jetstream::command::Action;
 use jetstream::consumer::{ConsumerConfig, CreateLimits, StreamFacts, config as rules};
-use jetstream::level;
+use jetstream::{ApiError, level};
+use replicas::bus::Outgoing;
+use replicas::env::Env;
+use replicas::leader::{ConsumerLock, LocalStream};
+use replicas::random::Random;
+use replicas::replica::Replica;
 
-use super::Infos;
 use super::account::config_fits;
 use super::consumer_info::describe;
-use super::{Job, Outcome, account, dead_letters, readers, unacked};
-use crate::bus::Outgoing;
-use crate::cluster::Cluster;
-use crate::cluster::Servers;
-use crate::cluster::accounts::Accounts;
-use crate::cluster::meta_group::MetaGroup;
-use crate::env::Env;
-use crate::leader::ConsumerLock;
-use crate::leader::LocalStream;
-use crate::random::Random;
-use crate::replica::Replica;
+use super::{Infos, Job, Outcome, account, dead_letters, readers, unacked};
 
 /// Letters of a name that the server chooses.
 const NAME_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
@@ -108,7 +104,7 @@ impl ConsumerRequests {
         }
         match prepared {
             Prepared::Unchanged(name) => {
-                crate::replica::advisory::consumer_still_paused(&local.replica, &name);
+                replicas::replica::advisory::consumer_still_paused(&local.replica, &name);
                 self.respond_info(local, request.verb, &name)
             }
             Prepared::Change { name, action } => {
@@ -116,10 +112,13 @@ impl ConsumerRequests {
                 match local.replica.execute(job.id(), action).await {
                     Ok(Ok(_)) => {
                         if is_new {
-                            crate::replica::advisory::consumer_created(&local.replica, &name);
-                            crate::cluster::advisory::consumer_led(&self.servers, local, &name);
+                            replicas::replica::advisory::consumer_created(&local.replica, &name);
+                            cluster::advisory::consumer_led(&self.servers, local, &name);
                         } else {
-                            crate::replica::advisory::consumer_still_paused(&local.replica, &name);
+                            replicas::replica::advisory::consumer_still_paused(
+                                &local.replica,
+                                &name,
+                            );
                         }
                         self.respond_info(local, request.verb, &name)
                     }

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
+use cluster::dead_letters::LEVEL_TOO_LOW;
 use jetstream::ApiError;
 use jetstream::config::Retention;
 use jetstream::consumer::ConsumerConfig;
 use jetstream::dead_letter::refusal;
+use replicas::leader::LocalStream;
+use replicas::level::Level;
+use replicas::replica::Replica;
 use tokio::time::{Instant, sleep};
-
-use crate::cluster::dead_letters::LEVEL_TOO_LOW;
-use crate::leader::LocalStream;
-use crate::level::Level;
-use crate::replica::Replica;
 
 /// How long a request waits for pending dead letters to be copied.
 const WAIT_MAX: Duration = Duration::from_secs(2);

@@ -5,17 +5,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cluster::meta_group::MetaGroup;
 use consensus::NodeId;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::ApiError;
 use jetstream::api::{ApiRequest, Initiated, Verb};
+use replicas::env::Env;
+use replicas::meta::{Assignment, MetaCommand};
+use replicas::peer::rpc;
 
 use super::{Job, Outcome, changes};
-use crate::cluster::meta_group::MetaGroup;
-use crate::env::Env;
-use crate::meta::{Assignment, MetaCommand};
-use crate::peer::rpc;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Streams that an account purge removes at a time.

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
+use federation::Federation;
+use federation::ownership::{abandon, begin};
 use jetstream::api::Verb;
 use jetstream::config::is_same_config;
 use jetstream::{ApiError, StreamConfig, level};
+use replicas::meta::{Assignment, Phase};
 
-use super::Infos;
-use super::Outcome;
-use crate::federation::Federation;
-use crate::federation::ownership::{abandon, begin};
-use crate::meta::{Assignment, Phase};
+use super::{Infos, Outcome};
 
 /// An update that names another cluster as `target`, or any update of a stream that is leaving.
 pub(super) async fn update(

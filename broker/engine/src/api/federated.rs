@@ -5,29 +5,26 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::accounts::Accounts;
+use cluster::candidates::wanted_tags;
+use cluster::meta_group::MetaGroup;
+use federation::claims::Reservation;
+use federation::errors::{no_such_place, unavailable, unreachable};
+use federation::rules::{Claim, Refusal, checksum};
+use federation::{Federation, ownership, placement, wire};
 use jetstream::api::stream::RestoreRequest;
 use jetstream::api::{ApiRequest, SUCCESS, Verb};
 use jetstream::config::{validate_create, validate_update};
 use jetstream::{ApiError, StreamConfig};
+use replicas::bus::Outgoing;
+use replicas::env::Env;
+use replicas::level::Level;
+use replicas::meta::allowance::replicas_of;
+use replicas::meta::{Assignment, Ownership};
 use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::{Api, Job, Outcome, admission, changes, departures};
-use crate::bus::Outgoing;
-use crate::cluster::accounts::Accounts;
-use crate::cluster::candidates::wanted_tags;
-
-use crate::cluster::meta_group::MetaGroup;
-use crate::env::Env;
-use crate::federation::Federation;
-use crate::federation::claims::Reservation;
-use crate::federation::errors::{no_such_place, unavailable, unreachable};
-use crate::federation::rules::{Claim, Refusal, checksum};
-use crate::federation::wire;
-use crate::federation::{ownership, placement};
-use crate::level::Level;
-use crate::meta::allowance::replicas_of;
-use crate::meta::{Assignment, Ownership};
 
 /// How often a request is relayed: to the owner, and on from there if the stream has just moved.
 const HOPS_MAX: u8 = 2;

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use cluster::Servers;
+use cluster::meta_group::MetaGroup;
+use cluster::placement::tag_mismatch;
 use consensus::{ChangeError, Group, NodeId};
 use jetstream::ApiError;
 use jetstream::api::{ApiRequest, SUCCESS, StepDownRequest, Verb};
 use jetstream::config::Placement;
+use replicas::leader::LocalStream;
 
 use super::{Job, Outcome};
-use crate::cluster::Servers;
-use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::placement::tag_mismatch;
-use crate::leader::LocalStream;
 use crate::router::publishes;
 
 pub async fn step_down(
@@ -95,11 +95,7 @@ fn target(
 ) -> Result<Option<NodeId>, ApiError> {
     let placement = placement.unwrap_or_default();
     if placement == Placement::default() {
-        return Ok(crate::cluster::succession::successor(
-            servers,
-            group,
-            |_| true,
-        ));
+        return Ok(cluster::succession::successor(servers, group, |_| true));
     }
     let here = servers.cluster_name().unwrap_or_default();
     let elsewhere = !placement.cluster.is_empty() && placement.cluster != here;
@@ -117,7 +113,7 @@ fn target(
         let text = format!("preferred server {preferred:?} not known");
         return Err(ApiError::cluster_no_peers(text));
     }
-    match crate::cluster::succession::successor(servers, group, suits).filter(|_| !elsewhere) {
+    match cluster::succession::successor(servers, group, suits).filter(|_| !elsewhere) {
         Some(node) => Ok(Some(node)),
         None => Err(ApiError::cluster_no_peers("no replacement peer connected")),
     }

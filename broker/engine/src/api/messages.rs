@@ -5,13 +5,13 @@ use jetstream::api::stream::{MsgDeleteRequest, MsgGetRequest, MsgGetResponse};
 use jetstream::api::{SUCCESS, Verb};
 use jetstream::command::Action;
 use jetstream::read::{self, ReadError};
+use replicas::archive::ArchiveError;
+use replicas::leader::{LocalStream, read_index};
+use replicas::replica::Replica;
+use replicas::replica::repair::repair_if_damaged;
 use serde::de::DeserializeOwned;
 
 use super::{Job, Outcome};
-use crate::archive::ArchiveError;
-use crate::leader::{LocalStream, read_index};
-use crate::replica::Replica;
-use crate::replica::repair::repair_if_damaged;
 
 pub async fn get(local: &LocalStream, job: &Job) -> Outcome {
     let replica = &*local.replica;

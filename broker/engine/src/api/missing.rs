@@ -4,9 +4,9 @@ use jetstream::ApiError;
 use jetstream::api::consumer::{ListRequest, PauseRequest};
 use jetstream::api::stream::{InfoRequest, MsgDeleteRequest, MsgGetRequest, PurgeRequest};
 use jetstream::api::{ApiRequest, Verb};
+use replicas::env::Env;
 
 use super::{Job, consumers, messages};
-use crate::env::Env;
 
 /// A malformed request is reported as such wherever nats-server reads it before it looks for the stream.
 pub(super) fn error(env: &Env, job: &Job, request: &ApiRequest<'_>) -> ApiError {

@@ -2,22 +2,20 @@
 //!
 //! The meta leader decides where replicas belong. The stream's leader then changes the group's members.
 
+use std::sync::Arc;
+
+use cluster::accounts::Accounts;
+use cluster::meta_group::MetaGroup;
+use cluster::meta_group::plan::Plan;
+use cluster::{Cluster, Servers, assignment};
 use consensus::NodeId;
 use jetstream::api::{ApiRequest, PeerRequest, SUCCESS, StreamMoveRequest};
 use jetstream::{ApiError, StreamConfig};
-use std::sync::Arc;
+use replicas::env::Env;
+use replicas::meta::{Assignment, MetaCommand, Origin};
+use replicas::replica::Replica;
 
-use super::Infos;
-use super::{Job, Outcome, changes};
-use crate::cluster::Cluster;
-use crate::cluster::Servers;
-use crate::cluster::accounts::Accounts;
-use crate::cluster::assignment;
-use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::meta_plan::Plan;
-use crate::env::Env;
-use crate::meta::{Assignment, MetaCommand, Origin};
-use crate::replica::Replica;
+use super::{Infos, Job, Outcome, changes};
 
 /// Handles the requests that move a stream's replicas.
 pub(super) struct Moves {

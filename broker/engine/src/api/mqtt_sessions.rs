@@ -7,12 +7,12 @@ use jetstream::api::ApiRequest;
 use jetstream::timestamp::Timestamp;
 use mqtt::limits::STREAM;
 use mqtt::store::SessionSummary;
+use mqtt_runtime::Stores;
+use replicas::leader::LocalStream;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Job, Outcome};
-use crate::leader::LocalStream;
-use crate::mqtt_runtime::Stores;
 
 /// The store lists between two rounds, so it does not answer while a commit is stuck.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,19 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jetstream::ApiError;
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Servers};
 use jetstream::api::stream::StreamInfo;
 use jetstream::api::{self, ApiRequest, ClusterInfo, PeerInfo, Verb};
-use jetstream::level;
 use jetstream::timestamp::Timestamp;
+use jetstream::{ApiError, level};
+use replicas::env::Env;
+use replicas::meta::Assignment;
 
 use super::{Job, Outcome, answer};
 use crate::api::Api;
-use crate::cluster::Cluster;
-use crate::cluster::Servers;
-use crate::cluster::meta_group::MetaGroup;
-use crate::env::Env;
-use crate::meta::Assignment;
 
 /// Requests that wait to be refused. More are refused at once.
 pub const MAX_WAITING: usize = 1024;
@@ -113,7 +111,7 @@ pub fn absent_info(
     });
     let info = ClusterInfo {
         name: servers.cluster_name().unwrap_or_default(),
-        raft_group: crate::cluster::info::raft_group_name(stream.group),
+        raft_group: cluster::info::raft_group_name(stream.group),
         replicas: replicas.collect(),
         ..ClusterInfo::default()
     };
@@ -134,11 +132,11 @@ mod tests {
 
     use consensus::{Machine, NodeId, Role};
     use jetstream::StreamConfig;
+    use replicas::bus::{Bus, Handler, Outgoing, SubscriptionId};
+    use replicas::meta::MetaCommand;
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::bus::{Bus, Handler, Outgoing, SubscriptionId};
-    use crate::meta::MetaCommand;
     use crate::testing;
 
     /// Passes on what is published.

@@ -1,15 +1,15 @@
 //! What this JetStream system knows of the mirror or source for which a consumer is.
 
+use cluster::meta_group::MetaGroup;
 use jetstream::ApiError;
 use jetstream::consumer::ConsumerConfig;
 use jetstream::copier::{LOCAL_HEADER, Setup};
 use jetstream::lineage::{LINEAGE_HEADER, Lineage, POSITION_HEADER};
+use replicas::env::Env;
+use replicas::replica::Replica;
 use wire::headers::Builder;
 
 use super::{Job, Outcome};
-use crate::cluster::meta_group::MetaGroup;
-use crate::env::Env;
-use crate::replica::Replica;
 
 /// The header in which streams that copy each other say which stream of a name they mean.
 const IDENTITY: &str = "Nats-Stream-Identity";

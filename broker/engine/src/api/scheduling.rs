@@ -4,10 +4,10 @@ use jetstream::ApiError;
 use jetstream::api::consumer::{ReleaseRequest, ReleaseResponse};
 use jetstream::api::{ApiRequest, respond};
 use jetstream::dead_letter::refusal;
+use replicas::bus::Outgoing;
+use replicas::leader::LocalStream;
 
 use super::{Job, Outcome};
-use crate::bus::Outgoing;
-use crate::leader::LocalStream;
 
 /// The response is sent once the release is committed.
 pub(super) fn release(local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> Outcome {

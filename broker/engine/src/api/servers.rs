@@ -1,22 +1,22 @@
 //! Requests of the system account about whole servers and accounts.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster::candidates::Candidates;
+use cluster::membership::MembershipChanges;
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Servers, succession};
 use consensus::{ChangeError, NodeId};
 use jetstream::ApiError;
 use jetstream::api::{
     EvacuateRequest, FenceRequest, Initiated, PeerRequest, RescueResponse, SUCCESS, Verb,
 };
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use replicas::env::Env;
+use replicas::level::Level;
+use replicas::meta::{Assignment, MetaCommand};
 
 use super::{Job, Outcome, changes, moves};
-use crate::cluster::Servers;
-use crate::cluster::candidates::Candidates;
-use crate::cluster::membership::MembershipChanges;
-use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::{Cluster, succession};
-use crate::env::Env;
-use crate::level::Level;
-use crate::meta::{Assignment, MetaCommand};
 use crate::recovery::rescue;
 use crate::recovery::streams::Losses;
 

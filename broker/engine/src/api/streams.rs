@@ -4,35 +4,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::accounts::Accounts;
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Registry, Servers};
+use federation::rules::checksum;
+use federation::{Federation, errors, wire};
 use futures::future::join_all;
-use jetstream::ApiError;
 use jetstream::api::stream::{
     Alternate, CreateResponse, InfoRequest, InfoResponse, ListRequest, NamesResponse, PurgeRequest,
     PurgeResponse, StreamInfo,
 };
 use jetstream::api::{ClusterInfo, LIST_PAGE, NAMES_PAGE, Paged, Verb, respond};
 use jetstream::command::Action;
-use jetstream::level;
 use jetstream::stream::Answer;
 use jetstream::timestamp::Timestamp;
+use jetstream::{ApiError, level};
+use replicas::bus::Outgoing;
+use replicas::env::Env;
+use replicas::leader::LocalStream;
+use replicas::peer::rpc;
+use replicas::replica::Replica;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{Job, Outcome, offline};
-use crate::bus::Outgoing;
-use crate::cluster::Cluster;
-use crate::cluster::Registry;
-use crate::cluster::Servers;
-use crate::cluster::accounts::Accounts;
-use crate::cluster::meta_group::MetaGroup;
-use crate::env::Env;
-use crate::federation::Federation;
-use crate::federation::errors;
-use crate::federation::rules::checksum;
-use crate::federation::wire;
-use crate::leader::LocalStream;
-use crate::peer::rpc;
-use crate::replica::Replica;
 
 /// How long other servers are waited for when a list is put together.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -197,7 +192,7 @@ impl Infos {
 
     /// Everything the API tells about a stream led here.
     pub fn stream_info(&self, local: &LocalStream) -> StreamInfo {
-        let group = crate::cluster::info::cluster_info(&self.servers, local);
+        let group = cluster::info::cluster_info(&self.servers, local);
         let group = group.or_else(|| {
             // A standalone server that shares its namespace says where the stream is.
             let is_federated = self
@@ -241,7 +236,7 @@ impl Infos {
     pub fn announce(&self, accounts: &Accounts, local: &Arc<LocalStream>) {
         let replies = local.replica.role.take_creations();
         let (account, stream) = local.replica.key();
-        crate::cluster::advisory::leader_elected(&self.servers, local);
+        cluster::advisory::leader_elected(&self.servers, local);
         // Whoever led before answered before it did anything else.
         let is_first = local.replica.read(|machine| machine.applied_index() == 0);
         let age_ns = self.env.now_ns() - local.replica.read(|machine| machine.created_ns());
@@ -262,7 +257,7 @@ impl Infos {
             self.env.bus.publish(&reply.account, &[message]);
             crate::api::audit::tell_late(&self.env, &reply, &response);
         }
-        crate::replica::advisory::stream_action(
+        replicas::replica::advisory::stream_action(
             &self.env,
             &account,
             &stream,

@@ -3,11 +3,10 @@
 use jetstream::ApiError;
 use jetstream::api::Verb;
 use jetstream::api::unacked::{InfoRequest, InfoResponse};
+use replicas::leader::LocalStream;
 
-use super::Infos;
 use super::consumer_info::describe;
-use super::{Job, Outcome};
-use crate::leader::LocalStream;
+use super::{Infos, Job, Outcome};
 
 pub fn info(infos: &Infos, local: &LocalStream, job: &Job, name: &str) -> Outcome {
     let Ok(request) = serde_json::from_slice::<InfoRequest>(&job.payload) else {

@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use replicas::replica::advisory;
+use replicas::turns::Turns;
 use tokio::runtime::Handle;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
 use super::{Api, serve};
-use crate::replica::advisory;
 use crate::router::Lane;
-use crate::turns::Turns;
 
 /// Requests of one lane that are handled at the same time. They begin in their order.
 const BEGUN_MAX: usize = 64;
-/// The requests of a [turn](crate::turns) and of a slow one, for each worker thread, and its longest duration.
+/// The requests of a [turn](replicas::turns) and of a slow one, for each worker thread, and its longest duration.
 const TURN_REQUESTS: usize = 1;
 const SLOW_TURN_REQUESTS: usize = 16;
 const TURN_TIME: Duration = Duration::from_millis(10);

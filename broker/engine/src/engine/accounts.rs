@@ -1,9 +1,10 @@
 //! Turns JetStream on and off for accounts.
 
+use cluster::accounts::{Accounts, covers};
+use replicas::meta::allowance::Allowance;
+
 use super::Engine;
 use crate::api;
-use crate::cluster::accounts::{Accounts, covers};
-use crate::meta::allowance::Allowance;
 
 impl Engine {
     pub fn accounts(&self) -> &Accounts {

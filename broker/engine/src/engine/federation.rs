@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::BoxFuture;
+use federation::Membership;
+use federation::{Host, service};
+use replicas::meta::allowance::UsageByAccount;
 use serde_json::Value;
 
 use super::Engine;
-use crate::federation::Membership;
-use crate::federation::service::{self, Host};
-use crate::meta::allowance::UsageByAccount;
 use crate::router::Job;
 
 impl Engine {

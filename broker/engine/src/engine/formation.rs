@@ -4,18 +4,17 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cluster::LocalMember;
+use cluster::meta_group::Change;
 use consensus::formation::{
     Action, ClusterId, Event, Formation, Identity, Membership, Message, Roster, Settings,
 };
 use consensus::{NodeId, Start as GroupStart};
+use replicas::peer::{Lineage, rpc};
 use tokio::sync::mpsc;
 
 use super::Engine;
-
-use crate::cluster::LocalMember;
-use crate::cluster::meta_group::Change;
 use crate::identity::store_identity;
-use crate::peer::{Lineage, rpc};
 use crate::recovery::migration;
 use crate::recovery::replica::ReplicaRecovery;
 

@@ -2,14 +2,14 @@
 
 mod groups;
 
-use jetstream::api::{ClusterInfo, stream::StreamInfo};
+use cluster::info::MetaCluster;
+pub use groups::{Queue, RaftGroup};
+use jetstream::api::ClusterInfo;
+use jetstream::api::stream::StreamInfo;
 use jetstream::consumer::{ConsumerInfo, DeadLetterInfo, SchedulingInfo};
+use replicas::leader::LocalStream;
 
 use crate::Engine;
-use crate::cluster::info::MetaCluster;
-use crate::leader::LocalStream;
-
-pub use groups::{Queue, RaftGroup};
 
 /// What one consumer has to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,7 +91,7 @@ impl Engine {
             }
         });
         for info in numbers.iter_mut().flat_map(|one| &mut one.dead_letter) {
-            crate::cluster::dead_letters::check_route(
+            cluster::dead_letters::check_route(
                 &self.cluster.env,
                 &self.cluster.meta,
                 &local.replica.key(),

@@ -3,11 +3,12 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use cluster::meta_group::MetaGroup;
+use cluster::succession;
+use replicas::env::Env;
+use replicas::peer::rpc;
+
 use super::Engine;
-use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::succession;
-use crate::env::Env;
-use crate::peer::rpc;
 
 /// How long a server that stops waits for acknowledgements of what it proposed.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
@@ -42,7 +43,7 @@ impl Engine {
             // A pending archive operation must not touch the files of the next start.
             local.replica.end();
         }
-        super::checkpoints::Checkpointer::new(&self.cluster)
+        crate::controllers::checkpoints::Checkpointer::new(&self.cluster)
             .before_stop()
             .await;
         self.cluster.env.consensus.shutdown().await;

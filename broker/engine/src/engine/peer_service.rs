@@ -1,17 +1,17 @@
 //! Dispatches the RPCs of other servers to their handlers.
 
 use bytes::Bytes;
+use cluster::{exclusion, read_index};
 use consensus::{GroupId, NodeId};
+use replicas::peer::{Request, Rpc, UnsupportedRpc};
+use replicas::replica::{archive, repair};
 
-use super::{Engine, dead_letters, formation, upgrade, usage};
-use crate::api;
-use crate::cluster::{exclusion, read_index};
+use super::{Engine, formation};
+use crate::controllers::{dead_letters, upgrade, usage};
 use crate::health::stop_safety;
-use crate::peer::{Request, Rpc, UnsupportedRpc};
-use crate::recovery;
 use crate::recovery::replica::ReplicaRecovery;
-use crate::replica::{archive, repair};
 use crate::router::{publishes, pulls, waiting_pulls};
+use crate::{api, recovery};
 
 impl Engine {
     /// Handles a peer RPC and returns the encoded reply.
@@ -35,7 +35,7 @@ impl Engine {
             }
             Request::IsUnreachable(rpc) => rpc.reply(!cluster.servers.is_online(rpc.node)),
             Request::AcceptedLevel(rpc) => rpc.reply(upgrade::accepted(env)),
-            Request::Time(rpc) => rpc.reply(super::clocks::vote(env)),
+            Request::Time(rpc) => rpc.reply(crate::controllers::clocks::vote(env)),
             Request::TrustedTime(rpc) => rpc.reply(env.clock.read().trusted_ns()),
             Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(&cluster.meta).await),
             Request::IsExcluded(rpc) => {
@@ -99,7 +99,7 @@ impl Engine {
                     .is_some_and(|local| pulls::take(&api.router, &local, &rpc.requests)),
             ),
             Request::StreamReadIndex(rpc) => rpc.reply(match local(rpc.group) {
-                Some(local) => crate::leader::read_index::for_follower(&local).await,
+                Some(local) => replicas::leader::read_index::for_follower(&local).await,
                 None => None,
             }),
             Request::ForwardRequest(rpc) => rpc.reply(api.router.accept(&rpc.request)),
@@ -125,7 +125,7 @@ impl Engine {
             }
             Request::IsUplinkDown(rpc) => rpc.reply(self.uplinks.is_down(&rpc.account)),
             Request::StoreCaptured(rpc) => {
-                rpc.reply(crate::mqtt_runtime::store_captured(&cluster.registry, rpc).await)
+                rpc.reply(mqtt_runtime::store_captured(&cluster.registry, rpc).await)
             }
             Request::StoreDeadLetters(rpc) => {
                 rpc.reply(dead_letters::target::store(&cluster.registry, rpc.clone()).await)

@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
+use cluster::meta_group::MetaGroup;
+use cluster::offline::OfflineReplica;
 use consensus::{Group, NodeId};
+use replicas::env::Env;
+use replicas::foreign::StoreState;
+use replicas::leader::LocalStream;
+use replicas::meta::StreamKey;
+use replicas::peer::Lineage;
 use tokio::sync::watch;
 
 use super::Engine;
-use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::offline::OfflineReplica;
-use crate::env::Env;
-use crate::foreign::StoreState;
 use crate::health::quorum::{self, QuorumReport};
 use crate::health::stop_safety::{self, StopSafety};
 use crate::health::zones::{self, ZoneReport};
 use crate::health::{self, ReplicaProblem};
-use crate::leader::LocalStream;
-use crate::meta::StreamKey;
-use crate::peer::Lineage;
 
 impl Engine {
     pub fn env(&self) -> &Arc<Env> {
@@ -37,7 +37,7 @@ impl Engine {
     }
 
     /// Why this server is no longer a member of its cluster, if it is not.
-    pub fn exclusion(&self) -> Option<crate::peer::Exclusion> {
+    pub fn exclusion(&self) -> Option<replicas::peer::Exclusion> {
         self.cluster.member.exclusion()
     }
 

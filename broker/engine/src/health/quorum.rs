@@ -3,14 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use cluster::{Cluster, Servers};
 use consensus::NodeId;
 use consensus::formation::ClusterId;
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 
 use super::zones::{self, ZoneReport};
-use crate::cluster::Cluster;
-use crate::cluster::Servers;
 use crate::recovery::streams::Losses;
 
 /// Streams that are listed of each kind; the rest is only counted.

@@ -5,17 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Registry, read_index};
 use consensus::{Group, Members, NodeId, ReplicaStatus};
 use futures::future::{join, join_all};
+use replicas::meta::{META_GROUP, MetaState};
+use replicas::peer::{GroupReports, rpc};
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::ReplicaProblem;
-use crate::cluster::Registry;
-use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::{Cluster, read_index};
-use crate::meta::{META_GROUP, MetaState};
-use crate::peer::{GroupReports, rpc};
 
 /// How long a peer may take to report.
 const GATHER_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -103,7 +102,7 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
     cluster.meta.read(|meta| {
         expected_before.retain(|group| {
             let stream = meta.stream(&group.account, &group.stream);
-            let is_reported = || reports.values().any(|it| it.has(group.group));
+            let is_reported = || reports.values().any(|it| has_group(it, group.group));
             group.group == META_GROUP.0
                 || stream.is_some_and(|it| {
                     // A server that joins a new stream later has something to catch up with.
@@ -215,46 +214,43 @@ pub(crate) async fn report_groups(cluster: &Cluster, node: NodeId) -> GroupRepor
         while group.replicas().iter().any(is_awaited) && Instant::now() < deadline {
             tokio::time::sleep(CATCH_UP_POLL).await;
         }
-        reports.add(group, node, *committed);
+        add_group(&mut reports, group, node, *committed);
     }
     reports
 }
 
-impl GroupReports {
-    fn has(&self, group: u64) -> bool {
-        self.holding.contains(&group)
-            || self.paired.contains(&group)
-            || self.relying.iter().any(|it| it.0 == group)
-    }
+fn has_group(reports: &GroupReports, group: u64) -> bool {
+    reports.holding.contains(&group)
+        || reports.paired.contains(&group)
+        || reports.relying.iter().any(|it| it.0 == group)
+}
 
-    /// Adds a group if this server leads it. Current replicas have its log up to `committed`.
-    fn add(&mut self, group: &Group, node: NodeId, committed: u64) {
-        let Some(support) = group.support_without(node) else {
-            return;
-        };
-        self.leads += 1;
-        let (id, members) = (group.id().0, group.members());
-        if !members.voters.contains(&node) && !members.learners.contains(&node) {
-            return;
-        }
-        let mut replicas = group.replicas();
-        for replica in &mut replicas {
-            replica.current = replica.is_responsive && replica.matched >= committed;
-        }
-        if support.holds() {
-            self.holding.push(id);
-        } else if id != META_GROUP.0 && is_pair(&members, &replicas) {
-            self.paired.push(id);
-        } else {
-            let (current, needed) = (support.current, support.needed);
-            let reason =
-                format!("{current} current replicas without this server, quorum is {needed}");
-            self.relying.push((id, reason));
-        }
-        let own = replicas.iter().find(|replica| replica.node == node);
-        if own.is_some_and(|replica| !replica.current) || !members.voters.contains(&node) {
-            self.behind.push(id);
-        }
+/// Adds a group if this server leads it. Current replicas have its log up to `committed`.
+fn add_group(reports: &mut GroupReports, group: &Group, node: NodeId, committed: u64) {
+    let Some(support) = group.support_without(node) else {
+        return;
+    };
+    reports.leads += 1;
+    let (id, members) = (group.id().0, group.members());
+    if !members.voters.contains(&node) && !members.learners.contains(&node) {
+        return;
+    }
+    let mut replicas = group.replicas();
+    for replica in &mut replicas {
+        replica.current = replica.is_responsive && replica.matched >= committed;
+    }
+    if support.holds() {
+        reports.holding.push(id);
+    } else if id != META_GROUP.0 && is_pair(&members, &replicas) {
+        reports.paired.push(id);
+    } else {
+        let (current, needed) = (support.current, support.needed);
+        let reason = format!("{current} current replicas without this server, quorum is {needed}");
+        reports.relying.push((id, reason));
+    }
+    let own = replicas.iter().find(|replica| replica.node == node);
+    if own.is_some_and(|replica| !replica.current) || !members.voters.contains(&node) {
+        reports.behind.push(id);
     }
 }
 

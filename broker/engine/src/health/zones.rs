@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use cluster::meta_group::MetaGroup;
 use consensus::NodeId;
 use jetstream::spread::{Location, critical_zone};
+use replicas::meta::{Assignment, MetaState, StreamKey};
 use serde::Serialize;
-
-use crate::cluster::meta_group::MetaGroup;
-use crate::meta::{Assignment, MetaState, StreamKey};
 
 /// The meta group's name among the streams.
 const META: &str = "_meta_";

@@ -7,15 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::Arc;
 
+use cluster::meta_group::MetaGroup;
 use consensus::formation::{ClusterId, Identity, Membership};
 use consensus::{Machine, OpenError};
+use replicas::env::Env;
+use replicas::meta::{Assignment, META_GROUP, Streams};
+use replicas::peer::Lineage;
+use replicas::replica::Replica;
 
-use crate::cluster::meta_group::MetaGroup;
-use crate::env::Env;
 use crate::identity::store_identity;
-use crate::meta::{Assignment, META_GROUP, Streams};
-use crate::peer::Lineage;
-use crate::replica::Replica;
 
 pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 

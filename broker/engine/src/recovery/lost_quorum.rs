@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::NodeId;
-
-use crate::meta::StreamKey;
-use crate::peer::LogEnd;
+use replicas::meta::StreamKey;
+use replicas::peer::LogEnd;
 
 /// A stream that is still assigned to former members.
 #[derive(Debug, Clone)]

@@ -6,17 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::meta_group::MetaGroup;
+use cluster::offline::Reason;
 use consensus::Group;
 use consensus::formation::{ClusterId, Identity, Membership};
 use jetstream::config::Storage;
+use replicas::env::Env;
+use replicas::meta::{Assignment, META_GROUP, MetaCommand};
+use replicas::peer::Lineage;
+use replicas::replica::{Replica, is_volatile};
 
-use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::offline::Reason;
-use crate::env::Env;
 use crate::identity::store_identity;
-use crate::meta::{Assignment, META_GROUP, MetaCommand};
-use crate::peer::Lineage;
-use crate::replica::{Replica, is_volatile};
 
 /// Pause after a failed write.
 const RETRY: Duration = Duration::from_secs(1);

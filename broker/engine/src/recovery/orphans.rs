@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cluster::Registry;
+use cluster::meta_group::MetaGroup;
 use consensus::GroupId;
-
-use crate::cluster::Registry;
-use crate::cluster::meta_group::MetaGroup;
-use crate::env::Env;
-use crate::replica::{Replica, groups_with_files};
+use replicas::env::Env;
+use replicas::replica::{Replica, groups_with_files};
 
 /// The meta state must be current.
 pub(crate) async fn delete_all(env: &Arc<Env>, meta: &MetaGroup, registry: &Registry) {

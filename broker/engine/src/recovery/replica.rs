@@ -4,20 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cluster::meta_group::MetaGroup;
+use cluster::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
+use cluster::{Cluster, Registry, Servers};
 use consensus::{GroupId, NodeId, OpenError, Release, Start};
+use replicas::activity::Duty;
+use replicas::env::Env;
+use replicas::meta::{Assignment, META_GROUP, StreamKey};
+use replicas::peer::rpc;
+use replicas::replica::{self, Replica, repair};
+use replicas::tasks::Tasks;
 
 use super::{migration, standalone};
-use crate::activity::Duty;
-use crate::cluster::Cluster;
-use crate::cluster::Registry;
-use crate::cluster::Servers;
-use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
-use crate::env::Env;
-use crate::meta::{Assignment, META_GROUP, StreamKey};
-use crate::peer::rpc;
-use crate::replica::{self, Replica, repair};
-use crate::tasks::Tasks;
 
 /// How long a leader may take to release a replica.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -149,7 +147,7 @@ impl ReplicaRecovery {
             return Ok(replica);
         }
         if let Some(seq) = missing.filter(|_| others) {
-            let restored = crate::replica::repair::restore(&replica, seq).await;
+            let restored = replicas::replica::repair::restore(&replica, seq).await;
             if !restored.map_err(|error| error.to_string())? {
                 // The others have removed it since, so only their state has its effects.
                 drop(replica);

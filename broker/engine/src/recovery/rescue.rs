@@ -1,15 +1,15 @@
 //! `META.RESCUE`: a minority never continues as the cluster, but a survivor may continue [standalone].
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use cluster::Servers;
 use consensus::{Group, NodeId};
 use jetstream::ApiError;
 use jetstream::api::RescueRequest;
+use replicas::env::Env;
 
 use super::standalone;
-use crate::cluster::Servers;
-use crate::env::Env;
-use std::sync::Arc;
 
 /// Always an error. If the quorum is lost, it permits a standalone start, and the error explains the steps.
 pub(crate) async fn handle(

@@ -8,14 +8,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::meta_group::MetaGroup;
+use cluster::offline::Reason;
 use consensus::{GroupId, Machine, MachineError, NodeId, OpenError, StorageError};
+use replicas::env::Env;
+use replicas::meta::{Assignment, MetaCommand};
+use replicas::replica::{Replica, is_volatile};
 use storage::fs::write_file_atomic;
-
-use crate::cluster::meta_group::MetaGroup;
-use crate::cluster::offline::Reason;
-use crate::env::Env;
-use crate::meta::{Assignment, MetaCommand};
-use crate::replica::{Replica, is_volatile};
 
 /// Streams that are reassigned at a time, and the pause between two batches.
 const BATCH: usize = 64;
@@ -136,9 +135,9 @@ fn assign_to_survivor(stream: Assignment, here: NodeId) -> [MetaCommand; 2] {
 #[cfg(test)]
 mod tests {
     use jetstream::StreamConfig;
+    use replicas::meta::MetaState;
 
     use super::*;
-    use crate::meta::MetaState;
     use crate::testing;
 
     #[test]

@@ -7,17 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, LocalMember, Registry};
 use consensus::NodeId;
 use futures::future::join_all;
+use replicas::env::Env;
+use replicas::meta::MetaCommand;
+use replicas::peer::{LogEnd, rpc};
 
 use super::lost_quorum::{Affected, Loss};
-use crate::cluster::Cluster;
-use crate::cluster::LocalMember;
-use crate::cluster::Registry;
-use crate::cluster::meta_group::MetaGroup;
-use crate::env::Env;
-use crate::meta::MetaCommand;
-use crate::peer::{LogEnd, rpc};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use replicas::leader::{DIRECT_GROUP, GetHandler, LocalStream};
+use replicas::replica::Replica;
 use tokio::task::AbortHandle;
 
 use super::Listening;
-use crate::leader::{DIRECT_GROUP, GetHandler, LocalStream};
-use crate::replica::Replica;
 
 /// Time between two looks whether a replica that has just begun has what the others have.
 const LOOK: Duration = Duration::from_millis(250);

@@ -7,14 +7,13 @@ use jetstream::ApiError;
 use jetstream::api::stream::ConfigRequest;
 use jetstream::codec::{Reader, Writer};
 use jetstream::json::{self, Unknown};
+use replicas::bus::Incoming;
+use replicas::executions::RequestId;
+use replicas::meta::{Audit, ReplyTo};
+use replicas::peer::{Forwarded, ForwardedRequest, RequestKey};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
-
-use crate::bus::Incoming;
-use crate::executions::RequestId;
-use crate::meta::{Audit, ReplyTo};
-use crate::peer::{Forwarded, ForwardedRequest, RequestKey};
 
 /// A request waiting for a worker.
 #[derive(Debug, Clone)]
@@ -195,30 +194,30 @@ impl Job {
     }
 }
 
-impl ForwardedRequest {
-    pub(crate) fn new(job: &Job, patience: Duration) -> ForwardedRequest {
+impl Job {
+    pub(crate) fn to_forwarded(&self, timeout: Duration) -> ForwardedRequest {
         let request = Incoming {
-            account: &job.account,
-            subject: job.subject.as_bytes(),
-            reply: Some(job.reply.as_bytes()),
-            headers: &job.headers,
-            payload: &job.payload,
+            account: &self.account,
+            subject: self.subject.as_bytes(),
+            reply: Some(self.reply.as_bytes()),
+            headers: &self.headers,
+            payload: &self.payload,
             connection: 0,
             trace: None,
         };
         ForwardedRequest {
-            account: job.account.clone(),
+            account: self.account.clone(),
             request: Forwarded::copy(&request),
-            patience,
-            hops: job.routing.hops,
+            patience: timeout,
+            hops: self.routing.hops,
         }
     }
 
-    pub(crate) fn job(&self) -> Option<Job> {
-        let request = self.request.as_incoming(&self.account);
+    pub(crate) fn from_forwarded(forwarded: &ForwardedRequest) -> Option<Job> {
+        let request = forwarded.request.as_incoming(&forwarded.account);
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
         Some(Job {
-            account: self.account.clone(),
+            account: forwarded.account.clone(),
             subject: text(request.subject)?,
             reply: text(request.reply?)?,
             headers: Bytes::copy_from_slice(request.headers),
@@ -228,8 +227,8 @@ impl ForwardedRequest {
             is_audited: false,
             is_tolerated: false,
             routing: Routing {
-                waits_until: Some(Instant::now() + self.patience),
-                hops: self.hops,
+                waits_until: Some(Instant::now() + forwarded.patience),
+                hops: forwarded.hops,
                 ..Routing::arriving()
             },
         })

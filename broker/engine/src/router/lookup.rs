@@ -3,16 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Registry};
 use consensus::{Group, NodeId};
 use jetstream::api::{ApiRequest, Verb};
+use replicas::meta::StreamKey;
+use replicas::replica::Replica;
 use tokio::time::Instant;
 
 use super::Job;
-use crate::cluster::Cluster;
-use crate::cluster::Registry;
-use crate::cluster::meta_group::MetaGroup;
-use crate::meta::StreamKey;
-use crate::replica::Replica;
 
 /// How much later a request may come to one server than to another.
 const SKEW: Duration = Duration::from_secs(1);

@@ -3,10 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
-use crate::meta::StreamKey;
 use budget::{Lease, Slots};
+use parking_lot::Mutex;
+use replicas::meta::StreamKey;
 
 /// Requests that wait, a large one counting as several. One stream gets at most half of what the others leave.
 const SLOTS: u64 = 2048;

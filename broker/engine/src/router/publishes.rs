@@ -8,13 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use jetstream::ApiError;
 use jetstream::fast::Place;
+use replicas::leader::LocalStream;
+use replicas::peer::{BatchId, Forwarded, rpc};
+use replicas::replica::Replica;
 use tokio::time::Instant;
 
 use super::lookup::stream_leader;
 use super::{offer, retry};
-use crate::leader::LocalStream;
-use crate::peer::{BatchId, Forwarded, rpc};
-use crate::replica::Replica;
 
 /// How long the next leader is looked for.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -8,20 +8,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jetstream::consumer::AckVerb;
+use replicas::bus::{Handler, Incoming, Outgoing};
+use replicas::leader::inbox::{Request, RequestKind};
+use replicas::leader::{LocalStream, Requests, ack_subjects, nobody_listens};
+use replicas::meta::Phase;
+use replicas::peer::{Forwarded, rpc};
+use replicas::replica::Replica;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::lookup::stream_leader;
 use super::{Listening, RETRY, Router, offer, publishes, reply};
-use crate::bus::{Handler, Incoming, Outgoing};
-use crate::leader::nobody_listens;
-use crate::leader::{LocalStream, Requests, ack_subjects};
-use crate::replica::Replica;
-
-use crate::leader::inbox::{Request, RequestKind};
-use crate::meta::Phase;
-use crate::peer::{Forwarded, rpc};
 
 /// Requests that wait for a leader; clients ask again for what comes on top.
 const WAITING_MAX: usize = 10_000;

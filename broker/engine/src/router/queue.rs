@@ -9,15 +9,15 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use budget::{Holding, Purpose, Reason};
 use bytes::Bytes;
+use cluster::Cluster;
 use parking_lot::Mutex;
+use replicas::bus::{Handler, Incoming};
+use replicas::meta::StreamKey;
+use replicas::peer::RequestKey;
 use serde_json::Value;
 use tokio::sync::Notify;
 
 use super::{Job, lookup};
-use crate::bus::{Handler, Incoming};
-use crate::cluster::Cluster;
-use crate::meta::StreamKey;
-use crate::peer::RequestKey;
 
 /// The lanes are spread over this many locks.
 const SHARDS: usize = 32;

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use replicas::bus::{Bus, Handler, Incoming};
+use replicas::peer::Forwarded;
 use tokio::time::{Instant, sleep};
 
 use super::Router;
-use crate::bus::{Bus, Handler, Incoming};
-use crate::peer::Forwarded;
 
 /// How much longer the interest may take. Whoever has not been heard of then is gone.
 const GRACE: Duration = Duration::from_secs(1);
@@ -66,8 +66,9 @@ fn reply<'a>(message: &Incoming<'a>) -> Option<&'a str> {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use replicas::bus::{Outgoing, SubscriptionId};
+
     use super::*;
-    use crate::bus::{Outgoing, SubscriptionId};
 
     /// Hears of a subscriber only after so many looks.
     struct Late {

@@ -11,6 +11,8 @@ use bytes::Bytes;
 use consensus::NodeId;
 use jetstream::ApiError;
 use jetstream::api::{self, ApiRequest};
+use replicas::bus::Outgoing;
+use replicas::peer::{ForwardedRequest, rpc};
 use tokio::time::Instant;
 
 use super::lookup::{
@@ -19,8 +21,6 @@ use super::lookup::{
 };
 use super::parking::Permit;
 use super::{Job, Router, offer, reply, retry};
-use crate::bus::Outgoing;
-use crate::peer::{ForwardedRequest, rpc};
 
 /// How long a request waits: a little less than clients do, so that nothing is done for those that gave up.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -163,8 +163,7 @@ impl Router {
                 return self.queue.add(job);
             }
             for leader in leaders {
-                let request =
-                    ForwardedRequest::new(&job, deadline.saturating_duration_since(Instant::now()));
+                let request = job.to_forwarded(deadline.saturating_duration_since(Instant::now()));
                 if offer(env, leader, rpc::ForwardRequest { request }).await == Some(true) {
                     return;
                 }
@@ -174,7 +173,7 @@ impl Router {
 
     /// Takes a request that another server forwards; false unless this one can answer it now.
     pub fn accept(self: &Arc<Self>, request: &ForwardedRequest) -> bool {
-        let Some(job) = request.job().filter(|job| self.answers(job)) else {
+        let Some(job) = Job::from_forwarded(request).filter(|job| self.answers(job)) else {
             return false;
         };
         let router = self.clone();
@@ -207,8 +206,7 @@ impl Router {
 
     /// Whether a request that a new leader has got too was executed, as far as this server knows.
     pub fn has_executed(&self, request: &ForwardedRequest) -> bool {
-        request
-            .job()
+        Job::from_forwarded(request)
             .is_some_and(|job| self.cluster.env.executions.contains(job.id()))
     }
 
@@ -222,7 +220,7 @@ impl Router {
             recent_predecessors(cluster, &job.account, request, job.routing.arrived)?;
         let ask = |node| {
             let query = rpc::WasExecuted {
-                request: ForwardedRequest::new(job, Duration::ZERO),
+                request: job.to_forwarded(Duration::ZERO),
             };
             async move {
                 match cluster.servers.is_leader_reachable(node) {

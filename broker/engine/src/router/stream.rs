@@ -4,15 +4,14 @@ use std::sync::Arc;
 
 use consensus::NodeId;
 use jetstream::consumer::End;
+use replicas::bus::{Handler, Incoming};
+use replicas::leader::inbox::RequestKind;
+use replicas::leader::{GetHandler, Leader, Leadership, LocalStream, Requests, TO_LEADER};
+use replicas::level::Level;
 
 use super::gets::FollowerGets;
 use super::pulls::{PULL_GROUP, PullBuffer, pull_subject};
 use super::{Listening, Router, publishes, reply, waiting_pulls};
-use crate::bus::{Handler, Incoming};
-use crate::leader::LocalStream;
-use crate::leader::inbox::RequestKind;
-use crate::leader::{GetHandler, Leader, Leadership, Requests, TO_LEADER};
-use crate::level::Level;
 
 pub struct StreamRoutes {
     router: Arc<Router>,

@@ -7,19 +7,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::Registry;
 use consensus::NodeId;
 use jetstream::consumer::status;
+use replicas::activity::Duty;
+use replicas::bus::Outgoing;
+use replicas::env::Env;
+use replicas::leader::handover::report_requests;
+use replicas::leader::{Leadership, LocalStream};
+use replicas::peer::{Rpc, WaitingPulls, rpc};
+use replicas::tasks::Tasks;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{OFFER_TIMEOUT, Router};
-use crate::activity::Duty;
-use crate::bus::Outgoing;
-use crate::cluster::Registry;
-use crate::env::Env;
-use crate::leader::handover::report_requests;
-use crate::leader::{Leadership, LocalStream};
-use crate::peer::{Rpc, WaitingPulls, rpc};
-use crate::tasks::Tasks;
 
 /// Time between two rounds of reports while pulls keep changing.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);

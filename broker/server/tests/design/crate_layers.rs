@@ -15,7 +15,11 @@ const LAYERS: [(&str, &str, &str); 9] = [
     ("support", "base", "storage objects settings identity pki"),
     ("state", "base support", "mqtt messages jetstream"),
     ("core", "base support state", "routing hub"),
-    ("runtime", "base support state", "consensus engine peers"),
+    (
+        "runtime",
+        "base support state",
+        "consensus replicas cluster federation mqtt-runtime engine peers",
+    ),
     (
         "services",
         "base support state core runtime",

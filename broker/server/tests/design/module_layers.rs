@@ -8,11 +8,15 @@ use crate::workspace::{CRATES, Crate};
 ///
 /// Only the core of `routing` is such a layer. `Account`, `Sub`, `Connection` and `Link` point to each other,
 /// and delivery re-enters itself: imports and trace reports publish new messages.
-const LAYERS: [(&str, &str); 4] = [
+const LAYERS: [(&str, &str); 5] = [
+    (
+        "replicas",
+        "activity blocking memory bus listening clock disk encrypt executions foreign format level random tasks turns batches archive env meta peer \
+         replica leader",
+    ),
     (
         "engine",
-        "activity blocking memory bus clock disk encrypt executions foreign format level random tasks turns batches archive env meta peer replica \
-         leader identity cluster recovery health federation router api engine",
+        "identity recovery health router api controllers engine",
     ),
     (
         "hub",

@@ -11,8 +11,12 @@ const OPERATOR: [&str; 3] = [
     "operator/reconcile/src",
 ];
 /// The sources that name message headers, or keys in the metadata of streams and consumers.
-const MESSAGING: [&str; 8] = [
+const MESSAGING: [&str; 12] = [
+    "broker/cluster/src",
     "broker/engine/src",
+    "broker/federation/src",
+    "broker/mqtt-runtime/src",
+    "broker/replicas/src",
     "broker/hub/src",
     "broker/jetstream/src",
     "broker/mqtt/src",

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use replicas::bus::{Bus, WatchId};
 use tokio::sync::Notify;
-
-use crate::bus::{Bus, WatchId};
 
 /// How often a bus is asked that cannot tell by itself.
 const POLL: Duration = Duration::from_millis(500);

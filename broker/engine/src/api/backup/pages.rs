@@ -5,9 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use jetstream::snapshot::{Contents, message_entry};
 use messages::ReadLimits;
+use replicas::leader::LocalStream;
 use stream_snapshot::BackupWriter;
-
-use crate::leader::LocalStream;
 
 /// Messages read under one lock.
 const BATCH: ReadLimits = ReadLimits {

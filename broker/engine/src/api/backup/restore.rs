@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use budget::{Holding, Purpose, Reason, Share};
 use bytes::Bytes;
+use cluster::Servers;
+use cluster::assignment::insufficient;
 use jetstream::ApiError;
 use jetstream::api::advisory::ActionKind;
 use jetstream::api::stream::{CreateResponse, RestoreResponse};
@@ -17,21 +19,18 @@ use jetstream::api::{self, Verb};
 use jetstream::command::{Action, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES, Restore};
 use jetstream::snapshot::{RestoreError, Restoring};
 use jetstream::stream::Restoration;
+use replicas::bus::{Handler, Incoming, Outgoing};
+use replicas::leader::LocalStream;
+use replicas::level::Level;
+use replicas::listening::Listening;
+use replicas::meta::ReplyTo;
+use replicas::meta::allowance::replicas_of;
+use replicas::replica::Replica;
+use replicas::replica::advisory::{self, Transfer};
 use stream_snapshot::{BackupReader, Item};
 use tokio::sync::mpsc;
 
-use crate::api::Api;
-use crate::api::consumer_limits;
-use crate::bus::{Handler, Incoming, Outgoing};
-use crate::cluster::Servers;
-use crate::cluster::assignment::insufficient;
-use crate::leader::LocalStream;
-use crate::level::Level;
-use crate::listening::Listening;
-use crate::meta::ReplyTo;
-use crate::meta::allowance::replicas_of;
-use crate::replica::Replica;
-use crate::replica::advisory::{self, Transfer};
+use crate::api::{Api, consumer_limits};
 
 /// How long a client may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(4);

@@ -6,18 +6,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use jetstream::api::stream::SnapshotRequest;
 use jetstream::snapshot::Contents;
+use replicas::archive::ArchiveError;
+use replicas::bus::{Handler, Incoming, Outgoing};
+use replicas::env::Env;
+use replicas::leader::LocalStream;
+use replicas::listening::Listening;
+use replicas::replica::Replica;
+use replicas::replica::advisory::{self, Transfer};
 use tokio::sync::Semaphore;
 use wire::headers::Builder;
 
 use super::interest::Interest;
 use super::pages::Pages;
-use crate::archive::ArchiveError;
-use crate::bus::{Handler, Incoming, Outgoing};
-use crate::env::Env;
-use crate::leader::LocalStream;
-use crate::listening::Listening;
-use crate::replica::Replica;
-use crate::replica::advisory::{self, Transfer};
 
 /// How long a client may take to confirm a chunk.
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);

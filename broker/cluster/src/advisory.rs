@@ -1,0 +1,187 @@
+//! Events about who leads, and about servers.
+
+use consensus::NodeId;
+use jetstream::StreamConfig;
+use jetstream::api::PeerInfo;
+use jetstream::api::advisory::{Advisory, DomainLeader, Leader, ServerEvent};
+use jetstream::consumer::ConsumerConfig;
+use replicas::env::Env;
+use replicas::leader::LocalStream;
+use replicas::replica::Replica;
+use replicas::replica::advisory::message;
+
+use crate::Servers;
+
+/// Tells that this server leads a replicated stream now, and its consumers with it.
+pub fn leader_elected(servers: &Servers, local: &LocalStream) {
+    let Some(event) = leader(servers, local) else {
+        return;
+    };
+    tell(&servers.env, &event, Advisory::LeaderElected);
+    for consumer in consumers(&local.replica) {
+        let event = Leader {
+            consumer,
+            ..event.clone()
+        };
+        tell(&servers.env, &event, Advisory::LeaderElected);
+    }
+}
+
+/// Tells that a new consumer of a replicated stream has a leader: that of the stream.
+pub fn consumer_led(servers: &Servers, local: &LocalStream, consumer: &str) {
+    let is_led = local.replica.read(|machine| {
+        let consumer = machine.consumers().get(consumer);
+        consumer.is_some_and(|consumer| has_leader(&consumer.config, machine.config()))
+    });
+    if let Some(event) = leader(servers, local).filter(|_| is_led) {
+        let consumer = consumer.to_owned();
+        let event = Leader { consumer, ..event };
+        tell(&servers.env, &event, Advisory::LeaderElected);
+    }
+}
+
+/// Tells that a stream, and its consumers with it, cannot go on: too many of its servers are away.
+pub fn quorum_lost(servers: &Servers, local: &LocalStream) {
+    let Some(event) = leader(servers, local) else {
+        return;
+    };
+    let stalled = Leader {
+        leader: String::new(),
+        ..event
+    };
+    tell(&servers.env, &stalled, Advisory::QuorumLost);
+    for consumer in consumers(&local.replica) {
+        let event = Leader {
+            consumer,
+            ..stalled.clone()
+        };
+        tell(&servers.env, &event, Advisory::QuorumLost);
+    }
+}
+
+/// Tells the system account that this server leads the meta group now.
+pub fn domain_leader_elected(servers: &Servers) {
+    let Some(info) = servers.meta_info(0) else {
+        return;
+    };
+    let event = DomainLeader {
+        leader: info.leader_peer,
+        replicas: with_leader(servers, info.replicas, Some(servers.env.node())),
+        cluster: info.name,
+        domain: servers.env.options.domain.clone(),
+    };
+    publish_to_system(&servers.env, &Advisory::DomainLeaderElected(event));
+}
+
+/// Tells the system account that a server was taken out of the cluster.
+pub fn server_removed(servers: &Servers, server: String, node: NodeId) {
+    let event = ServerEvent {
+        server,
+        // A server that is gone cannot be asked for its key any more.
+        server_id: node.to_string(),
+        ..here(servers)
+    };
+    publish_to_system(&servers.env, &Advisory::ServerRemoved(event));
+}
+
+/// Tells the system account that this server has no room for what streams are sent; `stream` is one that
+/// noticed, if it was a stream.
+pub fn out_of_storage(servers: &Servers, stream: String) {
+    let event = ServerEvent {
+        stream,
+        ..here(servers)
+    };
+    publish_to_system(&servers.env, &Advisory::ServerOutOfStorage(event));
+}
+
+fn here(servers: &Servers) -> ServerEvent {
+    let options = &servers.env.options;
+    ServerEvent {
+        server: options.server_name.clone(),
+        server_id: options.server_id.clone(),
+        stream: String::new(),
+        cluster: servers.cluster_name().unwrap_or_default(),
+        domain: options.domain.clone(),
+    }
+}
+
+/// Who leads a replicated stream; `None` if it has only one server.
+fn leader(servers: &Servers, local: &LocalStream) -> Option<Leader> {
+    let mut info = crate::info::cluster_info(servers, local)?;
+    // Stream info shows no leader once a quorum is offline, which may be just after the election.
+    let leader = local.replica.leader();
+    let name = leader.map(|node| servers.server_name(node));
+    (info.replicas).retain(|peer| Some(&peer.name) != name.as_ref());
+    if info.replicas.is_empty() {
+        return None;
+    }
+    let (account, stream) = local.replica.key();
+    Some(Leader {
+        account,
+        stream,
+        leader: name.unwrap_or_default(),
+        replicas: with_leader(servers, info.replicas, leader),
+        domain: servers.env.options.domain.clone(),
+        ..Leader::default()
+    })
+}
+
+/// Events count the leader among the replicas, as reports do not.
+fn with_leader(
+    servers: &Servers,
+    mut replicas: Vec<PeerInfo>,
+    leader: Option<NodeId>,
+) -> Vec<PeerInfo> {
+    replicas.extend(leader.map(|node| PeerInfo {
+        name: servers.server_name(node),
+        current: true,
+        offline: false,
+        active_ns: 0,
+        lag: 0,
+        peer: node.to_string(),
+    }));
+    replicas
+}
+
+/// The consumers that events of leaders are about.
+fn consumers(replica: &Replica) -> Vec<String> {
+    replica.read(|machine| {
+        machine
+            .public_consumers()
+            .filter(|(_, consumer)| has_leader(&consumer.config, machine.config()))
+            .map(|(name, _)| name.clone())
+            .collect()
+    })
+}
+
+/// One that asks for a single replica, as ephemeral ones do, has no leader as far as clients know.
+fn has_leader(consumer: &ConsumerConfig, stream: &StreamConfig) -> bool {
+    consumer.replicas(stream) > 1
+}
+
+/// The account is told without its name, and the system account with it.
+fn tell(env: &Env, event: &Leader, advisory: impl Fn(Leader) -> Advisory) {
+    let own = advisory(Leader {
+        account: String::new(),
+        ..event.clone()
+    });
+    if event.account != env.system_account() {
+        publish_if_wanted(env, &event.account, &own);
+    }
+    publish_to_system(env, &advisory(event.clone()));
+}
+
+fn publish_to_system(env: &Env, event: &Advisory) {
+    let account = env.system_account();
+    if !account.is_empty() {
+        publish_if_wanted(env, account, event);
+    }
+}
+
+/// A stream may have many consumers: what nobody listens to is not written.
+fn publish_if_wanted(env: &Env, account: &str, event: &Advisory) {
+    let bus = &env.bus;
+    if bus.has_interest(account, &event.subject()) {
+        bus.publish(account, &[message(env, event)]);
+    }
+}

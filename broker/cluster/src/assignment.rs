@@ -1,0 +1,199 @@
+//! Finds servers for a stream, from what the meta group knows of them.
+
+use std::time::Duration;
+
+use consensus::{Group, NodeId};
+use jetstream::config::Storage;
+use jetstream::{ApiError, StreamConfig};
+use replicas::meta::Assignment;
+use replicas::meta::allowance::max_bytes;
+
+use crate::Servers;
+use crate::candidates::{Candidates, wanted_tags};
+use crate::meta_group::plan::Plan;
+use crate::placement::{Reason, Refusal, tag_mismatch};
+
+/// How long connected servers may take to report their facts.
+const FACTS_TIMEOUT: Duration = Duration::from_secs(3);
+const FACTS_POLL: Duration = Duration::from_millis(20);
+
+/// For how long after this server's start a configured server that has not joined is taken to be starting too.
+const START_WINDOW: Duration = Duration::from_secs(30);
+
+/// Waits until the founders have reported their facts, and for servers that are still joining if the stream needs them.
+pub async fn wait_for_servers(servers: &Servers, config: &StreamConfig) {
+    let decides = servers.env.is_clustered() && servers.meta.is_leader();
+    let Some(group) = servers.meta.group().filter(|_| decides) else {
+        return;
+    };
+    let all_known = async {
+        while !are_known(servers, &group)
+            || expects_servers(servers) && probe(servers, config, &[]).is_err()
+        {
+            tokio::time::sleep(FACTS_POLL).await;
+        }
+    };
+    let _ = tokio::time::timeout(FACTS_TIMEOUT, all_known).await;
+}
+
+fn are_known(servers: &Servers, group: &Group) -> bool {
+    let voters = group.members().voters;
+    let mut online = voters.iter().filter(|node| servers.is_online(**node));
+    servers
+        .meta
+        .read(|meta| online.all(|node| meta.servers().contains_key(node)))
+}
+
+/// Whether more servers are about to join: a majority bootstraps the cluster without waiting long for the rest.
+pub fn expects_servers(servers: &Servers) -> bool {
+    let peers = &servers.env.peers;
+    let start = servers
+        .start
+        .get()
+        .filter(|(at, _)| at.elapsed() < START_WINDOW);
+    let expected = start.map_or(0, |(_, configured)| {
+        let configured = peers.expected_servers().unwrap_or(*configured);
+        configured.max(peers.online().len() + 1)
+    });
+    let learners = servers.meta.group().map(|it| it.members().learners);
+    learners
+        .iter()
+        .flatten()
+        .any(|node| servers.is_online(*node))
+        || servers.meta.read(|meta| meta.servers().len()) < expected
+}
+
+/// Whether this cluster or standalone server could hold a stream now. Reserves nothing.
+pub fn probe(servers: &Servers, config: &StreamConfig, keep: &[NodeId]) -> Result<(), Refusal> {
+    let (env, plan) = (&servers.env, servers.meta.plan());
+    if env.is_clustered() {
+        return Candidates::new(servers, &plan)
+            .place_asked(config, keep)
+            .map(drop);
+    }
+    if let Some(reason) = tag_mismatch(&servers.tags(), wanted_tags(config)) {
+        return Err(reason.into());
+    }
+    let reserved = plan.load(env.node()).replicas.bytes(config.storage);
+    let limit = u128::from(env.offer().max_bytes(config.storage));
+    if keep.is_empty() && u128::from(max_bytes(config)) > limit.saturating_sub(reserved) {
+        return Err(Reason::Storage.into());
+    }
+    match config.num_replicas {
+        ..=1 => Ok(()),
+        _ => Err(Refusal::default()),
+    }
+}
+
+/// Whether an error is a refusal of placement.
+pub fn lacks_servers(error: &ApiError) -> bool {
+    error.err_code == ApiError::cluster_no_peers("").err_code
+}
+
+/// A new stream on the servers that suit it; a proposal for [`replicas::meta::MetaCommand::AddStream`].
+pub fn assign(
+    servers: &Servers,
+    plan: &Plan<'_>,
+    account: &str,
+    config: StreamConfig,
+) -> Result<Assignment, ApiError> {
+    let env = &servers.env;
+    let replicas = match env.is_clustered() {
+        true => Candidates::new(servers, plan).place_asked(&config, &[]),
+        false => Ok(vec![env.node()]),
+    };
+    let replicas = replicas.map_err(ApiError::cluster_no_peers)?;
+    Ok(Assignment {
+        account: account.to_string(),
+        config,
+        group: 0,
+        version: 0,
+        founders: replicas.clone(),
+        replicas,
+        created_ns: env.now_ns(),
+        moving: None,
+        is_restored: false,
+        changed_from: None,
+        ownership: None,
+    })
+}
+
+/// The servers for a stream's replicas as a client wants them; those in `keep` stay if they still fit.
+pub fn place(
+    servers: &Servers,
+    plan: &Plan<'_>,
+    config: &StreamConfig,
+    keep: &[NodeId],
+) -> Result<Vec<NodeId>, ApiError> {
+    let env = &servers.env;
+    if !env.is_clustered() {
+        return Ok(vec![env.node()]);
+    }
+    let placed = Candidates::new(servers, plan).place_asked(config, keep);
+    placed.map_err(ApiError::cluster_no_peers)
+}
+
+/// Checks that the servers which keep a stream can reserve what an update adds to its `max_bytes`.
+pub fn check_growth(
+    servers: &Servers,
+    plan: &Plan<'_>,
+    old: &Assignment,
+    config: &StreamConfig,
+    replicas: &[NodeId],
+) -> Result<(), ApiError> {
+    let growth = max_bytes(config).saturating_sub(max_bytes(&old.config));
+    if growth == 0 || !servers.env.is_clustered() {
+        return Ok(());
+    }
+    let candidates = Candidates::new(servers, plan);
+    let mut staying = replicas.iter().filter(|node| old.is_held_by(**node));
+    match config.storage {
+        storage if staying.all(|node| candidates.has_room(*node, storage, growth)) => Ok(()),
+        storage => Err(insufficient(storage)),
+    }
+}
+
+/// The servers for a stream that keeps only the replicas in `keep`. Refused if that would reduce its spread.
+pub fn relocate(
+    servers: &Servers,
+    plan: &Plan<'_>,
+    stream: &Assignment,
+    keep: &[NodeId],
+) -> Result<Vec<NodeId>, ApiError> {
+    if !servers.env.is_clustered() {
+        return Ok(vec![servers.env.node()]);
+    }
+    let placed = Candidates::new(servers, plan).relocate(stream, keep);
+    placed.map_err(ApiError::cluster_no_peers)
+}
+
+/// As [`place`], for a move with tags: on other servers than `leaving`, all of which are there. Added servers must also
+/// match `tags`.
+pub fn place_without(
+    servers: &Servers,
+    plan: &Plan<'_>,
+    config: &StreamConfig,
+    keep: &[NodeId],
+    leaving: Option<NodeId>,
+    tags: &[String],
+) -> Result<Vec<NodeId>, ApiError> {
+    let env = &servers.env;
+    if !env.is_clustered() {
+        return Ok(vec![env.node()]);
+    }
+    let mut candidates = Candidates::new(servers, plan);
+    if let Some(leaving) = leaving {
+        candidates.exclude(leaving);
+    }
+    candidates.require_tags(tags, keep);
+    let placed = candidates.place(config, keep);
+    placed.map_err(ApiError::cluster_no_peers)
+}
+
+/// The error for a reservation that does not fit.
+pub fn insufficient(storage: Storage) -> ApiError {
+    match storage {
+        Storage::File => ApiError::STORAGE_RESOURCES_EXCEEDED,
+        Storage::Memory => ApiError::MEMORY_RESOURCES_EXCEEDED,
+    }
+}

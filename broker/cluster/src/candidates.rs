@@ -1,0 +1,416 @@
+//! The servers that may get replicas, with their reservations. Each placement counts towards the next.
+
+use std::collections::BTreeMap;
+
+use consensus::NodeId;
+use jetstream::StreamConfig;
+use jetstream::config::Storage;
+use jetstream::spread::{Location, Overlap, critical_zone};
+use replicas::meta::allowance::max_bytes;
+use replicas::meta::{Assignment, Load, MetaState};
+
+use crate::Servers;
+use crate::Standing;
+use crate::meta_group::plan::Plan;
+use crate::placement::{Candidate, Refusal, Spread, Wanted, place, tag_mismatch};
+
+/// The servers' state after all placements so far.
+pub struct Candidates {
+    by_node: BTreeMap<NodeId, Candidate>,
+    free_memory_bytes: BTreeMap<NodeId, u64>,
+    cluster: String,
+    unique_tag: Option<String>,
+    max_replicated: usize,
+}
+
+impl Candidates {
+    /// Takes the plan, so that replicas which are proposed but not applied count towards every limit.
+    pub fn new(servers: &Servers, plan: &Plan<'_>) -> Candidates {
+        let (env, standing) = (&servers.env, Standing::of(servers));
+        let nodes: Vec<NodeId> = servers.meta.read(|meta| {
+            let nodes = meta.servers().keys().copied();
+            nodes
+                .filter(|node| standing.is_member(meta, *node))
+                .collect()
+        });
+        // A server whose admission was abandoned keeps its record, but may never return.
+        let is_abandoned = |node: NodeId, load: &Load| {
+            load.replicas.streams == 0 && !standing.is_voter(node) && !servers.is_online(node)
+        };
+        // A store takes over the replicas of its namesakes.
+        let load_of = |node| {
+            let namesakes: Vec<NodeId> = servers.meta.read(|meta| meta.namesakes(node).collect());
+            let mut load = plan.load(node);
+            for namesake in namesakes {
+                load.replicated += plan.load(namesake).replicated;
+            }
+            load
+        };
+        let loads = nodes.into_iter().map(|node| (node, load_of(node)));
+        let loads = loads
+            .filter(|(node, load)| !is_abandoned(*node, load))
+            .collect();
+        let group = servers.meta.group();
+        let (by_node, free_memory_bytes) = servers.meta.read(|meta| {
+            // If the former store of its name returns before it votes, its replicas are given to that one.
+            let is_contested =
+                |node| !standing.is_voter(node) && meta.namesakes(node).next().is_some();
+            let has_disk = |node| group.as_ref().is_none_or(|group| group.may_lead(node));
+            survey(meta, &loads, |node| {
+                servers.is_online(node) && !is_contested(node) && has_disk(node)
+            })
+        });
+        Candidates {
+            by_node,
+            free_memory_bytes,
+            cluster: servers.cluster_name().unwrap_or_default(),
+            unique_tag: env.options.unique_tag.clone(),
+            max_replicated: env.offer().ceilings.max_replicated_streams,
+        }
+    }
+
+    /// Treats a server as one that is being emptied.
+    pub fn exclude(&mut self, node: NodeId) {
+        if let Some(candidate) = self.by_node.get_mut(&node) {
+            candidate.evacuating = true;
+        }
+    }
+
+    /// Leaves out the servers that do not match the tags, except those in `keep`.
+    pub fn require_tags(&mut self, tags: &[String], keep: &[NodeId]) {
+        self.by_node
+            .retain(|node, it| keep.contains(node) || tag_mismatch(&it.tags, tags).is_none());
+    }
+
+    /// How many servers may get replicas.
+    pub fn servers(&self) -> usize {
+        let open = self.by_node.values();
+        open.filter(|candidate| !candidate.evacuating).count()
+    }
+
+    /// Places a stream for a client's request. Servers in `keep` stay if they qualify. A minority may be offline.
+    pub fn place_asked(
+        &mut self,
+        config: &StreamConfig,
+        keep: &[NodeId],
+    ) -> Result<Vec<NodeId>, Refusal> {
+        let chosen = self.choose(config, keep, &[], true)?;
+        Ok(self.reserve(config, keep, chosen))
+    }
+
+    /// The same, on online servers only, for a move whose request names its targets.
+    pub fn place(
+        &mut self,
+        config: &StreamConfig,
+        keep: &[NodeId],
+    ) -> Result<Vec<NodeId>, Refusal> {
+        let chosen = self.choose(config, keep, &[], false)?;
+        Ok(self.reserve(config, keep, chosen))
+    }
+
+    /// Replaces the replicas that are not in `keep`, on online servers and without reducing the spread.
+    pub fn relocate(
+        &mut self,
+        stream: &Assignment,
+        keep: &[NodeId],
+    ) -> Result<Vec<NodeId>, Refusal> {
+        let mut leaving = stream.replicas.clone();
+        leaving.retain(|node| !keep.contains(node));
+        let chosen = self.choose(&stream.config, keep, &leaving, false)?;
+        Ok(self.reserve(&stream.config, keep, chosen))
+    }
+
+    /// Moves one replica out of a zone that the stream's quorum depends on, if that spreads it better and its new
+    /// server has room.
+    pub fn spread_out(
+        &mut self,
+        stream: &Assignment,
+        has_room: impl Fn(NodeId) -> bool,
+    ) -> Option<Vec<NodeId>> {
+        let before = self.locations(&stream.replicas);
+        let zone = critical_zone(&before)?;
+        let mut keep = stream.replicas.clone();
+        let leaving = keep.remove(before.iter().rposition(|one| one.zone == Some(zone))?);
+        let mut excluded: Vec<NodeId> = self.by_node.keys().copied().collect();
+        excluded.retain(|node| *node == leaving || !keep.contains(node) && !has_room(*node));
+        let chosen = self.choose(&stream.config, &keep, &excluded, false).ok()?;
+        let is_better = Overlap::of(self.locations(&chosen)).zones < Overlap::of(before).zones;
+        is_better.then(|| self.reserve(&stream.config, &keep, chosen))
+    }
+
+    /// Whether every server is online and has a zone.
+    pub fn are_all_located(&self) -> bool {
+        let mut servers = self.by_node.values();
+        servers.all(|it| it.online && Location::of(&it.tags).zone.is_some())
+    }
+
+    fn locations(&self, nodes: &[NodeId]) -> Vec<Location<'_>> {
+        let location = |node| self.by_node.get(node).map(|it| Location::of(&it.tags));
+        let locations = nodes.iter().map(location);
+        locations.map(Option::unwrap_or_default).collect()
+    }
+
+    fn choose(
+        &self,
+        config: &StreamConfig,
+        keep: &[NodeId],
+        leaving: &[NodeId],
+        can_wait: bool,
+    ) -> Result<Vec<NodeId>, Refusal> {
+        let placement = config.placement.clone().unwrap_or_default();
+        if !placement.cluster.is_empty() && placement.cluster != self.cluster {
+            return Err(Refusal::default());
+        }
+        let wanted = Wanted {
+            replicas: wanted_replicas(config),
+            tags: &placement.tags,
+            bytes: max_bytes(config),
+            unique_tag: self.unique_tag.as_deref(),
+            max_replicated: self.max_replicated,
+            keep,
+            leaving,
+            can_wait,
+        };
+        let candidates: Vec<Candidate> = self
+            .by_node
+            .values()
+            .map(|candidate| Candidate {
+                free_bytes: self.free_bytes(candidate, config.storage),
+                ..candidate.clone()
+            })
+            .collect();
+        place(&candidates, &wanted)
+    }
+
+    /// Counts the new replicas among `chosen` towards the next placement.
+    fn reserve(
+        &mut self,
+        config: &StreamConfig,
+        keep: &[NodeId],
+        chosen: Vec<NodeId>,
+    ) -> Vec<NodeId> {
+        let bytes = max_bytes(config);
+        for node in chosen.iter().filter(|node| !keep.contains(node)) {
+            let Some(candidate) = self.by_node.get_mut(node) else {
+                continue;
+            };
+            candidate.replicas += 1;
+            candidate.replicated += usize::from(chosen.len() > 1);
+            match config.storage {
+                Storage::File => {
+                    candidate.free_bytes = candidate.free_bytes.saturating_sub(bytes);
+                }
+                Storage::Memory => {
+                    let free = self.free_memory_bytes.entry(*node).or_default();
+                    *free = free.saturating_sub(bytes);
+                }
+            }
+        }
+        chosen
+    }
+
+    /// Whether a server can reserve this much more. One that is being removed or replaced is not asked to.
+    pub fn has_room(&self, node: NodeId, storage: Storage, bytes: u64) -> bool {
+        let candidate = self.by_node.get(&node);
+        candidate.is_none_or(|candidate| self.free_bytes(candidate, storage) >= bytes)
+    }
+
+    fn free_bytes(&self, candidate: &Candidate, storage: Storage) -> u64 {
+        match storage {
+            Storage::File => candidate.free_bytes,
+            Storage::Memory => self
+                .free_memory_bytes
+                .get(&candidate.node)
+                .copied()
+                .unwrap_or(0),
+        }
+    }
+}
+
+/// The replicas of a stream that are on eligible servers.
+pub fn fitting(meta: &MetaState, unique_tag: Option<&str>, stream: &Assignment) -> Vec<NodeId> {
+    let tags = wanted_tags(&stream.config);
+    let mut spread = Spread::new(unique_tag, tags);
+    let replicas = stream.replicas.iter().copied();
+    replicas
+        .filter(|node| {
+            let Some(server) = meta.servers().get(node) else {
+                return false;
+            };
+            !meta.is_evacuating(*node)
+                && tag_mismatch(&server.tags, tags).is_none()
+                && spread.insert(&server.tags)
+        })
+        .collect()
+}
+
+/// The tags that a stream asks for.
+pub fn wanted_tags(config: &StreamConfig) -> &[String] {
+    config.placement.as_ref().map_or(&[], |it| &it.tags)
+}
+
+/// How many replicas a stream asks for.
+pub fn wanted_replicas(config: &StreamConfig) -> usize {
+    usize::try_from(config.num_replicas).unwrap_or(1).max(1)
+}
+
+/// The candidates for the servers in `loads`, with their free file storage, and each one's free memory.
+fn survey(
+    meta: &MetaState,
+    loads: &BTreeMap<NodeId, Load>,
+    is_online: impl Fn(NodeId) -> bool,
+) -> (BTreeMap<NodeId, Candidate>, BTreeMap<NodeId, u64>) {
+    let left = |offered: u64, promised: u128| {
+        let promised = u64::try_from(promised).unwrap_or(u64::MAX);
+        offered.saturating_sub(promised)
+    };
+    let mut candidates = BTreeMap::new();
+    let mut memory = BTreeMap::new();
+    for (node, facts) in meta.servers() {
+        let Some(load) = loads.get(node) else {
+            continue;
+        };
+        let free_memory = left(facts.max_memory_bytes, load.replicas.memory_bytes);
+        memory.insert(*node, free_memory);
+        let candidate = Candidate {
+            node: *node,
+            name: facts.name.clone(),
+            tags: facts.tags.clone(),
+            online: is_online(*node),
+            evacuating: meta.is_evacuating(*node),
+            replicas: load.replicas.streams,
+            replicated: load.replicated,
+            free_bytes: left(facts.max_file_bytes, load.replicas.file_bytes),
+        };
+        candidates.insert(*node, candidate);
+    }
+    (candidates, memory)
+}
+
+#[cfg(test)]
+mod tests {
+    use jetstream::config::Placement;
+    use replicas::meta::{MetaCommand, ServerFacts};
+
+    use super::*;
+    use crate::placement::Reason;
+
+    fn cluster(servers: &[(u64, &str)]) -> MetaState {
+        let mut meta = MetaState::default();
+        for (node, tag) in servers {
+            let facts = ServerFacts {
+                name: format!("n{node}"),
+                tags: vec![(*tag).to_owned()],
+                max_file_bytes: 100,
+                max_memory_bytes: 10,
+                start: 1,
+            };
+            let node = NodeId(*node);
+            meta.apply(MetaCommand::PutServer { node, facts });
+        }
+        meta
+    }
+
+    fn stream(replicas: &[u64], tags: &[&str]) -> Assignment {
+        Assignment {
+            account: "A".into(),
+            config: StreamConfig {
+                name: "S".into(),
+                max_bytes: 30,
+                num_replicas: replicas.len() as i64,
+                placement: Some(Placement {
+                    tags: tags.iter().map(|tag| (*tag).to_owned()).collect(),
+                    ..Placement::default()
+                }),
+                ..StreamConfig::default()
+            },
+            group: 0,
+            version: 0,
+            replicas: replicas.iter().copied().map(NodeId).collect(),
+            founders: Vec::new(),
+            created_ns: 0,
+            moving: None,
+            is_restored: false,
+            changed_from: None,
+            ownership: None,
+        }
+    }
+
+    fn all_online(meta: &MetaState) -> Candidates {
+        let (by_node, free_memory_bytes) = survey(
+            meta,
+            &meta
+                .servers()
+                .keys()
+                .map(|node| (*node, Load::default()))
+                .collect(),
+            |_| true,
+        );
+        Candidates {
+            by_node,
+            free_memory_bytes,
+            cluster: "C".into(),
+            unique_tag: None,
+            max_replicated: 0,
+        }
+    }
+
+    #[test]
+    fn replicas_fit_where_the_tags_are_and_nothing_is_emptied() {
+        let mut meta = cluster(&[(1, "az:a"), (2, "az:b"), (3, "az:b")]);
+        let fit = |meta: &MetaState, unique: Option<&str>, stream: &Assignment| {
+            let fitting = fitting(meta, unique, stream);
+            fitting.iter().map(|node| node.0).collect::<Vec<_>>()
+        };
+        assert_eq!(fit(&meta, None, &stream(&[1, 2, 4], &[])), [1, 2]);
+        assert_eq!(fit(&meta, None, &stream(&[1, 2, 3], &["az:b"])), [2, 3]);
+        assert_eq!(fit(&meta, None, &stream(&[1, 2, 3], &["!az:b"])), [1]);
+        assert_eq!(fit(&meta, Some("az:"), &stream(&[1, 2, 3], &[])), [1, 2]);
+        meta.apply(MetaCommand::SetEvacuating {
+            node: NodeId(2),
+            evacuating: true,
+        });
+        assert_eq!(fit(&meta, None, &stream(&[1, 2, 3], &[])), [1, 3]);
+    }
+
+    #[test]
+    fn what_was_placed_before_counts() {
+        let meta = cluster(&[(1, ""), (2, "")]);
+        let mut candidates = all_online(&meta);
+        let mut chosen = Vec::new();
+        for _ in 0..6 {
+            let placed = candidates.place(&stream(&[9], &[]).config, &[]);
+            chosen.push(placed.expect("there is room")[0].0);
+        }
+        assert_eq!(chosen, [1, 2, 1, 2, 1, 2]);
+        let full = candidates.place(&stream(&[9], &[]).config, &[]);
+        assert_eq!(full, Err(Reason::Storage.into()));
+        let elsewhere = StreamConfig {
+            placement: Some(Placement {
+                cluster: "D".into(),
+                ..Placement::default()
+            }),
+            ..StreamConfig::default()
+        };
+        assert_eq!(candidates.place(&elsewhere, &[]), Err(Refusal::default()));
+    }
+
+    #[test]
+    fn a_replica_leaves_a_critical_zone_only_for_a_better_spread() {
+        let zones = [(1, "zone:a"), (2, "zone:a"), (3, "zone:b"), (4, "zone:b")];
+        let crowded = stream(&[1, 2, 3], &[]);
+        assert_eq!(
+            all_online(&cluster(&zones)).spread_out(&crowded, |_| true),
+            None
+        );
+        let mut three = all_online(&cluster(&[&zones[..], &[(5, "zone:c")]].concat()));
+        assert_eq!(three.spread_out(&crowded, |node| node != NodeId(5)), None);
+        let spread = three.spread_out(&crowded, |_| true);
+        assert_eq!(spread, Some([1, 3, 5].map(NodeId).into()));
+        assert_eq!(three.spread_out(&stream(&[1, 3, 5], &[]), |_| true), None);
+        assert_eq!(
+            three.spread_out(&stream(&[1, 2, 3], &["!zone:c"]), |_| true),
+            None
+        );
+    }
+}

@@ -1,0 +1,181 @@
+//! The servers behind a stream or the meta group, as the API and monitoring show them.
+
+use consensus::{Group, ReplicaStatus};
+use jetstream::api::{ClusterInfo, PeerInfo};
+use jetstream::timestamp::Timestamp;
+use replicas::leader::LocalStream;
+
+use super::desired;
+use crate::Servers;
+
+/// What people call the group of a stream.
+pub fn raft_group_name(group: u64) -> String {
+    format!("S-{group:x}")
+}
+
+fn is_quorum_online(servers: &Servers, group: &Group) -> bool {
+    group.voter_sets().iter().all(|voters| {
+        let online = voters.iter().filter(|node| servers.is_online(**node));
+        online.count() * 2 > voters.len()
+    })
+}
+
+/// The servers behind a stream; `None` on a server that stands alone.
+pub fn cluster_info(servers: &Servers, local: &LocalStream) -> Option<ClusterInfo> {
+    let name = servers.cluster_name()?;
+    let assignment = local.replica.assignment.read().clone();
+    // An idle leader steps down only when its next command is refused.
+    let has_quorum = local
+        .replica
+        .group()
+        .is_none_or(|group| is_quorum_online(servers, group));
+    let leader = local.replica.leader().filter(|_| has_quorum);
+    let known = local
+        .replica
+        .group()
+        .map(Group::replicas)
+        .unwrap_or_default();
+    let members = local
+        .replica
+        .group()
+        .map(Group::members)
+        .unwrap_or_default();
+    // A replica may have everything before the group can rely on it, which takes a vote in each voter set.
+    let voter_sets = local
+        .replica
+        .group()
+        .map(Group::voter_sets)
+        .unwrap_or_default();
+    // A removed server stays assigned until another can replace it, which `desired` reports.
+    let is_steady = leader.is_some() && assignment.moving.is_none();
+    let is_removed = |node| {
+        is_steady
+            && !servers.is_online(node)
+            && !servers.meta.read(|meta| meta.servers().contains_key(&node))
+    };
+    let others = assignment
+        .holders()
+        .filter(|node| Some(*node) != leader && !is_removed(*node));
+    let replicas = others.map(|node| {
+        let status = known.iter().find(|local| local.node == node);
+        let votes = voter_sets.iter().all(|voters| voters.contains(&node));
+        PeerInfo {
+            name: servers.server_name(node),
+            current: votes && status.is_some_and(|status| status.current),
+            offline: !servers.env.peers.is_online(node),
+            active_ns: status
+                .and_then(|status| status.last_seen_ns)
+                .and_then(|ns| i64::try_from(ns).ok())
+                .unwrap_or(0),
+            lag: status.map_or(0, |status| status.lag),
+            peer: node.to_string(),
+        }
+    });
+    Some(ClusterInfo {
+        name,
+        raft_group: raft_group_name(assignment.group),
+        leader: leader
+            .map(|node| servers.server_name(node))
+            .unwrap_or_default(),
+        leader_since: local
+            .leadership()
+            .filter(|_| has_quorum)
+            .map(|leadership| Timestamp(leadership.since_ns)),
+        system_account: !servers.env.system_account().is_empty(),
+        traffic_account: servers.env.system_account().to_owned(),
+        replicas: replicas.collect(),
+        desired: desired::describe(servers, &assignment, &members),
+    })
+}
+
+/// The meta group as this server sees it.
+#[derive(Debug, Clone)]
+pub struct MetaCluster {
+    pub name: String,
+    /// Name of the leading server, empty while there is none.
+    pub leader: String,
+    /// The leader's id, empty while there is none.
+    pub leader_peer: String,
+    /// The other servers, and while there is no leader this one too. How far they are is known only if
+    /// this server leads.
+    pub replicas: Vec<PeerInfo>,
+    /// Servers that take part in it.
+    pub size: usize,
+    /// Committed entries that are not applied here yet.
+    pub pending: u64,
+    /// API requests that wait for this server.
+    pub pending_requests: usize,
+    /// Entries that its log holds here, and their bytes: what came after the last checkpoint, and some
+    /// before it.
+    pub logged: (u64, u64),
+    /// Names of servers that are being emptied.
+    pub evacuating: Vec<String>,
+}
+
+impl Servers {
+    /// `None` on a server that stands alone.
+    pub fn meta_info(&self, pending_requests: usize) -> Option<MetaCluster> {
+        let name = self.cluster_name()?;
+        let group = self.meta.group();
+        let leader = self.meta_leader();
+        let replicas = match (&group, self.meta.is_leader()) {
+            (Some(group), true) => group.replicas(),
+            (Some(group), false) => self.members_seen(group, leader.is_some()),
+            (None, _) => Vec::new(),
+        };
+        let servers = self.meta.read(|meta| meta.servers().len());
+        let progress = group.as_ref().map(Group::progress).unwrap_or_default();
+        Some(MetaCluster {
+            name,
+            leader: leader.map_or(String::new(), |node| self.server_name(node)),
+            leader_peer: leader.map_or(String::new(), |node| node.to_string()),
+            replicas: replicas
+                .iter()
+                .map(|status| self.peer_info(status))
+                .collect(),
+            size: group
+                .as_ref()
+                .map_or(servers, |group| group.members().voters.len()),
+            pending: group.as_ref().map_or(0, Group::commit_lag),
+            pending_requests,
+            logged: (progress.logged(), progress.log_bytes),
+            evacuating: self
+                .meta
+                .read(|meta| meta.evacuating().clone())
+                .into_iter()
+                .map(|node| self.server_name(node))
+                .collect(),
+        })
+    }
+
+    /// The members of a group as a follower sees them, without itself unless nobody leads.
+    fn members_seen(&self, group: &Group, has_leader: bool) -> Vec<ReplicaStatus> {
+        let here = self.env.node();
+        let voters = group.members().voters.into_iter();
+        let shown = voters.filter(|node| !has_leader || *node != here);
+        shown
+            .map(|node| ReplicaStatus {
+                node,
+                current: has_leader && self.is_online(node),
+                is_responsive: self.is_online(node),
+                matched: 0,
+                lag: 0,
+                last_seen_ns: None,
+            })
+            .collect()
+    }
+
+    fn peer_info(&self, status: &ReplicaStatus) -> PeerInfo {
+        PeerInfo {
+            name: self.server_name(status.node),
+            current: status.current,
+            offline: !self.is_online(status.node),
+            active_ns: status
+                .last_seen_ns
+                .and_then(|ns| i64::try_from(ns).ok())
+                .unwrap_or(0),
+            lag: status.lag,
+            peer: status.node.to_string(),
+        }
+    }
+}

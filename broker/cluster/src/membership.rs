@@ -1,0 +1,355 @@
+//! Admits servers to the cluster and removes them, on the meta leader.
+//!
+//! Each step is idempotent, and the meta state shows what is left to do, so any leader completes an operation:
+//!
+//! | Operation | Intent | Steps |
+//! |---|---|---|
+//! | Admission | The server's record | Learner; record; voter, in place of its namesake |
+//! | Replacement | Two records with one name | Reassign the old store's streams; delete its record |
+//! | Removal | [`MetaCommand::SetRetiring`] | If it runs, evacuate it and wait; remove the voter; reassign its streams; delete its record |
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::{ChangeError, Group, NodeId, ProposeError};
+use replicas::level::Level;
+use replicas::meta::MetaCommand;
+use tokio::time::Instant;
+
+use super::candidates::Candidates;
+use super::meta_group::MetaGroup;
+use super::meta_group::plan::{Commit, Plan};
+use super::placement::Reason;
+use super::{Cluster, advisory, drift, succession};
+use crate::servers::standing::{Standing, final_voters};
+use crate::{LocalMember, Servers};
+
+const RESUME_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a request to remove a running server waits for its replicas to leave: less than clients wait.
+const DRAIN_WAIT: Duration = Duration::from_secs(2);
+const DRAIN_POLL: Duration = Duration::from_millis(50);
+
+/// Changes the members of the meta group, one change at a time.
+pub struct MembershipChanges {
+    servers: Arc<Servers>,
+    member: Arc<LocalMember>,
+    /// Held while the members change.
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl MembershipChanges {
+    pub fn new(cluster: &Cluster) -> MembershipChanges {
+        MembershipChanges {
+            servers: cluster.servers.clone(),
+            member: cluster.member.clone(),
+            turn: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Completes what this or an earlier leader has begun.
+    pub async fn run(self: Arc<Self>) {
+        let mut roles = self.servers.meta.role_changes();
+        loop {
+            roles.mark_unchanged();
+            if !self.servers.meta.is_leader() {
+                roles.changed().await.ok();
+                continue;
+            }
+            if let Ok(_turn) = self.turn.try_lock()
+                && let Err(error) = self.resume().await
+            {
+                tracing::debug!(%error, "meta group membership change is pending");
+            }
+            tokio::time::sleep(RESUME_INTERVAL).await;
+        }
+    }
+
+    async fn resume(&self) -> Result<(), ChangeError> {
+        let group = self.servers.meta.group().ok_or(ChangeError::Closed)?;
+        let learners = group.members().learners;
+        let is_abandoned =
+            !learners.is_empty() && !learners.iter().any(|it| self.servers.is_online(*it));
+        if group.voter_sets().len() > 1 || is_abandoned {
+            group.change_members(final_voters(&group)).await?;
+        }
+        let standing = Standing::of(&self.servers);
+        for (node, successor) in self.servers.meta.read(|meta| standing.removals(meta)) {
+            // One that has to wait does not hold up the others.
+            match self.continue_removal(node, successor).await {
+                Ok(Removal::Complete) => break,
+                Ok(Removal::Draining) | Err(ChangeError::Away(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the next step of an admission. The server asks again until it is a voter. `founder` had its name at bootstrap.
+    pub async fn admit(&self, node: NodeId, name: &str, founder: Option<NodeId>) {
+        let Ok(_turn) = self.turn.try_lock() else {
+            return;
+        };
+        match self.try_admit(node, name, founder).await {
+            Ok(()) | Err(ChangeError::InProgress) => {}
+            Err(error) => {
+                tracing::warn!(server = name, %error, "cannot admit server to the JetStream cluster yet");
+            }
+        }
+    }
+
+    async fn try_admit(
+        &self,
+
+        node: NodeId,
+        name: &str,
+        founder: Option<NodeId>,
+    ) -> Result<(), ChangeError> {
+        let (meta, group) = (&self.servers.meta, self.servers.meta.group());
+        let group = group.ok_or(ChangeError::Closed)?;
+        let mut voters = final_voters(&group);
+        if voters.contains(&node) || meta.read(|meta| meta.retiring().contains(&node)) {
+            return Ok(());
+        }
+        // As a learner it finds the leader, and reports its facts. Without that record, nobody would know whose place it took.
+        group.add_learner(node).await?;
+        // A level 1 server turns JetStream off if it sees another voter with its name, so it cannot wait for that.
+        let is_recorded = meta.read(|meta| meta.servers().contains_key(&node));
+        if !is_recorded && self.servers.env.level.get() > Level::BASE {
+            return Ok(());
+        }
+        let namesakes: Vec<NodeId> = meta.read(|meta| {
+            let servers = meta.servers().iter();
+            let named = servers.filter(|(other, facts)| **other != node && facts.name == name);
+            // A founder votes from the start, and may have lost its store before it got a record.
+            let unrecorded = founder.filter(|it| *it != node && !meta.servers().contains_key(it));
+            named.map(|(other, _)| *other).chain(unrecorded).collect()
+        });
+        // The store that has the name is back after all.
+        if (namesakes.iter()).any(|other| voters.contains(other) && self.servers.is_online(*other))
+        {
+            return Ok(());
+        }
+        voters.retain(|voter| !namesakes.contains(voter));
+        voters.insert(node);
+        group.change_members(voters).await?;
+        tracing::info!(server = name, "server admitted to the JetStream cluster");
+        self.resume().await
+    }
+
+    /// Removes a server at an administrator's request. At feature level 3 a running server's replicas may still be leaving
+    /// on return. Below it nothing records the request, which must be repeated until the removal is complete.
+    ///
+    /// A request for a server that is offline does not wait for its replicas.
+    pub async fn remove(&self, node: NodeId) -> Result<(), ChangeError> {
+        let turn = tokio::time::timeout(DRAIN_POLL, self.turn.lock()).await;
+        let _turn = turn.map_err(|_| ChangeError::InProgress)?;
+        let group = self.servers.meta.group().ok_or(ChangeError::Closed)?;
+        group.check_voters(&voters_without(&group, node))?;
+        let is_recorded = self.servers.env.level.get() >= Level::V3;
+        let set_retiring = async |retiring| match is_recorded {
+            true => {
+                let command = MetaCommand::SetRetiring { node, retiring };
+                let commit = self.servers.meta.plan().commit(&command);
+                committed(commit).await
+            }
+            false => Ok(()),
+        };
+        let is_online = self.servers.is_online(node);
+        let was_evacuating = self.servers.meta.read(|meta| meta.is_evacuating(node));
+        if is_online {
+            tracing::info!(
+                server = self.servers.server_name(node),
+                "removing server once its replicas have left it"
+            );
+        }
+        set_evacuating(&self.servers.meta, node, is_online).await?;
+        set_retiring(true).await?;
+        let deadline = Instant::now() + DRAIN_WAIT;
+        loop {
+            match self.continue_removal(node, None).await {
+                Ok(Removal::Draining) if Instant::now() < deadline => {
+                    tokio::time::sleep(DRAIN_POLL).await;
+                }
+                Ok(Removal::Draining) if !is_recorded => return Err(ChangeError::InProgress),
+                Ok(_) => return Ok(()),
+                Err(error @ ChangeError::Away(_)) => {
+                    set_retiring(false).await?;
+                    return set_evacuating(&self.servers.meta, node, was_evacuating)
+                        .await
+                        .and(Err(error));
+                }
+                // The request is recorded, so it may still take effect.
+                Err(_) if is_recorded => return Err(ChangeError::NotLeader { leader: None }),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Ends a server's evacuation, and the removal that it may be part of. Too late once the server has lost its vote.
+    pub async fn cancel_evacuation(&self, node: NodeId) -> Result<(), ChangeError> {
+        if !self
+            .servers
+            .meta
+            .read(|meta| meta.retiring().contains(&node))
+        {
+            let command = MetaCommand::SetEvacuating {
+                node,
+                evacuating: false,
+            };
+            let commit = self.servers.meta.plan().commit(&command);
+            return committed(commit).await;
+        }
+        let turn = tokio::time::timeout(DRAIN_WAIT, self.turn.lock()).await;
+        let _turn = turn.map_err(|_| ChangeError::InProgress)?;
+        if !Standing::of(&self.servers).is_voter(node) {
+            return Err(ChangeError::InProgress);
+        }
+        let command = MetaCommand::SetRetiring {
+            node,
+            retiring: false,
+        };
+        let commit = self.servers.meta.plan().commit(&command);
+        committed(commit).await?;
+        set_evacuating(&self.servers.meta, node, false).await
+    }
+
+    async fn continue_removal(
+        &self,
+
+        node: NodeId,
+        successor: Option<NodeId>,
+    ) -> Result<Removal, ChangeError> {
+        if node == self.servers.env.node() {
+            succession::hand_over_meta(&self.servers).await;
+            return Err(ChangeError::NotLeader { leader: None });
+        }
+        self.member.keep_out(node);
+        let group = self.servers.meta.group().ok_or(ChangeError::Closed)?;
+        // Outside the meta group it would learn of no later change, and keep serving the streams that it leads.
+        if successor.is_none() && final_voters(&group).contains(&node) {
+            if self.servers.is_online(node) {
+                // It may have been offline when its removal was requested.
+                set_evacuating(&self.servers.meta, node, true).await?;
+                let reassigned = self.reassign_streams(&mut self.servers.meta.plan(), node, None);
+                reassigned.map_err(|_| ChangeError::NotLeader { leader: None })?;
+            }
+            // The evacuation records that it ran, so a lost connection does not cut the drain short.
+            let is_draining = self.servers.meta.read(|meta| meta.is_evacuating(node));
+            if is_draining && self.servers.meta.plan().load(node).replicas.streams > 0 {
+                return Ok(Removal::Draining);
+            }
+        }
+        let voters = voters_without(&group, node);
+        if !drift::has_members(&group, &voters) {
+            group.change_members(voters).await?;
+        }
+        let name = self.servers.server_name(node);
+        let commit = {
+            let mut plan = self.servers.meta.plan();
+            let reassigned = self.reassign_streams(&mut plan, node, successor);
+            reassigned.and_then(|()| plan.commit(&MetaCommand::RemoveServer { node }))
+        };
+        committed(commit).await?;
+        if successor.is_none() {
+            advisory::server_removed(&self.servers, name, node);
+        }
+        Ok(Removal::Complete)
+    }
+
+    /// Gives each replica of `old` to its successor, or to any server with room.
+    ///
+    /// A stream with no other replica cannot be rebuilt. It stays assigned in case the store returns, unless there is a
+    /// successor: a replaced store never joins again.
+    fn reassign_streams(
+        &self,
+
+        plan: &mut Plan<'_>,
+        old: NodeId,
+        successor: Option<NodeId>,
+    ) -> Result<(), ProposeError> {
+        let now_ns = self.servers.env.now_ns();
+        let mut candidates = Candidates::new(&self.servers, plan);
+        candidates.exclude(old);
+        for stream in plan.streams(|stream| stream.replicas.contains(&old)) {
+            let (account, name) = stream.key();
+            let is_only_copy = stream.holders().all(|node| node == old);
+            let mut staying = stream.replicas.clone();
+            staying.retain(|node| *node != old && Some(*node) != successor);
+            let replicas = match successor {
+                Some(_) if is_only_copy => {
+                    tracing::error!(
+                        account,
+                        stream = name,
+                        "removing the stream: the server with its only replica has returned with an empty store"
+                    );
+                    plan.propose(&MetaCommand::RemoveStream {
+                        account,
+                        name,
+                        reply: None,
+                    })?;
+                    continue;
+                }
+                Some(new) => staying.into_iter().chain([new]).collect(),
+                None if is_only_copy && !self.servers.is_online(old) => {
+                    tracing::error!(stream = name, "the only replica of the stream is lost");
+                    continue;
+                }
+                None => match candidates.relocate(&stream, &staying) {
+                    Ok(replicas) => replicas,
+                    // Relocation moves it once that keeps the spread.
+                    Err(refusal) if refusal.0.contains(&Reason::LessSpread) => continue,
+                    // Relocation adds a replica once a server is eligible.
+                    Err(_) if self.servers.is_online(old) && !staying.is_empty() => staying,
+                    Err(_) if self.servers.is_online(old) => continue,
+                    Err(error) => {
+                        tracing::warn!(stream = name, %error, "cannot replace lost replica: no eligible server");
+                        continue;
+                    }
+                },
+            };
+            plan.propose(&MetaCommand::UpdateStream {
+                stream: Box::new(stream.moved_to(replicas, now_ns, None)),
+                reply: None,
+            })?;
+        }
+        Ok(())
+    }
+}
+
+async fn set_evacuating(
+    meta: &MetaGroup,
+    node: NodeId,
+    evacuating: bool,
+) -> Result<(), ChangeError> {
+    if meta.read(|meta| meta.is_evacuating(node)) == evacuating {
+        return Ok(());
+    }
+    let commit = meta
+        .plan()
+        .commit(&MetaCommand::SetEvacuating { node, evacuating });
+    committed(commit).await
+}
+
+enum Removal {
+    /// The server still holds replicas.
+    Draining,
+    Complete,
+}
+
+fn voters_without(group: &Group, node: NodeId) -> BTreeSet<NodeId> {
+    let mut voters = final_voters(group);
+    voters.remove(&node);
+    voters
+}
+
+async fn committed(commit: Result<Commit, ProposeError>) -> Result<(), ChangeError> {
+    let is_applied = match commit {
+        Ok(commit) => commit.applied().await,
+        Err(_) => false,
+    };
+    match is_applied {
+        true => Ok(()),
+        false => Err(ChangeError::NotLeader { leader: None }),
+    }
+}

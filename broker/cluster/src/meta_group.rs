@@ -1,0 +1,506 @@
+//! The meta group's replica on this server: the state of `replicas::meta` behind a log.
+//!
+//! Its checkpoint is one small file with a checksum and two copies of everything, so that a flipped bit costs
+//! nothing. The one before is kept, too: where the log still goes back to it, even a lost file costs no more than
+//! a longer replay.
+
+mod encoding;
+pub mod plan;
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use consensus::{
+    Group, Machine, MachineError, NodeId, ProposeError, Role, SnapshotReader, SnapshotWriter,
+};
+use encoding::{Checkpoint, Held};
+use parking_lot::{Mutex, RwLock};
+use replicas::executions::{Executions, Recorder};
+use replicas::level::Level;
+use replicas::meta::{Assignment, MetaCommand, MetaEvent, MetaState, ServerFacts, StreamKey};
+use storage::fs::{FileSystem, read_either_copy, write_file_twice};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::time::Instant;
+
+use crate::meta_group::plan::{Plan, Underway};
+
+const FILE: &str = "meta";
+/// Longest checkpoint that is read back, in bytes.
+const CHECKPOINT_BYTES_MAX: u64 = 1 << 32;
+/// Bytes of a snapshot chunk.
+const CHUNK_BYTES: usize = 512 * 1024;
+
+/// An input of the reconciler.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Change {
+    Applied(MetaEvent),
+    /// The whole state was replaced by a snapshot.
+    Replaced,
+    /// This server's proposal will never be applied.
+    Refused(Bytes),
+}
+
+pub struct MetaGroup {
+    fs: Arc<dyn FileSystem>,
+    file: PathBuf,
+    held: RwLock<Held>,
+    /// A command could not be read, so that nothing after it is applied.
+    has_failed: AtomicBool,
+    /// This replica was corrupt, and has been released from the group to join it again.
+    pub is_rejoining: AtomicBool,
+    /// Locked before `held`.
+    underway: Mutex<Underway>,
+    /// Commands that were proposed and will never be applied.
+    refused: Mutex<Vec<Bytes>>,
+    /// The consensus seal of the checkpoint on disk.
+    seal: Mutex<Option<Bytes>>,
+    /// The feature level of the checkpoint on disk.
+    stored_level: Mutex<Level>,
+    changes: mpsc::UnboundedSender<Change>,
+    role: watch::Sender<Role>,
+    /// Notified when a command raises the feature level.
+    pub level_raised: Notify,
+    elected: Mutex<Option<Instant>>,
+    leadership_ended: Mutex<Option<Instant>>,
+    group: RwLock<Option<Group>>,
+    recorder: RwLock<Option<Recorder>>,
+    /// Requests that wait for their command. The API's limit on requests in progress bounds them.
+    watchers: Mutex<Vec<(Bytes, oneshot::Sender<()>)>>,
+    this: Weak<MetaGroup>,
+}
+
+impl MetaGroup {
+    /// Opens the checkpoint in `dir`. Changes are reported on the returned channel from then on;
+    /// it needs no bound, since every change was committed and the reader only keeps up with it.
+    pub fn open(
+        fs: Arc<dyn FileSystem>,
+        dir: &Path,
+    ) -> std::io::Result<(Arc<MetaGroup>, mpsc::UnboundedReceiver<Change>)> {
+        fs.create_dir_all(dir)?;
+        let file = dir.join(FILE);
+        let checkpoint = load(&*fs, &file)?;
+        let (changes, receiver) = mpsc::unbounded_channel();
+        let (held, seal) = match checkpoint {
+            Some(found) => (found.held, Some(Bytes::from(found.seal))),
+            None => (Held::default(), None),
+        };
+        let group = Arc::new_cyclic(|this| MetaGroup {
+            this: this.clone(),
+            fs,
+            file,
+            stored_level: Mutex::new(held.state.level()),
+            held: RwLock::new(held),
+            has_failed: AtomicBool::new(false),
+            is_rejoining: AtomicBool::new(false),
+            underway: Mutex::default(),
+            refused: Mutex::default(),
+            seal: Mutex::new(seal),
+            changes,
+            role: watch::Sender::new(Role::Follower { leader: None }),
+            level_raised: Notify::new(),
+            elected: Mutex::default(),
+            leadership_ended: Mutex::default(),
+            group: RwLock::default(),
+            recorder: RwLock::default(),
+            watchers: Mutex::default(),
+        });
+        Ok((group, receiver))
+    }
+
+    /// Refuses a checkpoint in `dir` that a newer release wrote. Changes nothing.
+    pub fn check_format(fs: &dyn FileSystem, dir: &Path) -> std::io::Result<()> {
+        if let Some(checkpoint) = load(fs, &dir.join(FILE))? {
+            consensus::check_seal(&checkpoint.seal)?;
+        }
+        Ok(())
+    }
+
+    /// Releases below this level refuse to start on the store.
+    pub fn stored_level(&self) -> Level {
+        *self.stored_level.lock()
+    }
+
+    pub fn attach(&self, group: Group, executions: &Executions) {
+        *self.recorder.write() = Some(executions.recorder(&group));
+        *self.group.write() = Some(group);
+    }
+
+    pub fn group(&self) -> Option<Group> {
+        self.group.read().clone()
+    }
+
+    pub fn read<T>(&self, read: impl FnOnce(&MetaState) -> T) -> T {
+        read(&self.held.read().state)
+    }
+
+    pub fn assignment(&self, (account, name): &StreamKey) -> Option<Assignment> {
+        self.read(|meta| meta.stream(account, name).cloned())
+    }
+
+    /// The index of the last command that [`MetaGroup::read`] shows.
+    pub fn applied_index(&self) -> u64 {
+        self.held.read().applied
+    }
+
+    /// Whether it has stopped applying, at a command of a newer release.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Acquire)
+    }
+
+    pub fn is_leader(&self) -> bool {
+        matches!(*self.role.borrow(), Role::Leader { .. })
+    }
+
+    /// When this server last stepped down; `None` if it never has.
+    pub fn leadership_ended(&self) -> Option<Instant> {
+        *self.leadership_ended.lock()
+    }
+
+    /// When the current leadership began, if it is here.
+    pub fn leader_since(&self) -> Option<Instant> {
+        self.is_leader().then(|| *self.elected.lock())?
+    }
+
+    pub fn role_changes(&self) -> watch::Receiver<Role> {
+        self.role.subscribe()
+    }
+
+    /// Locks out other proposals. Hold it briefly, and do not call [`MetaGroup::propose`] meanwhile.
+    pub fn plan(&self) -> Plan<'_> {
+        let mut underway = self.underway.lock();
+        for command in std::mem::take(&mut *self.refused.lock()) {
+            if let Ok(command) = MetaCommand::decode(&command) {
+                underway.settle(&command);
+            }
+        }
+        Plan::new(self, underway)
+    }
+
+    /// Proposes a change that depends on nothing.
+    pub fn propose(&self, command: &MetaCommand) -> Result<(), ProposeError> {
+        self.plan().propose(command)
+    }
+
+    /// On the meta leader: records a member's facts if they have changed. Those of a removed server are ignored.
+    pub fn put_facts(&self, node: NodeId, facts: ServerFacts) {
+        let known = self.read(|meta| meta.servers().get(&node) == Some(&facts));
+        let members = self.group().map(|group| group.members());
+        let is_member = members.is_some_and(|members| {
+            members.voters.contains(&node) || members.learners.contains(&node)
+        });
+        if !known && is_member && self.is_leader() {
+            self.propose(&MetaCommand::PutServer { node, facts }).ok();
+        }
+    }
+
+    /// On the meta leader: removes a stream whose restore was aborted.
+    pub fn remove_abandoned(&self, account: String, name: String, group: u64) {
+        let is_same = self.read(|meta| {
+            let stream = meta.stream(&account, &name);
+            stream.is_some_and(|stream| stream.group == group && stream.is_restored)
+        });
+        if is_same && self.is_leader() {
+            let command = MetaCommand::RemoveStream {
+                account,
+                name,
+                reply: None,
+            };
+            // The stream's leader repeats its report until the stream is gone.
+            self.propose(&command).ok();
+        }
+    }
+
+    pub fn send(&self, command: &MetaCommand) -> Result<(), ProposeError> {
+        self.group()
+            .ok_or(ProposeError::Closed)?
+            .propose(command.encode())
+    }
+
+    /// The receiver gets a value when the command is applied, and none if it is refused.
+    pub(super) fn watch(&self, command: &MetaCommand) -> oneshot::Receiver<()> {
+        let (sender, applied) = oneshot::channel();
+        let mut watchers = self.watchers.lock();
+        watchers.retain(|(_, sender)| !sender.is_closed());
+        watchers.push((command.encode(), sender));
+        applied
+    }
+
+    fn take_watcher(&self, command: &Bytes) -> Option<oneshot::Sender<()>> {
+        let mut watchers = self.watchers.lock();
+        let at = watchers
+            .iter()
+            .position(|(watched, sender)| watched == command && !sender.is_closed())?;
+        Some(watchers.remove(at).1)
+    }
+
+    fn store(&self, seal: &[u8], held: &Held) -> Result<(), MachineError> {
+        let body = encoding::encode_checkpoint(seal, held).map_err(MachineError::new)?;
+        let mut bytes = BytesMut::with_capacity(body.len() + 4);
+        bytes.put_u32_le(crc32fast::hash(&body));
+        bytes.put_slice(&body);
+        self.replace(&bytes).map_err(|error| match error.kind() {
+            std::io::ErrorKind::StorageFull => MachineError::passing(error),
+            _ => MachineError::new(error),
+        })?;
+        *self.seal.lock() = Some(Bytes::copy_from_slice(seal));
+        *self.stored_level.lock() = held.state.level();
+        Ok(())
+    }
+
+    /// Resets the state, for a group without entries. The checkpoint keeps its seal.
+    ///
+    /// # Errors
+    /// If that cannot be stored; then nothing has changed.
+    pub fn forget(&self) -> Result<(), MachineError> {
+        let seal = self.seal.lock().clone();
+        let nothing = Held::default();
+        if let Some(seal) = seal {
+            self.store(&seal, &nothing)?;
+        }
+        *self.held.write() = nothing;
+        Ok(())
+    }
+
+    /// Changes the state outside the log, durably. The group must be closed, with a checkpoint that covers its log.
+    pub fn rewrite(&self, change: impl FnOnce(&mut MetaState)) -> Result<(), MachineError> {
+        self.check()?;
+        let mut held = self.held.read().clone();
+        change(&mut held.state);
+        let seal = self.seal.lock().clone();
+        if let Some(seal) = seal {
+            // Twice, so that the previous checkpoint is no way back either.
+            self.store(&seal, &held)?;
+            self.store(&seal, &held)?;
+        }
+        *self.held.write() = held;
+        Ok(())
+    }
+
+    /// Fails after an undecodable command, so that no checkpoint or snapshot claims to cover it.
+    fn check(&self) -> Result<(), MachineError> {
+        match self.has_failed.load(Ordering::Acquire) {
+            true => Err(MachineError::new("cannot decode a meta group command")),
+            false => Ok(()),
+        }
+    }
+
+    /// Stops applying, and transfers the leadership to a server that may support the command.
+    fn fail(&self) {
+        self.has_failed.store(true, Ordering::Release);
+        let role = *self.role.borrow();
+        self.role(role);
+    }
+
+    fn replace(&self, bytes: &[u8]) -> std::io::Result<()> {
+        if self.fs.exists(&self.file)? {
+            self.fs.rename(&self.file, &previous(&self.file))?;
+        }
+        write_file_twice(&*self.fs, &self.file, bytes)
+    }
+}
+
+fn previous(file: &Path) -> PathBuf {
+    file.with_extension("previous")
+}
+
+/// The newest undamaged checkpoint. Without one the log shows whether there was any: it begins later
+/// then, and this replica gets its state from the others.
+fn load(fs: &dyn FileSystem, file: &Path) -> std::io::Result<Option<Checkpoint>> {
+    for candidate in [file.to_owned(), previous(file)] {
+        if !fs.exists(&candidate)? {
+            continue;
+        }
+        let mut bytes = &read_either_copy(fs, &candidate, CHECKPOINT_BYTES_MAX)?[..];
+        if bytes.len() > 4 && bytes.get_u32_le() == crc32fast::hash(bytes) {
+            return encoding::decode_checkpoint(bytes).map(Some);
+        }
+        tracing::error!(file = %candidate.display(), "meta group checkpoint is corrupt");
+    }
+    Ok(None)
+}
+
+impl Machine for MetaGroup {
+    fn apply(&self, index: u64, encoded: Bytes) {
+        if self.has_failed.load(Ordering::Acquire) {
+            return;
+        }
+        let command = match MetaCommand::decode(&encoded) {
+            Ok(command) => command,
+            Err(error) => {
+                // A newer server knows it. To go on without it would make this server's streams differ.
+                tracing::error!(
+                    index,
+                    %error,
+                    "cannot decode a meta group command: this server applies no further stream \
+                     changes until it is upgraded to a release that supports the command"
+                );
+                return self.fail();
+            }
+        };
+        let mut underway = self.underway.lock();
+        let mut held = self.held.write();
+        if index <= held.applied {
+            return;
+        }
+        held.applied = index;
+        underway.settle(&command);
+        if let Some(request) = command.reply().and_then(|to| to.request)
+            && let Some(recorder) = &*self.recorder.read()
+        {
+            recorder.applied(index, request);
+        }
+        if matches!(command, MetaCommand::RaiseLevel { .. }) {
+            self.level_raised.notify_one();
+        }
+        let event = held.state.apply(command);
+        // Under the lock: whoever reads the new state finds its event in the channel.
+        self.changes.send(Change::Applied(event)).ok();
+        if let Some(watcher) = self.take_watcher(&encoded) {
+            watcher.send(()).ok();
+        }
+    }
+
+    fn refused(&self, command: Bytes) {
+        self.take_watcher(&command);
+        self.refused.lock().push(command.clone());
+        self.changes.send(Change::Refused(command)).ok();
+    }
+
+    fn takes_space(&self, command: &Bytes) -> bool {
+        matches!(
+            MetaCommand::decode(command),
+            Ok(MetaCommand::AddStream { .. })
+        )
+    }
+
+    fn role(&self, role: Role) {
+        self.underway.lock().clear();
+        self.refused.lock().clear();
+        if matches!(role, Role::Leader { .. }) {
+            *self.elected.lock() = Some(Instant::now());
+        } else if self.is_leader() {
+            *self.leadership_ended.lock() = Some(Instant::now());
+        }
+        if !self.has_failed.load(Ordering::Acquire) || !matches!(role, Role::Leader { .. }) {
+            self.role.send_replace(role);
+            return;
+        }
+        self.role.send_replace(Role::Follower { leader: None });
+        if let Some(group) = self.group() {
+            tokio::spawn(async move { group.transfer_leader(None).await.ok() });
+        }
+    }
+
+    fn checkpoint(&self, seal: Bytes) -> Result<(), MachineError> {
+        self.check()?;
+        let held = self.held.read().clone();
+        self.store(&seal, &held)
+    }
+
+    fn capture_checkpoint(
+        self: Arc<Self>,
+        seal: Bytes,
+    ) -> Result<consensus::WriteCheckpoint, MachineError> {
+        self.check()?;
+        let held = self.held.read().clone();
+        Ok(Box::new(move || self.store(&seal, &held)))
+    }
+
+    fn seal(&self) -> Option<Bytes> {
+        self.seal.lock().clone()
+    }
+
+    fn snapshot(&self) -> Result<Box<dyn SnapshotReader>, MachineError> {
+        self.check()?;
+        let held = encoding::encode_snapshot(&self.held.read()).map_err(MachineError::new)?;
+        Ok(Box::new(Reader(Bytes::from(held))))
+    }
+
+    fn receive(&self) -> Result<Box<dyn SnapshotWriter>, MachineError> {
+        let group = self
+            .this
+            .upgrade()
+            .ok_or_else(|| MachineError::new("server is shutting down"))?;
+        Ok(Box::new(Writer {
+            group,
+            received: Vec::new(),
+        }))
+    }
+}
+
+struct Reader(Bytes);
+
+impl SnapshotReader for Reader {
+    fn next_chunk(&mut self) -> Result<Option<Bytes>, MachineError> {
+        let length = self.0.len().min(CHUNK_BYTES);
+        Ok((length > 0).then(|| self.0.split_to(length)))
+    }
+}
+
+struct Writer {
+    group: Arc<MetaGroup>,
+    received: Vec<u8>,
+}
+
+impl SnapshotWriter for Writer {
+    fn chunk(&mut self, chunk: Bytes) -> Result<(), MachineError> {
+        if (self.received.len() + chunk.len()) as u64 > CHECKPOINT_BYTES_MAX {
+            return Err(MachineError::new("meta snapshot is too large"));
+        }
+        self.received.extend_from_slice(&chunk);
+        Ok(())
+    }
+
+    fn finish(&mut self, seal: Bytes) -> Result<(), MachineError> {
+        let held = encoding::decode_snapshot(&self.received).map_err(MachineError::new)?;
+        // A replica that rejoins may be ahead of the snapshot. Its state never goes back.
+        let held = match self.group.applied_index() > held.applied {
+            true => self.group.held.read().clone(),
+            false => held,
+        };
+        self.group.store(&seal, &held)?;
+        *self.group.held.write() = held;
+        self.group.has_failed.store(false, Ordering::Release);
+        self.group.changes.send(Change::Replaced).ok();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::fs::{OpenMode, SimFs};
+
+    use super::*;
+
+    #[test]
+    fn a_flipped_bit_does_not_bring_an_older_state_back() {
+        let (fs, dir) = (SimFs::new(1), Path::new("/meta"));
+        let open = || {
+            MetaGroup::open(Arc::new(fs.clone()), dir)
+                .expect("it opens")
+                .0
+        };
+        let group = open();
+        for seal in ["older", "newest"] {
+            group.checkpoint(seal.into()).expect("durable");
+        }
+        let file = dir.join("meta");
+        let opened = fs.open(&file, OpenMode::Read).expect("there");
+        for at in 0..opened.len().expect("known") {
+            fs.flip_bit(&file, at, 3).expect("flipped");
+            assert_eq!(open().seal().as_deref(), Some(&b"newest"[..]), "byte {at}");
+            fs.flip_bit(&file, at, 3).expect("flipped back");
+        }
+    }
+
+    #[test]
+    fn an_unsupported_level_stops_the_replica() {
+        let (group, _) = MetaGroup::open(Arc::new(SimFs::new(1)), Path::new("/meta")).unwrap();
+        let level = Level(Level::NEWEST.0 + 1);
+        group.apply(1, MetaCommand::RaiseLevel { level }.encode());
+        assert_eq!(group.read(MetaState::level), Level::BASE);
+        assert!(group.checkpoint(Bytes::new()).is_err());
+    }
+}

@@ -1,0 +1,161 @@
+//! The stream replicas of this server.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use replicas::activity::{Duty, Queues};
+use replicas::leader::LocalStream;
+use replicas::meta::StreamKey;
+use replicas::meta::allowance::{self, TierUsage};
+use replicas::replica::Replica;
+
+use super::offline::OfflineReplicas;
+
+#[derive(Default)]
+pub struct Registry {
+    open: RwLock<Open>,
+    queues: Arc<Queues>,
+    /// Replicas that are out of service. One that failed while it was open is in both lists until it is reopened.
+    pub offline: OfflineReplicas,
+}
+
+#[derive(Default)]
+struct Open {
+    by_key: BTreeMap<StreamKey, Arc<LocalStream>>,
+    by_group: BTreeMap<u64, Arc<LocalStream>>,
+}
+
+impl Open {
+    fn of_account(&self, account: &str) -> impl Iterator<Item = &Arc<LocalStream>> {
+        let from = self.by_key.range((account.to_owned(), String::new())..);
+        from.map_while(move |(key, local)| (key.0 == account).then_some(local))
+    }
+}
+
+/// Counts each replica as a step, for the tests of how cost grows.
+fn visit<'a>(replicas: impl Iterator<Item = &'a Arc<LocalStream>>) -> Vec<Arc<LocalStream>> {
+    replicas
+        .inspect(|_| subject::work::add(1))
+        .cloned()
+        .collect()
+}
+
+impl Registry {
+    /// The open replicas, ordered by account and name. Periodic work uses [`Registry::due`] instead.
+    pub fn all(&self) -> Vec<Arc<LocalStream>> {
+        visit(self.open.read().by_key.values())
+    }
+
+    /// How many replicas are open.
+    pub fn count(&self) -> usize {
+        self.open.read().by_key.len()
+    }
+
+    /// The open replicas of one account, ordered by name.
+    pub fn of_account(&self, account: &str) -> Vec<Arc<LocalStream>> {
+        visit(self.open.read().of_account(account))
+    }
+
+    /// An account's usage in the streams that this server leads.
+    pub fn account_usage(&self, account: &str) -> TierUsage {
+        let mut sum = TierUsage::new();
+        for local in self.of_account(account) {
+            if local.replica.is_leader() {
+                allowance::add(&mut sum, &local.replica.usage());
+            }
+        }
+        sum
+    }
+
+    /// The streams with a replica here, open or offline.
+    pub fn keys(&self) -> BTreeSet<StreamKey> {
+        let offline = self.offline.keys();
+        self.open
+            .read()
+            .by_key
+            .keys()
+            .cloned()
+            .chain(offline)
+            .collect()
+    }
+
+    /// The open replicas that have been active since the last call for this duty.
+    pub fn due(&self, duty: Duty) -> Vec<Arc<LocalStream>> {
+        self.changes(duty)
+            .into_iter()
+            .filter_map(|(_, local)| local)
+            .collect()
+    }
+
+    /// Those of them that have work, which stay due until they have none.
+    pub fn due_while(
+        &self,
+        duty: Duty,
+        has_work: impl Fn(&Replica) -> bool,
+    ) -> Vec<Arc<LocalStream>> {
+        let mut due = self.due(duty);
+        due.retain(|local| has_work(&local.replica));
+        for local in &due {
+            local.replica.activity.revisit(duty);
+        }
+        due
+    }
+
+    /// [`Registry::due`] by group, with `None` for the replicas that have been closed.
+    pub fn changes(&self, duty: Duty) -> Vec<(u64, Option<Arc<LocalStream>>)> {
+        let open = self.open.read();
+        let groups = self
+            .queues
+            .take(duty)
+            .unwrap_or_else(|| open.by_group.keys().copied().collect());
+        subject::work::add(groups.len());
+        let dequeue = |group| {
+            let local = open.by_group.get(&group)?;
+            local.replica.activity.dequeue(duty);
+            Some(local.clone())
+        };
+        groups
+            .into_iter()
+            .map(|group| (group, dequeue(group)))
+            .collect()
+    }
+
+    /// The open replica with the next higher group, or else the lowest.
+    pub fn after(&self, group: u64) -> Option<(u64, StreamKey)> {
+        let by_group = &self.open.read().by_group;
+        let (group, local) = by_group.range(group + 1..).chain(by_group).next()?;
+        Some((*group, local.replica.key()))
+    }
+
+    pub fn has_account(&self, account: &str) -> bool {
+        self.open.read().of_account(account).next().is_some()
+    }
+
+    pub fn get(&self, account: &str, stream: &str) -> Option<Arc<LocalStream>> {
+        let key = (account.to_owned(), stream.to_owned());
+        self.open.read().by_key.get(&key).cloned()
+    }
+
+    pub fn of_group(&self, group: u64) -> Option<Arc<LocalStream>> {
+        self.open.read().by_group.get(&group).cloned()
+    }
+
+    pub fn insert(&self, local: &Arc<LocalStream>) {
+        let (key, group) = (local.replica.key(), local.replica.assignment.read().group);
+        self.remove(&key);
+        let mut open = self.open.write();
+        open.by_key.insert(key, local.clone());
+        open.by_group.insert(group, local.clone());
+        local.replica.activity.register(&self.queues, group);
+    }
+
+    pub fn remove(&self, key: &StreamKey) -> Option<Arc<LocalStream>> {
+        let mut open = self.open.write();
+        let local = open.by_key.remove(key)?;
+        let group = local.replica.assignment.read().group;
+        open.by_group.remove(&group);
+        self.queues.push_all(group);
+        Some(local)
+    }
+}

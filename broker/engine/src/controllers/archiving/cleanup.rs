@@ -1,0 +1,189 @@
+//! Empties the folders of deleted streams, of replicas that have moved, and of removed servers.
+//!
+//! It compares the archive with the meta state, so it needs no record of its own. Every server does it, since each may have
+//! its own archive. Other clusters may use the same one, so it touches only folders whose owner it knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, LocalMember, Registry, Servers, read_index};
+use consensus::NodeId;
+use replicas::archive::{Archive, ArchiveError, Folder, Owners};
+use replicas::env::Env;
+use replicas::meta::MetaState;
+use replicas::replica::archive::delete_strays;
+use replicas::replica::has_files;
+use tokio::time::{Instant, sleep};
+
+use super::{Backoff, interval};
+
+/// The time between two cleanups when no stream or server is removed.
+const FULL_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+
+/// What the meta state says about folders.
+struct Assignments {
+    groups: Range<u64>,
+    holders: BTreeMap<u64, Vec<NodeId>>,
+    servers: BTreeSet<NodeId>,
+}
+
+impl Assignments {
+    fn of(meta: &MetaState) -> Assignments {
+        Assignments {
+            groups: meta.stream_groups(),
+            holders: meta
+                .streams()
+                .iter()
+                .map(|it| (it.group, it.holders().collect()))
+                .collect(),
+            servers: meta.servers().keys().copied().collect(),
+        }
+    }
+
+    /// This never changes back, so a meta state of any age may say it.
+    fn is_deleted(&self, folder: Folder) -> bool {
+        self.groups.contains(&folder.group) && !self.holders.contains_key(&folder.group)
+    }
+
+    /// Whether the folder has the own objects of a former replica that was here, or on a server that has been removed.
+    fn has_left(&self, folder: Folder, here: NodeId) -> bool {
+        let node = NodeId(folder.owner);
+        !folder.is_shared
+            && (node == here || !self.servers.contains(&node))
+            && self
+                .holders
+                .get(&folder.group)
+                .is_some_and(|holders| !holders.contains(&node))
+    }
+}
+
+/// Changes whenever a stream is deleted, a server comes or goes, or a removed one loses a replica.
+fn fingerprint(meta: &MetaState) -> (u64, BTreeSet<NodeId>, Vec<usize>) {
+    let (groups, streams) = (meta.stream_groups(), meta.streams());
+    let servers = BTreeSet::from_iter(meta.servers().keys().copied());
+    let removed = streams.holders().filter(|node| !servers.contains(node));
+    let left = removed
+        .map(|node| streams.iter().filter(|it| it.is_held_by(node)).count())
+        .collect();
+    (
+        groups.end - groups.start - streams.iter().count() as u64,
+        servers,
+        left,
+    )
+}
+
+/// Deletes the objects that no replica needs.
+pub(super) struct Cleanup {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    member: Arc<LocalMember>,
+    registry: Arc<Registry>,
+}
+
+impl Cleanup {
+    pub(super) fn new(cluster: &Cluster) -> Cleanup {
+        Cleanup {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            member: cluster.member.clone(),
+            registry: cluster.registry.clone(),
+        }
+    }
+
+    pub(super) async fn run(&self, archive: &Archive, owners: Owners) {
+        // The present and former members, as far as this server knows of them.
+        let mut nodes = self.member.founders.lock().clone();
+        nodes.insert(self.env.node());
+        let (mut cleaned, mut next_full, mut backoff) = (None, Instant::now(), None::<Backoff>);
+        loop {
+            let seen = self.meta.read(fingerprint);
+            if self.env.is_clustered() {
+                nodes.extend(&seen.1);
+            }
+            if !backoff.is_some_and(|it| it.is_running()) {
+                let (is_full, noted) =
+                    (next_full <= Instant::now(), archive.take_folders_to_check());
+                if is_full || !noted.is_empty() || cleaned.as_ref() != Some(&seen) {
+                    match self.clean(archive, (owners, &nodes), &noted, is_full).await {
+                        Ok(()) => {
+                            (cleaned, backoff) = (Some(seen), None);
+                            next_full = if is_full {
+                                Instant::now() + FULL_INTERVAL
+                            } else {
+                                next_full
+                            };
+                        }
+                        Err(error) => {
+                            tracing::warn!(%error, "cannot scan the archive for orphaned objects; will retry");
+                            noted
+                                .into_iter()
+                                .for_each(|folder| archive.check_later(folder));
+                            backoff = Some(Backoff::after(backoff));
+                        }
+                    }
+                }
+            }
+            sleep(interval(archive)).await;
+        }
+    }
+
+    /// A full cleanup also searches the own folders of the replicas here.
+    async fn clean(
+        &self,
+
+        archive: &Archive,
+        (owners, nodes): (Owners, &BTreeSet<NodeId>),
+        noted: &BTreeSet<Folder>,
+        is_full: bool,
+    ) -> Result<(), ArchiveError> {
+        let is_ours = |folder: &Folder| match folder.is_shared {
+            true => owners.contains(folder.owner),
+            false => nodes.contains(&NodeId(folder.owner)),
+        };
+        let (mut folders, mut unknown) = (Vec::new(), Vec::new());
+        for owner in archive.owners().await? {
+            match owners.contains(owner) || nodes.contains(&NodeId(owner)) {
+                true => {
+                    folders.extend(archive.folders_of(owner).await?.into_iter().filter(is_ours))
+                }
+                false => unknown.push(owner),
+            }
+        }
+        let (here, assignments) = (self.env.node(), self.meta.read(Assignments::of));
+        for folder in folders {
+            let is_own = folder == Folder::own(here, folder.group);
+            if assignments.is_deleted(folder) {
+                archive.delete(folder, archive.list(folder).await?).await?;
+            } else if let Some(local) = self.registry.of_group(folder.group).filter(|_| is_own) {
+                if is_full || noted.contains(&folder) {
+                    delete_strays(&local.replica, archive).await?;
+                }
+            } else if assignments.has_left(folder, here) {
+                // Listed first, because the replica may come back and upload again.
+                let objects = archive.list(folder).await?;
+                read_index::catch_up(&self.servers)
+                    .await
+                    .then_some(())
+                    .ok_or(ArchiveError::NotCurrent)?;
+                if self.meta.read(Assignments::of).has_left(folder, here)
+                    && !(is_own && has_files(&self.env, folder.group))
+                {
+                    archive.delete(folder, objects).await?;
+                }
+            }
+        }
+        if is_full && !unknown.is_empty() {
+            let folders = Vec::from_iter(unknown.iter().map(|id| format!("{id:016x}"))).join(",");
+            tracing::info!(
+                folders,
+                "the archive has folders of other or former clusters and servers, which are kept"
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,176 @@
+//! Spreads leaderships over the servers: without it they pile up on those that restarted first.
+//!
+//! Each server looks at the groups it takes part in and hands over what it leads beyond the others,
+//! a few at a time. Small differences stay, so that nobody's choice of a leader is taken back.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster::{Cluster, Registry, Servers, succession};
+use consensus::{Group, NodeId};
+use replicas::activity::Duty;
+use replicas::env::Env;
+use replicas::leader::{Leadership, LocalStream};
+
+use super::uplinks::Uplinks;
+
+/// How many more leaderships than another a server may have, at least and in parts of its own.
+const SURPLUS_MIN: usize = 2;
+const SURPLUS_PARTS: usize = 8;
+/// How long a leadership stays where it is, nanoseconds.
+const SETTLED_NS: i64 = 60_000_000_000;
+/// Leaderships handed over in one go.
+const HAND_OVERS_MAX: usize = 16;
+
+/// The leaders and replicas of this server's groups.
+#[derive(Default)]
+pub(super) struct Leaders {
+    by_group: BTreeMap<u64, (NodeId, Vec<NodeId>)>,
+    led: Led,
+}
+
+impl Leaders {
+    fn update(&mut self, env: &Env, registry: &Registry) {
+        let mut has_changed = false;
+        for (group, local) in registry.changes(Duty::Balance) {
+            let now = local.and_then(|local| {
+                let replicas = local.replica.assignment.read().replicas.clone();
+                Some((local.replica.leader()?, replicas))
+            });
+            has_changed |= self.by_group.remove(&group) != now;
+            self.by_group.extend(now.map(|now| (group, now)));
+        }
+        if has_changed {
+            self.led = compare(env.node(), self.by_group.values().cloned());
+        }
+    }
+}
+
+/// Transfers leaderships to the servers that have fewer.
+pub(super) struct Balancer {
+    env: Arc<Env>,
+    servers: Arc<Servers>,
+    registry: Arc<Registry>,
+    uplinks: Arc<Uplinks>,
+}
+
+impl Balancer {
+    pub(crate) fn new(cluster: &Cluster, uplinks: Arc<Uplinks>) -> Balancer {
+        Balancer {
+            env: cluster.env.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+            uplinks,
+        }
+    }
+
+    /// Hands over some of what this server leads beyond others.
+    pub(super) async fn spread_leaderships(&self, leaders: &mut Leaders) {
+        leaders.update(&self.env, &self.registry);
+        let mut led = leaders.led.clone();
+        if self.servers.is_evacuating()
+            || !led.values().any(|(own, theirs)| has_surplus(*own, *theirs))
+        {
+            return;
+        }
+        let replicas = self.registry.all();
+        let mut handed_over = 0;
+        for local in replicas.iter().filter(|local| is_at_rest(local)) {
+            let Some(group) = local.replica.group() else {
+                continue;
+            };
+            let Some(next) = self.relieved_by(group, &led) else {
+                continue;
+            };
+            if !self
+                .uplinks
+                .may_lead(&*self.env.peers, next, &local.replica.key().0)
+                .await
+            {
+                continue;
+            }
+            if local.transfer_leader(next, None).await.is_ok() {
+                let replicas = local.replica.assignment.read().replicas.clone();
+                for (node, (own, theirs)) in &mut led {
+                    *own = own.saturating_sub(usize::from(replicas.contains(node)));
+                    *theirs += usize::from(*node == next);
+                }
+            }
+            handed_over += 1;
+            if handed_over == HAND_OVERS_MAX {
+                return;
+            }
+        }
+    }
+
+    /// The replica with the fewest leaderships, if this server has too many more.
+    fn relieved_by(&self, group: &Group, led: &Led) -> Option<NodeId> {
+        let replicas = group.replicas().into_iter();
+        let others = replicas
+            .filter(|replica| replica.current)
+            .filter_map(|replica| {
+                let (own, theirs) = led.get(&replica.node)?;
+                Some((*theirs, *own, replica.node))
+            });
+        let (theirs, own, fewest) = others.min()?;
+        if !has_surplus(own, theirs) {
+            return None;
+        }
+        succession::successor(&self.servers, group, |node| node == fewest)
+    }
+}
+
+/// Whether nobody minds another leader. Who has just created a stream is using it.
+fn is_at_rest(local: &Arc<LocalStream>) -> bool {
+    let now_ns = local.replica.env.now_ns();
+    let is_settled =
+        |leadership: Arc<Leadership>| (now_ns - leadership.since_ns).abs() >= SETTLED_NS;
+    local.leadership().is_some_and(is_settled) && local.replica.assignment.read().moving.is_none()
+}
+
+/// How many groups this server leads and how many another one does, of those that both take part in.
+type Led = BTreeMap<NodeId, (usize, usize)>;
+
+/// Compares this server with the others, by the leaders and replicas of its groups. What others lead beside these is
+/// not known here: who counted only his own of that kind would hand over what he gets back.
+fn compare(here: NodeId, groups: impl Iterator<Item = (NodeId, Vec<NodeId>)>) -> Led {
+    let mut led = Led::new();
+    for (leader, replicas) in groups {
+        for node in replicas.into_iter().filter(|node| *node != here) {
+            let (own, theirs) = led.entry(node).or_default();
+            *own += usize::from(leader == here);
+            *theirs += usize::from(leader == node);
+        }
+    }
+    led
+}
+
+fn has_surplus(own: usize, theirs: usize) -> bool {
+    own > theirs + SURPLUS_MIN.max(own / SURPLUS_PARTS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_groups_that_both_could_lead_are_compared() {
+        let [a, b, c] = [1, 2, 3].map(NodeId);
+        let groups = [
+            (a, vec![a]),
+            (a, vec![a]),
+            (a, vec![a, b]),
+            (b, vec![a, b, c]),
+        ];
+        let led = compare(a, groups.into_iter());
+        assert_eq!(led, Led::from([(b, (1, 1)), (c, (0, 0))]));
+    }
+
+    #[test]
+    fn a_small_difference_is_no_surplus() {
+        assert!(!has_surplus(2, 0));
+        assert!(has_surplus(3, 0));
+        assert!(!has_surplus(100, 90));
+        assert!(has_surplus(100, 80));
+    }
+}

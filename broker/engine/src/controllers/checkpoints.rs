@@ -1,0 +1,318 @@
+//! Decides when groups write checkpoints: to bound the write-ahead log, their own memory and restart time, and to free disk space.
+
+mod quiet;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Registry};
+use consensus::{GroupId, MachineError};
+use futures::StreamExt;
+use quiet::Quiet;
+use replicas::activity::Duty;
+use replicas::env::Env;
+use replicas::leader::LocalStream;
+use replicas::level::Level;
+use replicas::meta::META_GROUP;
+use replicas::replica::Replica;
+use tokio::time::Instant;
+
+const TICK: Duration = Duration::from_millis(250);
+/// The same while the log is above its limit and checkpoints help.
+const PRESSED_TICK: Duration = Duration::from_millis(20);
+/// Groups that write a checkpoint at the same time.
+const CONCURRENCY: usize = 8;
+/// A shorter log is replayed faster than its checkpoint is written.
+const SHORT_LOG_BYTES: u64 = 256 << 10;
+/// How long a server that stops begins checkpoints.
+const STOP_DEADLINE: Duration = Duration::from_secs(5);
+/// A standalone group writes a checkpoint when its log is larger than this, which bounds what a restart applies again.
+/// A replicated group keeps its log while there is space, for replicas that were away.
+const LOCAL_LOG_BYTES_MAX: u64 = 8 << 20;
+/// The same for a standalone group that is idle, and the least garbage that is worth a checkpoint.
+const IDLE_BYTES_MAX: u64 = 64 << 10;
+/// Either waits until the log is this many times the state that a checkpoint rewrites, such as that of all consumers.
+const LOG_PER_STATE: u64 = 8;
+/// The whole log of a standalone server is kept below this while few groups have to write a checkpoint for that: one
+/// entry of an idle group keeps all segments behind it, and a restart reads them.
+const LOCAL_SEGMENTS_BYTES_MAX: u64 = 128 << 20;
+const FEW_GROUPS: usize = 16;
+/// A group writes a checkpoint when the indexes of its finished segments reach this part of the free memory. That
+/// returns the memory which is reserved for them, and bounds what a restart has to read at once.
+const FREE_MEMORY_PER_INDEX: u64 = 32;
+/// A smaller index is not worth a checkpoint.
+const SMALL_INDEX_BYTES: u64 = 1 << 20;
+/// Time between two attempts to write what a full volume did not take.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two trims of the WAL segments that streams have borrowed from.
+const TRIM_INTERVAL: Duration = Duration::from_secs(2);
+/// Time between two sweeps for disk space.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+/// A sweep empties the log if it grew by less than this since the last one,
+const SLOW_LOG_BYTES: u64 = 4 << 20;
+/// and, unless it is idle, if that frees this much for each checkpoint.
+const FREED_PER_GROUP_BYTES: u64 = 256 << 10;
+
+/// Writes the checkpoints that are due.
+pub(crate) struct Checkpointer {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    registry: Arc<Registry>,
+}
+
+impl Checkpointer {
+    pub(crate) fn new(cluster: &Cluster) -> Checkpointer {
+        Checkpointer {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            registry: cluster.registry.clone(),
+        }
+    }
+
+    pub(crate) async fn run(self) {
+        futures::join!(self.bound_log(), self.sweep(), trim(&self.env));
+    }
+
+    /// Shortens the replay at the next start, longest logs first. The WAL has everything, so none of this is required.
+    pub(crate) async fn before_stop(&self) {
+        let with_log = |local: Arc<LocalStream>| {
+            let log = self.env.wal.log(local.replica.group()?.id());
+            Some((log.size_bytes(), local))
+        };
+        let mut logs: Vec<_> = self
+            .registry
+            .all()
+            .into_iter()
+            .filter_map(with_log)
+            .collect();
+        logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
+        let long = logs.partition_point(|(bytes, _)| *bytes > SHORT_LOG_BYTES);
+        // Below the newest level an older release may start next, whose rules need not replay the log to the same result.
+        // A few take no longer than one, and leave nothing to replay.
+        if self.env.level.get() == Level::NEWEST && logs.len() > CONCURRENCY {
+            logs.truncate(long);
+        }
+        let all =
+            futures::stream::iter(logs).for_each_concurrent(CONCURRENCY, |(_, local)| async move {
+                let indexes = local.replica.read(|it| it.store().pending_indexes());
+                // The first moves the indexes of finished segments to their files, and only the second records that.
+                if local.replica.checkpoint().await && indexes.finished_bytes > IDLE_BYTES_MAX {
+                    local.replica.checkpoint().await;
+                }
+            });
+        tokio::time::timeout(STOP_DEADLINE, all).await.ok();
+    }
+
+    async fn bound_log(&self) {
+        let wal = &self.env.wal;
+        let (mut quiet, mut next_tick, mut next_retry) =
+            (Quiet::default(), Instant::now(), Instant::now());
+        let mut written = 0;
+        loop {
+            let mut due = wal.groups_to_checkpoint();
+            due.extend(self.groups_with_large_index());
+            let is_pressed = !due.is_empty();
+            if !self.env.is_clustered() && Instant::now() >= next_tick {
+                next_tick = Instant::now() + TICK;
+                due.extend(self.due_when_standalone(&mut quiet));
+            }
+            if Instant::now() >= next_retry {
+                next_retry = Instant::now() + RETRY_INTERVAL;
+                // Publishes are refused for their sake, so nothing else would make them write.
+                let is_full = |replica: &Replica| replica.read(|machine| machine.store().is_full());
+                let full = self
+                    .registry
+                    .due_while(Duty::RetryFull, is_full)
+                    .into_iter();
+                due.extend(full.map(|local| local.replica.assignment.read().group_id()));
+            }
+            let firsts: BTreeMap<GroupId, u64> = due
+                .into_iter()
+                .map(|group| (group, wal.log(group).first_index()))
+                .collect();
+            self.checkpoint_all(firsts.keys().copied().collect()).await;
+            if wal.is_full() {
+                sync_purges(&self.env).await;
+            }
+            wal.reviewed();
+            if is_pressed {
+                tokio::time::sleep(PRESSED_TICK).await;
+            }
+            if !is_pressed
+                || firsts
+                    .iter()
+                    .all(|(group, first)| wal.log(*group).first_index() == *first)
+            {
+                // A fast writer can fill a small log within a tick.
+                let steps = if std::mem::replace(&mut written, wal.stats().bytes_written)
+                    + IDLE_BYTES_MAX
+                    > written
+                {
+                    1
+                } else {
+                    TICK.div_duration_f32(PRESSED_TICK) as u32
+                };
+                for _ in 0..steps {
+                    tokio::time::sleep(TICK / steps).await;
+                    if wal.is_ahead_of_checkpoints() || !self.groups_with_large_index().is_empty() {
+                        break;
+                    }
+                }
+            }
+        }
+    }
+
+    /// The groups whose next checkpoint must not be delayed, because it would need too much memory later.
+    fn groups_with_large_index(&self) -> Vec<GroupId> {
+        let (wal, pool) = (&self.env.wal, &self.env.memory.pool);
+        let limit = SMALL_INDEX_BYTES.max(pool.free() / FREE_MEMORY_PER_INDEX);
+        let mut groups = wal.groups_above(limit);
+        groups.retain(|group| {
+            serving(&self.registry, *group).is_some_and(|local| {
+                let indexes = local.replica.read(|it| it.store().pending_indexes());
+                indexes.finished_bytes > limit
+            })
+        });
+        groups
+    }
+
+    fn due_when_standalone(&self, quiet: &mut Quiet) -> Vec<GroupId> {
+        let wal = &self.env.wal;
+        let logs = wal.groups_above(IDLE_BYTES_MAX).into_iter();
+        let mut due = quiet.look(logs.map(|group| (group, wal.log(group).next_index())));
+        due.extend(wal.groups_above(LOCAL_LOG_BYTES_MAX));
+        due.retain(|group| {
+            serving(&self.registry, *group).is_some_and(|local| {
+                wal.log(*group).size_bytes()
+                    >= LOG_PER_STATE * local.replica.files.checkpoint_bytes()
+            })
+        });
+        let oldest = wal.groups_in_oldest_segment(LOCAL_SEGMENTS_BYTES_MAX);
+        if oldest.len() <= FEW_GROUPS {
+            due.extend(oldest);
+        }
+        due
+    }
+
+    /// Frees the space of a log that has gone quiet, and that of removed messages.
+    async fn sweep(&self) {
+        let (env, mut written) = (&self.env, 0);
+        loop {
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            let (stats, groups) = (env.wal.stats(), env.wal.groups_in_sealed_segments());
+            let grown = stats.bytes_written - std::mem::replace(&mut written, stats.bytes_written);
+            let is_worth_it = grown < IDLE_BYTES_MAX
+                || grown < SLOW_LOG_BYTES
+                    && stats.size_bytes >= groups.len() as u64 * FREED_PER_GROUP_BYTES;
+            // A replica of the first release that misses purged entries gets the whole stream again.
+            if env.is_clustered() && env.level.get() < Level::V2 {
+                continue;
+            }
+            if is_worth_it {
+                self.checkpoint_all(groups).await;
+            }
+            let is_overdue =
+                |replica: &Replica| replica.read(|it| it.store().pending_indexes().is_overdue);
+            let has_work = |replica: &Replica| {
+                replica.may_have_staging()
+                    || garbage_bytes(replica).is_some()
+                    || is_overdue(replica)
+            };
+            for local in self.registry.due_while(Duty::Sweep, has_work) {
+                local.replica.expire_staging();
+                if is_overdue(&local.replica) {
+                    local.replica.checkpoint().await;
+                }
+                collect_garbage(&local.replica).await;
+            }
+            sync_purges(&self.env).await;
+        }
+    }
+
+    async fn checkpoint_all(&self, groups: Vec<GroupId>) {
+        futures::stream::iter(groups)
+            .for_each_concurrent(CONCURRENCY, |group| self.checkpoint(group))
+            .await;
+    }
+
+    async fn checkpoint(&self, group: GroupId) {
+        if group == META_GROUP {
+            if let Some(meta) = self.meta.group()
+                && let Err(error) = meta.checkpoint().await
+            {
+                tracing::warn!(%error, "meta group checkpoint failed");
+            }
+            return;
+        }
+        // Installing a snapshot takes long and ends with a checkpoint.
+        let is_done = match serving(&self.registry, group) {
+            Some(local) => local.replica.is_merging() || local.replica.checkpoint().await,
+            None => false,
+        };
+        if !is_done {
+            make_way(&self.env, group).await;
+        }
+    }
+}
+
+/// What checkpoints would free, if that is worth their cost.
+fn garbage_bytes(replica: &Replica) -> Option<u64> {
+    let bytes = replica.reclaimable_bytes();
+    (bytes > IDLE_BYTES_MAX.max(replica.files.checkpoint_bytes())).then_some(bytes)
+}
+
+/// Each checkpoint rewrites a bounded amount, and the one after it deletes what was replaced.
+async fn collect_garbage(replica: &Replica) {
+    let (mut before, deadline) = ([u64::MAX; 2], Instant::now() + SWEEP_INTERVAL);
+    while let Some(bytes) = garbage_bytes(replica) {
+        if before.iter().all(|earlier| bytes >= *earlier)
+            || Instant::now() >= deadline
+            || replica.stop_reason().is_some()
+            || !replica.checkpoint().await
+        {
+            return;
+        }
+        before = [before[1], bytes];
+    }
+}
+
+async fn trim(env: &Env) {
+    loop {
+        tokio::time::sleep(TRIM_INTERVAL).await;
+        let wal = env.wal.clone();
+        let trim = move || wal.trim_lent_segments().map_err(MachineError::new);
+        if env.wal.has_untrimmed_segments()
+            && let Err(error) = env.consensus.blocking(trim).await
+        {
+            tracing::warn!(%error, "cannot free the unused parts of a shared WAL segment; will retry");
+        }
+    }
+}
+
+async fn sync_purges(env: &Arc<Env>) {
+    let wal = env.wal.clone();
+    env.consensus
+        .blocking(move || {
+            wal.sync_purges();
+            Ok(())
+        })
+        .await
+        .ok();
+}
+
+fn serving(registry: &Registry, group: GroupId) -> Option<Arc<LocalStream>> {
+    registry
+        .of_group(group.0)
+        .filter(|local| local.replica.stop_reason().is_none())
+}
+
+/// Moves what a group has in the oldest segment that cannot let go of it, so that the log does not grow for all.
+async fn make_way(env: &Arc<Env>, group: GroupId) {
+    let wal = env.wal.clone();
+    let moved = move || wal.move_entries(group).map_err(MachineError::new);
+    if let Err(error) = env.consensus.blocking(moved).await {
+        tracing::warn!(%group, %error, "cannot reclaim WAL segment: moving an uncheckpointed group's entries failed");
+    }
+}

@@ -1,0 +1,317 @@
+//! Checks this broker's clock against its last run and its peers, and has the streams that it leads follow it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Registry, Servers};
+use consensus::{MachineError, NodeId};
+use futures::future::{join, join_all};
+use replicas::activity::Duty;
+use replicas::clock::Reading;
+use replicas::env::Env;
+use replicas::format::json_version;
+use replicas::level::Level;
+use replicas::peer::rpc;
+use storage::format::{Format, NewerFormat};
+use storage::fs::{FileSystem, read_either_copy, write_file_twice};
+use tokio::time::{Instant, MissedTickBehavior};
+
+const FORMAT: Format = Format::new("clock file", 1);
+const FILE: &str = "clock";
+/// Beside [`FILE`], which older releases read as one number.
+const SETBACK_FILE: &str = "clock-setback";
+const FILE_BYTES_MAX: u64 = 4096;
+const SECOND_NS: i64 = 1_000_000_000;
+/// How often the time is written to the clock file.
+const RECORD_INTERVAL: Duration = Duration::from_secs(600);
+/// How often the clock is checked for steps while no command is proposed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often peers are asked while this broker's clock agrees with theirs.
+const VOTE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long the clock of a peer that does not answer still counts.
+const VOTE_TTL: Duration = Duration::from_secs(3600);
+/// How long a start waits for a peer's time.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
+const START_RETRY: Duration = Duration::from_millis(50);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Refuses a file of a newer release, which would be overwritten. A missing or corrupt one does no harm.
+pub(crate) fn check_format(fs: &dyn FileSystem, store_dir: &Path) -> Result<(), NewerFormat> {
+    match read_either_copy(fs, &store_dir.join(FILE), FILE_BYTES_MAX) {
+        Ok(text) => FORMAT.check(json_version(&text)),
+        Err(error) => NewerFormat::of(&error).map_or(Ok(()), Err),
+    }
+}
+
+/// Compares the clock with the time at which this broker last ran.
+pub(crate) fn resume(env: &Env) {
+    let setback_ns = read_ns(env, SETBACK_FILE).unwrap_or(0);
+    if let Some(recorded_ns) = read_ns(env, FILE)
+        && !env.clock.resume(recorded_ns, setback_ns)
+    {
+        tracing::warn!(
+            gap_seconds = env.now_ns().saturating_sub(recorded_ns) / SECOND_NS,
+            "system clock is far from the time of the last run; \
+             the gap does not count toward the age of messages unless peers confirm it"
+        );
+    }
+}
+
+/// Compares this broker's clock with those of its peers, and corrects the streams that it leads.
+pub(crate) struct ClockMonitor {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    registry: Arc<Registry>,
+}
+
+impl ClockMonitor {
+    pub(crate) fn new(cluster: &Cluster) -> ClockMonitor {
+        ClockMonitor {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+        }
+    }
+
+    /// Compares the clock with those of peers before streams are opened. Downtime that they do not confirm does not count
+    /// toward the age of messages: the clock may be ahead, or may have been slow before.
+    pub(crate) async fn compare(&self) -> Votes {
+        let (env, mut votes) = (&self.env, Votes::default());
+        let voters = self.meta.group().map(|group| group.members().voters);
+        if !env.is_clustered() || voters == Some(BTreeSet::from([env.node()])) {
+            return votes;
+        }
+        let asked = self.ask_peers(&mut votes);
+        match tokio::time::timeout(START_TIMEOUT, asked).await {
+            Ok(trusted_ns) if env.clock.verify_downtime(trusted_ns) => env.clock.confirm(),
+            Ok(_) => {}
+            // Below level 3 a stream cannot leave time out.
+            Err(_) if env.level.get() < Level::V3 => {}
+            Err(_) => {
+                if let Some(recorded_ns) = read_ns(env, FILE) {
+                    env.clock.verify_downtime(recorded_ns);
+                    votes.is_downtime_open = true;
+                }
+            }
+        }
+        votes
+    }
+
+    /// Waits for a peer, and collects the votes. Returns the earliest time that a peer trusts.
+    async fn ask_peers(&self, votes: &mut Votes) -> i64 {
+        let env = &self.env;
+        loop {
+            let peers = self.servers.connected();
+            let has_trusted_time = env.level.get() >= Level::V3;
+            let ask =
+                |peer: &NodeId| rpc::call(&*env.peers, *peer, &rpc::TrustedTime {}, RPC_TIMEOUT);
+            let answers = join_all(peers.iter().filter(|_| has_trusted_time).map(ask));
+            // At the same time, or one silent peer would use up `START_TIMEOUT`.
+            let ((), answers) = join(votes.collect(env, peers.clone()), answers).await;
+            let trusted_ns = match has_trusted_time {
+                true => answers.into_iter().flatten().min(),
+                false => (!votes.clocks.is_empty()).then(|| env.now_ns()),
+            };
+            match trusted_ns {
+                Some(trusted_ns) => return trusted_ns,
+                None => tokio::time::sleep(START_RETRY).await,
+            }
+        }
+    }
+
+    /// Runs as long as the broker does.
+    pub(crate) async fn run(self, votes: Votes) {
+        let is_downtime_open = votes.is_downtime_open;
+        let verify_downtime = async {
+            // For the replicated streams, which cannot elect a leader before a peer is up.
+            if is_downtime_open {
+                let trusted_ns = self.ask_peers(&mut Votes::default()).await;
+                self.env.clock.verify_downtime(trusted_ns);
+            }
+        };
+        join(verify_downtime, self.monitor(votes)).await;
+    }
+
+    /// Corrects the streams that may differ from the clock, and returns their lags. An idle stream can only come to differ
+    /// when the clock steps, and gets new means of correction with the feature level. `followed` has both from last time.
+    fn follow_clock(&self, followed: &mut Option<(i64, Level)>) -> Vec<i64> {
+        let now = self.env.clock.read();
+        let current = (
+            now.wall_ns.saturating_sub(now.steady_ns),
+            self.env.level.get(),
+        );
+        let is_steady = followed.replace(current) == Some(current);
+        let replicas = match is_steady {
+            true => self.registry.due(Duty::FollowClock),
+            false => self.registry.all(),
+        };
+        replicas
+            .iter()
+            .map(|local| {
+                let before_ns = local.replica.now_ns();
+                let lag_ns = local.replica.follow_clock();
+                // The leader sleeps by the monotonic clock.
+                if (!is_steady || local.replica.now_ns().saturating_sub(before_ns) > SECOND_NS)
+                    && let Some(leadership) = local.leadership()
+                {
+                    leadership.inbox.wake.notify_one();
+                }
+                lag_ns
+            })
+            .collect()
+    }
+
+    async fn monitor(&self, mut votes: Votes) {
+        let env = &self.env;
+
+        let mut ticks = tokio::time::interval(POLL_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut next_record, mut reported) = (Instant::now(), Report::default());
+        let mut followed = None;
+        let mut recorded_setback_ns = read_ns(env, SETBACK_FILE).unwrap_or(0);
+        loop {
+            ticks.tick().await;
+            let peers = self.servers.connected();
+            if votes.is_stale(&peers) || env.clock.read().is_outvoted {
+                votes.collect(env, peers).await;
+            }
+            let lags = self.follow_clock(&mut followed);
+            let now = env.clock.read();
+            let streams_off = lags.iter().filter(|lag_ns| **lag_ns != 0).count();
+            env.clock.set_streams_off(streams_off);
+            reported = reported.update(now, streams_off);
+            let setback_ns = env.clock.setback_ns();
+            let is_due = Instant::now() >= next_record || setback_ns != recorded_setback_ns;
+            // The next start must not take a step for downtime while a stream has yet to account for it.
+            if is_due && lags.iter().all(|lag_ns| *lag_ns <= 0) {
+                // A crash between the writes leaves the larger setback.
+                if setback_ns > recorded_setback_ns {
+                    write_ns(env, SETBACK_FILE, setback_ns).await;
+                }
+                write_ns(env, FILE, now.trusted_ns()).await;
+                if setback_ns < recorded_setback_ns {
+                    write_ns(env, SETBACK_FILE, setback_ns).await;
+                }
+                (next_record, recorded_setback_ns) = (Instant::now() + RECORD_INTERVAL, setback_ns);
+            }
+        }
+    }
+}
+
+/// This broker's answer to [`rpc::Time`].
+pub(crate) fn vote(env: &Env) -> Option<i64> {
+    // Older releases believe a single answer.
+    let abstains = env.level.get() < Level::V3 && env.clock.read().is_outvoted;
+    env.clock.vote_ns().filter(|_| !abstains)
+}
+
+/// What peers have said about the time.
+#[derive(Default)]
+pub(crate) struct Votes {
+    /// Each peer's clock minus this broker's monotonic clock, and when it was measured.
+    clocks: BTreeMap<NodeId, (i64, Instant)>,
+    /// Who was asked last, and when.
+    asked: Option<(BTreeSet<NodeId>, Instant)>,
+    /// No peer answered at the start.
+    is_downtime_open: bool,
+}
+
+impl Votes {
+    fn is_stale(&self, peers: &BTreeSet<NodeId>) -> bool {
+        let asked = self.asked.as_ref();
+        asked.is_none_or(|(asked, at)| asked != peers || at.elapsed() >= VOTE_INTERVAL)
+    }
+
+    /// Asks `peers`, and gives the result to the clock.
+    async fn collect(&mut self, env: &Env, peers: BTreeSet<NodeId>) {
+        let answers = join_all(peers.iter().map(|peer| ask(env, *peer))).await;
+        let mut answered = BTreeSet::new();
+        for (peer, answer) in peers.into_iter().zip(answers) {
+            match answer {
+                Some(Some(clock_ns)) => self.clocks.insert(peer, (clock_ns, Instant::now())),
+                Some(None) => self.clocks.remove(&peer),
+                None => continue,
+            };
+            answered.insert(peer);
+        }
+        self.asked = Some((answered, Instant::now()));
+        self.clocks.retain(|_, (_, at)| at.elapsed() < VOTE_TTL);
+        env.clock
+            .set_peers(self.clocks.values().map(|(ns, _)| *ns).collect());
+    }
+}
+
+/// A peer's clock minus this broker's monotonic clock. The inner `None` is a peer that abstains.
+async fn ask(env: &Env, peer: NodeId) -> Option<Option<i64>> {
+    let sent_ns = env.clock.monotonic_ns();
+    let time_ns = rpc::call(&*env.peers, peer, &rpc::Time {}, RPC_TIMEOUT).await?;
+    let round_trip_ns = env.clock.monotonic_ns() - sent_ns;
+    // A process that was stalled can read an answer long after the timeout.
+    let is_timely = round_trip_ns <= RPC_TIMEOUT.as_nanos() as i64;
+    is_timely.then(|| time_ns.map(|ns| ns.saturating_sub(sent_ns + round_trip_ns / 2)))
+}
+
+/// What the log has said about the clock.
+#[derive(Default)]
+struct Report {
+    is_on_probation: bool,
+    is_outvoted: bool,
+    has_streams_off: bool,
+}
+
+impl Report {
+    /// Logs what has changed.
+    fn update(self, now: Reading, streams_off: usize) -> Report {
+        let new = Report {
+            is_on_probation: now.doubt_ns > 0,
+            is_outvoted: now.is_outvoted,
+            has_streams_off: streams_off > 0,
+        };
+        match (self.is_on_probation, new.is_on_probation) {
+            (false, true) => tracing::warn!(
+                step_seconds = now.doubt_ns / SECOND_NS,
+                "system clock jumped forward; schedules follow it if it persists"
+            ),
+            (true, false) => tracing::info!("system clock is no longer on probation"),
+            _ => {}
+        }
+        match (self.is_outvoted, new.is_outvoted) {
+            (false, true) => {
+                tracing::warn!("system clock disagrees with the other servers; using their time")
+            }
+            (true, false) => tracing::info!("system clock agrees with the other servers again"),
+            _ => {}
+        }
+        if new.has_streams_off && !self.has_streams_off {
+            tracing::warn!(
+                streams = streams_off,
+                "stream timestamps differ from the clock; correcting them needs feature level 3"
+            );
+        }
+        new
+    }
+}
+
+/// The number in a clock file; without it the clock is taken as it is.
+fn read_ns(env: &Env, file: &str) -> Option<i64> {
+    let path = env.options.store_dir.join(file);
+    let text = read_either_copy(&*env.fs, &path, FILE_BYTES_MAX).ok()?;
+    std::str::from_utf8(&text).ok()?.parse().ok()
+}
+
+async fn write_ns(env: &Arc<Env>, file: &str, ns: i64) {
+    let path = env.options.store_dir.join(file);
+    let (env, consensus) = (env.clone(), env.consensus.clone());
+    let write = move || {
+        let written = write_file_twice(&*env.fs, &path, ns.to_string().as_bytes());
+        written.map_err(MachineError::new)
+    };
+    if let Err(error) = consensus.blocking(write).await {
+        tracing::debug!(%error, "cannot write the clock file");
+    }
+}

@@ -1,0 +1,291 @@
+//! Copies the dead letters of a led stream's consumers to their targets.
+//!
+//! Only dead letters in the origin's log are sent, in the order of their numbers, and a message is done only when the
+//! target's log has it. The target skips numbers that it has stored, so any step may be repeated by any leader.
+
+pub(crate) mod target;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cluster::Registry;
+use cluster::meta_group::MetaGroup;
+use consensus::NodeId;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use jetstream::StreamMachine;
+use jetstream::command::{DeadLetterBatch, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
+use jetstream::consumer::State;
+use jetstream::dead_letter::Failure;
+use replicas::leader::{Leadership, LocalStream};
+use replicas::peer::{DeadLetterReceipt, holders, rpc};
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
+
+/// Batches of one stream that are in flight at a time.
+const BATCHES_IN_FLIGHT_MAX: usize = 8;
+/// The pause after a failure doubles from the first to the second.
+const RETRY_MIN: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(2);
+
+/// Runs as long as the leadership, and does nothing until a consumer has a dead letter.
+pub(crate) async fn run(
+    meta: &MetaGroup,
+    registry: &Registry,
+    local: &LocalStream,
+    leadership: &Leadership,
+) {
+    let mut names = leadership.dead_letters().await;
+    let slots = Semaphore::new(BATCHES_IN_FLIGHT_MAX);
+    let mut copiers = FuturesUnordered::new();
+    // Consumers that have a copier, and those of them that got more dead letters since it started.
+    let (mut active, mut again) = (BTreeSet::new(), BTreeSet::new());
+    loop {
+        for name in std::mem::take(&mut names) {
+            if !active.insert(name.clone()) {
+                again.insert(name);
+                continue;
+            }
+            let copier = Copier {
+                meta,
+                registry,
+                local,
+                leadership,
+                name,
+                target_leader: None,
+                loaded: None,
+            };
+            copiers.push(copier.run(&slots));
+        }
+        tokio::select! {
+            biased;
+            Some(name) = copiers.next() => {
+                active.remove(&name);
+                names.extend(again.take(&name));
+            }
+            more = leadership.dead_letters() => names = more,
+        }
+    }
+}
+
+/// Copies the dead letters of one consumer.
+struct Copier<'a> {
+    meta: &'a MetaGroup,
+    registry: &'a Registry,
+    local: &'a LocalStream,
+    leadership: &'a Leadership,
+    name: String,
+    /// The server that answered last.
+    target_leader: Option<NodeId>,
+    /// The latest disk read.
+    loaded: Option<messages::Loaded>,
+}
+
+/// The next dead letters of a consumer.
+struct Next {
+    target: String,
+    batch: DeadLetterBatch,
+    /// The stream sequence of each letter in the batch.
+    seqs: Vec<u64>,
+    /// Those whose message has left the stream.
+    gone: Vec<u64>,
+    /// Why the one after them could not be read.
+    unreadable: Option<messages::Error>,
+}
+
+impl Copier<'_> {
+    /// Returns the consumer's name once nothing is left to copy.
+    async fn run(mut self, slots: &Semaphore) -> String {
+        let mut pause = Duration::ZERO;
+        loop {
+            let slot = slots.acquire().await;
+            // A target that refuses is probed with one letter.
+            let most = if pause.is_zero() {
+                MAX_BATCH_MESSAGES
+            } else {
+                1
+            };
+            let Some(next) = messages::without_waiting(|| self.read(most)) else {
+                self.report(None);
+                return self.name;
+            };
+            let error = self.copy(next).await.err();
+            drop(slot);
+            let has_failed = error.is_some();
+            self.report(error);
+            if has_failed {
+                pause = (2 * pause).clamp(RETRY_MIN, RETRY_MAX);
+                sleep(pause).await;
+            } else {
+                pause = Duration::ZERO;
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    fn read(&self, most: usize) -> Option<Next> {
+        self.leadership
+            .with_consumers(&self.local.replica, |consumers| {
+                let working = consumers.delivery(&self.name)?.state();
+                self.local
+                    .replica
+                    .read(|machine| next(machine, &self.name, working, most))
+            })
+    }
+
+    async fn copy(&mut self, next: Next) -> Result<(), String> {
+        let Next {
+            target,
+            batch,
+            seqs,
+            gone,
+            unreadable,
+        } = next;
+        let epoch = batch.epoch;
+        self.finish(epoch, &[], &gone);
+        if !seqs.is_empty() {
+            let numbers = Vec::from_iter(batch.letters.iter().map(|(number, _)| *number));
+            let DeadLetterReceipt { through, error } = self.send(target, batch).await?;
+            let stored = numbers.partition_point(|number| *number <= through);
+            self.finish(epoch, &seqs[..stored], &[]);
+            return error.map_or(Ok(()), Err);
+        }
+        match unreadable {
+            None => Ok(()),
+            Some(messages::Error::Cold(read)) => {
+                self.loaded = Some(self.local.replica.load(*read).await);
+                Ok(())
+            }
+            Some(messages::Error::Archived { seq }) => (self.local.replica.bring_back(seq).await)
+                .map_err(|error| format!("cannot fetch message {seq} from the archive: {error}")),
+            Some(error) => {
+                if let messages::Error::Damaged { seq } = error {
+                    replicas::replica::repair::request(&self.local.replica, seq);
+                }
+                Err(format!("cannot read the original: {error}"))
+            }
+        }
+    }
+
+    /// Offers the batch to the servers that hold the target, until its leader answers.
+    async fn send(
+        &mut self,
+        target: String,
+        batch: DeadLetterBatch,
+    ) -> Result<DeadLetterReceipt, String> {
+        let (env, origin) = (&self.local.replica.env, self.local.replica.key());
+        let mut holders =
+            cluster::dead_letters::route(&self.local.replica.env, self.meta, &origin, &target)?;
+        let local = self.registry.get(&origin.0, &target);
+        let likely = local
+            .and_then(|local| local.replica.leader())
+            .or(self.target_leader);
+        holders.sort_by_key(|node| Some(*node) != likely);
+        let request = rpc::StoreDeadLetters {
+            account: origin.0,
+            target,
+            batch,
+        };
+        for node in holders {
+            let here = async { target::store(self.registry, request.clone()).await };
+            if let Some(receipt) = holders::offer(env, node, &request, here).await {
+                self.target_leader = Some(node);
+                return Ok(receipt);
+            }
+        }
+        Err("the stream has no leader, or is offline".to_owned())
+    }
+
+    /// Ends the wait of these messages, unless the consumer was replaced by another of its name.
+    fn finish(&self, epoch: u64, stored: &[u64], gone: &[u64]) {
+        if stored.is_empty() && gone.is_empty() {
+            return;
+        }
+        self.leadership
+            .with_consumers(&self.local.replica, |consumers| {
+                let current = self.local.replica.read(|machine| {
+                    let consumer = machine.consumers().get(&self.name)?;
+                    Some(consumer.state.dead_letters()?.epoch())
+                });
+                if current == Some(epoch) {
+                    consumers.with_delivery(&self.local.replica, &self.name, |delivery| {
+                        stored
+                            .iter()
+                            .for_each(|seq| delivery.dead_letter_stored(*seq));
+                        gone.iter().for_each(|seq| delivery.dead_letter_gone(*seq));
+                    });
+                }
+            });
+    }
+
+    fn report(&self, error: Option<String>) {
+        let is_news = self
+            .leadership
+            .with_consumers(&self.local.replica, |consumers| {
+                consumers.with_delivery(&self.local.replica, &self.name, |delivery| {
+                    delivery.set_dead_letter_error(error.clone())
+                })
+            });
+        if let (Some(true), Some(error)) = (is_news, error) {
+            let ((account, stream), consumer) = (self.local.replica.key(), &self.name);
+            tracing::warn!(
+                account,
+                stream,
+                consumer,
+                error,
+                "cannot copy dead letters; will retry"
+            );
+        }
+    }
+}
+
+/// At most `most` dead letters that are committed and that the `working` copy of the state still waits for.
+fn next(machine: &StreamMachine, name: &str, working: &State, most: usize) -> Option<Next> {
+    let consumer = machine.consumers().get(name)?;
+    let dead = consumer.state.dead_letters()?;
+    let waiting = dead.in_order().filter(|(seq, _)| working.is_dead(*seq));
+    let mut waiting = waiting.take(most).peekable();
+    waiting.peek()?;
+    let stream = &machine.config().name;
+    let mut next = Next {
+        target: consumer.config.dead_letter_stream()?.to_owned(),
+        batch: DeadLetterBatch {
+            stream: stream.clone(),
+            consumer: name.to_owned(),
+            epoch: dead.epoch(),
+            letters: Vec::new(),
+        },
+        seqs: Vec::new(),
+        gone: Vec::new(),
+        unreadable: None,
+    };
+    let mut bytes = 0;
+    for (seq, letter) in waiting {
+        let original = match machine.store().get(seq) {
+            Ok(Some(original)) => original,
+            Ok(None) => {
+                next.gone.push(seq);
+                continue;
+            }
+            Err(error) => {
+                next.unreadable = Some(error);
+                break;
+            }
+        };
+        let pending = consumer.state.pending().get(&seq);
+        let failure = Failure {
+            stream,
+            consumer: name,
+            deliveries: pending.map_or(1, |pending| pending.deliveries),
+            termination: letter.termination.as_deref(),
+        };
+        let message = failure.message(&original);
+        bytes += message.size();
+        if bytes > MAX_BATCH_BYTES && !next.seqs.is_empty() {
+            break;
+        }
+        next.batch.letters.push((letter.number, message));
+        next.seqs.push(seq);
+    }
+    Some(next)
+}

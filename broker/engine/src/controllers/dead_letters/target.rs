@@ -1,0 +1,50 @@
+//! The leader of a dead-letter stream takes a batch, from this server or from a peer.
+
+use cluster::Registry;
+use jetstream::command::{Action, DeadLetterBatch};
+use jetstream::{Answer, ApiError};
+use replicas::level::Level;
+use replicas::peer::DeadLetterReceipt;
+use replicas::peer::rpc::StoreDeadLetters;
+use replicas::replica::Replica;
+
+/// `None` if this server does not lead the target, or does not learn the outcome.
+pub(crate) async fn store(
+    registry: &Registry,
+    request: StoreDeadLetters,
+) -> Option<DeadLetterReceipt> {
+    let local = registry.get(&request.account, &request.target)?;
+    if local.leadership().is_none() || local.replica.env.level.get() < Level::V2 {
+        return None;
+    }
+    let outcome = match admit(&local.replica, &request.batch) {
+        Ok(()) => {
+            local
+                .replica
+                .request(Action::StoreDeadLetters(request.batch))
+                .await?
+        }
+        Err(error) => Err(error),
+    };
+    let (through, refused) = match outcome {
+        Ok(Answer::DeadLettersStored { through, refused }) => (through, refused),
+        Ok(_) => return None,
+        Err(error) => (0, Some(error)),
+    };
+    let error = refused.map(|error| error.description.into_owned());
+    Some(DeadLetterReceipt { through, error })
+}
+
+/// The limits of the server and the account, as for a publish.
+fn admit(replica: &Replica, batch: &DeadLetterBatch) -> Result<(), ApiError> {
+    let messages = || batch.letters.iter().map(|(_, message)| message);
+    let (bytes, needs_memory) = replica.read(|machine| {
+        let bytes = messages().map(|message| machine.size_of(message)).sum();
+        (
+            bytes,
+            messages().any(|message| machine.needs_memory(message)),
+        )
+    });
+    let checked = replica.check_growth(bytes, || needs_memory);
+    checked.map_err(|reason| replica.refusal(reason, batch.letters.len()))
+}

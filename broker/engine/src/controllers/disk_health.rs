@@ -1,0 +1,125 @@
+//! Checks this server's disk, tells the peers of a fault, and replaces the leaders whose disks have one.
+//!
+//! The peers do the replacing, as for a dead server, because a hung one cannot be relied on to hand anything over.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::NodeId;
+use replicas::blocking;
+use replicas::disk::{Diagnosis, DiskFault, DiskProblem, HUNG_AFTER, PROBE_INTERVAL, is_working};
+use replicas::env::Env;
+use replicas::level::Level;
+use replicas::peer::rpc;
+use storage::fs::OpenMode;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+const REFUSAL_PAUSE: Duration = Duration::from_secs(15);
+/// In the store's directory. Its content means nothing.
+const PROBE_FILE: &str = "disk-probe";
+
+pub(crate) async fn run(env: Arc<Env>) {
+    futures::join!(check(&env), probe(&env));
+}
+
+async fn check(env: &Env) {
+    let (mut diagnosis, mut reporter) = (Diagnosis::default(), Reporter::default());
+    let mut stuck_at = None;
+    loop {
+        let (now, symptoms) = (Instant::now(), env.disk.watch.symptoms());
+        let problem = diagnosis.update(now, &symptoms, env.wal.is_full());
+        let fault = problem.as_ref().map(|it| it.fault);
+        if record(env, problem) || fault.is_some() {
+            reporter.send(env, fault);
+        }
+        let (faulty, expired) = env.disk.faulty_peers();
+        for peer in expired {
+            env.consensus.set_disk_fault(peer, None);
+        }
+        // A full disk is still better than a hung one.
+        if fault.is_some_and(|it| it != DiskFault::Full) {
+            stuck_at = Some(now);
+        }
+        // Disks that stalled together recover a moment apart.
+        if stuck_at.is_none_or(|at| now - at >= HUNG_AFTER) && is_working(&symptoms) {
+            for peer in faulty {
+                env.consensus.replace_faulty_leader(peer);
+            }
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Returns whether the fault has changed.
+fn record(env: &Env, problem: Option<DiskProblem>) -> bool {
+    let fault = problem.as_ref().map(|it| it.fault);
+    let has_changed = env.disk.set_problem(problem.clone()).map(|it| it.fault) != fault;
+    if has_changed {
+        env.consensus.set_disk_fault(env.node(), fault);
+        match problem {
+            Some(problem) => {
+                tracing::error!(%problem, "disk fault; this server leads only what no other can")
+            }
+            None => tracing::info!("the disk works again"),
+        }
+    }
+    has_changed
+}
+
+#[derive(Default)]
+struct Reporter {
+    /// Each returns its peer, unless that has replied.
+    calls: JoinSet<Option<NodeId>>,
+    /// When peers did not reply that may be of an earlier release. They log each report that they refuse.
+    refused_at: BTreeMap<NodeId, Instant>,
+}
+
+impl Reporter {
+    fn send(&mut self, env: &Env, fault: Option<DiskFault>) {
+        while let Some(outcome) = self.calls.try_join_next() {
+            let peer = outcome
+                .ok()
+                .flatten()
+                .filter(|_| env.level.get() < Level::V4);
+            self.refused_at
+                .extend(peer.map(|peer| (peer, Instant::now())));
+        }
+        self.refused_at.retain(|_, at| at.elapsed() < REFUSAL_PAUSE);
+        for peer in env.peers.online() {
+            if !self.refused_at.contains_key(&peer) {
+                let call = rpc::call(
+                    &*env.peers,
+                    peer,
+                    &rpc::ReportDisk { fault },
+                    REPORT_TIMEOUT,
+                );
+                self.calls
+                    .spawn(async move { call.await.is_none().then_some(peer) });
+            }
+        }
+    }
+}
+
+/// Gives an idle disk something to do. A standalone server has no leadership to lose, so it only probes for a recovery.
+async fn probe(env: &Env) {
+    loop {
+        let synced = env.disk.watch.symptoms().synced;
+        let left = synced.and_then(|(age, _)| PROBE_INTERVAL.checked_sub(age));
+        let left = left.filter(|left| !left.is_zero());
+        if left.is_none() && (env.is_clustered() || env.disk.problem().is_some()) {
+            let (fs, path) = (env.fs.clone(), env.options.store_dir.join(PROBE_FILE));
+            let write = move || {
+                let file = fs.open(&path, OpenMode::Write)?;
+                file.write_all_at(&[0], 0)?;
+                file.sync_data()
+            };
+            // The watch records the outcome.
+            blocking::spawn(write).await.ok();
+        }
+        sleep(left.unwrap_or(PROBE_INTERVAL)).await;
+    }
+}

@@ -1,0 +1,500 @@
+//! Makes this server's replicas match the committed meta state.
+//!
+//! It is level-triggered: a meta change, a snapshot, a start and a timer only say which streams to compare
+//! ([`drift::compare`]). This one task decides what to open, update and delete, and [`operations`] does the disk work.
+//! What has to go through a stream's log is left to its leader ([`super::convergence`]).
+
+mod opening;
+mod operations;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::drift::{self, Drift};
+use cluster::meta_group::Change;
+use cluster::offline::Reason;
+use cluster::{Cluster, read_index};
+use consensus::{GroupId, Start};
+use operations::{Bound, Operations};
+use replicas::activity::Duty;
+use replicas::blocking;
+use replicas::leader::LocalStream;
+use replicas::meta::{Assignment, MetaEvent, ReplyTo, StreamKey};
+use replicas::replica::{Replica, advisory};
+use tokio::sync::{Notify, mpsc};
+use tokio::task::yield_now;
+use tokio::time::MissedTickBehavior;
+
+use super::responses;
+use super::usage::Quotas;
+use crate::api::Api;
+use crate::recovery::orphans;
+use crate::recovery::replica::ReplicaRecovery;
+
+/// The interval at which active, drifting and offline replicas are compared.
+const TICK: Duration = Duration::from_millis(500);
+
+pub(crate) struct Reconciler {
+    cluster: Arc<Cluster>,
+    /// For the replicas' supervisors, and for responses.
+    api: Arc<Api>,
+    quotas: Arc<Quotas>,
+    streams_changed: Arc<Notify>,
+    changes: mpsc::UnboundedReceiver<Change>,
+    /// Changes that were received and are not handled yet.
+    backlog: VecDeque<Change>,
+    /// The requests in the backlog that create a stream, by group.
+    creations: BTreeMap<u64, ReplyTo>,
+    /// The streams that the backlog removes, by group, and whether clients see that as a deletion.
+    removals: BTreeMap<u64, (Assignment, bool)>,
+    operations: Operations,
+    /// Groups whose recovery is running.
+    recovering: BTreeSet<u64>,
+    /// Streams that seem to have moved off this server, and wait for a read index.
+    departed: BTreeSet<StreamKey>,
+    /// Each tick also compares one replica without a reason, in turn. This is the last one's group.
+    audited: u64,
+    is_confirming: bool,
+    has_deleted_orphans: bool,
+    /// Has at most one entry for each recovery, and one for the read index.
+    finished: (
+        mpsc::UnboundedSender<Finished>,
+        mpsc::UnboundedReceiver<Finished>,
+    ),
+}
+
+/// The result of work that ran beside the reconciler.
+enum Finished {
+    Recovery(Box<Assignment>, Result<Arc<Replica>, Reason>),
+    /// The meta state is current, if `Some`. These streams waited for that.
+    ReadIndex(Option<BTreeSet<StreamKey>>),
+}
+
+/// Whether a read index has just confirmed the meta state.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Meta {
+    Current,
+    MayLag,
+}
+
+impl Reconciler {
+    /// Opens the replicas that the meta state assigns to this server.
+    pub(crate) async fn start(
+        api: Arc<Api>,
+        quotas: Arc<Quotas>,
+        streams_changed: Arc<Notify>,
+        mut changes: mpsc::UnboundedReceiver<Change>,
+    ) -> Reconciler {
+        // These were replayed from the log, and nobody waits for their responses.
+        while changes.try_recv().is_ok() {}
+        let mut reconciler = Reconciler {
+            cluster: api.cluster.clone(),
+            api,
+            quotas,
+            streams_changed,
+            changes,
+            backlog: VecDeque::new(),
+            creations: BTreeMap::new(),
+            removals: BTreeMap::new(),
+            operations: Operations::new(),
+            recovering: BTreeSet::new(),
+            departed: BTreeSet::new(),
+            audited: 0,
+            is_confirming: false,
+            has_deleted_orphans: false,
+            finished: mpsc::unbounded_channel(),
+        };
+        reconciler.resync().await;
+        reconciler.settle().await;
+        reconciler
+    }
+
+    pub(crate) async fn run(mut self) {
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut exclusion = self.cluster.member.exclusion.subscribe();
+        loop {
+            tokio::select! {
+                biased;
+                Some(finished) = self.finished.1.recv() => self.finish(finished).await,
+                Some((key, events)) = self.operations.next() => self.advance(key, events).await,
+                Ok(()) = exclusion.changed() => {
+                    // The replicas that an exclusion closes may have been deleted by the time it ends.
+                    self.has_deleted_orphans = false;
+                    self.resync().await;
+                }
+                _ = ticks.tick() => self.tick().await,
+                () = std::future::ready(()), if !self.backlog.is_empty() => {}
+                Some(change) = self.changes.recv() => self.enqueue(change),
+            }
+            if let Some(change) = self.backlog.pop_front() {
+                self.handle(change).await;
+                tokio::task::consume_budget().await;
+            }
+            if !self.departed.is_empty() {
+                self.confirm_meta();
+            }
+        }
+    }
+
+    /// Corrects one stream's replica, until only an operation, its leader or a later attempt can do more.
+    async fn reconcile(&mut self, key: &StreamKey, meta: Meta) {
+        let cluster = self.cluster.clone();
+        let registry = &cluster.registry;
+        while !self.operations.is_busy(key)
+            && let Some(drift) = drift::compare(&cluster, key)
+        {
+            let local = registry.get(&key.0, &key.1);
+            if let Some(local) = &local {
+                local.replica.activity.revisit(Duty::Reconcile);
+            }
+            let stream = cluster.meta.assignment(key);
+            // The events behind this state have been sent by now.
+            self.receive_all();
+            let is_assigned = |it: &Assignment| it.is_held_by(cluster.env.node());
+            match (drift, stream, local) {
+                (Drift::Excluded, _, Some(local)) => self.close(key, local),
+                // A lagging meta state may miss that the stream has moved back, and that this replica votes again.
+                (Drift::Unassigned { group }, Some(stream), _)
+                    if stream.group == group && (meta == Meta::MayLag || is_assigned(&stream)) =>
+                {
+                    self.departed.insert(key.clone());
+                    return;
+                }
+                (Drift::Unassigned { group }, ..) => self.remove(key, group),
+                (Drift::Missing, Some(stream), _) if is_assigned(&stream) => {
+                    if self.recovering.contains(&stream.group) {
+                        return;
+                    }
+                    self.open(stream);
+                }
+                (Drift::Failed(reason), _, Some(local)) => {
+                    let group = local.replica.assignment.read().group;
+                    registry.offline.note(key, group, reason);
+                }
+                (Drift::Offline { group, .. }, Some(stream), _) if stream.group == group => {
+                    if registry.offline.begin_attempt(key) {
+                        self.recover(stream);
+                    }
+                    return;
+                }
+                (Drift::Outdated, Some(stream), Some(local))
+                    if stream.group == local.replica.assignment.read().group =>
+                {
+                    if stream.unsupported().is_none() {
+                        local.replica.reassign(stream);
+                        continue;
+                    }
+                    // A newer release updated it. The files stay as they are, and opening reports it as offline.
+                    self.close(key, local);
+                }
+                (Drift::Config | Drift::Members, _, Some(local)) => {
+                    return local.replica.assignment.notify_changed();
+                }
+                // The meta state has changed since the comparison.
+                _ => yield_now().await,
+            }
+        }
+    }
+
+    async fn resync(&mut self) {
+        for key in drift::streams(&self.cluster) {
+            self.reconcile(&key, Meta::MayLag).await;
+            tokio::task::consume_budget().await;
+        }
+    }
+
+    async fn tick(&mut self) {
+        let registry = &self.cluster.registry;
+        let mut keys = BTreeSet::from_iter(registry.offline.keys());
+        keys.extend(
+            registry
+                .due(Duty::Reconcile)
+                .iter()
+                .map(|it| it.replica.key()),
+        );
+        if let Some((group, key)) = registry.after(self.audited) {
+            self.audited = group;
+            keys.insert(key);
+        }
+        for key in keys {
+            self.reconcile(&key, Meta::MayLag).await;
+            tokio::task::consume_budget().await;
+        }
+        if !self.has_deleted_orphans || !self.cluster.env.wal.damaged().is_empty() {
+            self.confirm_meta();
+        }
+    }
+
+    fn receive_all(&mut self) {
+        while let Ok(change) = self.changes.try_recv() {
+            self.enqueue(change);
+        }
+    }
+
+    /// Indexes what opening or removing a replica needs of an event, since that may happen before the event's turn.
+    fn enqueue(&mut self, change: Change) {
+        match &change {
+            Change::Applied(MetaEvent::Added {
+                group,
+                reply: Some(reply),
+                ..
+            }) => drop(self.creations.insert(*group, reply.clone())),
+            Change::Applied(MetaEvent::Removed { stream, reply }) => {
+                let removal = ((**stream).clone(), responses::is_deletion(stream, reply));
+                self.removals.insert(stream.group, removal);
+            }
+            _ => {}
+        }
+        self.backlog.push_back(change);
+    }
+
+    async fn handle(&mut self, change: Change) {
+        let event = match change {
+            Change::Applied(event) => event,
+            Change::Refused(command) => return responses::forward(&self.api.router, &command),
+            Change::Replaced => {
+                self.streams_changed.notify_one();
+                return self.resync().await;
+            }
+        };
+        match event.stream() {
+            Some(key) => self.advance(key, vec![event]).await,
+            None => self.complete(event),
+        }
+    }
+
+    /// Reconciles a stream, and completes its events once it needs no further operation.
+    async fn advance(&mut self, key: StreamKey, mut events: Vec<MetaEvent>) {
+        self.reconcile(&key, Meta::MayLag).await;
+        match self.operations.waiting(&key) {
+            Some(waiting) => waiting.append(&mut events),
+            None => events.into_iter().for_each(|event| self.complete(event)),
+        }
+        self.quotas.invalidate([key.0]);
+    }
+
+    /// Waits for all operations, and for those that follow from them.
+    async fn settle(&mut self) {
+        while let Some((key, events)) = self.operations.next().await {
+            self.advance(key, events).await;
+        }
+    }
+
+    fn complete(&mut self, event: MetaEvent) {
+        match &event {
+            MetaEvent::Added { group, .. } => {
+                let reply = self.creations.remove(group);
+                if let Some((stream, _)) = self.removals.get(group) {
+                    responses::deleted_before_led(
+                        &self.cluster.env,
+                        &self.cluster.meta,
+                        stream,
+                        reply,
+                    );
+                }
+            }
+            MetaEvent::Removed { stream, .. } => {
+                self.removals.remove(&stream.group);
+                orphans::delete_tombstone(&self.cluster.env, stream.group_id());
+                self.streams_changed.notify_one();
+            }
+            MetaEvent::Updated { .. } | MetaEvent::DirectoryChanged => {
+                self.streams_changed.notify_one();
+            }
+            MetaEvent::ServerRemoved(node) => self.cluster.member.keep_out(*node),
+            _ => {}
+        }
+        responses::respond_to(
+            &self.cluster.env,
+            &self.cluster.meta,
+            &self.cluster.registry,
+            &self.api.router,
+            event,
+        );
+    }
+
+    fn open(&mut self, stream: Assignment) {
+        let (key, group, cluster) = (stream.key(), stream.group, self.cluster.clone());
+        let creation = self.creations.remove(&group);
+        let bound = creation.as_ref().map_or(Bound::Disk, |_| Bound::Cpu);
+        let open = opening::open(self.api.clone(), self.quotas.clone(), stream, creation);
+        // Otherwise it would be tried again at once.
+        let on_failure = move |key: &StreamKey| {
+            cluster
+                .registry
+                .offline
+                .note(key, group, "opening it was interrupted")
+        };
+        self.operations
+            .start(&self.cluster.tasks, key, bound, Box::pin(open), on_failure);
+    }
+
+    /// Stops a replica and keeps its files.
+    fn close(&mut self, key: &StreamKey, local: Arc<LocalStream>) {
+        self.cluster.registry.remove(key);
+        local.replica.end();
+        self.clean_up(key, async move { local.replica.close().await });
+    }
+
+    /// Starts an operation on a replica that is no longer registered.
+    fn clean_up(&mut self, key: &StreamKey, operation: impl Future<Output = ()> + Send + 'static) {
+        self.operations.start(
+            &self.cluster.tasks,
+            key.clone(),
+            Bound::Disk,
+            Box::pin(operation),
+            |_| (),
+        );
+    }
+
+    /// Stops and deletes a replica, whether it is open or out of service.
+    fn remove(&mut self, key: &StreamKey, group: u64) {
+        let registry = &self.cluster.registry;
+        let stream_remains = self.stream_remains(key, group);
+        registry.offline.forget(key, group);
+        let Some(local) = registry.of_group(group) else {
+            // Otherwise it is deleted when its recovery ends.
+            if !self.recovering.contains(&group) {
+                let env = self.cluster.env.clone();
+                self.clean_up(key, async move {
+                    orphans::delete(&env, GroupId(group), stream_remains).await
+                });
+            }
+            return;
+        };
+        match self.removals.remove(&group) {
+            Some((stream, is_deletion)) => {
+                if is_deletion && local.replica.is_leader() {
+                    advisory::consumers_deleted(&local.replica);
+                }
+                if !local.replica.has_followed() {
+                    let reply = local.replica.role.take_creations().pop();
+                    responses::deleted_before_led(
+                        &self.cluster.env,
+                        &self.cluster.meta,
+                        &stream,
+                        reply,
+                    );
+                }
+                local
+                    .replica
+                    .assignment
+                    .set_final_ownership(stream.ownership);
+            }
+            None => tracing::info!(
+                account = key.0,
+                stream = key.1,
+                "deleting stream replica that is no longer assigned to this server"
+            ),
+        }
+        let leadership = local.leadership();
+        registry.remove(key);
+        // At once, because a later stream may take its subjects.
+        local.replica.end();
+        self.clean_up(key, async move {
+            local.replica.remove(stream_remains).await;
+            // After the response, a publish must find no responders rather than time out.
+            if let Some(leadership) = leadership {
+                leadership.over().await;
+            }
+        });
+    }
+
+    fn stream_remains(&self, key: &StreamKey, group: u64) -> bool {
+        let stream = self.cluster.meta.assignment(key);
+        stream.is_some_and(|stream| stream.group == group)
+    }
+
+    /// Reopens an offline replica in another task, because that may wait for peers.
+    fn recover(&mut self, stream: Assignment) {
+        let (cluster, finished) = (self.cluster.clone(), self.finished.0.clone());
+        let failed = cluster.registry.remove(&stream.key());
+        self.recovering.insert(stream.group);
+        self.cluster.tasks.spawn(async move {
+            let (mut missing, mut start) = (None, None);
+            if let Some(failed) = failed {
+                let reopening = std::mem::take(&mut *failed.replica.reopening.lock());
+                (missing, start) = (
+                    reopening.missing_seq,
+                    reopening.lost_voters.map(Start::Alone),
+                );
+                failed.replica.close().await;
+            }
+            let recovery = ReplicaRecovery::new(&cluster);
+            let reopened = recovery.reopen(stream.clone(), missing, start);
+            let outcome =
+                Finished::Recovery(Box::new(stream), blocking::off_worker(reopened).await);
+            finished.send(outcome).ok();
+        });
+    }
+
+    fn confirm_meta(&mut self) {
+        if std::mem::replace(&mut self.is_confirming, true) {
+            return;
+        }
+        let (cluster, finished) = (self.cluster.clone(), self.finished.0.clone());
+        let departed = std::mem::take(&mut self.departed);
+        self.cluster.tasks.spawn(async move {
+            // After a failure, the next tick finds these streams again.
+            let confirmed = read_index::catch_up(&cluster.servers)
+                .await
+                .then_some(departed);
+            finished.send(Finished::ReadIndex(confirmed)).ok();
+        });
+    }
+
+    async fn finish(&mut self, finished: Finished) {
+        match finished {
+            Finished::Recovery(stream, outcome) => self.finish_recovery(*stream, outcome).await,
+            Finished::ReadIndex(confirmed) => {
+                self.is_confirming = false;
+                let Some(departed) = confirmed else { return };
+                for key in departed {
+                    self.reconcile(&key, Meta::Current).await;
+                }
+                // The files of a running operation can look like orphans.
+                if self.operations.is_idle()
+                    && !std::mem::replace(&mut self.has_deleted_orphans, true)
+                {
+                    orphans::delete_all(
+                        &self.cluster.env,
+                        &self.cluster.meta,
+                        &self.cluster.registry,
+                    )
+                    .await;
+                }
+                ReplicaRecovery::new(&self.cluster).settle_wal_damage();
+            }
+        }
+    }
+
+    async fn finish_recovery(&mut self, stream: Assignment, outcome: Result<Arc<Replica>, Reason>) {
+        let (key, registry) = (stream.key(), &self.cluster.registry);
+        self.recovering.remove(&stream.group);
+        let is_removed = (registry.offline.get(&key)).is_none_or(|it| it.0 != stream.group);
+        let stream_remains = self.stream_remains(&key, stream.group);
+        match outcome {
+            Ok(replica) if is_removed => replica.remove(stream_remains).await,
+            Err(_) if is_removed => {
+                orphans::delete(&self.cluster.env, stream.group_id(), stream_remains).await
+            }
+            Ok(replica) => {
+                let local = LocalStream::new(replica);
+                registry.insert(&local);
+                registry.offline.forget(&key, stream.group);
+                tracing::warn!(
+                    account = key.0,
+                    stream = key.1,
+                    "stream replica is back online"
+                );
+                opening::serve(&self.api, &self.quotas, local);
+            }
+            Err(reason) => registry.offline.note(&key, stream.group, reason),
+        }
+        self.reconcile(&key, Meta::MayLag).await;
+    }
+}

@@ -1,0 +1,94 @@
+//! Opens a replica and starts its task.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::Registry;
+use cluster::offline::Reason;
+use replicas::env::Env;
+use replicas::leader::LocalStream;
+use replicas::meta::{Assignment, ReplyTo};
+use replicas::replica::{Replica, is_volatile, opening_bytes};
+use tokio::time::Instant;
+
+use crate::api::Api;
+use crate::controllers::usage::Quotas;
+use crate::controllers::{responses, supervisor};
+use crate::recovery;
+
+/// Creating a stream takes a core for about this long. While [another account needs it](replicas::turns), the next creation
+/// waits as long again.
+const CREATION_PAUSE: Duration = Duration::from_millis(1);
+
+/// Registers the replica, or marks it as offline. `creation` is the request that its first leader answers.
+pub(super) async fn open(
+    api: Arc<Api>,
+    quotas: Arc<Quotas>,
+    stream: Assignment,
+    creation: Option<ReplyTo>,
+) {
+    let cluster = &api.cluster;
+    // This may have waited for its turn.
+    if cluster.member.exclusion().is_some() {
+        return;
+    }
+    match register(&cluster.env, &cluster.registry, &stream).await {
+        Ok(local) => {
+            let (is_new, share) = (creation.is_some(), local.replica.memory_share().clone());
+            if let Some(reply) = creation {
+                local.replica.role.add_creation(reply);
+            }
+            serve(&api, &quotas, local);
+            if is_new && (cluster.env.contention).affects(&stream.account, Instant::now()) {
+                share.add_paused(CREATION_PAUSE);
+                tokio::time::sleep(CREATION_PAUSE).await;
+            }
+        }
+        Err(reason) => {
+            responses::failed_to_open(&cluster.env, &stream, creation, &reason.text);
+            cluster
+                .registry
+                .offline
+                .note(&stream.key(), stream.group, reason);
+        }
+    }
+}
+
+pub(super) fn serve(api: &Arc<Api>, quotas: &Quotas, local: Arc<LocalStream>) {
+    quotas.connect(&local.replica);
+    supervisor::spawn(api, local);
+}
+
+async fn register(
+    env: &Arc<Env>,
+    registry: &Registry,
+    stream: &Assignment,
+) -> Result<Arc<LocalStream>, Reason> {
+    let group = stream.group_id();
+    recovery::replica::convert_group(env, stream).await?;
+    let replica = {
+        let share = env.memory.pool.share(&stream.account);
+        let _admitted = env
+            .memory
+            .admit_checkpoint(&share, opening_bytes(env, group))
+            .await;
+        Replica::open(env.clone(), stream.clone())?
+    };
+    let local = LocalStream::new(replica.clone());
+    registry.insert(&local);
+    if is_volatile(env, stream) {
+        replica.attach_volatile();
+        return Ok(local);
+    }
+    let start = recovery::replica::start_of(env, stream);
+    let opened = match env.is_clustered() {
+        true => {
+            env.consensus
+                .replicated(group, start, replica.clone())
+                .await
+        }
+        false => env.consensus.local(group, replica.clone()).await,
+    };
+    replica.attach(opened.map_err(|error| error.to_string())?);
+    Ok(local)
+}

@@ -1,0 +1,131 @@
+//! Moves replicas and leaderships off servers that are evacuated, removed or lack a stream's tags. Also runs the other
+//! automatic moves.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::candidates::{Candidates, fitting, wanted_replicas};
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Registry, Servers, succession};
+use consensus::NodeId;
+use replicas::env::Env;
+use replicas::meta::{Assignment, MetaCommand, MetaState};
+use tokio::time::MissedTickBehavior;
+
+use super::uplinks::{self, Uplinks};
+use super::{balance, spread};
+
+/// Automatic moves that may run at the same time.
+const MOVES_AT_ONCE: usize = 32;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+const ROUNDS_PER_BALANCING: u32 = 5;
+/// Space can be freed without a change of the meta state.
+const ROUNDS_PER_RECHECK: u32 = 30;
+
+/// Starts the automatic moves of replicas and leaderships.
+pub(crate) struct Relocator {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    registry: Arc<Registry>,
+    uplinks: Arc<Uplinks>,
+    spreader: spread::ZoneSpreader,
+    balancer: balance::Balancer,
+}
+
+impl Relocator {
+    pub(crate) fn new(cluster: &Cluster, uplinks: Arc<Uplinks>) -> Relocator {
+        Relocator {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+            balancer: balance::Balancer::new(cluster, uplinks.clone()),
+            uplinks,
+            spreader: spread::ZoneSpreader::new(cluster),
+        }
+    }
+
+    pub(crate) async fn run(self) {
+        if !self.env.is_clustered() {
+            return;
+        }
+        let mut rounds = 0u32;
+        let (mut all_placed_at, mut leaders) = (None, balance::Leaders::default());
+        let mut ticks = tokio::time::interval(INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let applied = Some(self.meta.applied_index());
+            if self.meta.is_leader()
+                && (all_placed_at != applied || rounds.is_multiple_of(ROUNDS_PER_RECHECK))
+            {
+                let is_placed = self.keep_placed();
+                let is_spread = self.spreader.improve().await;
+                all_placed_at = applied.filter(|_| is_placed && is_spread);
+            }
+            if self.servers.is_evacuating() {
+                succession::hand_over_all(&self.servers, &self.registry, false).await;
+            }
+            uplinks::migrate(&self.env, &self.servers, &self.registry, &self.uplinks).await;
+            rounds = rounds.wrapping_add(1);
+            if rounds.is_multiple_of(ROUNDS_PER_BALANCING) {
+                self.balancer.spread_leaderships(&mut leaders).await;
+            }
+        }
+    }
+
+    /// On the meta leader: reassigns streams that are not where they may be. A stream for which there is no server stays
+    /// where it is; its info says what it waits for. True if there were none, which holds until the meta state changes.
+    fn keep_placed(&self) -> bool {
+        let unique_tag = self.env.options.unique_tag.as_deref();
+        let mut plan = self.meta.plan();
+        let (moving, misplaced) = self.meta.read(|meta| {
+            let streams = || meta.streams().iter();
+            let misplaced = streams().filter_map(|stream| {
+                let keep = fitting(meta, unique_tag, stream);
+                is_misplaced(meta, stream, &keep).then(|| (stream.clone(), keep))
+            });
+            let moving = streams().filter(|stream| stream.moving.is_some());
+            (moving.count(), misplaced.collect::<Vec<_>>())
+        });
+        if misplaced.is_empty() {
+            return true;
+        }
+        let mut room = MOVES_AT_ONCE.saturating_sub(moving);
+        let mut candidates = Candidates::new(&self.servers, &plan);
+        for (stream, keep) in misplaced {
+            let is_new_move = stream.moving.is_none();
+            if plan.is_underway(&stream.key()) || is_new_move && room == 0 {
+                continue;
+            }
+            let Ok(replicas) = candidates.relocate(&stream, &keep) else {
+                continue;
+            };
+            room -= usize::from(is_new_move);
+            let (account, name) = stream.key();
+            tracing::info!(
+                account,
+                stream = name,
+                "relocating stream to eligible servers"
+            );
+            let command = MetaCommand::UpdateStream {
+                stream: Box::new(stream.moved_to(replicas, self.env.now_ns(), None)),
+                reply: None,
+            };
+            if plan.propose(&command).is_err() {
+                break;
+            }
+        }
+        false
+    }
+}
+
+/// Whether a stream lacks a replica on an eligible server, and has a copy to move. A move that is under way is
+/// redirected only if it can never end, because a target has left the cluster.
+fn is_misplaced(meta: &MetaState, stream: &Assignment, keep: &[NodeId]) -> bool {
+    let is_listed = |node: NodeId| meta.servers().contains_key(&node);
+    let may_end = stream.moving.is_some() && stream.replicas.iter().copied().all(is_listed);
+    keep.len() < wanted_replicas(&stream.config) && !may_end && stream.holders().any(is_listed)
+}

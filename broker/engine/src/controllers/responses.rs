@@ -1,0 +1,95 @@
+//! Responds to API requests whose meta command has been applied or refused.
+
+use cluster::Registry;
+use cluster::meta_group::MetaGroup;
+use jetstream::ApiError;
+use jetstream::api::advisory::ActionKind;
+use jetstream::api::{SUCCESS, Verb, refuse, respond};
+use replicas::env::Env;
+use replicas::meta::{Assignment, MetaCommand, MetaEvent, ReplyTo};
+use replicas::replica::advisory;
+
+use crate::api::answer;
+use crate::router::Router;
+
+/// Passes a request whose command the log refused to the next meta leader.
+pub(super) fn forward(router: &std::sync::Arc<Router>, command: &[u8]) {
+    let command = MetaCommand::decode(command).ok();
+    let reply = command.as_ref().and_then(MetaCommand::reply);
+    if let Some(job) = reply.and_then(|to| router.proposed.take(&to.account, &to.subject)) {
+        router.forward(job);
+    }
+}
+
+/// Clients do not see the removal that ends a move between clusters.
+pub(super) fn is_deletion(stream: &Assignment, reply: &Option<ReplyTo>) -> bool {
+    reply.is_some() || !stream.is_changing_cluster()
+}
+
+/// Responds to the creation of a stream that was deleted before this server saw it led. Only one server does.
+pub(super) fn deleted_before_led(
+    env: &Env,
+    meta: &MetaGroup,
+    stream: &Assignment,
+    reply: Option<ReplyTo>,
+) {
+    let is_responder = stream.replicas.len() == 1 || meta.is_leader();
+    if is_responder && stream.is_held_by(env.node()) {
+        let error = ApiError::stream_create("stream was deleted while it was being created");
+        refuse_creation(env, stream, reply, &error);
+    }
+}
+
+/// Responds to the creation of a stream whose replica here cannot be opened, unless another one may lead.
+pub(super) fn failed_to_open(env: &Env, stream: &Assignment, reply: Option<ReplyTo>, reason: &str) {
+    if stream.replicas.len() == 1 {
+        refuse_creation(env, stream, reply, &ApiError::stream_offline_reason(reason));
+    }
+}
+
+fn refuse_creation(env: &Env, stream: &Assignment, reply: Option<ReplyTo>, error: &ApiError) {
+    let verb = match stream.is_restored {
+        true => Verb::StreamRestore,
+        false => Verb::StreamCreate,
+    };
+    answer(env, reply, refuse(verb.response_name(), error));
+}
+
+/// Call it after the event's stream has been reconciled. A stream's leader responds to its creation and updates.
+pub(super) fn respond_to(
+    env: &Env,
+    meta: &MetaGroup,
+    registry: &Registry,
+    router: &Router,
+    event: MetaEvent,
+) {
+    // The proposer responds even if it has just stepped down.
+    let is_responder = |reply: &Option<ReplyTo>| {
+        let take = |to: &ReplyTo| router.proposed.take(&to.account, &to.subject);
+        reply.as_ref().and_then(take).is_some() || meta.is_leader()
+    };
+    match event {
+        MetaEvent::Updated { group, reply, .. } => {
+            if let Some(local) = registry.of_group(group) {
+                local.updates.push(reply);
+                local.replica.assignment.notify_changed();
+            }
+        }
+        MetaEvent::Removed { stream, reply }
+            if is_deletion(&stream, &reply) && is_responder(&reply) =>
+        {
+            answer(env, reply, respond("stream_delete_response", &SUCCESS));
+            let (account, name) = stream.key();
+            advisory::stream_action(env, &account, &name, ActionKind::Delete);
+        }
+        MetaEvent::AddRefused { reply, .. } if is_responder(&reply) => {
+            let refusal = refuse("stream_create_response", &ApiError::STREAM_NAME_EXIST);
+            answer(env, reply, refusal);
+        }
+        MetaEvent::Missing { reply, .. } if is_responder(&reply) => {
+            let refusal = refuse("stream_update_response", &ApiError::STREAM_NOT_FOUND);
+            answer(env, reply, refusal);
+        }
+        _ => {}
+    }
+}

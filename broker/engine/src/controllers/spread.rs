@@ -1,0 +1,165 @@
+//! Moves replicas out of a zone that their stream's quorum depends on.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::candidates::Candidates;
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Registry, Servers};
+use consensus::NodeId;
+use futures::future::join_all;
+use jetstream::config::Storage;
+use replicas::env::Env;
+use replicas::level::Level;
+use replicas::meta::{Assignment, MetaCommand, Origin, StreamKey};
+use replicas::peer::{Space, rpc};
+
+use super::usage;
+use crate::health::zones;
+
+/// A move starts while fewer than this are running.
+const MOVES_AT_ONCE: usize = 4;
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Starts the moves that spread streams over more zones.
+pub(super) struct ZoneSpreader {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    registry: Arc<Registry>,
+}
+
+impl ZoneSpreader {
+    pub(crate) fn new(cluster: &Cluster) -> ZoneSpreader {
+        ZoneSpreader {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
+        }
+    }
+
+    /// On the meta leader. It waits until every server is upgraded, online and in a known zone, so that no stream moves
+    /// twice. True if nothing can be improved until the meta state changes or space is freed.
+    pub(super) async fn improve(&self) -> bool {
+        let exposed = self.meta.read(zones::crowded_streams);
+        if exposed.is_empty() {
+            return true;
+        }
+        let are_located = || Candidates::new(&self.servers, &self.meta.plan()).are_all_located();
+        if self.env.level.get() < Level::V3 || !are_located() {
+            return false;
+        }
+        match self.measure(&exposed).await {
+            Some(spaces) => self.start_moves(exposed, &spaces),
+            None => false,
+        }
+    }
+
+    /// Asks every server for its space. `None` if one does not answer.
+    async fn measure(&self, streams: &[StreamKey]) -> Option<BTreeMap<NodeId, Space>> {
+        let streams = streams.iter().filter_map(|key| self.meta.assignment(key));
+        let request = rpc::ReportSpace {
+            groups: streams.map(|stream| stream.group).collect(),
+        };
+        let mut nodes: Vec<NodeId> = self
+            .meta
+            .read(|meta| meta.servers().keys().copied().collect());
+        nodes.retain(|node| *node != self.env.node() && self.servers.is_online(*node));
+        let call = |node: &NodeId| rpc::call(&*self.env.peers, *node, &request, RPC_TIMEOUT);
+        let replies = join_all(nodes.iter().map(call)).await;
+        let others = nodes.into_iter().zip(replies);
+        let here = (
+            self.env.node(),
+            Some(usage::space(&self.env, &self.registry, &request.groups)),
+        );
+        others
+            .chain([here])
+            .map(|(node, space)| Some((node, space?)))
+            .collect()
+    }
+
+    fn start_moves(&self, exposed: Vec<StreamKey>, spaces: &BTreeMap<NodeId, Space>) -> bool {
+        let mut plan = self.meta.plan();
+        let mut moving = self.meta.read(|meta| {
+            let streams = meta.streams().iter();
+            streams.filter(|stream| stream.moving.is_some()).count()
+        });
+        let mut candidates = Candidates::new(&self.servers, &plan);
+        let mut is_done = moving == 0;
+        for key in exposed {
+            if moving >= MOVES_AT_ONCE {
+                break;
+            }
+            let stream = self.meta.assignment(&key);
+            let is_idle =
+                |stream: &Assignment| stream.moving.is_none() && !stream.is_changing_cluster();
+            let Some(stream) = stream.filter(|stream| is_idle(stream) && !plan.is_underway(&key))
+            else {
+                is_done = false;
+                continue;
+            };
+            let sizes = spaces
+                .values()
+                .filter_map(|it| it.replica_bytes.get(&stream.group));
+            let Some(&bytes) = sizes.max() else {
+                is_done = false;
+                continue;
+            };
+            // Placement checks a stream's reservation. One without could fill its new server.
+            let has_room = |node: NodeId| {
+                let fits_on = |space| fits(space, stream.config.storage, bytes, moving);
+                stream.config.max_bytes > 0 || spaces.get(&node).is_some_and(fits_on)
+            };
+            let Some(replicas) = candidates.spread_out(&stream, has_room) else {
+                continue;
+            };
+            (moving, is_done) = (moving + 1, false);
+            let (account, name) = key;
+            tracing::info!(account, stream = name, "moving a replica to another zone");
+            let origin = Some(Origin::of(&stream));
+            let command = MetaCommand::UpdateStream {
+                stream: Box::new(stream.moved_to(replicas, self.env.now_ns(), origin)),
+                reply: None,
+            };
+            if plan.propose(&command).is_err() {
+                break;
+            }
+        }
+        is_done
+    }
+}
+
+/// A replica may take half of a server's free space. Beside other moves, whose data may be yet to arrive, it may take
+/// only its share of that.
+fn fits(space: &Space, storage: Storage, bytes: u64, other_moves: usize) -> bool {
+    let free = match storage {
+        Storage::File => space.free_file_bytes,
+        Storage::Memory => space.free_memory_bytes.min(space.free_file_bytes),
+    };
+    let shares = if other_moves == 0 { 1 } else { MOVES_AT_ONCE };
+    bytes <= free / 2 / shares as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_replica_moves_alone_or_not_at_all() {
+        let space = Space {
+            free_file_bytes: 800,
+            free_memory_bytes: 80,
+            replica_bytes: BTreeMap::new(),
+        };
+        for (storage, other_moves, largest) in [
+            (Storage::File, 0, 400),
+            (Storage::File, 1, 100),
+            (Storage::Memory, 0, 40),
+        ] {
+            assert!(fits(&space, storage, largest, other_moves));
+            assert!(!fits(&space, storage, largest + 1, other_moves));
+        }
+    }
+}

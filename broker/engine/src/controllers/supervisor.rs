@@ -1,0 +1,129 @@
+//! Runs a replica's leader or follower tasks, according to its Raft role.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use cluster::meta_group::MetaGroup;
+use consensus::{Group, Role};
+use federation::transfer;
+use futures::future::OptionFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use jetstream::consumer::End;
+use mqtt::limits::STREAM;
+use replicas::leader::{Leader, LocalStream};
+use replicas::meta::MetaState;
+use replicas::replica::Replica;
+
+use super::{convergence, dead_letters};
+use crate::api::Api;
+use crate::api::backup::restore;
+use crate::router::StreamRoutes;
+
+pub(crate) fn spawn(api: &Arc<Api>, local: Arc<LocalStream>) {
+    let kind = match local.replica.key().1 == STREAM {
+        true => "mqtt_journal",
+        false => "stream",
+    };
+    let (replica, task) = (local.replica.clone(), run(api.clone(), local));
+    api.cluster.tasks.spawn_as(kind, async move {
+        let watched = async {
+            tokio::select! {
+                biased;
+                () = task => {}
+                () = wake_on_changes(&replica) => {}
+            }
+        };
+        replica.activity.track(watched).await;
+    });
+}
+
+/// Wakes the replica's task when its assignment or its group changes, which counts as activity. Never returns.
+async fn wake_on_changes(replica: &Replica) {
+    let mut assignments = replica.assignment.changes();
+    // The sender lives as long as the replica.
+    let assignments = async { while assignments.changed().await.is_ok() {} };
+    let group = OptionFuture::from(replica.group().map(Group::watch));
+    // Unlike `join`, this polls them only when they have woken the task.
+    let mut watchers = FuturesUnordered::from_iter([assignments.boxed(), group.map(drop).boxed()]);
+    while watchers.next().await.is_some() {}
+}
+
+/// Runs until the replica ends. A panic stops its group, which would otherwise keep a leader that serves nobody.
+async fn run(api: Arc<Api>, local: Arc<LocalStream>) {
+    let group = local.replica.group().cloned();
+    let task = Box::pin(lead_or_follow(api, local.clone()));
+    match group {
+        Some(group) => group.supervise(task).await,
+        None => {
+            if AssertUnwindSafe(task).catch_unwind().await.is_err() {
+                local
+                    .replica
+                    .take_out_of_service("panic in the stream's task".to_owned());
+            }
+        }
+    }
+}
+
+async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
+    let mut roles = local.replica.role_changes();
+    let mut routes = StreamRoutes::new(api.router.clone(), local.clone());
+    let mut is_cut_over_due = false;
+    while !local.replica.has_ended() {
+        let freezes = std::mem::take(&mut is_cut_over_due);
+        let role_count = local.replica.role.count();
+        let leads = matches!(*roles.borrow_and_update(), Role::Leader { .. });
+        let mut leader = None;
+        let work = async {
+            if !leads {
+                return routes.follow().await;
+            }
+            transfer::until_servable(&api.federation, &local, freezes).await;
+            // Nothing else can be done with a stream that waits for its backup.
+            let restored = restore::run(&api, &local).await;
+            let leader = leader.insert(Leader::start(&local, role_count));
+            routes.lead(leader.leadership()).await;
+            drop(restored);
+            api.infos.announce(&api.accounts, &local);
+            let leadership = leader.leadership().clone();
+            tokio::select! {
+                biased;
+                () = leader.run() => {}
+                () = api.mqtt_stores.run(&api.cluster.tasks, &local.replica, role_count) => {}
+                () = dead_letters::run(&api.cluster.meta, &api.cluster.registry, &local, &leadership) => {}
+                is_due = transfer::until_suspended(&api.federation, &local) => is_cut_over_due = is_due,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = local.replica.ended() => {}
+            // The sender lives as long as the replica.
+            _ = roles.changed() => {}
+            () = work => {}
+            () = Box::pin(converge(&api, &local)), if leads => {}
+        }
+        if let Some(leader) = leader {
+            routes.step_down(leader, reason(&api.cluster.meta, &local.replica));
+        }
+    }
+}
+
+async fn converge(api: &Api, local: &LocalStream) {
+    convergence::Convergence::new(&api.cluster, api.accounts.clone(), api.infos.clone())
+        .run(local)
+        .await;
+}
+
+/// The status for waiting pulls. Clients retry after a leader change, and stop after a deletion.
+fn reason(meta: &MetaGroup, replica: &Replica) -> End {
+    let stream = replica.assignment.read().clone();
+    let (account, name) = stream.key();
+    let exists = |meta: &MetaState| {
+        let now = meta.stream(&account, &name);
+        now.is_some_and(|now| now.group == stream.group)
+    };
+    match meta.read(exists) {
+        true => End::LeadershipChange,
+        false => End::ConsumerDeleted,
+    }
+}

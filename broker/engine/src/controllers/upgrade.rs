@@ -1,0 +1,149 @@
+//! Raises the feature level once every member supports it.
+//!
+//! The meta leader asks the members each time rather than remembering their answers: one that is offline may come back
+//! with an older release. A server uses a committed level only after it is in its meta checkpoint, which keeps older
+//! releases from starting on the store.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Servers};
+use consensus::NodeId;
+use futures::future::join_all;
+use replicas::env::Env;
+use replicas::level::Level;
+use replicas::meta::{MetaCommand, MetaState};
+use replicas::peer::rpc;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+const CHECKPOINT_RETRY: Duration = Duration::from_secs(5);
+/// A standalone server uses levels up to this one without recording them, so that it can still be downgraded after a
+/// clean stop: every release safely refuses the few streams that need them.
+const UNRECORDED_MAX: Level = Level::V4;
+
+/// The highest level that this server agrees to.
+pub(crate) fn accepted(env: &Env) -> Level {
+    env.offer().ceilings.max_feature_level.min(Level::NEWEST)
+}
+
+/// Activates the level that the store allows.
+pub(crate) fn activate(env: &Env, meta: &MetaGroup) {
+    let stored = meta.stored_level();
+    env.level.set(match env.is_clustered() {
+        true => stored,
+        false => stored.max(accepted(env).min(UNRECORDED_MAX)),
+    });
+    if env.level.get() >= Level::V3 {
+        env.wal.allow_provisional_segments();
+    }
+    if env.level.get() >= Level::V4 {
+        env.consensus.allow_waiving_leases();
+    }
+    env.consensus
+        .coalesce_heartbeats(env.level.get() >= Level::V3);
+}
+
+/// Proposes and records higher feature levels.
+pub(crate) struct LevelRaiser {
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+}
+
+impl LevelRaiser {
+    pub(crate) fn new(cluster: &Cluster) -> LevelRaiser {
+        LevelRaiser {
+            env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+        }
+    }
+
+    /// Runs until this server is at the newest level that it supports.
+    pub(crate) async fn run(self) {
+        let (env, meta) = (&self.env, &self.meta);
+        let (mut reported, mut roles) = (Vec::new(), meta.role_changes());
+        loop {
+            let committed = meta.read(MetaState::level);
+            if committed > meta.stored_level() {
+                record(&self.meta, committed).await;
+            }
+            activate(&self.env, &self.meta);
+            let current = env.level.get().max(committed);
+            if env.level.get() == Level::NEWEST {
+                return;
+            }
+            if meta.is_leader() && accepted(env) > current {
+                let blockers = self.try_raise(current).await;
+                if !blockers.is_empty() && blockers != reported {
+                    tracing::info!(
+                        level = %current,
+                        servers = blockers.join(","),
+                        "feature level is held back by servers that are offline, older or pinned"
+                    );
+                }
+                reported = blockers;
+            }
+            // A new cluster is to have its level before its first requests.
+            tokio::select! {
+                biased;
+                () = meta.level_raised.notified() => {}
+                Ok(()) = roles.changed() => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Proposes the highest level that all members accept. Returns the names of those that accept none above `current`.
+    async fn try_raise(&self, current: Level) -> Vec<String> {
+        let asked = self.members();
+        let levels = join_all(asked.iter().map(|node| ask(&self.env, *node))).await;
+        let level = levels.iter().copied().min().unwrap_or(current);
+        if level > current && self.members() == asked {
+            // The next round repeats a proposal that fails.
+            self.meta.propose(&MetaCommand::RaiseLevel { level }).ok();
+        }
+        let answers = asked.into_iter().zip(levels);
+        let blockers = answers.filter(|(_, level)| *level <= current);
+        blockers
+            .map(|(node, _)| self.servers.server_name(node))
+            .collect()
+    }
+
+    /// All members, online or not, and the connected servers that may be about to join.
+    fn members(&self) -> BTreeSet<NodeId> {
+        let mut nodes = self.servers.connected();
+        nodes.insert(self.env.node());
+        if let Some(group) = self.meta.group() {
+            let members = group.members();
+            nodes.extend(members.voters);
+            nodes.extend(members.learners);
+        }
+        nodes
+    }
+}
+
+async fn record(meta: &MetaGroup, level: Level) {
+    let Some(group) = meta.group() else {
+        return;
+    };
+    match group.checkpoint().await {
+        Ok(()) => tracing::info!(%level, "feature level raised"),
+        Err(error) => {
+            tracing::warn!(%level, %error, "cannot record the new feature level; will retry");
+            tokio::time::sleep(CHECKPOINT_RETRY).await;
+        }
+    }
+}
+
+/// The level that a server accepts; the base level if it does not say.
+async fn ask(env: &Env, node: NodeId) -> Level {
+    if node == env.node() {
+        return accepted(env);
+    }
+    let answer = rpc::call(&*env.peers, node, &rpc::AcceptedLevel {}, RPC_TIMEOUT);
+    answer.await.unwrap_or(Level::BASE)
+}

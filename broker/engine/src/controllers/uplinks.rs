@@ -1,0 +1,79 @@
+//! `jetstream_cluster_migrate`: moves an account's stream leaderships off a server whose leafnode remote is down.
+//!
+//! They only go to a server whose own remote is up. When the whole cluster is cut off, its streams keep their leaders.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cluster::{Registry, Servers, succession};
+use consensus::NodeId;
+use parking_lot::RwLock;
+use replicas::env::{Env, PeerCalls};
+use replicas::peer::rpc;
+
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Leaderships handed over in one go.
+const HAND_OVERS_MAX: usize = 256;
+
+/// The accounts with such a remote, and whether it is down.
+#[derive(Default)]
+pub(crate) struct Uplinks(RwLock<BTreeMap<String, bool>>);
+
+impl Uplinks {
+    pub(crate) fn set(&self, is_down: BTreeMap<String, bool>) {
+        *self.0.write() = is_down;
+    }
+
+    pub(crate) fn is_down(&self, account: &str) -> bool {
+        self.0.read().get(account) == Some(&true)
+    }
+
+    /// Whether `node` should be given leaderships of the account.
+    pub(super) async fn may_lead(
+        &self,
+        peers: &dyn PeerCalls,
+        node: NodeId,
+        account: &str,
+    ) -> bool {
+        if !self.0.read().contains_key(account) {
+            return true;
+        }
+        let account = account.to_owned();
+        rpc::call(peers, node, &rpc::IsUplinkDown { account }, ASK_TIMEOUT).await == Some(false)
+    }
+}
+
+/// Hands over what this server leads in accounts whose remote is down.
+pub(super) async fn migrate(env: &Env, servers: &Servers, registry: &Registry, uplinks: &Uplinks) {
+    let accounts = uplinks.0.read().clone();
+    for (account, _) in accounts.iter().filter(|(_, is_down)| **is_down) {
+        let mut led = registry.of_account(account);
+        led.retain(|local| local.replica.is_leader());
+        if led.is_empty() {
+            continue;
+        }
+        let mut linked = Vec::new();
+        for node in env.peers.online() {
+            if uplinks.may_lead(&*env.peers, node, account).await {
+                linked.push(node);
+            }
+        }
+        let moves = led.iter().filter_map(|local| {
+            let group = local.replica.group()?;
+            let next = succession::successor(servers, group, |node| linked.contains(&node))?;
+            Some(async move {
+                if local.transfer_leader(next, None).await.is_ok() {
+                    let (stream, to) = (local.replica.key().1, servers.server_name(next));
+                    tracing::info!(
+                        account,
+                        stream,
+                        to,
+                        "leafnode remote is down; transferred stream leadership"
+                    );
+                }
+            })
+        });
+        let moves: Vec<_> = moves.take(HAND_OVERS_MAX).collect();
+        futures::future::join_all(moves).await;
+    }
+}

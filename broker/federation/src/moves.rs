@@ -1,0 +1,263 @@
+//! The meta leaders' part in a move between clusters. The source records each decision before it tells the target, and
+//! repeats itself until the target confirms. The target only drops a copy whose move is evidently over.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::assignment;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use jetstream::ApiError;
+use replicas::meta::directory::EntryState;
+use replicas::meta::{Assignment, MetaCommand, MetaState, Ownership, Phase, StreamKey};
+
+use super::{errors, ownership};
+use crate::Federation;
+use crate::host::Host;
+use crate::rules::{Claim, Refusal};
+use crate::wire::{Abort, Activate, Arrival, Prepared};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Time between two attempts of the same step.
+const RETRY: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(federation: Arc<Federation>) {
+    let (mut moving, mut seen_at) = (Vec::new(), None);
+    let (mut steps, mut running) = (FuturesUnordered::new(), BTreeSet::new());
+    loop {
+        tokio::select! {
+            biased;
+            Some(step) = steps.next() => drop(running.remove(&step)),
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+        }
+        if !federation.meta.is_leader() {
+            continue;
+        }
+        let applied = Some(federation.meta.applied_index());
+        if std::mem::replace(&mut seen_at, applied) != applied {
+            moving = federation.meta.read(|meta| {
+                let streams = meta.streams().iter();
+                let streams = streams.filter(|stream| stream.is_changing_cluster());
+                streams.cloned().collect()
+            });
+        }
+        for stream in &moving {
+            let departure = stream.departure().map(|it| (it.id, it.phase as u8));
+            let step = (stream.group, departure);
+            if running.insert(step) {
+                let (federation, stream) = (&federation, stream.clone());
+                steps.push(async move {
+                    advance(federation, &stream).await;
+                    tokio::time::sleep(RETRY).await;
+                    step
+                });
+            }
+        }
+    }
+}
+
+async fn advance(federation: &Federation, stream: &Assignment) {
+    let Some(departure) = stream.departure() else {
+        return drop_if_abandoned(federation, stream).await;
+    };
+    let (key, id, to) = (stream.key(), departure.id, &departure.to);
+    if !federation.is_member(to) {
+        ownership::set_ownership(federation, stream, None).await;
+        return;
+    }
+    match departure.phase {
+        Phase::Copying => {
+            // The client may know the move as accepted. A claim that timed out, or a target that has just started and
+            // has not heard the other clusters, is no reason to give it up.
+            if let Some(Err(error)) = ownership::prepare(federation, stream, departure).await
+                && error.err_code != ApiError::CLUSTER_NOT_AVAIL.err_code
+            {
+                ownership::abandon(federation, stream, &error.description).await;
+            }
+        }
+        Phase::Cancelled => {
+            if federation.call(to, Abort { key, id }).await == Some(true) {
+                ownership::set_ownership(federation, stream, None).await;
+            }
+        }
+        Phase::Committed => {
+            let activate = Activate {
+                key: key.clone(),
+                id,
+                created_ns: stream.created_ns,
+            };
+            match federation.call(to, activate).await {
+                // Requests have to find the copy before the original is gone.
+                Some(true) if federation.sync(to).await && remove(federation, stream).await => {
+                    tracing::info!(account = key.0, stream = key.1, to, "stream move completed");
+                }
+                Some(false) => {
+                    ownership::abandon(federation, stream, "the target has lost its copy").await;
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// On the target: deletes a copy while another cluster serves the stream and is not moving it. A delayed call can create
+/// one after its move has ended, and no source would ever abort it.
+async fn drop_if_abandoned(federation: &Federation, copy: &Assignment) {
+    let serving = || {
+        federation.directory(|directory| {
+            let mut holders = directory.holders(&copy.account, &copy.config.name);
+            let serving = holders.find(|(_, entry)| {
+                (entry.created_ns, entry.state) == (copy.created_ns, EntryState::Serving)
+            });
+            serving.map(|(cluster, _)| cluster.clone())
+        })
+    };
+    if let Some(source) = serving()
+        && federation.sync(&source).await
+        && serving() == Some(source)
+        && remove(federation, copy).await
+    {
+        let (account, stream) = copy.key();
+        tracing::info!(account, stream, "deleted the copy of a move that has ended");
+    }
+}
+
+/// Deletes one side of a move, unless it has changed since. True once that is applied.
+async fn remove(federation: &Federation, stream: &Assignment) -> bool {
+    let (account, name) = stream.key();
+    let is_same = |now: &Assignment| now.group == stream.group && now.ownership == stream.ownership;
+    let is_proposed = {
+        let mut plan = federation.meta.plan();
+        let command = MetaCommand::RemoveStream {
+            account: account.clone(),
+            name: name.clone(),
+            reply: None,
+        };
+        plan.stream(&account, &name)
+            .is_some_and(|now| is_same(&now))
+            && plan.propose(&command).is_ok()
+    };
+    let is_gone = |meta: &MetaState| !meta.stream(&account, &name).is_some_and(is_same);
+    is_proposed && federation.applied(is_gone).await
+}
+
+/// On the source: records what the stream's leader reports. Only a move that is still copying can end either way.
+pub(super) async fn conclude(
+    federation: &Federation,
+    key: &StreamKey,
+    id: u64,
+    failure: Option<String>,
+) -> bool {
+    let Some(stream) = federation.meta.assignment(key) else {
+        return false;
+    };
+    let departure = stream.departure();
+    match (
+        departure.filter(|it| it.id == id && it.phase == Phase::Copying),
+        failure,
+    ) {
+        (None, _) => false,
+        (Some(_), Some(reason)) => ownership::abandon(federation, &stream, &reason).await,
+        (Some(departure), None) => {
+            let committed = departure.in_phase(Phase::Committed);
+            ownership::set_ownership(federation, &stream, Some(committed)).await
+        }
+    }
+}
+
+fn is_copy(stream: &Assignment, of_move: u64) -> bool {
+    matches!(stream.ownership, Some(Ownership::Arriving { id, .. }) if id == of_move)
+}
+
+/// On the target: creates the stream that receives the copy.
+pub(super) async fn prepare(
+    federation: &Arc<Federation>,
+    host: &dyn Host,
+    from: String,
+    arrival: Arrival,
+) -> Option<Prepared> {
+    let Arrival {
+        id,
+        account,
+        config,
+        created_ns,
+    } = arrival;
+    let name = config.name.clone();
+    let planned = federation.meta.plan().stream(&account, &name);
+    match planned {
+        Some(stream) if is_copy(&stream, id) => return Some(Ok(())),
+        // Activated since this was sent.
+        Some(stream) if stream.created_ns == created_ns && stream.ownership.is_none() => {
+            return None;
+        }
+        // Left by an earlier move of this stream, which the source has given up.
+        Some(stream) if stream.created_ns == created_ns && stream.is_arriving() => {
+            remove(federation, &stream).await.then_some(())?;
+        }
+        Some(_) => return Some(Err(ApiError::STREAM_NAME_EXIST)),
+        None => {}
+    }
+    if !host.has_jetstream(&account) {
+        return Some(Err(ApiError::NOT_ENABLED_FOR_ACCOUNT));
+    }
+    if let Some(reason) = config.unsupported() {
+        return Some(Err(ApiError::stream_update(reason)));
+    }
+    if config.num_replicas > 1 && !federation.env.is_clustered() {
+        return Some(Err(ApiError::STREAM_REPLICAS_NOT_SUPPORTED));
+    }
+    let claim = Claim {
+        account: account.clone(),
+        name: name.clone(),
+        subjects: config.subjects.clone(),
+        created_ns: Some(created_ns),
+    };
+    federation.sync(&from).await.then_some(())?;
+    let reservation = match federation.claim(&claim).await {
+        Ok(reservation) => reservation,
+        Err(Refusal::Deposed) => return None,
+        Err(refusal) => return Some(Err(errors::unavailable(refusal))),
+    };
+    let mut plan = federation.meta.plan();
+    if plan.stream(&account, &name).is_none() {
+        let stream = match assignment::assign(&federation.servers, &plan, &account, config) {
+            Ok(stream) => Box::new(Assignment {
+                created_ns,
+                is_restored: true,
+                ownership: Some(Ownership::Arriving { id, from }),
+                ..stream
+            }),
+            Err(error) => return Some(Err(error)),
+        };
+        let reply = None;
+        (plan.propose(&MetaCommand::AddStream { stream, reply })).ok()?;
+    }
+    drop(plan);
+    reservation.settle();
+    Some(Ok(()))
+}
+
+/// On the target: lets the copy serve. False if there is none.
+pub(super) async fn activate(
+    federation: &Federation,
+    key: &StreamKey,
+    id: u64,
+    created_ns: i64,
+) -> Option<bool> {
+    match federation.meta.assignment(key) {
+        Some(stream) if is_copy(&stream, id) => {
+            (ownership::set_ownership(federation, &stream, None).await).then_some(true)
+        }
+        stream => Some(stream.is_some_and(|it| it.created_ns == created_ns && !it.is_arriving())),
+    }
+}
+
+/// On the target: deletes the copy. True once there is none.
+pub(super) async fn abort(federation: &Federation, key: &StreamKey, id: u64) -> bool {
+    let planned = federation.meta.plan().stream(&key.0, &key.1);
+    match planned.filter(|stream| is_copy(stream, id)) {
+        Some(stream) => remove(federation, &stream).await,
+        None => true,
+    }
+}

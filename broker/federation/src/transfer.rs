@@ -1,0 +1,129 @@
+//! The stream leaders' part in a move between clusters, and when a leader may serve clients.
+//!
+//! The source copies its messages while it serves. Then it stops serving, freezes the stream through its log, so that no
+//! later leader takes a write either, and sends the rest. Its meta group commits or cancels the move
+//! ([`super::moves`]), and only a stream whose move is known not to be committed thaws.
+
+mod source;
+mod target;
+mod wire;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::read_index;
+use jetstream::command::{Action, Restore};
+use replicas::leader::LocalStream;
+use replicas::meta::{Departure, Ownership, Phase};
+use replicas::replica::Replica;
+
+use crate::Federation;
+
+/// Pause before a step is tried again.
+const RETRY: Duration = Duration::from_millis(200);
+
+fn ownership(replica: &Replica) -> Option<Ownership> {
+    replica.assignment.read().ownership.clone()
+}
+
+fn copying(ownership: &Option<Ownership>) -> Option<&Departure> {
+    match ownership {
+        Some(Ownership::Leaving(departure)) if departure.phase == Phase::Copying => Some(departure),
+        _ => None,
+    }
+}
+
+/// Returns once the ownership differs from `known`.
+async fn changed(replica: &Replica, known: &Option<Ownership>) {
+    let mut changes = replica.assignment.changes();
+    while ownership(replica) == *known {
+        // The sender lives as long as the replica.
+        changes.changed().await.ok();
+    }
+}
+
+/// Runs beside a leader that serves, and returns when it has to stop: true if the stream is to be frozen.
+pub async fn until_suspended(federation: &Federation, local: &Arc<LocalStream>) -> bool {
+    loop {
+        let now = ownership(&local.replica);
+        if now.as_ref().and_then(Ownership::suspension).is_some() {
+            return false;
+        }
+        let catch_up = async {
+            match copying(&now) {
+                Some(departure) => Box::pin(source::catch_up(federation, local, departure)).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = changed(&local.replica, &now) => {}
+            () = catch_up => return true,
+        }
+    }
+}
+
+/// On a leader that does not serve: returns once it may.
+pub async fn until_servable(federation: &Federation, local: &Arc<LocalStream>, freezes: bool) {
+    while freezes
+        && local
+            .replica
+            .request(Action::Restore(Restore::Freeze))
+            .await
+            .is_none()
+    {
+        tokio::time::sleep(RETRY).await;
+    }
+    loop {
+        let now = ownership(&local.replica);
+        let is_suspended = now.as_ref().and_then(Ownership::suspension).is_some();
+        if !is_suspended && !local.replica.read(|machine| machine.is_frozen()) {
+            return;
+        }
+        let work = Box::pin(async {
+            match (&now, copying(&now)) {
+                (Some(Ownership::Arriving { id, .. }), _) => {
+                    target::run(federation, &local.replica, *id).await
+                }
+                _ if is_suspended => std::future::pending().await,
+                (_, Some(departure)) => {
+                    let ((account, stream), to) = (local.replica.key(), &departure.to);
+                    tracing::info!(
+                        account,
+                        stream,
+                        to,
+                        "stream frozen for the cut-over of its move"
+                    );
+                    source::cut_over(federation, local, departure).await;
+                }
+                (_, None) => thaw(federation, &local.replica).await,
+            }
+        });
+        tokio::select! {
+            biased;
+            () = changed(&local.replica, &now) => {}
+            () = work => {}
+        }
+    }
+}
+
+/// This server may not have heard of the move yet, so it asks the meta leader first.
+async fn thaw(federation: &Federation, replica: &Replica) {
+    while !read_index::catch_up(&federation.servers).await {
+        tokio::time::sleep(RETRY).await;
+    }
+    let group = replica.assignment.read().group;
+    let stays = federation
+        .meta
+        .assignment(&replica.key())
+        .is_some_and(|stream| {
+            let departure = stream.departure();
+            stream.group == group && departure.is_none_or(|it| it.phase == Phase::Cancelled)
+        });
+    if !stays
+        || replica.request(Action::Restore(Restore::Thaw)).await
+            != Some(Ok(jetstream::Answer::Restored))
+    {
+        tokio::time::sleep(RETRY).await;
+    }
+}

@@ -1,0 +1,224 @@
+//! Sends a leaving stream to its copy in another cluster.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::BoxFuture;
+use jetstream::command::{Action, MAX_BATCH_BYTES, Restore};
+use replicas::leader::LocalStream;
+use replicas::meta::Departure;
+use replicas::replica::Replica;
+use tokio::time::{Instant, sleep};
+
+use super::RETRY;
+use super::wire::{Part, Progress, Reply, WINDOW, encode_action};
+use crate::Federation;
+use crate::wire::{Conclude, transfer_subject};
+
+/// How long the target may take to apply a part, and those before it.
+const PART_TIMEOUT: Duration = Duration::from_secs(30);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+/// The stream is frozen after a pass that had at most a window to send, or after this many.
+const PASSES_MAX: usize = 16;
+/// How long a frozen stream waits for a target that makes no progress, before it cancels the move and serves again.
+const FROZEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+enum Failure {
+    Interrupted,
+    Fatal(String),
+}
+
+/// Returns once the copy is close behind the stream.
+pub(super) async fn catch_up(federation: &Federation, local: &LocalStream, departure: &Departure) {
+    // Without a log, what an earlier run of this server sent is of messages that are gone.
+    let mut resumes = local.replica.group().is_some();
+    loop {
+        let attempt = async {
+            let mut session = Session::open(federation, local, departure, PART_TIMEOUT).await?;
+            if session.progress.is_complete || session.progress.has_begun && !resumes {
+                return Err(Failure::Fatal("the memory stream was reset".into()));
+            }
+            resumes = true;
+            for _ in 0..PASSES_MAX {
+                let before = session.number;
+                session.send_messages().await?;
+                session.drain(0).await?;
+                if session.number - before <= WINDOW as u64 {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        match attempt.await {
+            Ok(()) => return,
+            Err(Failure::Interrupted) => sleep(RETRY).await,
+            Err(Failure::Fatal(reason)) => {
+                conclude(federation, &local.replica, departure, Some(reason)).await
+            }
+        }
+    }
+}
+
+/// Completes the copy of a frozen stream, and has the move committed or cancelled. Never ends.
+pub(super) async fn cut_over(federation: &Federation, local: &LocalStream, departure: &Departure) {
+    let deadline = Instant::now() + FROZEN_TIMEOUT;
+    let failure = loop {
+        match complete(federation, local, departure).await {
+            Ok(()) => break None,
+            Err(Failure::Fatal(reason)) => break Some(reason),
+            Err(Failure::Interrupted) if Instant::now() < deadline => sleep(RETRY).await,
+            Err(Failure::Interrupted) => break Some("the target did not complete the copy".into()),
+        }
+    };
+    conclude(federation, &local.replica, departure, failure).await;
+}
+
+async fn complete(
+    federation: &Federation,
+    local: &LocalStream,
+    departure: &Departure,
+) -> Result<(), Failure> {
+    let mut session = Session::open(federation, local, departure, FROZEN_TIMEOUT).await?;
+    if session.progress.is_complete {
+        return Ok(());
+    }
+    session.send_messages().await?;
+    let closing = || local.replica.read(|machine| machine.closing_actions());
+    let (mut commands, mut bytes) = (Vec::new(), 0);
+    for action in replicas::blocking::run(local.replica.is_large(), closing) {
+        let command = encode_action(action);
+        if bytes + command.len() > MAX_BATCH_BYTES && !commands.is_empty() {
+            session.send(std::mem::take(&mut commands)).await?;
+            bytes = 0;
+        }
+        bytes += command.len();
+        commands.push(command);
+    }
+    session.send(commands).await?;
+    session.drain(0).await?;
+    match session.progress.is_complete {
+        true => Ok(()),
+        false => Err(Failure::Interrupted),
+    }
+}
+
+/// Tells the meta leader until the change of ownership ends this task.
+async fn conclude(
+    federation: &Federation,
+    replica: &Replica,
+    to: &Departure,
+    failure: Option<String>,
+) {
+    loop {
+        let call = Conclude {
+            key: replica.key(),
+            id: to.id,
+            failure: failure.clone(),
+        };
+        (federation.call(&federation.name(), call)).await;
+        sleep(RETRY).await;
+    }
+}
+
+struct Session<'a> {
+    federation: &'a Federation,
+    replica: &'a LocalStream,
+    subject: String,
+    id: u64,
+    /// Of the next part.
+    number: u64,
+    timeout: Duration,
+    unconfirmed: VecDeque<BoxFuture<'static, Option<Reply>>>,
+    /// As the target last reported it.
+    progress: Progress,
+}
+
+impl<'a> Session<'a> {
+    async fn open(
+        federation: &'a Federation,
+        replica: &'a LocalStream,
+        departure: &Departure,
+        timeout: Duration,
+    ) -> Result<Session<'a>, Failure> {
+        let mut session = Session {
+            federation,
+            replica,
+            subject: transfer_subject(departure.id),
+            id: replica.replica.env.random.draw(),
+            number: 0,
+            timeout: OPEN_TIMEOUT,
+            unconfirmed: VecDeque::new(),
+            progress: Progress {
+                has_begun: false,
+                is_complete: false,
+                last_seq: 0,
+            },
+        };
+        session.send(Vec::new()).await?;
+        session.drain(0).await?;
+        session.timeout = timeout;
+        Ok(session)
+    }
+
+    async fn send(&mut self, commands: Vec<Bytes>) -> Result<(), Failure> {
+        self.drain(WINDOW - 1).await?;
+        let part = Part {
+            session: self.id,
+            number: self.number,
+            commands,
+        };
+        self.number += 1;
+        let federation = self.federation;
+        let reply = federation.request(self.subject.clone(), part.encode(), self.timeout);
+        self.unconfirmed.push_back(Box::pin(reply));
+        Ok(())
+    }
+
+    /// Waits until at most `left` parts are unconfirmed.
+    async fn drain(&mut self, left: usize) -> Result<(), Failure> {
+        while self.unconfirmed.len() > left
+            && let Some(reply) = self.unconfirmed.pop_front()
+        {
+            match reply.await {
+                Some(Reply::Applied(progress)) => self.progress = progress,
+                Some(Reply::Refused(reason)) => return Err(Failure::Fatal(reason)),
+                Some(Reply::Interrupted) | None => return Err(Failure::Interrupted),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the messages that the copy lacks, at least up to the one that is the last now. Nothing may be unconfirmed.
+    async fn send_messages(&mut self) -> Result<(), Failure> {
+        let local = self.replica;
+        let state = local.replica.read(|machine| machine.store().state());
+        let mut sent_seq = self.progress.last_seq;
+        if !self.progress.has_begun {
+            let first_seq = state.first_seq;
+            let begin = Action::Restore(Restore::Begin { first_seq });
+            self.send(vec![encode_action(begin)]).await?;
+        }
+        let bytes_max = MAX_BATCH_BYTES / 2;
+        while sent_seq < state.last_seq {
+            let messages = match local
+                .replica
+                .read_messages(|it| it.messages_after(sent_seq, bytes_max))
+                .await
+            {
+                Ok(messages) => messages,
+                Err(messages::Error::Archived { seq }) => {
+                    (local.replica.bring_back(seq).await).map_err(|_| Failure::Interrupted)?;
+                    continue;
+                }
+                Err(error) => return Err(Failure::Fatal(error.to_string())),
+            };
+            let Some(last) = messages.last() else { break };
+            sent_seq = last.seq;
+            let action = Action::Restore(Restore::Messages(messages));
+            self.send(vec![encode_action(action)]).await?;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+}

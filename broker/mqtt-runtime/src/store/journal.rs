@@ -1,0 +1,148 @@
+//! A session store's records as the messages of its stream.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::{Group, ProposeError};
+use jetstream::command::{Action, Purge};
+use jetstream::stream::Answer;
+use jetstream::{ApiError, Publish};
+use messages::ReadLimits;
+use mqtt::store::{ReplayError, Round, State};
+use replicas::replica::Replica;
+use replicas::replica::proposals::Waiter;
+use replicas::replica::repair::repair_if_damaged;
+use tokio::sync::oneshot;
+use wire::headers::Builder;
+
+/// What a replay reads before it lets other tasks run.
+const READ: ReadLimits = ReadLimits {
+    messages_max: 1024,
+    bytes_max: 1 << 20,
+};
+/// Pause before a record is proposed again to a log that was busy or full.
+const RETRY: Duration = Duration::from_millis(20);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("cannot read its stream: {0}")]
+    Read(#[from] messages::Error),
+    #[error("cannot fetch its stream from the archive: {0}")]
+    Archive(String),
+    #[error("message {seq} of its stream: {cause}")]
+    Replay { seq: u64, cause: ReplayError },
+    #[error("cannot propose a record: {0}")]
+    Propose(ProposeError),
+    #[error("its stream refused a record: {0}")]
+    Refused(ApiError),
+    #[error("the fate of a record is unknown")]
+    Undecided,
+    #[error("its task has ended")]
+    Ended,
+    #[error("invariant violated: {0}")]
+    Invariant(&'static str),
+}
+
+pub(super) struct Journal<'a> {
+    replica: &'a Replica,
+    role_count: u64,
+    last_seq: u64,
+    checkpoint_seq: u64,
+}
+
+impl<'a> Journal<'a> {
+    /// Replays the stream. A record that cannot be read is never skipped.
+    pub async fn open(
+        replica: &'a Arc<Replica>,
+        role_count: u64,
+    ) -> Result<(Journal<'a>, State), Failure> {
+        let (mut state, mut next_seq) = (State::default(), 1);
+        loop {
+            let mut last_seq = 0;
+            let read = replica.read_messages(|machine| {
+                last_seq = machine.store().last_seq();
+                machine.store().read_batch(next_seq, READ)
+            });
+            let batch = match read.await {
+                Ok(batch) => batch,
+                Err(messages::Error::Archived { seq }) => {
+                    let fetched = replica.bring_back(seq).await;
+                    fetched.map_err(|error| Failure::Archive(error.to_string()))?;
+                    continue;
+                }
+                Err(error) => {
+                    repair_if_damaged(replica, &error);
+                    return Err(error.into());
+                }
+            };
+            if batch.is_empty() {
+                let journal = Journal {
+                    replica,
+                    role_count,
+                    last_seq,
+                    checkpoint_seq: 0,
+                };
+                return Ok((journal, state));
+            }
+            for message in batch {
+                let seq = message.seq;
+                if message.subject == wire::mqtt::STATE {
+                    let replayed = state.replay(&message.payload);
+                    replayed.map_err(|cause| Failure::Replay { seq, cause })?;
+                }
+                next_seq = seq + 1;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Takes the round's record, and returns when it is durable on a quorum. Quotas do not apply: a full store must still be
+    /// able to drain.
+    pub async fn append(&mut self, round: &mut Round) -> Result<(), Failure> {
+        if round.record.is_empty() {
+            return Ok(());
+        }
+        let headers = Builder::new().add_number("Nats-Expected-Last-Sequence", self.last_seq);
+        let record = Publish {
+            subject: Bytes::from_static(wire::mqtt::STATE.as_bytes()),
+            headers: headers.build().into(),
+            payload: std::mem::take(&mut round.record).into(),
+        };
+        let Answer::Published { seq } = self.decide(Action::PublishBatch(vec![record])).await?
+        else {
+            return Err(Failure::Undecided);
+        };
+        self.last_seq = seq;
+        if round.begins_checkpoint {
+            self.checkpoint_seq = seq;
+        }
+        if round.ends_checkpoint {
+            let obsolete = Purge {
+                upto_seq: self.checkpoint_seq,
+                ..Purge::default()
+            };
+            // If this is lost, the next checkpoint removes the same records.
+            self.replica.propose(Action::Purge(obsolete), None).ok();
+        }
+        Ok(())
+    }
+
+    async fn decide(&self, action: Action) -> Result<Answer, Failure> {
+        loop {
+            let (sender, decision) = oneshot::channel();
+            let waiter = Some(Waiter::Request(None, sender));
+            match (self.replica).propose_as(self.role_count, Group::propose, action.clone(), waiter)
+            {
+                Ok(()) => {
+                    let decision = decision.await.ok().and_then(Result::ok);
+                    return decision
+                        .ok_or(Failure::Undecided)?
+                        .map_err(Failure::Refused);
+                }
+                Err(ProposeError::Busy | ProposeError::Full) => tokio::time::sleep(RETRY).await,
+                Err(error) => return Err(Failure::Propose(error)),
+            }
+        }
+    }
+}

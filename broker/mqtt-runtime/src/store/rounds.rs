@@ -1,0 +1,154 @@
+//! The task that owns a session store and computes its rounds. It does no I/O.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use budget::{Holding, Purpose};
+use mqtt::limits::Stats;
+use mqtt::store::{Input, Round, State, Store, TICK_MS};
+use replicas::level::Level;
+use replicas::replica::Replica;
+use replicas::tasks::Tasks;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
+
+use super::ListingRequest;
+use super::inbox::Inbox;
+
+const TICK: Duration = Duration::from_millis(TICK_MS);
+/// Listing more sessions would hold up the worker's other tasks.
+const MANY_SESSIONS: u64 = 10_000;
+
+/// A round to commit and send.
+pub(super) struct Computed {
+    pub round: Round,
+    pub stats: Stats,
+    /// Takes the congested edges, once the round is sent. The next round stays open until then.
+    pub sent: oneshot::Sender<Vec<u64>>,
+}
+
+pub(super) struct Rounds {
+    replica: Arc<Replica>,
+    store: Store,
+    inbox: Arc<Inbox>,
+    inputs: VecDeque<Input>,
+    listings: mpsc::Receiver<ListingRequest>,
+    memory: Holding,
+    next_tick: Instant,
+}
+
+impl Rounds {
+    pub fn new(
+        replica: &Arc<Replica>,
+        id: u64,
+        state: State,
+        inbox: Arc<Inbox>,
+        listings: mpsc::Receiver<ListingRequest>,
+    ) -> Rounds {
+        let limits = replica.env.offer().ceilings.mqtt;
+        Rounds {
+            replica: replica.clone(),
+            store: replicas::blocking::run(true, || Store::new(id, state, limits, now_ms(replica))),
+            inbox,
+            inputs: VecDeque::new(),
+            listings,
+            memory: replica.memory_share().holding(Purpose::State),
+            next_tick: Instant::now() + TICK,
+        }
+    }
+
+    /// The task ends when the receiver is dropped.
+    pub fn spawn(self, tasks: &Tasks) -> mpsc::Receiver<Computed> {
+        let (sender, receiver) = mpsc::channel(1);
+        tasks.spawn_as("mqtt_store", async move {
+            tokio::select! {
+                biased;
+                () = sender.closed() => {}
+                _ = self.run(&sender) => {}
+            }
+        });
+        receiver
+    }
+
+    async fn run(mut self, rounds: &mpsc::Sender<Computed>) -> Option<Infallible> {
+        loop {
+            let round = self.finish();
+            let stats = self.store.stats();
+            self.memory.set(stats.state_bytes);
+            let (sent, congested) = oneshot::channel();
+            rounds.send(Computed { round, stats, sent }).await.ok()?;
+            // First, so that the commit does not wake an idle store.
+            self.until_work().await;
+            let congested = tokio::select! {
+                biased;
+                congested = congested => congested.ok()?,
+                never = self.prepare() => match never {},
+            };
+            congested.into_iter().for_each(|edge| self.store.hold(edge));
+        }
+    }
+
+    async fn until_work(&mut self) {
+        // A busy store answers one for each round.
+        if let Ok(request) = self.listings.try_recv() {
+            self.list(request);
+        }
+        while self.inputs.is_empty() && !self.store.has_work() {
+            tokio::select! {
+                biased;
+                () = self.inbox.filled() => return,
+                () = sleep_until(self.next_tick), if !self.store.is_dormant() => return,
+                Some(request) = self.listings.recv() => self.list(request),
+            }
+        }
+    }
+
+    fn list(&self, (filter, reply): ListingRequest) {
+        let is_long = self.store.stats().sessions > MANY_SESSIONS;
+        let listing = replicas::blocking::run(is_long, || self.store.list(&filter));
+        reply.send(listing).ok();
+    }
+
+    /// Computes the next round while the last one is committed and sent.
+    async fn prepare(&mut self) -> Infallible {
+        while !self.store.is_round_full() {
+            if self.inputs.is_empty() {
+                self.inbox.filled().await;
+            }
+            // The tasks that commit may be queued behind this one.
+            tokio::task::yield_now().await;
+            self.take_inputs();
+            self.store.prepare(&mut self.inputs, now_ms(&self.replica));
+        }
+        std::future::pending().await
+    }
+
+    fn finish(&mut self) -> Round {
+        self.take_inputs();
+        if Instant::now() >= self.next_tick {
+            self.next_tick = Instant::now() + TICK;
+            self.store.tick();
+        }
+        let (replica, memory) = (&self.replica, &self.memory);
+        let is_starved = replica.check_growth(1, || true).is_err();
+        let mut limits = replica.env.offer().ceilings.mqtt;
+        let ceiling = usize::try_from(memory.ceiling()).unwrap_or(usize::MAX);
+        limits.max_state_bytes = limits.max_state_bytes.min(ceiling);
+        self.store.set_limits(limits, is_starved);
+        self.store.run(&mut self.inputs, now_ms(replica))
+    }
+
+    fn take_inputs(&mut self) {
+        self.store
+            .allow_tickets(self.replica.env.level.get() >= Level::V3);
+        if self.inputs.is_empty() {
+            self.store.count_refused(self.inbox.take(&mut self.inputs));
+        }
+    }
+}
+
+fn now_ms(replica: &Replica) -> u64 {
+    (replica.now_ns() / 1_000_000) as u64
+}

@@ -1,0 +1,377 @@
+//! The archive of one server: its object storage, its rules, and its cache of downloaded segments.
+//!
+//! `replica::archive` transfers a stream's segments, and `engine::archiving` schedules that.
+
+mod folder;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::BoxFuture;
+pub use folder::{Folder, Owners};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use jetstream::StreamConfig;
+use jetstream::config::Storage;
+use parking_lot::{Mutex, RwLock};
+
+/// Says of a stream when its segments are archived, whatever the server does with others: a duration
+/// such as `1h`, or `never`.
+pub const AFTER_KEY: &str = "weir.archive.after";
+const NEVER: &str = "never";
+const CONCURRENT_DELETES: usize = 16;
+
+/// Object storage. Names are relative and have `/` between their parts.
+pub trait ObjectStorage: Send + Sync {
+    /// Stores an object; it is durable when this returns.
+    fn put(&self, name: String, content: Bytes) -> BoxFuture<'static, io::Result<()>>;
+    /// Reads an object; [`io::ErrorKind::NotFound`] if there is none.
+    fn get(&self, name: String) -> BoxFuture<'static, io::Result<Bytes>>;
+    /// Deletes an object; succeeds if there is none.
+    fn delete(&self, name: String) -> BoxFuture<'static, io::Result<()>>;
+    /// The names of all objects in a folder and those below.
+    fn list(&self, folder: String) -> BoxFuture<'static, io::Result<Vec<String>>>;
+
+    fn exists(&self, name: String) -> BoxFuture<'static, io::Result<bool>> {
+        Box::pin(self.get(name).map(|read| match read {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            read => read.map(|_| true),
+        }))
+    }
+
+    /// The folders directly below a folder, without their parents. The top one is `""`.
+    fn folders(&self, folder: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
+        let listed = self.list(folder.clone());
+        Box::pin(async move {
+            let names = listed.await?;
+            let below = names.iter().filter_map(|name| {
+                name.strip_prefix(&folder)?
+                    .trim_start_matches('/')
+                    .split_once('/')
+            });
+            Ok(BTreeSet::from_iter(below.map(|(name, _)| name.to_owned()))
+                .into_iter()
+                .collect())
+        })
+    }
+}
+
+/// What a person decides about the archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rules {
+    /// Age of the newest message of a segment that is archived.
+    pub after: Duration,
+    /// How much of what was brought back to be read stays on the disk, over all streams.
+    pub max_cache_bytes: u64,
+}
+
+/// The archive as one server uses it.
+pub struct Archive {
+    storage: Arc<dyn ObjectStorage>,
+    rules: RwLock<Rules>,
+    copies: Mutex<Copies>,
+    counts: Counts,
+    /// Groups that met a rule for which they need an archived message. They keep everything here
+    /// until the server is started again.
+    homebound: Mutex<BTreeSet<u64>>,
+    /// Folders in which a replica may have left objects behind.
+    to_check: Mutex<BTreeSet<Folder>>,
+}
+
+/// Keeps local copies of archived segments.
+pub trait CopyHolder: Send + Sync {
+    fn drop_copy(&self, seq: u64);
+}
+
+/// What was brought back, the oldest first.
+#[derive(Default)]
+struct Copies {
+    list: VecDeque<(Weak<dyn CopyHolder>, u64, u64)>,
+    bytes: u64,
+}
+
+#[derive(Default)]
+struct Counts {
+    uploads: AtomicU64,
+    downloads: AtomicU64,
+    failures: AtomicU64,
+}
+
+/// What the archive has of this server, and what became of requests since the server started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ArchiveNumbers {
+    pub segments: u64,
+    pub bytes: u64,
+    pub uploads: u64,
+    pub downloads: u64,
+    pub failures: u64,
+}
+
+/// Why something did not get into the archive, or back.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    #[error("no archive is configured; restore the previous jetstream.archive configuration")]
+    None,
+    #[error("object storage: {0}")]
+    Storage(#[from] io::Error),
+    #[error("archived object {0} is corrupt")]
+    Damaged(String),
+    #[error(transparent)]
+    Store(#[from] messages::Error),
+    #[error(transparent)]
+    Machine(#[from] consensus::MachineError),
+    #[error("the stream's log refused the change: {0}")]
+    Refused(jetstream::ApiError),
+    #[error("no leader confirms that this server is up to date")]
+    NotCurrent,
+    #[error("the stream is closed")]
+    Closed,
+}
+
+impl ArchiveError {
+    /// Whether the object is not there any more, or not as it was.
+    pub(crate) fn is_loss(&self) -> bool {
+        match self {
+            ArchiveError::Damaged(_) => true,
+            ArchiveError::Storage(error) => error.kind() == io::ErrorKind::NotFound,
+            _ => false,
+        }
+    }
+}
+
+impl Archive {
+    pub fn new(storage: Arc<dyn ObjectStorage>, rules: Rules) -> Archive {
+        Archive {
+            storage,
+            rules: RwLock::new(rules),
+            copies: Mutex::default(),
+            counts: Counts::default(),
+            homebound: Mutex::default(),
+            to_check: Mutex::default(),
+        }
+    }
+
+    pub fn rules(&self) -> Rules {
+        *self.rules.read()
+    }
+
+    /// Puts other rules in force.
+    pub fn set_rules(&self, rules: Rules) {
+        *self.rules.write() = rules;
+    }
+
+    /// When segments of a stream are archived; `None` if they have to stay, or come back.
+    pub fn after(&self, config: &StreamConfig) -> Option<Duration> {
+        // The log decides by the content of older messages, and nobody may wait for it then.
+        let reads_content = config.allow_msg_counter
+            || config.allow_msg_schedules
+            || config.subject_delete_marker_ttl_ns > 0;
+        if config.storage != Storage::File || reads_content {
+            return None;
+        }
+        let own = config.metadata.get(AFTER_KEY).map(|text| text.trim());
+        match own {
+            Some(NEVER) => None,
+            own => {
+                let own = own.and_then(jetstream::duration::parse);
+                let own = own.and_then(|age_ns| u64::try_from(age_ns).ok());
+                Some(own.map_or(self.rules().after, Duration::from_nanos))
+            }
+        }
+    }
+
+    /// Notes that a group cannot go on without what it has archived.
+    pub(crate) fn keep_home(&self, group: u64) {
+        self.homebound.lock().insert(group);
+    }
+
+    pub(crate) fn is_homebound(&self, group: u64) -> bool {
+        self.homebound.lock().contains(&group)
+    }
+
+    /// Asks for a cleanup that includes this folder.
+    pub fn check_later(&self, folder: Folder) {
+        self.to_check.lock().insert(folder);
+    }
+
+    pub fn take_folders_to_check(&self) -> BTreeSet<Folder> {
+        std::mem::take(&mut self.to_check.lock())
+    }
+
+    /// Stores an object, and returns what is read back.
+    pub async fn put(
+        &self,
+        folder: Folder,
+        object: &str,
+        content: Bytes,
+    ) -> Result<Bytes, ArchiveError> {
+        let stored = self.storage.put(folder.path(object), content).await;
+        self.count(&self.counts.uploads, stored)?;
+        self.get(folder, object).await
+    }
+
+    pub async fn get(&self, folder: Folder, object: &str) -> Result<Bytes, ArchiveError> {
+        let read = self.storage.get(folder.path(object)).await;
+        self.count(&self.counts.downloads, read)
+    }
+
+    pub(crate) async fn has_any(&self, paths: Vec<String>) -> Result<bool, ArchiveError> {
+        for path in paths {
+            if self.count_failure(self.storage.exists(path).await)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    pub async fn delete(&self, folder: Folder, objects: Vec<String>) -> Result<(), ArchiveError> {
+        let deletes =
+            futures::stream::iter(objects).map(|it| self.storage.delete(folder.path(&it)));
+        self.count_failure(
+            deletes
+                .buffer_unordered(CONCURRENT_DELETES)
+                .try_collect()
+                .await,
+        )
+    }
+
+    pub async fn list(&self, folder: Folder) -> Result<Vec<String>, ArchiveError> {
+        let names = self.count_failure(self.storage.list(folder.to_string()).await)?;
+        let prefix = folder.path("");
+        Ok(names
+            .into_iter()
+            .filter_map(|name| Some(name.strip_prefix(&prefix)?.to_owned()))
+            .collect())
+    }
+
+    /// The servers and clusters that have folders.
+    pub async fn owners(&self) -> Result<Vec<u64>, ArchiveError> {
+        let names = self.count_failure(self.storage.folders(String::new()).await)?;
+        Ok(names
+            .iter()
+            .filter_map(|name| folder::parse_id(name))
+            .collect())
+    }
+
+    pub async fn folders_of(&self, owner: u64) -> Result<Vec<Folder>, ArchiveError> {
+        let owner = format!("{owner:016x}");
+        let names = self.count_failure(self.storage.folders(owner.clone()).await)?;
+        Ok(names
+            .iter()
+            .filter_map(|name| Folder::parse(&format!("{owner}/{name}")))
+            .collect())
+    }
+
+    fn count<T>(&self, successes: &AtomicU64, outcome: io::Result<T>) -> Result<T, ArchiveError> {
+        successes.fetch_add(outcome.is_ok().into(), Ordering::Relaxed);
+        self.count_failure(outcome)
+    }
+
+    fn count_failure<T>(&self, outcome: io::Result<T>) -> Result<T, ArchiveError> {
+        self.counts
+            .failures
+            .fetch_add(outcome.is_err().into(), Ordering::Relaxed);
+        Ok(outcome?)
+    }
+
+    /// Notes a downloaded copy, for which the cache was [trimmed](Archive::trim_cache).
+    pub(crate) fn note_copy(&self, replica: Weak<dyn CopyHolder>, seq: u64, size_bytes: u64) {
+        let mut copies = self.copies.lock();
+        copies.list.push_back((replica, seq, size_bytes));
+        copies.bytes += size_bytes;
+    }
+
+    /// Deletes the oldest copies, so that with `needed_bytes` more they take neither more than the cache may nor more than
+    /// they leave free on the volume.
+    pub fn trim_cache(&self, needed_bytes: u64, free_bytes: u64) {
+        let mut given_up = Vec::new();
+        {
+            let mut copies = self.copies.lock();
+            let by_volume = free_bytes.midpoint(copies.bytes);
+            let limit_bytes = self.rules().max_cache_bytes.min(by_volume);
+            while copies.bytes + needed_bytes > limit_bytes
+                && let Some((replica, seq, size_bytes)) = copies.list.pop_front()
+            {
+                copies.bytes -= size_bytes;
+                given_up.push((replica, seq));
+            }
+        }
+        for (replica, seq) in given_up {
+            if let Some(replica) = replica.upgrade() {
+                replica.drop_copy(seq);
+            }
+        }
+    }
+
+    /// The bytes and segments that streams have in the archive, with this server's counts.
+    pub fn numbers(&self, archived: impl Iterator<Item = (u64, u64)>) -> ArchiveNumbers {
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let mut numbers = ArchiveNumbers {
+            uploads: count(&self.counts.uploads),
+            downloads: count(&self.counts.downloads),
+            failures: count(&self.counts.failures),
+            ..ArchiveNumbers::default()
+        };
+        for (bytes, segments) in archived {
+            numbers.bytes += bytes;
+            numbers.segments += segments;
+        }
+        numbers
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Objects;
+
+    #[test]
+    fn copies_leave_half_of_the_free_space() {
+        struct Dropped(Mutex<Vec<u64>>);
+        impl CopyHolder for Dropped {
+            fn drop_copy(&self, seq: u64) {
+                self.0.lock().push(seq);
+            }
+        }
+        let rules = Rules {
+            after: Duration::ZERO,
+            max_cache_bytes: 100,
+        };
+        let archive = Archive::new(Arc::new(Objects::default()), rules);
+        let dropped = Arc::new(Dropped(Mutex::default()));
+        let holder: Arc<dyn CopyHolder> = dropped.clone();
+        (1..=10).for_each(|seq| archive.note_copy(Arc::downgrade(&holder), seq, 10));
+        for (needed_bytes, free_bytes, count) in [(0, 1000, 0), (10, 1000, 1), (10, 30, 5)] {
+            archive.trim_cache(needed_bytes, free_bytes);
+            assert!(dropped.0.lock().iter().copied().eq(1..=count));
+        }
+    }
+
+    #[test]
+    fn streams_choose_when_they_are_archived() {
+        let day = Duration::from_secs(24 * 3600);
+        let rules = Rules {
+            after: day,
+            max_cache_bytes: 0,
+        };
+        let archive = Archive::new(Arc::new(Objects::default()), rules);
+        let after = |own: Option<&str>| {
+            let mut config = StreamConfig::default();
+            let own = own.map(|text| (AFTER_KEY.to_owned(), text.to_owned()));
+            config.metadata.extend(own);
+            archive.after(&config)
+        };
+        assert_eq!(after(None), Some(day));
+        assert_eq!(after(Some("90m")), Some(Duration::from_secs(90 * 60)));
+        assert_eq!(after(Some("soon")), Some(day));
+        assert_eq!(after(Some("never")), None);
+        let counter = StreamConfig {
+            allow_msg_counter: true,
+            ..StreamConfig::default()
+        };
+        assert_eq!(archive.after(&counter), None);
+    }
+}

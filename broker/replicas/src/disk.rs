@@ -1,0 +1,203 @@
+//! Whether this server's disk works, and what its peers report about theirs.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use consensus::DiskFault;
+use consensus::NodeId;
+use parking_lot::Mutex;
+use storage::fs::{DiskWatch, Symptoms};
+use tokio::time::Instant;
+
+/// A disk is hung when one operation has taken this long.
+pub const HUNG_AFTER: Duration = Duration::from_secs(5);
+/// A disk that has not synced anything for this long is probed.
+pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// A fault lasts this long after its last symptom, so that a disk which works now and then gets no leadership.
+const RECOVERY_TIME: Duration = Duration::from_secs(3);
+/// A disk is known to work if it has finished a sync within this time. It is shorter than [`HUNG_AFTER`], so disks that
+/// stop at the same moment do not replace each other.
+const PROOF_LIFETIME: Duration = Duration::from_secs(3);
+/// A peer's report holds for this long, unless it is repeated.
+const REPORT_LIFETIME: Duration = Duration::from_secs(3);
+
+/// Why a disk does not work.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DiskProblem {
+    pub fault: DiskFault,
+    /// The last error of a failing disk.
+    error: String,
+}
+
+impl fmt::Display for DiskProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.fault {
+            DiskFault::Hung => write!(f, "the disk is hung: an operation took over {HUNG_AFTER:?}"),
+            DiskFault::Full => write!(f, "the disk is full"),
+            DiskFault::Failing => write!(f, "the disk is failing: {}", self.error),
+        }
+    }
+}
+
+/// Turns the symptoms of a disk over time into its problem.
+#[derive(Default)]
+pub struct Diagnosis {
+    /// With the time of its last symptom.
+    problem: Option<(DiskProblem, Instant)>,
+    /// Whether the previous check found an overdue operation too. After a pause of the whole process, only one does.
+    was_stalled: bool,
+}
+
+impl Diagnosis {
+    pub fn update(
+        &mut self,
+        now: Instant,
+        symptoms: &Symptoms,
+        is_wal_full: bool,
+    ) -> Option<DiskProblem> {
+        let is_stalled = symptoms.stalled >= HUNG_AFTER;
+        let is_hung = std::mem::replace(&mut self.was_stalled, is_stalled) && is_stalled;
+        let error = symptoms
+            .error
+            .as_ref()
+            .filter(|(age, _)| *age < PROBE_INTERVAL);
+
+        let faults = [
+            (is_hung, DiskFault::Hung),
+            (error.is_some(), DiskFault::Failing),
+            (is_full(symptoms, is_wal_full), DiskFault::Full),
+        ];
+        if let Some((_, fault)) = faults.into_iter().find(|(is_so, _)| *is_so) {
+            let error = error.map(|(_, text)| text.clone()).unwrap_or_default();
+            self.problem = Some((DiskProblem { fault, error }, now));
+        }
+        let is_quick = symptoms.synced.is_some_and(|(_, took)| took < HUNG_AFTER);
+        self.problem
+            .take_if(|(_, seen)| now - *seen >= RECOVERY_TIME && is_quick && is_working(symptoms));
+        self.problem.as_ref().map(|(problem, _)| problem.clone())
+    }
+}
+
+pub fn is_full(symptoms: &Symptoms, is_wal_full: bool) -> bool {
+    is_wal_full || symptoms.full.is_some_and(|age| age < PROBE_INTERVAL)
+}
+
+/// Whether a disk has shown lately that it makes progress.
+pub fn is_working(symptoms: &Symptoms) -> bool {
+    symptoms.stalled < PROOF_LIFETIME
+        && symptoms.synced.is_some_and(|(age, _)| age < PROOF_LIFETIME)
+}
+
+pub struct Disk {
+    /// Sees every operation of the server's file system.
+    pub watch: Arc<DiskWatch>,
+    problem: Mutex<Option<DiskProblem>>,
+    /// The faults of peers, and when each was last reported.
+    reports: Mutex<BTreeMap<NodeId, (DiskFault, Instant)>>,
+}
+
+impl Disk {
+    pub fn new(watch: Arc<DiskWatch>) -> Disk {
+        Disk {
+            watch,
+            problem: Mutex::default(),
+            reports: Mutex::default(),
+        }
+    }
+
+    pub fn problem(&self) -> Option<DiskProblem> {
+        self.problem.lock().clone()
+    }
+
+    /// Returns once the disk is hung. The watch is read directly, so this also works while the engine stops.
+    pub fn hung(&self) -> impl Future<Output = ()> + use<> {
+        let watch = self.watch.clone();
+        async move {
+            while let Some(left) = HUNG_AFTER.checked_sub(watch.symptoms().stalled) {
+                tokio::time::sleep(left + Duration::from_millis(1)).await;
+            }
+        }
+    }
+
+    /// Returns the former problem.
+    pub fn set_problem(&self, problem: Option<DiskProblem>) -> Option<DiskProblem> {
+        std::mem::replace(&mut self.problem.lock(), problem)
+    }
+
+    pub fn set_report(&self, peer: NodeId, fault: Option<DiskFault>) {
+        let mut reports = self.reports.lock();
+        reports.remove(&peer);
+        reports.extend(fault.map(|fault| (peer, (fault, Instant::now()))));
+    }
+
+    /// The peers that report a fault, and those whose report has expired since the last call.
+    pub fn faulty_peers(&self) -> (Vec<NodeId>, Vec<NodeId>) {
+        let mut reports = self.reports.lock();
+        let expired = reports.extract_if(.., |_, (_, at)| at.elapsed() >= REPORT_LIFETIME);
+        let expired = expired.map(|(peer, _)| peer).collect();
+        (reports.keys().copied().collect(), expired)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TICK: Duration = Duration::from_millis(250);
+
+    /// The faults that are found in a minute on a disk that syncs without a pause.
+    fn faults_with(sync_time: Duration) -> Vec<Option<DiskFault>> {
+        let (mut diagnosis, start) = (Diagnosis::default(), Instant::now());
+        let mut faults = Vec::from_iter((0..240).map(|tick| {
+            let elapsed = TICK * tick;
+            let stalled =
+                Duration::from_millis((elapsed.as_millis() % sync_time.as_millis()) as u64);
+            let symptoms = Symptoms {
+                stalled,
+                synced: (elapsed >= sync_time).then_some((stalled, sync_time)),
+                ..Symptoms::default()
+            };
+            let problem = diagnosis.update(start + elapsed, &symptoms, false);
+            problem.map(|it| it.fault)
+        }));
+        faults.dedup();
+        faults
+    }
+
+    #[test]
+    fn a_slow_disk_has_no_fault_and_a_slower_one_keeps_its_fault() {
+        assert_eq!(faults_with(Duration::from_millis(4900)), [None]);
+        assert_eq!(
+            faults_with(Duration::from_secs(8)),
+            [None, Some(DiskFault::Hung)]
+        );
+    }
+
+    #[test]
+    fn a_fault_ends_some_time_after_its_symptom_if_a_sync_has_succeeded() {
+        let (mut diagnosis, start) = (Diagnosis::default(), Instant::now());
+        let failed = Symptoms {
+            error: Some((Duration::ZERO, "Input/output error".into())),
+            ..Symptoms::default()
+        };
+        let problem = diagnosis.update(start, &failed, false).unwrap();
+        assert_eq!(
+            problem.to_string(),
+            "the disk is failing: Input/output error"
+        );
+        let synced = Symptoms {
+            synced: Some((TICK, TICK)),
+            ..Symptoms::default()
+        };
+        assert!(diagnosis.update(start + TICK, &synced, false).is_some());
+        let later = start + RECOVERY_TIME;
+        assert!(
+            diagnosis
+                .update(later, &Symptoms::default(), false)
+                .is_some()
+        );
+        assert!(diagnosis.update(later, &synced, false).is_none());
+    }
+}

@@ -1,0 +1,201 @@
+//! What every part of the engine is given from outside.
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::{BoxFuture, Consensus, NodeId};
+use jetstream::config::Storage;
+use parking_lot::RwLock;
+use storage::fs::FileSystem;
+use storage::wal::Wal;
+
+use crate::archive::Archive;
+use crate::batches::Batches;
+use crate::bus::Bus;
+use crate::clock::SteadyClock;
+use crate::disk::Disk;
+use crate::executions::Executions;
+use crate::foreign::ForeignStore;
+use crate::level::{ActiveLevel, Level};
+use crate::memory::Memory;
+use crate::random::Random;
+use crate::turns::Contention;
+
+/// Facts about this server that do not change while it runs.
+#[derive(Debug, Clone)]
+pub struct Options {
+    pub server_name: String,
+    /// Public server key, `N…`.
+    pub server_id: String,
+    /// The cluster's name at the start; `None` on a server that stands alone.
+    pub cluster: Option<String>,
+    /// JetStream domain, empty if there is none.
+    pub domain: String,
+    pub tags: Vec<String>,
+    /// Tag prefix that the replicas of a stream may not share.
+    pub unique_tag: Option<String>,
+    /// Directory of this server's streams.
+    pub store_dir: PathBuf,
+    /// Nobody said how many bytes of files this server offers: a share of what is free, and of what it stores already.
+    pub offers_free_space: bool,
+    /// Fields of requests that nobody knows are only logged.
+    pub tolerates_unknown_fields: bool,
+    /// Ack and flow control subjects include the domain and the account hash (`js_ack_fc_v2`).
+    pub has_scoped_acks: bool,
+    /// Sizes of the files that hold messages.
+    pub files: messages::FileOptions,
+    /// Distinguishes this start of the server from earlier ones.
+    pub start_id: u64,
+}
+
+/// The share of memory and free space that is offered if nobody says how much.
+pub const OFFERED_PERCENT: u64 = 75;
+
+/// What this server offers to streams. Can be changed while it runs: streams that exist stay as they are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Offer {
+    pub max_file_bytes: u64,
+    pub max_memory_bytes: u64,
+    pub ceilings: Ceilings,
+}
+
+impl Offer {
+    pub fn max_bytes(&self, storage: Storage) -> u64 {
+        match storage {
+            Storage::File => self.max_file_bytes,
+            Storage::Memory => self.max_memory_bytes,
+        }
+    }
+}
+
+/// What a person allows the streams and consumers of this server at most, whatever their accounts
+/// may. Zero is no ceiling, unless said.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ceilings {
+    pub max_ack_pending: i64,
+    /// Messages that one pull request may ask for.
+    pub max_request_batch: i64,
+    pub duplicate_window_ns: i64,
+    /// Consumers of a stream if neither the stream nor its account sets a limit.
+    pub max_consumers: i64,
+    /// Replicated streams on one server.
+    pub max_replicated_streams: usize,
+    /// Bytes of messages in files on one server.
+    pub max_stored_bytes: u64,
+    /// API requests that wait for the worker of one stream, or of one account; more are refused.
+    pub max_waiting_requests: usize,
+    /// Messages that wait to be proposed for one stream, and their bytes; more are refused.
+    pub max_buffered_messages: usize,
+    pub max_buffered_bytes: usize,
+    /// The feature level is not raised above this.
+    pub max_feature_level: Level,
+    /// Of each account's MQTT session store.
+    pub mqtt: mqtt::limits::Limits,
+}
+
+impl Default for Ceilings {
+    fn default() -> Self {
+        Ceilings {
+            max_ack_pending: 0,
+            max_request_batch: 0,
+            duplicate_window_ns: 0,
+            max_consumers: 1000,
+            max_replicated_streams: 0,
+            max_stored_bytes: 0,
+            max_waiting_requests: 10_000,
+            max_buffered_messages: 100_000,
+            max_buffered_bytes: 128 * 1024 * 1024,
+            max_feature_level: Level::NEWEST,
+            mqtt: mqtt::limits::Limits::default(),
+        }
+    }
+}
+
+/// The transport of peer RPCs.
+pub trait PeerCalls: Send + Sync {
+    fn call(
+        &self,
+        to: NodeId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Option<Bytes>>;
+    /// Whether the server is connected now. This server always is.
+    fn is_online(&self, node: NodeId) -> bool;
+
+    /// The other servers that are connected now.
+    fn online(&self) -> Vec<NodeId>;
+
+    /// The size of a new cluster without the servers that have no JetStream, if any are known.
+    fn expected_servers(&self) -> Option<usize> {
+        None
+    }
+
+    /// The servers with a store of another cluster that are connected, or were a moment ago.
+    fn foreign_stores(&self) -> Vec<ForeignStore> {
+        Vec::new()
+    }
+}
+
+/// The outside world.
+pub struct Env {
+    pub options: Options,
+    pub offer: RwLock<Offer>,
+    pub bus: Arc<dyn Bus>,
+    pub clock: SteadyClock,
+    pub fs: Arc<dyn FileSystem>,
+    pub disk: Disk,
+    pub wal: Wal,
+    pub consensus: Consensus,
+    pub peers: Arc<dyn PeerCalls>,
+    pub batches: Batches,
+    pub memory: Memory,
+    pub contention: Contention,
+    pub executions: Executions,
+    /// Where old segments go, if anywhere.
+    pub archive: Option<Arc<Archive>>,
+    /// For names and ids.
+    pub random: Random,
+    /// Which formats and commands may be written; maintained by the engine.
+    pub level: ActiveLevel,
+    /// Set before the engine starts, if the server has one; see [`Env::system_account`].
+    pub system: OnceLock<String>,
+}
+
+impl Env {
+    /// The system account, empty if the server has none.
+    pub fn system_account(&self) -> &str {
+        self.system.get().map_or("", String::as_str)
+    }
+
+    /// The wall time, for timestamps. It steps in either direction when the clock does.
+    pub fn now_ns(&self) -> i64 {
+        self.clock.now_ns()
+    }
+
+    /// What is offered now.
+    pub fn offer(&self) -> Offer {
+        *self.offer.read()
+    }
+
+    /// The free space of the store's volume; unlimited if that is not known.
+    pub fn free_bytes(&self) -> u64 {
+        let space = self.fs.space(&self.options.store_dir).ok();
+        space
+            .filter(|it| it.total > 0)
+            .map_or(u64::MAX, |it| it.free)
+    }
+
+    pub fn is_disk_full(&self) -> bool {
+        crate::disk::is_full(&self.disk.watch.symptoms(), self.wal.is_full())
+    }
+
+    pub fn node(&self) -> NodeId {
+        self.consensus.node()
+    }
+
+    pub fn is_clustered(&self) -> bool {
+        self.options.cluster.is_some()
+    }
+}

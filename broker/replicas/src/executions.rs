@@ -1,0 +1,143 @@
+//! Which recent API requests were executed, so that none takes effect twice across a leader change.
+//!
+//! A leader notes a request when it begins to execute it. The command that results carries the [`RequestId`], and every
+//! replica notes that when it applies the command. So the knowledge outlives the leader.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use consensus::Group;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+const REMEMBERED_MAX: usize = 8192;
+
+/// A fingerprint that all copies of a request share. Its top bit is set, which tells it from a proposal's serial number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RequestId(u64);
+
+impl RequestId {
+    const MARK: u64 = 1 << 63;
+
+    /// Servers compare these, so every release must compute the same.
+    pub fn of(parts: &[&[u8]]) -> RequestId {
+        let mut hasher = Sha256::new();
+        for part in parts {
+            hasher.update((part.len() as u64).to_be_bytes());
+            hasher.update(part);
+        }
+        let digest = hasher.finalize();
+        RequestId(u64::from_be_bytes(std::array::from_fn(|at| digest[at])) | Self::MARK)
+    }
+
+    pub(crate) fn from_proposal_number(number: u64) -> Option<RequestId> {
+        (number & Self::MARK != 0).then_some(RequestId(number))
+    }
+
+    pub(crate) fn proposal_number(self) -> u64 {
+        self.0
+    }
+}
+
+/// One server's table. Clones share it.
+#[derive(Default, Clone)]
+pub struct Executions(Arc<Mutex<Table>>);
+
+#[derive(Default)]
+struct Table {
+    entries: HashMap<RequestId, Entry>,
+    oldest_first: VecDeque<RequestId>,
+}
+
+#[derive(Default)]
+struct Entry {
+    /// The client's own copy has arrived, as opposed to one that a server forwarded.
+    is_heard: bool,
+    is_executed: bool,
+}
+
+impl Executions {
+    /// Notes the client's copy. True if there was one before: the client repeats itself, which is a new request.
+    pub fn hear(&self, request: RequestId) -> bool {
+        self.with(request, |entry| {
+            entry.is_executed &= !entry.is_heard;
+            std::mem::replace(&mut entry.is_heard, true)
+        })
+    }
+
+    /// Sets whether the request is executed, and returns whether it was.
+    pub fn replace(&self, request: RequestId, is_executed: bool) -> bool {
+        self.with(request, |entry| {
+            std::mem::replace(&mut entry.is_executed, is_executed)
+        })
+    }
+
+    pub fn contains(&self, request: RequestId) -> bool {
+        let table = self.0.lock();
+        (table.entries.get(&request)).is_some_and(|entry| entry.is_executed)
+    }
+
+    /// For a replica that has just been opened.
+    pub fn recorder(&self, group: &Group) -> Recorder {
+        Recorder {
+            executions: self.clone(),
+            replayed_until: group.progress().last_index,
+        }
+    }
+
+    fn with(&self, request: RequestId, change: impl FnOnce(&mut Entry) -> bool) -> bool {
+        let Table {
+            entries,
+            oldest_first,
+        } = &mut *self.0.lock();
+        if oldest_first.len() > REMEMBERED_MAX
+            && let Some(oldest) = oldest_first.pop_front()
+        {
+            entries.remove(&oldest);
+        }
+        change(entries.entry(request).or_insert_with(|| {
+            oldest_first.push_back(request);
+            Entry::default()
+        }))
+    }
+}
+
+/// Notes the requests whose commands one replica applies.
+pub struct Recorder {
+    executions: Executions,
+    /// Entries from before a restart may be of any age, and a new connection may use their reply subjects again.
+    replayed_until: u64,
+}
+
+impl Recorder {
+    pub fn applied(&self, index: u64, request: RequestId) {
+        if index > self.replayed_until {
+            self.executions.replace(request, true);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_execution_covers_the_clients_first_copy_only() {
+        let (executions, request) = (Executions::default(), RequestId::of(&[b"purge"]));
+        assert!(!executions.replace(request, true));
+        assert!(!executions.hear(request) && executions.contains(request));
+        assert!(executions.hear(request) && !executions.contains(request));
+    }
+
+    #[test]
+    fn a_serial_number_is_no_request() {
+        let request = RequestId::of(&[b"purge"]);
+        assert_eq!(request.proposal_number(), 0xdca8_c2b2_d12b_05ab);
+        assert_eq!(
+            RequestId::from_proposal_number(request.proposal_number()),
+            Some(request)
+        );
+        assert_eq!(RequestId::from_proposal_number(1), None);
+    }
+}

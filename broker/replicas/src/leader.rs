@@ -1,0 +1,475 @@
+//! What the leader of a stream does: propose what clients send, deliver to consumers.
+//!
+//! One task per led stream does all of it in rounds, so that its parts need no coordination:
+//! changes the log made, then publishes, then requests of consumers, then deliveries that are due.
+//! A round is bounded and yields to other streams. Deliveries do not wait for the disk, and are shared with other
+//! workers when there are many. Direct gets bypass the task.
+
+mod atomic;
+mod consumer_lock;
+mod consumers;
+mod copying;
+mod direct;
+pub mod handover;
+pub mod inbox;
+mod intake;
+mod interest;
+mod order;
+mod outbox;
+mod pacing;
+mod rate_limit;
+pub mod read_index;
+mod remote_pulls;
+mod stream;
+mod subscriptions;
+#[cfg(test)]
+mod tests;
+mod updates;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+pub use consumer_lock::ConsumerLock;
+use consumers::Rest;
+pub use consumers::{Consumers, nobody_listens};
+pub use copying::Copying;
+pub use direct::{GetHandler, TO_LEADER};
+use intake::Intake;
+use jetstream::command::Action;
+use jetstream::config::Retention;
+use jetstream::consumer::End;
+use outbox::Outbox;
+use parking_lot::Mutex;
+pub use stream::LocalStream;
+use subscriptions::Subscriptions;
+pub use subscriptions::{DIRECT_GROUP, Requests, ack_subjects};
+use tokio::sync::watch;
+pub use updates::Update;
+
+use crate::bus::Outgoing;
+use crate::leader::inbox::{Inbox, SETTLE_MAX};
+use crate::replica::events::Mailbox;
+use crate::replica::{Replica, traces};
+
+/// Publish commands proposed in one round.
+const MAX_BATCHES_PER_ROUND: usize = 16;
+/// Bounds of the longest sleep of a leader that has consumers or deadlines. It doubles while nothing wakes the leader.
+const RECHECK_MIN: Duration = Duration::from_millis(500);
+const RECHECK_MAX: Duration = Duration::from_secs(60);
+/// Longest wait of who changed a stream for its leader to work by that.
+const MAX_FOLLOWING: Duration = Duration::from_secs(1);
+
+/// Pause after nobody confirmed that this replica leads.
+const RENEW_AGAIN: Duration = Duration::from_millis(50);
+
+/// The leader's working set; dropped with the leadership.
+pub struct Leadership {
+    /// When it became the leader, nanoseconds since 1970.
+    pub since_ns: i64,
+    pub inbox: Inbox,
+    consumers: Mutex<Consumers>,
+
+    consumer_locks: consumer_lock::ConsumerLocks,
+    /// What the stream's mirror or sources bring.
+    pub copying: Mutex<Copying>,
+    mailbox: Arc<Mailbox>,
+    /// The others are being asked whether this replica still leads.
+    is_renewing: AtomicBool,
+    /// Held during a leadership transfer.
+    transfer: tokio::sync::Mutex<()>,
+
+    pub order: order::Order,
+    /// How many changes of the configuration this leader works by.
+    configs_followed: watch::Sender<u64>,
+    /// Whether it hears nothing more from clients.
+    is_over: watch::Sender<bool>,
+}
+
+impl Leadership {
+    /// Reports for the consumers whose waiting pulls have changed since the last call.
+    pub fn waiting_pulls(&self, local: &LocalStream) -> Vec<crate::peer::WaitingPulls> {
+        crate::blocking::lock(&self.consumers).take_reports(local)
+    }
+
+    /// Whether the next leader has the waiting pulls.
+    pub fn is_handed_over(&self) -> bool {
+        crate::blocking::lock(&self.consumers).is_handed_over()
+    }
+
+    /// Waits until consumers have dead letters to copy, and returns their names. Cancel safe.
+    pub async fn dead_letters(&self) -> BTreeSet<String> {
+        loop {
+            let names = std::mem::take(&mut *self.mailbox.dead_letters.lock());
+            if !names.is_empty() {
+                return names;
+            }
+            self.mailbox.dead_letters_arrived.notified().await;
+        }
+    }
+
+    /// Returns once clients find the subjects and direct gets that the configuration names now, or after a while if this
+    /// replica does not lead any more.
+    pub async fn follows_config(&self, replica: &Replica) {
+        let changes = self.with_consumers(replica, |consumers| consumers.config_changes());
+        let mut followed = self.configs_followed.subscribe();
+        let follows = followed.wait_for(|followed| *followed >= changes);
+        tokio::time::timeout(MAX_FOLLOWING, follows).await.ok();
+    }
+
+    /// Returns once this leader hears nothing more from clients, or after a while.
+    pub async fn over(&self) {
+        let mut is_over = self.is_over.subscribe();
+        let over = is_over.wait_for(|is_over| *is_over);
+        tokio::time::timeout(MAX_FOLLOWING, over).await.ok();
+    }
+
+    /// Works with the consumers' deliveries, brought up to date with the log first.
+    pub fn with_consumers<T>(
+        &self,
+        replica: &Replica,
+        work: impl FnOnce(&mut Consumers) -> T,
+    ) -> T {
+        let mut consumers = crate::blocking::lock(&self.consumers);
+        let events = std::mem::take(&mut *self.mailbox.events.lock());
+        if !events.is_empty() {
+            consumers.follow(replica, events);
+        }
+        work(&mut consumers)
+    }
+
+    /// The same, with the requests that clients sent before: who acknowledges and then asks finds
+    /// the acknowledgement counted.
+    pub fn with_settled_consumers<T>(
+        &self,
+        replica: &Replica,
+        work: impl FnOnce(&mut Consumers) -> T,
+    ) -> T {
+        let mut messages = Vec::new();
+        let outcome = self.with_consumers(replica, |consumers| {
+            consumers.requests(replica, &self.inbox, &mut messages);
+            work(consumers)
+        });
+        if !messages.is_empty() {
+            replica.env.bus.publish(&replica.account(), &messages);
+        }
+        self.inbox.wake.notify_one();
+        outcome
+    }
+
+    /// Returns once everything that clients sent before shows in the stream: messages are stored, and those
+    /// that are not kept after their acknowledgement are gone; after [`SETTLE_MAX`] each in any case.
+    pub async fn settle(&self, replica: &Replica) {
+        self.inbox.settle().await;
+        if replica.read(|machine| machine.config().retention) == Retention::Limits {
+            return;
+        }
+        let finished =
+            self.with_settled_consumers(replica, |consumers| consumers.finished(replica));
+        let removed = async {
+            loop {
+                let applied = replica.log.applied.notified();
+                let is_applied = replica.read(|machine| {
+                    finished.iter().all(|(name, count)| {
+                        let consumer = machine.consumers().get(name);
+                        consumer.is_none_or(|it| it.state.finished() >= *count)
+                    })
+                });
+                if is_applied {
+                    return;
+                }
+                applied.await;
+            }
+        };
+        tokio::time::timeout(SETTLE_MAX, removed).await.ok();
+    }
+}
+
+/// The work of one leadership, for the task that drives it.
+pub struct Leader {
+    local: Arc<LocalStream>,
+    leadership: Arc<Leadership>,
+    subscriptions: Subscriptions,
+    outbox: Outbox,
+}
+
+impl Leader {
+    /// Makes this replica the one that works for the stream. Clients can use all of it when this returns.
+    pub fn start(local: &Arc<LocalStream>, role_count: u64) -> Leader {
+        let leadership = begin(local);
+        let mut subscriptions = Subscriptions::open(local, &leadership);
+        let readable = leadership.copying.lock().readable(&local.replica);
+        subscriptions.answer_direct_gets(&readable);
+        Leader {
+            outbox: Outbox::new(&local.replica, role_count),
+            local: local.clone(),
+            leadership,
+            subscriptions,
+        }
+    }
+
+    pub fn leadership(&self) -> &Arc<Leadership> {
+        &self.leadership
+    }
+
+    /// Never ends.
+    pub async fn run(&mut self) {
+        lead(
+            &self.local.replica,
+            &self.leadership,
+            &mut self.subscriptions,
+            &mut self.outbox,
+        )
+        .await;
+    }
+
+    /// Ends the leadership. Unproposed publishes are deferred to the next leader; unhandled requests are returned.
+    pub fn stop(self, why: End) -> Vec<inbox::Request> {
+        drop(self.subscriptions);
+        self.local.end_leadership(why);
+        let requests = self.leadership.inbox.take_requests();
+        self.outbox.leave_over(&self.local.replica);
+        let batches = std::iter::repeat_with(|| self.leadership.inbox.take_batch());
+        batches
+            .take_while(|batch| !batch.publishes.is_empty())
+            .for_each(|batch| self.local.replica.defer(batch));
+        requests
+    }
+}
+
+fn begin(local: &LocalStream) -> Arc<Leadership> {
+    let (account, stream) = local.replica.key();
+    tracing::debug!(account, stream, "became stream leader");
+    let inbox = Inbox::new(
+        &local.replica.env.offer().ceilings,
+        local.replica.memory_share(),
+    );
+    let mailbox = Arc::new(Mailbox {
+        wake: inbox.wake.clone(),
+        ..Mailbox::default()
+    });
+    let leadership = Arc::new(Leadership {
+        since_ns: local.replica.env.now_ns(),
+        inbox,
+        consumers: Mutex::new(Consumers::new(account, mailbox.clone())),
+        mailbox,
+        consumer_locks: consumer_lock::ConsumerLocks::default(),
+        copying: Mutex::default(),
+
+        is_renewing: AtomicBool::new(false),
+        transfer: tokio::sync::Mutex::default(),
+
+        order: order::Order::new(local.replica.env.is_clustered()),
+        configs_followed: watch::Sender::default(),
+        is_over: watch::Sender::default(),
+    });
+    // From here on the log's changes are noted; consumers that exist are taken from the state.
+    local
+        .replica
+        .role
+        .set_mailbox(Some(leadership.mailbox.clone()));
+    crate::blocking::run(local.replica.is_large(), || {
+        crate::blocking::lock(&leadership.consumers).load(&local.replica)
+    });
+    *local.leadership.lock() = Some(leadership.clone());
+    leadership.copying.lock().follow_config(&local.replica);
+    if !local.replica.env.is_clustered() {
+        forget_memory_consumers(&local.replica);
+    }
+    leadership
+}
+
+/// Removes the consumers that were in memory only before this server started. Their clients make
+/// new ones, and would otherwise get what the old ones deliver, too.
+fn forget_memory_consumers(replica: &Replica) {
+    let names: Vec<String> = replica.read(|machine| {
+        let consumers = machine.consumers().iter();
+        let in_memory = consumers.filter(|(_, consumer)| consumer.config.mem_storage);
+        in_memory.map(|(name, _)| name.clone()).collect()
+    });
+    for name in names {
+        // If this fails the consumer lives on until nobody has used it for long enough.
+        replica.propose(Action::DeleteConsumer { name }, None).ok();
+    }
+}
+
+async fn lead(
+    replica: &Arc<Replica>,
+    leadership: &Arc<Leadership>,
+    subscriptions: &mut Subscriptions,
+    outbox: &mut Outbox,
+) {
+    greet_batches(replica);
+    let (mut followed, mut recheck, mut intake) = (0, RECHECK_MIN, Intake::new());
+    loop {
+        let woken = leadership.inbox.wake.notified();
+        let applied = replica.log.applied.notified();
+        let more = round(replica, leadership, &mut intake, outbox);
+        let changes = leadership.with_consumers(replica, |consumers| consumers.config_changes());
+        let is_changed = changes != followed;
+        if is_changed {
+            subscriptions.follow_config(replica, leadership);
+            leadership.copying.lock().follow_config(replica);
+        }
+        if leadership.copying.lock().take_caught_up() || is_changed {
+            let readable = leadership.copying.lock().readable(replica);
+            subscriptions.answer_direct_gets(&readable);
+        }
+        if is_changed {
+            followed = changes;
+            leadership.configs_followed.send_replace(followed);
+        }
+        if outbox.is_blocked() && !more {
+            // The log is busy or full: wait for it, but look at time-driven work now and then.
+            let _ = tokio::time::timeout(Duration::from_millis(10), applied).await;
+        } else if more {
+            tokio::task::yield_now().await;
+        } else if let Some(next_turn) = intake.next_turn() {
+            tokio::select! {
+                biased;
+                () = applied => {}
+                () = woken => {}
+                () = tokio::time::sleep_until(next_turn) => {}
+            }
+        } else {
+            let outbox_ns = outbox.next_deadline(replica);
+            recheck = match sleep(replica, leadership, outbox_ns, recheck, woken).await {
+                true => RECHECK_MIN,
+                false => RECHECK_MAX.min(2 * recheck),
+            };
+        }
+    }
+}
+
+/// Tells publishers that their fast batches go on here, and how far they are.
+fn greet_batches(replica: &Replica) {
+    let greetings: Vec<Outgoing> = replica.read(|machine| {
+        let batches = machine.open_batches().filter(|_| !machine.config().no_ack);
+        let greetings = batches.map(|(reply, word)| {
+            let mut text = Vec::new();
+            replica.acks.write_batch_reply(&word, &mut text);
+            Outgoing::new(Bytes::copy_from_slice(reply), text)
+        });
+        greetings.collect()
+    });
+    if !greetings.is_empty() {
+        replica.env.bus.publish(&replica.account(), &greetings);
+    }
+}
+
+/// One pass over all work; true if there is more to do at once.
+fn round(
+    replica: &Arc<Replica>,
+    leadership: &Arc<Leadership>,
+    intake: &mut Intake,
+    outbox: &mut Outbox,
+) -> bool {
+    outbox.flush(replica);
+    outbox.expire_batches(replica);
+    for _ in 0..MAX_BATCHES_PER_ROUND {
+        if outbox.is_blocked() {
+            break;
+        }
+        let Some(batch) = intake.take(replica, &leadership.inbox) else {
+            break;
+        };
+        outbox.publish(replica, batch);
+    }
+    let mut messages = Vec::new();
+    for rehearsal in leadership.inbox.take_rehearsals() {
+        traces::rehearse(replica, rehearsal, &mut messages);
+    }
+    let rest = leadership.with_consumers(replica, |consumers| {
+        consumers.requests(replica, &leadership.inbox, &mut messages);
+        let rest = match outbox.has_room() {
+            true => consumers.run(replica, &mut messages),
+            false => Rest::Nothing,
+        };
+        consumers.collect(replica, &mut outbox.progress);
+        rest
+    });
+    deliver(replica, leadership, &messages);
+    outbox.flush(replica);
+    copy(replica, leadership);
+    outbox.tick_if_due(replica);
+    if rest == Rest::Unconfirmed {
+        renew_lease(replica, leadership);
+    }
+    let has_input = || {
+        let (publishes, requests) = leadership.inbox.waiting();
+        publishes > 0 && intake.next_turn().is_none() || requests > 0 && rest != Rest::Suspended
+    };
+    rest == Rest::More || !outbox.is_blocked() && has_input()
+}
+
+/// Sends what consumers deliver. What reaches nobody is delivered to the next reader at once.
+fn deliver(replica: &Replica, leadership: &Leadership, messages: &[Outgoing]) {
+    if messages.is_empty() {
+        return;
+    }
+    let missed = replica.env.bus.deliver(&replica.account(), messages);
+    if !missed.is_empty() {
+        leadership.with_consumers(replica, |consumers| {
+            for message in missed
+                .into_iter()
+                .filter_map(|position| messages.get(position))
+            {
+                consumers.undelivered(replica, message);
+            }
+        });
+        leadership.inbox.wake.notify_one();
+    }
+}
+
+/// Asks the others whether this replica still leads, beside everything else, and wakes it when it knows.
+/// If another one does, this leadership ends soon.
+fn renew_lease(replica: &Arc<Replica>, leadership: &Arc<Leadership>) {
+    if leadership.is_renewing.swap(true, Ordering::AcqRel) {
+        return;
+    }
+    let (replica, leadership) = (replica.clone(), leadership.clone());
+    tokio::spawn(async move {
+        if !replica.renew_lease().await || !replica.lease().holds() {
+            tokio::time::sleep(RENEW_AGAIN).await;
+        }
+        leadership.is_renewing.store(false, Ordering::Release);
+        leadership.inbox.wake.notify_one();
+    });
+}
+
+fn copy(replica: &Replica, leadership: &Arc<Leadership>) {
+    let mut copying = leadership.copying.lock();
+    if copying.is_idle() {
+        return;
+    }
+    let outcomes = leadership.with_consumers(replica, Consumers::take_copied);
+    copying.note(replica, outcomes);
+    copying.run(replica, leadership);
+}
+
+/// Returns whether the leader was woken.
+async fn sleep(
+    replica: &Replica,
+    leadership: &Leadership,
+    outbox_ns: Option<i64>,
+    recheck: Duration,
+    woken: tokio::sync::futures::Notified<'_>,
+) -> bool {
+    let consumers_ns = leadership.with_consumers(replica, |consumers| consumers.next_deadline());
+    let copying_ns = leadership.copying.lock().next_deadline();
+
+    let deadlines = [consumers_ns, copying_ns, outbox_ns];
+    match deadlines.into_iter().flatten().min() {
+        Some(due_ns) => {
+            let wait = u64::try_from(due_ns.saturating_sub(replica.now_ns())).unwrap_or(0);
+            let wait = Duration::from_nanos(wait).clamp(Duration::from_millis(1), recheck);
+            tokio::time::timeout(wait, woken).await.is_ok()
+        }
+        None => {
+            woken.await;
+            true
+        }
+    }
+}

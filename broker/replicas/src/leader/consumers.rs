@@ -1,0 +1,562 @@
+//! The live deliveries of a led stream's consumers.
+
+mod actions;
+mod dead_letters;
+mod handover;
+mod inactivity;
+mod loads;
+mod pauses;
+mod requests;
+mod round;
+mod source;
+mod upkeep;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use budget::Holding;
+use handover::Phase;
+use jetstream::ApiError;
+use jetstream::api::consumer::ReleaseRequest;
+use jetstream::command::ConsumerProgress;
+use jetstream::config::Retention;
+use jetstream::consumer::feed::{Feed, Subscription};
+use jetstream::consumer::{
+    AckPolicy, Action, ConsumerConfig, Delivery, End, State, validate_reset,
+};
+use jetstream::registry::Registry;
+use jetstream::timestamp::Timestamp;
+use messages::Filters;
+pub use requests::nobody_listens;
+
+use super::interest::InterestWatch;
+use crate::bus::Outgoing;
+use crate::leader::pacing::Pacer;
+use crate::level::Level;
+use crate::replica::Replica;
+use crate::replica::events::{ChangeEvent, Mailbox};
+
+/// Distant deadlines of push consumers are rounded up to this, so that their heartbeats share wake-ups.
+const TIMER_SLACK_NS: i64 = 20_000_000;
+const DISTANT_NS: i64 = 1_000_000_000;
+/// How long the progress of ordered consumers may wait, so that a watched put costs one log entry instead of two.
+const ORDERED_PROGRESS_DELAY_NS: i64 = 10_000_000;
+/// The same for the consumers of mirrors and sources, whose position is kept by the copy.
+const DIRECT_PROGRESS_DELAY_NS: i64 = 1_000_000_000;
+
+/// All deliveries of the stream, and which of them have something to do.
+#[derive(Default)]
+pub struct Consumers {
+    account: String,
+    /// The stream in ack and flow control subjects.
+    ack_stream: String,
+    all: Registry<String, Consumer>,
+    feed: Feed,
+    mailbox: Arc<Mailbox>,
+    ready: Queue,
+    loads: loads::Loads,
+    /// Consumers that may have progress to be collected.
+    touched: Queue,
+    /// Ordered consumers among them, which are collected together at `deferred_until_ns`.
+    deferred: Queue,
+    deferred_until_ns: Option<i64>,
+    /// Consumers whose progress may not be applied yet.
+    unapplied: Queue,
+    deadlines: BTreeSet<(i64, u32)>,
+    reports: handover::Reports,
+    phase: Phase,
+    /// Confirmations of acknowledgements and resets, due when the progress collected with them is committed.
+    confirmations: Vec<Outgoing>,
+    /// Consumers that do not deliver until a request that creates or updates them is answered.
+    held: BTreeSet<String>,
+    /// Push consumers whose interest is polled once at `next_interest_poll_ns`.
+    polled: BTreeSet<u32>,
+    next_interest_poll_ns: i64,
+    /// When to check whether a consumer has passed its inactivity threshold.
+    inactivity_checks: BTreeSet<(i64, u32)>,
+    config_changes: u64,
+    /// Outcomes of copying, for whoever copies.
+    copied: Vec<(String, Option<ApiError>)>,
+    /// The leadership is over: what clients still send here is for the next leader.
+    has_ended: bool,
+}
+
+/// Ids in the order of their arrival, each at most once.
+#[derive(Default)]
+struct Queue {
+    order: VecDeque<u32>,
+    is_queued: Vec<bool>,
+}
+
+impl Queue {
+    fn push(&mut self, id: u32) {
+        if self.mark(id) {
+            self.order.push_back(id);
+        }
+    }
+
+    fn push_front(&mut self, id: u32) {
+        if self.mark(id) {
+            self.order.push_front(id);
+        }
+    }
+
+    /// False if it is queued already.
+    fn mark(&mut self, id: u32) -> bool {
+        let at = id as usize;
+        if self.is_queued.len() <= at {
+            self.is_queued.resize(at + 1, false);
+        }
+        !std::mem::replace(&mut self.is_queued[at], true)
+    }
+
+    fn pop(&mut self) -> Option<u32> {
+        let id = self.order.pop_front()?;
+        self.is_queued[id as usize] = false;
+        Some(id)
+    }
+}
+
+/// What a round leaves to be done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rest {
+    Nothing,
+    More,
+    /// There is more, once it is certain that no other replica leads: that one would know of
+    /// acknowledgements for what seems overdue here.
+    Unconfirmed,
+    /// Deliveries and requests wait for the outcome of a leadership transfer.
+    Suspended,
+}
+
+struct Consumer {
+    delivery: Delivery,
+    filters: Filters,
+    subscription: Subscription,
+    pacer: Pacer,
+    load: Option<loads::Load>,
+    /// The work of its last run, in small messages.
+    last_cost: usize,
+    /// What the delivery holds of the server's budget for state.
+    memory: Holding,
+    deadline_ns: Option<i64>,
+    /// Its entry in `inactivity_checks`.
+    inactivity_check_ns: Option<i64>,
+    /// Its deletion for inactivity has been proposed.
+    is_expiring: bool,
+    /// The end of a pause that is not told yet.
+    paused_until: Option<Timestamp>,
+    /// Watches the deliver subject of a push consumer.
+    interest: Option<InterestWatch>,
+}
+
+/// Progress for the log, and whom to tell once it is in there.
+#[derive(Default)]
+pub struct Collected {
+    pub progress: Vec<ConsumerProgress>,
+    pub confirmations: Vec<Outgoing>,
+}
+
+impl Collected {
+    pub fn is_empty(&self) -> bool {
+        self.progress.is_empty() && self.confirmations.is_empty()
+    }
+}
+
+impl Consumers {
+    pub fn new(account: String, mailbox: Arc<Mailbox>) -> Consumers {
+        Consumers {
+            account,
+            mailbox,
+            ..Consumers::default()
+        }
+    }
+
+    /// Begins with the consumers the stream has.
+    pub fn load(&mut self, replica: &Replica) {
+        self.ack_stream = super::subscriptions::ack_stream(replica);
+        let names: Vec<String> =
+            replica.read(|machine| machine.consumers().keys().cloned().collect());
+        for name in names {
+            self.open(replica, &name);
+            if let Some((_, consumer)) = self.all.id(&name).and_then(|id| self.all.get_mut(id)) {
+                consumer.delivery.take_over(replica.now_ns());
+            }
+        }
+    }
+
+    fn get(&self, name: &str) -> Option<&Consumer> {
+        Some(self.all.get(self.all.id(name)?)?.1)
+    }
+
+    /// Its count of pending messages may be out of date; see [`Consumers::inspect`].
+    pub fn delivery(&self, name: &str) -> Option<&Delivery> {
+        self.get(name).map(|consumer| &consumer.delivery)
+    }
+
+    /// How many deliveries are over, for each consumer whose replicated state has fewer.
+    pub fn finished(&mut self, replica: &Replica) -> Vec<(String, u64)> {
+        self.touched
+            .order
+            .iter()
+            .for_each(|id| self.unapplied.push(*id));
+        let ids: Vec<u32> = std::iter::from_fn(|| self.unapplied.pop()).collect();
+        replica.read(|machine| {
+            let behind = ids.into_iter().filter_map(|id| {
+                let (name, consumer) = self.all.get(id)?;
+                let count = consumer.delivery.state().finished();
+                (machine.consumers().get(name)?.state.finished() < count).then(|| {
+                    self.unapplied.push(id);
+                    (name.clone(), count)
+                })
+            });
+            behind.collect()
+        })
+    }
+
+    /// How often the stream's configuration has changed under this leader.
+    pub fn config_changes(&self) -> u64 {
+        self.config_changes
+    }
+
+    /// What came of stretches of sources since the last call.
+    pub fn take_copied(&mut self) -> Vec<(String, Option<ApiError>)> {
+        std::mem::take(&mut self.copied)
+    }
+
+    /// Brings the deliveries up to date with what the log changed.
+    pub fn follow(&mut self, replica: &Replica, events: Vec<ChangeEvent>) {
+        if self.has_ended {
+            return;
+        }
+        let mut out = Vec::new();
+        self.with_machine(replica, |_, _| ());
+        for event in events {
+            match event {
+                ChangeEvent::MessagesChanged => {}
+                ChangeEvent::ConsumerChanged(name) => {
+                    let before = self.pause_of(&name);
+                    let is_wide = replica.read(|machine| {
+                        machine
+                            .consumers()
+                            .get(&name)
+                            .is_some_and(|one| one.config.has_wildcards())
+                    });
+                    crate::blocking::run(is_wide && replica.is_large(), || {
+                        self.open(replica, &name)
+                    });
+                    self.tell_pause(replica, &name, before, &mut out);
+                }
+                ChangeEvent::ConsumerDeleted(name) => self.close(replica, &name, &mut out),
+                ChangeEvent::DeadLettersWaiting(name) => self.copy_dead_letters(name),
+                ChangeEvent::BarrierCommitted(name, number) => {
+                    if let Some((_, consumer)) =
+                        self.wake(&name).and_then(|id| self.all.get_mut(id))
+                    {
+                        consumer.delivery.barrier_committed(number);
+                    }
+                }
+                ChangeEvent::ConfigUpdated => self.config_changes += 1,
+                // Pauses end at another stream time.
+                ChangeEvent::ClockSet => self.all.ids().for_each(|id| self.ready.push(id)),
+                ChangeEvent::Copied { source, stalled } => self.copied.push((source, stalled)),
+                ChangeEvent::InterestChanged(name) => {
+                    if let Some(id) = self.all.id(&name) {
+                        self.check_push_interest(replica, id, replica.now_ns());
+                    }
+                }
+            }
+        }
+        if !out.is_empty() {
+            replica.env.bus.publish(&self.account, &out);
+        }
+    }
+
+    fn open(&mut self, replica: &Replica, name: &str) {
+        let now_ns = replica.now_ns();
+        let Some(id) = self.with_machine(replica, |this, machine| {
+            this.attach(replica, machine, name, now_ns)
+        }) else {
+            return;
+        };
+        if self.dead_letters_waiting(name) > 0 {
+            self.copy_dead_letters(name.to_owned());
+        }
+        self.watch_push_interest(replica, id);
+        self.check_push_interest(replica, id, now_ns);
+        self.ready.push(id);
+    }
+
+    fn close(&mut self, replica: &Replica, name: &str, out: &mut Vec<Outgoing>) {
+        let Some(id) = self.all.id(name) else { return };
+        let Some((_, mut consumer)) = self.all.remove(id) else {
+            return;
+        };
+        if let Some(due_ns) = consumer.deadline_ns {
+            self.deadlines.remove(&(due_ns, id));
+        }
+        if let Some(due_ns) = consumer.inactivity_check_ns {
+            self.inactivity_checks.remove(&(due_ns, id));
+        }
+        self.feed
+            .unsubscribe(consumer.subscription, &consumer.filters);
+        if self.all.is_empty() {
+            replica.read(|machine| machine.store().set_journaling(false));
+        }
+        self.reports.consumer_deleted(name);
+        let mut actions = Vec::new();
+        consumer.delivery.end(End::ConsumerDeleted, &mut actions);
+        actions::perform(
+            replica,
+            &consumer.delivery,
+            name,
+            actions,
+            out,
+            &mut self.confirmations,
+        );
+        out.push(crate::replica::advisory::consumer_deleted(replica, name));
+    }
+
+    /// The id of a consumer, which runs in the next round.
+    fn wake(&mut self, name: &str) -> Option<u32> {
+        self.all.id(name).inspect(|id| self.ready.push(*id))
+    }
+
+    /// Starts a consumer again at `seq`, or after its ack floor if that is 0. Returns where it
+    /// starts; `None` if there is no such consumer. Say so to the client with
+    /// [`Consumers::confirm`].
+    pub fn reset(
+        &mut self,
+        replica: &Replica,
+        name: &str,
+        seq: u64,
+    ) -> Option<Result<u64, ApiError>> {
+        let id = self.wake(name)?;
+        if let Err(error) = self.check_no_dead_letters(name, "reset the consumer") {
+            return Some(Err(error));
+        }
+        let now_ns = replica.now_ns();
+        self.with_source(replica, id, |delivery, source| {
+            let start = validate_reset(delivery.config(), delivery.state(), seq, source)?;
+            delivery.reset(now_ns, start, source);
+            if replica.env.level.get() >= Level::V3 {
+                delivery.skip_superseded(now_ns, source);
+            }
+            Ok(start)
+        })
+    }
+
+    /// Has a consumer that was kept for a mirror or source go on with the first message that is not known to
+    /// be stored there, or with an earlier one where the consumer that is asked for now would start.
+    pub fn resume(&mut self, replica: &Replica, name: &str, asked: &ConsumerConfig) {
+        let Some(id) = self.wake(name) else { return };
+        let now_ns = replica.now_ns();
+        self.with_source(replica, id, |delivery, source| {
+            let next_seq = delivery.state().ack_floor().stream_seq + 1;
+            let asked_seq = State::start(asked, source).map_or(next_seq, |state| state.next_seq());
+            delivery.reset(now_ns, next_seq.min(asked_seq), source);
+        });
+    }
+
+    /// Releases blocked keys, and returns how many. Tell the client with [`Consumers::confirm`].
+    pub fn release_keys(
+        &mut self,
+        replica: &Replica,
+        name: &str,
+        request: &ReleaseRequest,
+    ) -> Result<u64, ApiError> {
+        let now_ns = replica.now_ns();
+        let released = self.wake(name).and_then(|id| {
+            self.with_source(replica, id, |delivery, source| {
+                delivery.release(now_ns, request.key.as_deref(), request.retry, source)
+            })
+        });
+        released.unwrap_or(Err(ApiError::CONSUMER_NOT_FOUND))
+    }
+
+    /// Lets another client of a priority group be served. `None` if there is no such consumer,
+    /// false if it has no such group.
+    pub fn unpin(
+        &mut self,
+        replica: &Replica,
+        name: &str,
+        group: &str,
+        out: &mut Vec<Outgoing>,
+    ) -> Option<bool> {
+        let (id, mut actions) = (self.wake(name)?, Vec::new());
+        let is_known = self.all.get_mut(id)?.1.delivery.unpin(group, &mut actions);
+        self.perform(replica, id, actions, out);
+        Some(is_known)
+    }
+
+    /// Suspends deliveries and expiry of a consumer, which need not exist yet.
+    pub(super) fn hold(&mut self, name: &str) {
+        self.held.insert(name.to_owned());
+    }
+
+    /// Ends a hold, if there is one. The consumer's inactivity period starts now.
+    pub(super) fn release(&mut self, name: &str, now_ns: i64) {
+        if self.held.remove(name)
+            && let Some((_, consumer)) = self.wake(name).and_then(|id| self.all.get_mut(id))
+        {
+            consumer.delivery.mark_used(now_ns);
+        }
+    }
+
+    pub(super) fn held(&self) -> &BTreeSet<String> {
+        &self.held
+    }
+
+    /// A consumer's delivery for reporting: up to date, and without the pull requests whose client has gone.
+    pub fn inspect(&mut self, replica: &Replica, name: &str) -> Option<&Delivery> {
+        let id = self.all.id(name)?;
+        if self.with_source(replica, id, |delivery, source| {
+            delivery.drop_abandoned_pulls(source)
+        })? {
+            self.ready.push(id);
+        }
+        Some(&self.all.get(id)?.1.delivery)
+    }
+
+    /// Sends a message once all that happened so far is committed.
+    pub fn confirm(&mut self, message: Outgoing) {
+        self.confirmations.push(message);
+    }
+
+    /// Moves progress out, for the log.
+    pub fn collect(&mut self, replica: &Replica, into: &mut Collected) {
+        let now_ns = std::cell::LazyCell::new(|| replica.now_ns());
+        let is_due = !self.confirmations.is_empty()
+            || self.is_suspended()
+            || self
+                .deferred_until_ns
+                .is_some_and(|due_ns| due_ns <= *now_ns);
+        if is_due {
+            self.deferred_until_ns = None;
+            while let Some(id) = self.deferred.pop() {
+                self.touched.push(id);
+            }
+        }
+        while let Some(id) = self.touched.pop() {
+            let Some((name, consumer)) = self.all.get_mut(id) else {
+                continue;
+            };
+            if !is_due
+                && let Some(delay_ns) = consumer.progress_delay_ns()
+                && replica.read(|machine| machine.config().retention == Retention::Limits)
+            {
+                self.deferred.push(id);
+                let due_ns = *now_ns + delay_ns;
+                self.deferred_until_ns = Some(due_ns.min(self.deferred_until_ns.unwrap_or(due_ns)));
+                continue;
+            }
+            while let Some(progress) = consumer.delivery.take_progress() {
+                self.unapplied.push(id);
+                into.progress.push(ConsumerProgress {
+                    consumer: name.clone(),
+                    progress,
+                });
+            }
+        }
+        into.confirmations.append(&mut self.confirmations);
+    }
+
+    /// When there is work even if nothing arrives.
+    pub fn next_deadline(&self) -> Option<i64> {
+        if self.all.is_empty() || self.is_suspended() {
+            return None;
+        }
+        let timers = [self.deadlines.first(), self.inactivity_checks.first()];
+        let timers = timers.into_iter().flatten().map(|(due_ns, _)| *due_ns);
+        let poll = (!self.polled.is_empty()).then_some(self.next_interest_poll_ns);
+        Some(
+            timers
+                .chain(poll)
+                .chain(self.deferred_until_ns)
+                .min()
+                .unwrap_or(i64::MAX),
+        )
+    }
+
+    /// Ends the waiting pulls, unless the next leader has them.
+    pub fn end(&mut self, replica: &Replica, why: End, out: &mut Vec<Outgoing>) {
+        let (stream, mut actions) = (replica.config(), Vec::new());
+        for id in Vec::from_iter(self.all.ids()) {
+            if let Some((_, mut consumer)) = self.all.remove(id) {
+                let why = match why {
+                    End::LeadershipChange if self.is_handed_over() => continue,
+                    End::LeadershipChange => handover::interruption(&consumer.delivery, &stream),
+                    why => why,
+                };
+                consumer.delivery.end(why, &mut actions);
+            }
+        }
+        for action in actions {
+            if let Action::Status { to, headers, .. } = action {
+                out.push(Outgoing {
+                    headers,
+                    ..Outgoing::new(to, "")
+                });
+            }
+        }
+        if !std::mem::replace(&mut self.has_ended, true) {
+            replica.read(|machine| machine.store().set_journaling(false));
+        }
+    }
+
+    fn perform(
+        &mut self,
+        replica: &Replica,
+        id: u32,
+        actions: Vec<Action>,
+        out: &mut Vec<Outgoing>,
+    ) {
+        if !actions.is_empty()
+            && let Some((name, consumer)) = self.all.get(id)
+        {
+            actions::perform(
+                replica,
+                &consumer.delivery,
+                name,
+                actions,
+                out,
+                &mut self.confirmations,
+            );
+        }
+    }
+}
+
+impl Consumer {
+    /// How long its progress may wait, if it is ordered. Such a reader detects what a new leader repeats.
+    fn progress_delay_ns(&self) -> Option<i64> {
+        let config = self.delivery.config();
+        let is_ordered = config.ack_policy == AckPolicy::None
+            && (config.mem_storage || config.direct)
+            && config.flow_control
+            && config.durable_name.is_empty();
+        is_ordered.then_some(match config.direct {
+            true => DIRECT_PROGRESS_DELAY_NS,
+            false => ORDERED_PROGRESS_DELAY_NS,
+        })
+    }
+
+    fn next_deadline(&self, now_ns: i64) -> Option<i64> {
+        // The end of a pause has an advisory, even if no client waits.
+        let pause_ns = self
+            .paused_until
+            .map(|until| until.0.saturating_sub(self.delivery.wall_ns(0)));
+        let due_ns = self
+            .delivery
+            .next_deadline()
+            .into_iter()
+            .chain(pause_ns)
+            .min()?;
+        let has_slack =
+            self.delivery.config().is_push() && due_ns.saturating_sub(now_ns) >= DISTANT_NS;
+        Some(if has_slack {
+            due_ns.saturating_add(TIMER_SLACK_NS - due_ns % TIMER_SLACK_NS)
+        } else {
+            due_ns
+        })
+    }
+}

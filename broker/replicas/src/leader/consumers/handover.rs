@@ -1,0 +1,209 @@
+//! The consumers' part in a leader change: reporting, suspending and resuming waiting pulls.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use consensus::Role;
+use jetstream::StreamConfig;
+use jetstream::consumer::{Delivery, End, State};
+use tokio::sync::Notify;
+
+use super::Consumers;
+use crate::bus::Outgoing;
+use crate::leader::LocalStream;
+use crate::level::Level;
+use crate::peer::{PullReport, Reader, WaitingPulls};
+use crate::replica::Replica;
+
+/// Pulls of one consumer that are reported in case of a crash. The servers that forwarded the others report them as lost.
+const REPORTED_PULLS_MAX: usize = 1000;
+/// Pulls of one consumer that a transfer carries over. A longer queue is ended with a status.
+const TRANSFERRED_PULLS_MAX: usize = 10_000;
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    #[default]
+    Serving,
+    Suspended,
+    /// Suspended, and the successor has the waiting pulls.
+    HandedOver,
+}
+
+#[derive(Default)]
+pub(super) struct Reports {
+    /// Consumers whose last report may be outdated.
+    changed: BTreeSet<String>,
+    /// Consumers whose last report was not empty.
+    reported: BTreeSet<String>,
+    reporter: Option<Arc<Notify>>,
+}
+
+impl Reports {
+    pub(super) fn pulls_changed(&mut self, name: &str) {
+        if self.changed.is_empty()
+            && let Some(reporter) = &self.reporter
+        {
+            reporter.notify_one();
+        }
+        if !self.changed.contains(name) {
+            self.changed.insert(name.to_owned());
+        }
+    }
+
+    pub(super) fn consumer_deleted(&mut self, name: &str) {
+        self.changed.remove(name);
+        if self.reported.contains(name) {
+            self.pulls_changed(name);
+        }
+    }
+}
+
+/// The status for pulls that cannot be carried over. On nats-server, only a replicated consumer changes its leader.
+pub(super) fn interruption(delivery: &Delivery, stream: &StreamConfig) -> End {
+    match delivery.config().replicas(stream) {
+        1 => End::Interrupted,
+        _ => End::LeadershipChange,
+    }
+}
+
+impl Consumers {
+    /// On a new leader: continues the reported pulls, and notifies `reporter` of changes from now on.
+    pub fn resume_pulls(&mut self, local: &LocalStream, reporter: Arc<Notify>) -> Vec<Outgoing> {
+        self.reports.reporter = Some(reporter);
+        let (replica, mut out) = (&local.replica, Vec::new());
+        let (stream, now_ns) = (replica.config(), replica.now_ns());
+        for waiting in local.remote_pulls.take(|it| it.report.is_some()) {
+            let (Some(id), Some(report)) = (self.wake(&waiting.consumer), waiting.report) else {
+                continue;
+            };
+            let mut actions = Vec::new();
+            self.with_source(replica, id, |delivery, _| {
+                let otherwise = interruption(delivery, &stream);
+                delivery.resume_pulls(
+                    now_ns,
+                    report.pulls,
+                    report.is_final,
+                    otherwise,
+                    &mut actions,
+                );
+            });
+            self.perform(replica, id, actions, &mut out);
+            self.reports.reported.insert(waiting.consumer);
+        }
+        out
+    }
+
+    /// Reports for the consumers whose pulls have changed since the last call.
+    pub(crate) fn take_reports(&mut self, local: &LocalStream) -> Vec<WaitingPulls> {
+        if self.has_ended || self.is_suspended() || self.reports.changed.is_empty() {
+            return Vec::new();
+        }
+        self.report_changed(local, REPORTED_PULLS_MAX)
+    }
+
+    /// Reports for all consumers, while they are suspended. The pulls of a replicated consumer that was asked to step
+    /// down are ended instead, as its clients expect.
+    pub(crate) fn final_reports(
+        &mut self,
+        local: &LocalStream,
+        stepping_down: Option<&str>,
+        out: &mut Vec<Outgoing>,
+    ) -> Vec<WaitingPulls> {
+        let stream = local.replica.config();
+        for id in Vec::from_iter(self.all.ids()) {
+            let Some((name, consumer)) = self.all.get_mut(id) else {
+                continue;
+            };
+            let (delivery, mut actions) = (&mut consumer.delivery, Vec::new());
+            let end = interruption(delivery, &stream);
+            let steps_down = end == End::LeadershipChange && stepping_down == Some(name.as_str());
+            if steps_down || delivery.waiting().count() > TRANSFERRED_PULLS_MAX {
+                delivery.end(end, &mut actions);
+            }
+            self.reports.changed.insert(name.clone());
+            self.perform(&local.replica, id, actions, out);
+        }
+        self.report_changed(local, TRANSFERRED_PULLS_MAX)
+    }
+
+    fn report_changed(&mut self, local: &LocalStream, limit: usize) -> Vec<WaitingPulls> {
+        let Role::Leader { term } = *local.replica.role_changes().borrow() else {
+            return Vec::new();
+        };
+        let version = local
+            .remote_pulls
+            .next_version(term, local.replica.env.now_ns());
+        let group = local.replica.assignment.read().group;
+        let has_snapshots = local.replica.env.level.get() >= Level::V3;
+        let mut reports = Vec::new();
+        for consumer in std::mem::take(&mut self.reports.changed) {
+            let delivery = self.delivery(&consumer);
+            let readers = delivery
+                .filter(|_| !has_snapshots)
+                .into_iter()
+                .flat_map(Delivery::waiting);
+            let readers = readers.take(limit).filter_map(|(reply, expires_ns)| {
+                let reply = std::str::from_utf8(reply).ok()?.to_owned();
+                Some(Reader { reply, expires_ns })
+            });
+            let waiting = WaitingPulls {
+                group,
+                readers: readers.collect(),
+                report: has_snapshots.then(|| PullReport {
+                    version,
+                    is_final: self.is_suspended(),
+                    pulls: delivery
+                        .map(|it| it.snapshot_pulls(limit))
+                        .unwrap_or_default(),
+                }),
+                consumer,
+            };
+            if !waiting.is_empty() {
+                self.reports.reported.insert(waiting.consumer.clone());
+            } else if !self.reports.reported.remove(&waiting.consumer) {
+                continue;
+            }
+            reports.push(waiting);
+        }
+        reports
+    }
+
+    pub(crate) fn suspend(&mut self) {
+        self.phase = Phase::Suspended;
+    }
+
+    pub(crate) fn set_handed_over(&mut self) {
+        self.phase = Phase::HandedOver;
+    }
+
+    /// Serves again after a failed transfer, and withdraws the final reports.
+    pub(crate) fn cancel_suspension(&mut self) {
+        self.phase = Phase::Serving;
+        for name in self.reports.reported.clone() {
+            self.reports.pulls_changed(&name);
+        }
+    }
+
+    pub(super) fn is_suspended(&self) -> bool {
+        self.phase != Phase::Serving
+    }
+
+    pub fn is_handed_over(&self) -> bool {
+        self.phase == Phase::HandedOver
+    }
+
+    /// Whether the replicated state has all deliveries and acks.
+    pub(crate) fn is_progress_applied(&self, replica: &Replica) -> bool {
+        let position = |state: &State| (state.delivered().consumer_seq, state.finished());
+        replica.read(|machine| {
+            self.all
+                .ids()
+                .filter_map(|id| self.all.get(id))
+                .all(|(name, live)| {
+                    let replicated = machine.consumers().get(name);
+                    replicated
+                        .is_none_or(|it| position(&it.state) >= position(live.delivery.state()))
+                })
+        })
+    }
+}

@@ -1,0 +1,167 @@
+//! Copies what the stream mirrors or sources, while this server leads it.
+//!
+//! The rules are in [`jetstream::copier`].
+
+mod external;
+mod schedule;
+mod source;
+
+use std::collections::BTreeMap;
+
+use external::Retired;
+use jetstream::ApiError;
+use jetstream::api::source::SourceInfo;
+use jetstream::copier::{Copier, Setup};
+use schedule::{Key, Schedule};
+use source::Source;
+
+use super::Leadership;
+use crate::replica::Replica;
+
+/// All that is copied into one stream.
+#[derive(Default)]
+pub struct Copying {
+    sources: BTreeMap<Key, Source>,
+    /// The order of the configuration.
+    order: Vec<Key>,
+    schedule: Schedule,
+    retired: Retired,
+    /// Whether the stream has been as far as what it mirrors during this leadership.
+    has_caught_up: bool,
+}
+
+impl Copying {
+    /// Whether the stream neither mirrors nor sources anything.
+    pub fn is_idle(&self) -> bool {
+        self.sources.is_empty() && self.retired.is_empty()
+    }
+
+    /// Copies what the stream's configuration names now.
+    pub fn follow_config(&mut self, replica: &Replica) {
+        let domain = &replica.env.options.domain;
+        let mut before = std::mem::take(&mut self.sources);
+        self.order.clear();
+        for setup in Setup::all(&replica.account(), domain, &replica.config()) {
+            let key = Key::from(setup.source.key());
+            let is_same = before
+                .get(&key)
+                .is_some_and(|it| *it.copier.setup() == setup);
+            let known = is_same.then(|| before.remove(&key)).flatten();
+            let source = known.unwrap_or_else(|| Source::new(replica, setup));
+            self.sources.insert(key.clone(), source);
+            self.schedule.run_at(key.clone(), 0);
+            self.order.push(key);
+        }
+        for source in before.values() {
+            self.retired.add(source.copier.setup());
+        }
+        if self.sources.is_empty() {
+            self.schedule = Schedule::default();
+        }
+    }
+
+    /// The stream was deleted: external origins need not keep anything for it.
+    pub fn release_origins(&mut self, replica: &Replica) {
+        for source in std::mem::take(&mut self.sources).values() {
+            self.retired.add(source.copier.setup());
+        }
+        self.retired.release(replica, &[]);
+    }
+
+    /// Takes the outcomes of the batches that the log has applied.
+    pub fn note(&mut self, replica: &Replica, outcomes: Vec<(String, Option<ApiError>)>) {
+        for (key, stalled) in outcomes {
+            if let Some(source) = self.sources.get_mut(&*key) {
+                source.applied(replica, stalled);
+                self.schedule.run_at(key.into(), 0);
+            }
+        }
+    }
+
+    /// Runs the sources that have work.
+    pub fn run(&mut self, replica: &Replica, leadership: &Leadership) {
+        let now_ns = replica.now_ns();
+        for key in self.schedule.take_due(now_ns) {
+            if let Some(source) = self.sources.get_mut(&key) {
+                let waker = self
+                    .schedule
+                    .waker(key.clone(), leadership.inbox.wake.clone());
+                self.schedule.run_at(key, source.run(replica, &waker));
+            }
+        }
+        if self
+            .retired
+            .next_deadline()
+            .is_some_and(|due_ns| due_ns <= now_ns)
+        {
+            let copiers: Vec<&Copier> = self.sources.values().map(|one| &one.copier).collect();
+            self.retired.release(replica, &copiers);
+        }
+    }
+
+    /// Whether the mirror has caught up since this was last asked; true once in a leadership.
+    pub fn take_caught_up(&mut self) -> bool {
+        if self.has_caught_up {
+            return false;
+        }
+        // A mirror has no other origin.
+        let first = self.sources.values().next().map(|source| &source.copier);
+        self.has_caught_up =
+            first.is_some_and(|copier| copier.setup().is_mirror && copier.has_caught_up());
+        self.has_caught_up
+    }
+
+    /// The direct gets that this stream answers, as what follows `DIRECT.GET.` in their subjects: its
+    /// own, and those of the stream that it mirrors once it has caught up, as far as its configuration
+    /// allows that. A mirror with a filter answers only for subjects of which it has everything.
+    pub fn readable(&self, replica: &Replica) -> Vec<String> {
+        let config = replica.config();
+        let mut readable = Vec::new();
+        let mut all_of = |name: String| readable.extend([format!("{name}.>"), name]);
+        if config.allow_direct {
+            all_of(config.name);
+        }
+        let mirror = config
+            .mirror
+            .filter(|mirror| config.mirror_direct && self.has_caught_up && mirror.is_faithful());
+        match mirror {
+            Some(mirror) if mirror.filter_subject.is_empty() => all_of(mirror.name),
+            Some(mirror) => readable.push(format!("{}.{}", mirror.name, mirror.filter_subject)),
+            None => {}
+        }
+        readable
+    }
+
+    /// When there is work even if nothing arrives.
+    pub fn next_deadline(&self) -> Option<i64> {
+        let deadlines = self.schedule.next_deadline().into_iter();
+        deadlines.chain(self.retired.next_deadline()).min()
+    }
+
+    /// What the API tells of all origins, in the order of the configuration.
+    pub fn infos(&self, replica: &Replica) -> Vec<SourceInfo> {
+        let now_ns = replica.now_ns();
+        let sources = self.order.iter().filter_map(|key| self.sources.get(key));
+        let infos = sources.map(|source| {
+            let (copier, key) = (&source.copier, source.copier.key());
+            let (position, gap) = replica.read(|machine| (machine.position(key), machine.gap(key)));
+            SourceInfo {
+                gap,
+                ..copier.info(now_ns, copier.copied_seq(&position))
+            }
+        });
+        infos.collect()
+    }
+}
+
+/// What this server's own domain is asked for under the subject that it has here: only what clients publish
+/// is mapped.
+fn without_domain(domain: &str, subject: String) -> String {
+    let call = subject
+        .strip_prefix("$JS.")
+        .and_then(|after| after.strip_prefix(domain)?.strip_prefix(".API."));
+    match call {
+        Some(call) => format!("$JS.API.{call}"),
+        None => subject,
+    }
+}

@@ -1,0 +1,128 @@
+//! Direct gets, which every replica answers outside the leader's task.
+//!
+//! A get that needs no waiting is answered on the task that read it. Any other joins its connection's [`lane`], where it
+//! waits for the read [`barrier`] and the disk.
+
+mod answer;
+mod barrier;
+mod lane;
+
+use std::sync::{Arc, Weak};
+
+use answer::Answer;
+use bytes::Bytes;
+use consensus::NodeId;
+use jetstream::consumer::status;
+use tokio::sync::Semaphore;
+
+use super::LocalStream;
+use crate::bus::{Handler, Incoming, Outgoing};
+use crate::level::Level;
+use crate::replica::Replica;
+
+/// Replaces `$JS.API.` in a get that a follower forwards to the leader.
+pub const TO_LEADER: &str = "$JS.LEADER.";
+
+/// Gets of one stream that wait for the disk at once.
+const COLD_GETS_MAX: usize = 64;
+/// Gets of one stream that continue outside their lane: long ones, and those that wait for the archive.
+const LONG_GETS_MAX: usize = 1000;
+
+/// The direct gets that are under way at one replica.
+pub struct Gets {
+    lanes: lane::Lanes,
+    barrier: barrier::Barrier,
+    cold: Semaphore,
+    long: Arc<Semaphore>,
+}
+
+impl Gets {
+    pub(super) fn new(replica: &Replica) -> Gets {
+        Gets {
+            lanes: lane::Lanes::new(replica.memory_share()),
+            barrier: barrier::Barrier::default(),
+            cold: Semaphore::new(COLD_GETS_MAX),
+            long: Arc::new(Semaphore::new(LONG_GETS_MAX)),
+        }
+    }
+
+    pub fn waiting(&self) -> usize {
+        self.lanes.waiting()
+    }
+}
+
+/// Handles `DIRECT.GET.<stream>[.<subject>]`, whatever the replica's role.
+pub struct GetHandler(Weak<LocalStream>);
+
+impl GetHandler {
+    pub fn new(local: &Arc<LocalStream>) -> Arc<GetHandler> {
+        Arc::new(GetHandler(Arc::downgrade(local)))
+    }
+}
+
+impl Handler for GetHandler {
+    fn deliver(&self, message: &Incoming<'_>) {
+        let (Some(local), Some(reply)) = (self.0.upgrade(), message.reply) else {
+            return;
+        };
+        let leadership = local.leadership();
+        let unsettled = leadership.as_ref().and_then(|it| it.inbox.unsettled());
+        let may_answer = unsettled.is_none() && !local.gets.lanes.is_open(message.connection);
+        if may_answer && answer_at_once(&local, leadership.is_some(), message) {
+            return;
+        }
+        if let Err(reason) = lane::enqueue(&local, message, unsettled) {
+            local.replica.memory_share().refuse(reason, 1);
+            let refusal = refusal(reply, "429 Too Many Requests");
+            local.replica.env.bus.publish(message.account, &[refusal]);
+        }
+    }
+
+    fn backpressure(&self) -> Option<budget::Ticket> {
+        self.0.upgrade()?.gets.lanes.backpressure()
+    }
+}
+
+/// Answers or forwards a get, unless that needs a wait or much work.
+fn answer_at_once(local: &LocalStream, is_leader: bool, message: &Incoming<'_>) -> bool {
+    let replica = &*local.replica;
+    if !barrier::is_open(local, is_leader) {
+        return replica.env.level.get() < Level::V3 && forward(replica, message);
+    }
+    let reply = Answer::parse(message)
+        .ok()
+        .and_then(|it| it.try_single(replica));
+    reply
+        .map(|reply| replica.env.bus.publish(message.account, &[reply]))
+        .is_some()
+}
+
+/// Sends a get to the leader. False if that is unreachable, or the get was forwarded before.
+fn forward(replica: &Replica, message: &Incoming<'_>) -> bool {
+    let (Some(call), Some(_)) = (
+        message.subject.strip_prefix(b"$JS.API."),
+        remote_leader(replica),
+    ) else {
+        return false;
+    };
+    let subject = [TO_LEADER.as_bytes(), call].concat();
+    let forwarded = Outgoing {
+        reply: message.reply.map(Bytes::copy_from_slice),
+        headers: Bytes::copy_from_slice(message.headers),
+        ..Outgoing::new(subject, Bytes::copy_from_slice(message.payload))
+    };
+    let missed = replica.env.bus.deliver(message.account, &[forwarded]);
+    missed.is_empty()
+}
+
+fn remote_leader(replica: &Replica) -> Option<NodeId> {
+    let leader = replica.group()?.leader()?;
+    (leader != replica.env.node() && replica.env.peers.is_online(leader)).then_some(leader)
+}
+
+fn refusal(reply: &[u8], status: &str) -> Outgoing {
+    Outgoing {
+        headers: status::line(status),
+        ..Outgoing::new(Bytes::copy_from_slice(reply), "")
+    }
+}

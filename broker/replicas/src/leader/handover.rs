@@ -1,0 +1,145 @@
+//! Transfers a stream's leadership without disturbing the clients of its consumers.
+//!
+//! The leader suspends its deliveries, commits their progress and reports the waiting pulls to its successor. Publishes
+//! continue meanwhile.
+
+use std::time::Duration;
+
+use consensus::{ChangeError, NodeId};
+use tokio::time::timeout;
+
+use super::{Consumers, Leadership, LocalStream};
+use crate::level::Level;
+use crate::peer::{WaitingPulls, rpc};
+
+/// Longest wait for the consumers' progress to commit. The successor repeats deliveries that did not.
+const COMMIT_WAIT_MAX: Duration = Duration::from_millis(500);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Pulls in one request to another server.
+const REQUEST_PULLS_MAX: usize = 10_000;
+
+impl LocalStream {
+    /// Transfers the leadership. `consumer` is the one whose step-down was requested, if any.
+    pub async fn transfer_leader(
+        &self,
+        to: NodeId,
+        consumer: Option<&str>,
+    ) -> Result<NodeId, ChangeError> {
+        let replica = &self.replica;
+        let group = replica.group().ok_or(ChangeError::NoTarget)?;
+        let carries_pulls = replica.env.level.get() >= Level::V3 && to != replica.env.node();
+        let Some(leadership) = self.leadership().filter(|_| carries_pulls) else {
+            return group.transfer_leader(Some(to)).await;
+        };
+        let _only_transfer = leadership.transfer.lock().await;
+        if !replica.is_leader() {
+            // A concurrent transfer came first. Suspending again would end the pulls that it handed over.
+            return group.transfer_leader(Some(to)).await;
+        }
+        let suspension = Suspension::begin(self, &leadership);
+        timeout(COMMIT_WAIT_MAX, suspension.progress_applied())
+            .await
+            .ok();
+        suspension.report(to, consumer).await;
+        let leader = group.transfer_leader(Some(to)).await?;
+        leadership.over().await;
+        Ok(leader)
+    }
+
+    /// The other servers with a replica of the stream.
+    pub fn other_replicas(&self) -> Vec<NodeId> {
+        let here = self.replica.env.node();
+        let assignment = self.replica.assignment.read();
+        assignment.holders().filter(|node| *node != here).collect()
+    }
+}
+
+/// Deliveries continue if this is dropped while the replica still leads.
+struct Suspension<'a> {
+    local: &'a LocalStream,
+    leadership: &'a Leadership,
+    role_count: u64,
+}
+
+impl<'a> Suspension<'a> {
+    fn begin(local: &'a LocalStream, leadership: &'a Leadership) -> Self {
+        let role_count = local.replica.role.count();
+        leadership.with_settled_consumers(&local.replica, Consumers::suspend);
+        Suspension {
+            local,
+            leadership,
+            role_count,
+        }
+    }
+
+    fn with_consumers<T>(&self, work: impl FnOnce(&mut Consumers) -> T) -> T {
+        self.leadership.with_consumers(&self.local.replica, work)
+    }
+
+    fn still_leads(&self) -> bool {
+        self.local.replica.is_leader() && self.local.replica.role.count() == self.role_count
+    }
+
+    async fn progress_applied(&self) {
+        loop {
+            let applied = self.local.replica.log.applied.notified();
+            if self.with_consumers(|it| it.is_progress_applied(&self.local.replica)) {
+                return;
+            }
+            applied.await;
+        }
+    }
+
+    /// Sends the final reports. Any replica may win the election, but only the successor is waited for.
+    async fn report(&self, successor: NodeId, consumer: Option<&str>) {
+        let (local, env) = (self.local, &self.local.replica.env);
+        let mut statuses = Vec::new();
+        let reports = self.with_consumers(|it| it.final_reports(local, consumer, &mut statuses));
+        env.bus.publish(&local.replica.account(), &statuses);
+        for request in report_requests(reports) {
+            let send = |node| rpc::call(&*env.peers, node, &request, REPORT_TIMEOUT);
+            for node in local.other_replicas() {
+                if node != successor {
+                    tokio::spawn(send(node));
+                }
+            }
+            if send(successor).await.is_none() {
+                return;
+            }
+            for waiting in request.told {
+                local.remote_pulls.note(env.node(), waiting);
+            }
+        }
+        if self.still_leads() {
+            self.with_consumers(Consumers::set_handed_over);
+        }
+    }
+}
+
+impl Drop for Suspension<'_> {
+    fn drop(&mut self) {
+        if self.still_leads() {
+            self.local.remote_pulls.clear(self.local.replica.env.node());
+            crate::blocking::lock(&self.leadership.consumers).cancel_suspension();
+            self.leadership.inbox.wake.notify_one();
+        }
+    }
+}
+
+/// Divides reports into requests of a bounded size.
+pub fn report_requests(reports: Vec<WaitingPulls>) -> Vec<rpc::ReportPulls> {
+    let (mut requests, mut count) = (Vec::<rpc::ReportPulls>::new(), 0);
+    for waiting in reports {
+        count += waiting.pull_count();
+        match requests.last_mut() {
+            Some(last) if count <= REQUEST_PULLS_MAX => last.told.push(waiting),
+            _ => {
+                count = waiting.pull_count();
+                requests.push(rpc::ReportPulls {
+                    told: vec![waiting],
+                });
+            }
+        }
+    }
+    requests
+}

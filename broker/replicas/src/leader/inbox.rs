@@ -1,0 +1,628 @@
+//! What clients have sent to a stream's leader and its task has not handled yet.
+//!
+//! Filled on the tasks that read connections, emptied by the stream's own task. Publishes are
+//! copied once, into one buffer for the whole batch, so that a message costs no allocation.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use budget::{Queue, Reason, Share, Ticket};
+use bytes::{Bytes, BytesMut};
+use jetstream::Publish;
+use jetstream::command::{MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
+use jetstream::consumer::status;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::bus::{Bus, Follower, Incoming, Outgoing};
+use crate::env::Ceilings;
+use crate::peer::Forwarded;
+use crate::replica::batch::{PublishBatch, Settled, Unanswered, Unsettled};
+use crate::replica::traces::{Rehearsal, Traces};
+
+/// Most acknowledgements and pull requests waiting for one stream.
+const MAX_WAITING_REQUESTS: usize = 200_000;
+/// Most bytes of them, and of the messages that are only followed.
+const MAX_REQUEST_BYTES: usize = 64 * 1024 * 1024;
+/// Senders wait while a stream has more than this of requests, or of publishes that are not applied yet. The second keeps
+/// a slow disk busy; more would only add latency.
+const REQUEST_WINDOW_BYTES: u64 = 4 * 1024 * 1024;
+const PUBLISH_WINDOW_BYTES: usize = 16 * 1024 * 1024;
+/// Memory that a request takes besides its text.
+const REQUEST_OVERHEAD_BYTES: usize = 192;
+/// Memory that a publish takes besides its text until it is answered: its command, outcome and acknowledgement.
+const PUBLISH_OVERHEAD_BYTES: usize = 512;
+/// Two such publishes share no batch: another command costs less than moving the first to a larger buffer.
+const LARGE_PUBLISH_BYTES: usize = 96 * 1024;
+/// Longest time that [`Inbox::settle`] waits.
+pub const SETTLE_MAX: Duration = Duration::from_secs(2);
+
+/// A message to a consumer of the stream: an acknowledgement, a pull request or a flow control
+/// reply, told apart by its subject.
+#[derive(Debug, Clone)]
+pub struct Request {
+    pub kind: RequestKind,
+    pub subject: Bytes,
+    pub reply: Option<Bytes>,
+    pub headers: Bytes,
+    pub payload: Bytes,
+}
+
+impl Request {
+    pub fn into_forwarded(self) -> Forwarded {
+        Forwarded {
+            subject: self.subject.into(),
+            reply: self.reply.map(Vec::from),
+            headers: self.headers.into(),
+            payload: self.payload.into(),
+        }
+    }
+
+    pub fn new(kind: RequestKind, message: &Incoming<'_>) -> Self {
+        Request {
+            kind,
+            subject: Bytes::copy_from_slice(message.subject),
+            reply: message.reply.map(Bytes::copy_from_slice),
+            headers: Bytes::copy_from_slice(message.headers),
+            payload: match message.payload {
+                b"+ACK" => Bytes::from_static(b"+ACK"),
+                payload => Bytes::copy_from_slice(payload),
+            },
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestKind {
+    Ack,
+    Pull,
+    FlowControl,
+    /// The headers of a publish that exceeded the stream's rate limit.
+    Throttled,
+}
+
+/// The publishes without a reply subject that arrived before a read. Their publishers cannot wait for them.
+pub struct Settlement {
+    settled: Arc<Settled>,
+    arrived: u64,
+    deadline: Instant,
+}
+
+impl Settlement {
+    /// Returns once they are stored or lost, and [`SETTLE_MAX`] after the read's arrival in any case.
+    pub async fn wait(&self) {
+        let settled = async {
+            loop {
+                let grown = self.settled.grown.notified();
+                if self.settled.count.load(Ordering::Acquire) >= self.arrived {
+                    return;
+                }
+                grown.await;
+            }
+        };
+        tokio::time::timeout_at(self.deadline, settled).await.ok();
+    }
+}
+
+pub struct Inbox {
+    /// Most messages that wait to be proposed while the stream is stalled, and most bytes of them.
+    max_messages: usize,
+    max_bytes: usize,
+    queues: Mutex<Queues>,
+    /// Wakes the stream's task when something arrives.
+    pub wake: Arc<Notify>,
+    settled: Arc<Settled>,
+    /// The requests and the rehearsals.
+    requests: Arc<Queue>,
+}
+
+#[derive(Default)]
+struct Queues {
+    /// The batches that are complete: how many publishes each has, and their text.
+    full: VecDeque<(usize, Bytes)>,
+    /// Subject, reply, headers and payload of each publish after those, and how many they are.
+    arena: BytesMut,
+    in_arena: usize,
+    publishes: VecDeque<Lengths>,
+    bytes: usize,
+    traces: Traces,
+    requests: Vec<Request>,
+    rehearsals: Vec<Rehearsal>,
+    /// Publishes without a reply subject so far.
+    unanswered: u64,
+}
+
+struct Lengths {
+    subject: usize,
+    reply: Option<usize>,
+    headers: usize,
+    payload: usize,
+}
+
+impl Lengths {
+    fn total(&self) -> usize {
+        self.subject + self.reply.unwrap_or(0) + self.headers + self.payload
+    }
+}
+
+impl Inbox {
+    pub fn new(ceilings: &Ceilings, memory: &Arc<Share>) -> Self {
+        let window = PUBLISH_WINDOW_BYTES.min(ceilings.max_buffered_bytes).min(
+            ceilings
+                .max_buffered_messages
+                .saturating_mul(PUBLISH_OVERHEAD_BYTES),
+        );
+        Inbox {
+            requests: Queue::new(memory, REQUEST_WINDOW_BYTES),
+            max_messages: ceilings.max_buffered_messages,
+            max_bytes: ceilings.max_buffered_bytes,
+            queues: Mutex::default(),
+            wake: Arc::default(),
+            settled: Arc::new(Settled {
+                queue: Queue::new(memory, window as u64),
+                count: AtomicU64::new(0),
+                grown: Notify::new(),
+            }),
+        }
+    }
+
+    /// What the sender of the last publish has to wait for, if anything.
+    pub fn publish_ticket(&self) -> Option<Ticket> {
+        self.settled.queue.ticket()
+    }
+
+    /// The same for the sender of the last request.
+    pub fn request_ticket(&self) -> Option<Ticket> {
+        self.requests.ticket()
+    }
+
+    /// Takes a publish, also beyond the window. It fails only if senders have stopped waiting, or cannot.
+    pub fn publish(&self, message: &Incoming<'_>) -> Result<(), Reason> {
+        self.add(message, None)
+    }
+
+    /// Takes a publish whose way is followed.
+    pub fn publish_followed(
+        &self,
+        message: &Incoming<'_>,
+        follower: Arc<dyn Follower>,
+    ) -> Result<(), Reason> {
+        self.add(message, Some(follower))
+    }
+
+    fn add(
+        &self,
+        message: &Incoming<'_>,
+        follower: Option<Arc<dyn Follower>>,
+    ) -> Result<(), Reason> {
+        let mut queues = self.queues.lock();
+        let size = size(message);
+        let queue = &self.settled.queue;
+        if queue.is_stalled()
+            && (queues.publishes.len() >= self.max_messages
+                // The other streams of its account must not be congested by it.
+                || queue.bytes() > queue.share().queue_limit() / 4
+                || queues.bytes + size > self.max_bytes && !queues.publishes.is_empty())
+        {
+            return Err(Reason::StreamStalled);
+        }
+        if !queue
+            .try_push((size + message.reply.map_or(0, <[u8]>::len) + PUBLISH_OVERHEAD_BYTES) as u64)
+        {
+            return Err(Reason::QueueMemory);
+        }
+        let first = queues.publishes.is_empty();
+        if let Some(follower) = follower {
+            let position = queues.publishes.len();
+            queues.traces.add(position, follower);
+        }
+        queues.make_space(size + message.reply.map_or(0, <[u8]>::len));
+        queues.unanswered += u64::from(message.reply.is_none());
+        queues.arena.extend_from_slice(message.subject);
+        queues
+            .arena
+            .extend_from_slice(message.reply.unwrap_or_default());
+        queues.arena.extend_from_slice(message.headers);
+        queues.arena.extend_from_slice(message.payload);
+        queues.publishes.push_back(Lengths {
+            subject: message.subject.len(),
+            reply: message.reply.map(<[u8]>::len),
+            headers: message.headers.len(),
+            payload: message.payload.len(),
+        });
+        drop(queues);
+        if first {
+            self.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Takes a request, or tells its sender that too many wait. Any answer would confirm an acknowledgement, so that
+    /// gets none, and its message is delivered again.
+    pub fn request_or_refuse(&self, bus: &dyn Bus, kind: RequestKind, message: &Incoming<'_>) {
+        let Err(reason) = self.request(kind, message) else {
+            return;
+        };
+        self.requests.share().refuse(reason, 1);
+        if kind == RequestKind::Pull
+            && let Some(reply) = message.reply
+        {
+            let headers = status::line("429 Too Many Requests");
+            bus.publish(
+                message.account,
+                &[Outgoing {
+                    headers,
+                    ..Outgoing::new(reply.to_vec(), "")
+                }],
+            );
+        }
+    }
+
+    pub fn request(&self, kind: RequestKind, message: &Incoming<'_>) -> Result<(), Reason> {
+        let request = Request::new(kind, message);
+        let mut queues = self.queues.lock();
+        let count = queues.requests.len();
+        self.count_request(count, message)?;
+        queues.requests.push(request);
+        let first = queues.requests.len() == 1;
+        drop(queues);
+        if first {
+            self.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Takes a publish that is only followed. What arrived before it is stored when it is judged.
+    pub fn rehearse(
+        &self,
+        message: &Incoming<'_>,
+        follower: Arc<dyn Follower>,
+    ) -> Result<(), Reason> {
+        let mut queues = self.queues.lock();
+        let count = queues.rehearsals.len();
+        self.count_request(count, message)?;
+        let after = queues.unanswered;
+        queues.rehearsals.push(Rehearsal {
+            message: Publish {
+                subject: Bytes::copy_from_slice(message.subject),
+                headers: Bytes::copy_from_slice(message.headers),
+                payload: Bytes::copy_from_slice(message.payload),
+            },
+            reply: message.reply.map(Bytes::copy_from_slice),
+            follower,
+            after,
+        });
+        drop(queues);
+        self.wake.notify_one();
+        Ok(())
+    }
+
+    /// Takes the publishes that are only followed and can be judged now.
+    pub fn take_rehearsals(&self) -> Vec<Rehearsal> {
+        let mut queues = self.queues.lock();
+        if queues.rehearsals.is_empty() {
+            return Vec::new();
+        }
+        let settled = self.settled.count.load(Ordering::Acquire);
+        let ready = queues
+            .rehearsals
+            .partition_point(|one| one.after <= settled);
+        let ready: Vec<Rehearsal> = queues.rehearsals.drain(..ready).collect();
+        self.requests.set(queues.request_bytes());
+        ready
+    }
+
+    /// Takes the publishes that make one command; empty if none wait.
+    pub fn take_batch(&self) -> PublishBatch {
+        self.take_while(|_| true)
+    }
+
+    /// The same, but ends before the first publish whose size `fits` rejects.
+    pub fn take_while(&self, mut fits: impl FnMut(usize) -> bool) -> PublishBatch {
+        let mut queues = self.queues.lock();
+        if queues.publishes.is_empty() {
+            return PublishBatch::default();
+        }
+        let (available, mut data) = queues
+            .full
+            .pop_front()
+            .unwrap_or_else(|| queues.close_batch());
+        let sizes = queues.publishes.range(..available).map(Lengths::total);
+        let (count, bytes) = sizes
+            .take_while(|size| fits(*size))
+            .fold((0, 0), |(count, bytes), size| (count + 1, bytes + size));
+        if count < available {
+            let rest = data.split_off(bytes);
+            queues.full.push_front((available - count, rest));
+        }
+        queues.bytes -= bytes;
+        let lengths: Vec<Lengths> = queues.publishes.drain(..count).collect();
+        if queues.publishes.is_empty() {
+            queues.publishes.shrink_to(MAX_BATCH_MESSAGES);
+        }
+        let traces = queues.traces.split_to(count);
+        drop(queues);
+        let mut batch = PublishBatch {
+            publishes: Vec::with_capacity(count),
+            replies: Vec::with_capacity(count),
+            unanswered: Unanswered::default(),
+            traces,
+        };
+        for length in lengths {
+            let subject = data.split_to(length.subject);
+            batch
+                .replies
+                .push(length.reply.map(|reply| data.split_to(reply)));
+            let headers = data.split_to(length.headers);
+            let payload = data.split_to(length.payload);
+            batch.publishes.push(Publish {
+                subject,
+                headers,
+                payload,
+            });
+        }
+        let count = batch.replies.iter().filter(|reply| reply.is_none()).count() as u64;
+        if !batch.publishes.is_empty() {
+            let unsettled = Unsettled {
+                count,
+                bytes: (bytes + batch.publishes.len() * PUBLISH_OVERHEAD_BYTES) as u64,
+                settled: self.settled.clone(),
+                wake: self.wake.clone(),
+            };
+            batch.unanswered._unsettled = Some(Arc::new(unsettled));
+        }
+        batch
+    }
+
+    pub fn take_requests(&self) -> Vec<Request> {
+        let mut queues = self.queues.lock();
+        let ready = std::mem::take(&mut queues.requests);
+        self.requests.set(queues.request_bytes());
+        ready
+    }
+
+    /// What a read that arrives now has to wait for, if anything.
+    pub fn unsettled(&self) -> Option<Settlement> {
+        let arrived = self.queues.lock().unanswered;
+        (self.settled.count.load(Ordering::Acquire) < arrived).then(|| Settlement {
+            settled: self.settled.clone(),
+            arrived,
+            deadline: Instant::now() + SETTLE_MAX,
+        })
+    }
+
+    /// Waits for [`Inbox::unsettled`].
+    pub async fn settle(&self) {
+        if let Some(unsettled) = self.unsettled() {
+            unsettled.wait().await;
+        }
+    }
+
+    /// How many publishes wait, and how many requests.
+    pub fn waiting(&self) -> (usize, usize) {
+        let queues = self.queues.lock();
+        (queues.publishes.len(), queues.requests.len())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        let queues = self.queues.lock();
+        queues.publishes.is_empty() && queues.requests.is_empty()
+    }
+
+    /// Counts a request in, if there is room beside `count` others. The caller holds the lock.
+    fn count_request(&self, count: usize, message: &Incoming<'_>) -> Result<(), Reason> {
+        let added = REQUEST_OVERHEAD_BYTES + size(message) + message.reply.map_or(0, <[u8]>::len);
+        let held = self.requests.bytes() as usize;
+        if count >= MAX_WAITING_REQUESTS || held + added > MAX_REQUEST_BYTES && held > 0 {
+            return Err(Reason::RequestQueue);
+        }
+        match self.requests.try_push(added as u64) {
+            true => Ok(()),
+            false => Err(Reason::QueueMemory),
+        }
+    }
+}
+
+impl Drop for Inbox {
+    /// Releases the senders of what arrived after the leadership had ended.
+    fn drop(&mut self) {
+        while !self.take_batch().publishes.is_empty() {}
+        self.requests.set(0);
+    }
+}
+
+impl Queues {
+    /// The memory of what is left when some were taken, which are few.
+    fn request_bytes(&self) -> u64 {
+        let requests = self.requests.iter().map(|one| {
+            one.subject.len()
+                + one.reply.as_ref().map_or(0, Bytes::len)
+                + one.headers.len()
+                + one.payload.len()
+        });
+        let rehearsals = self.rehearsals.iter().map(|one| one.message.size());
+        let sizes = requests.chain(rehearsals);
+        sizes
+            .map(|size| (REQUEST_OVERHEAD_BYTES + size) as u64)
+            .sum()
+    }
+
+    /// Counts a publish into the open batch, or into a new one. A backlog thus grows without being copied.
+    fn make_space(&mut self, size: usize) {
+        let limit_bytes = match size < LARGE_PUBLISH_BYTES {
+            true => MAX_BATCH_BYTES,
+            false => LARGE_PUBLISH_BYTES + size,
+        };
+        if self.in_arena >= MAX_BATCH_MESSAGES
+            || self.in_arena > 0 && self.arena.len() + size > limit_bytes.min(MAX_BATCH_BYTES)
+        {
+            let batch = self.close_batch();
+            self.arena.reserve(batch.1.len().min(MAX_BATCH_BYTES));
+            self.full.push_back(batch);
+        }
+        self.arena.reserve(size);
+        self.in_arena += 1;
+        self.bytes += size;
+    }
+
+    fn close_batch(&mut self) -> (usize, Bytes) {
+        (
+            std::mem::take(&mut self.in_arena),
+            std::mem::take(&mut self.arena).freeze(),
+        )
+    }
+}
+
+fn size(message: &Incoming<'_>) -> usize {
+    message.subject.len() + message.headers.len() + message.payload.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    fn incoming<'a>(subject: &'a [u8], payload: &'a [u8]) -> Incoming<'a> {
+        Incoming {
+            account: "A",
+            subject,
+            reply: Some(b"r"),
+            headers: b"",
+            payload,
+            connection: 0,
+            trace: None,
+        }
+    }
+
+    #[test]
+    fn a_batch_keeps_order_and_contents() {
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
+        inbox.publish(&incoming(b"a", b"one")).unwrap();
+        inbox.publish(&incoming(b"b", b"two")).unwrap();
+        let batch = inbox.take_batch();
+        let payloads: Vec<_> = batch.publishes.iter().map(|p| &p.payload[..]).collect();
+        assert_eq!(payloads, [b"one", b"two"]);
+        assert_eq!(batch.publishes[1].subject, "b");
+        assert_eq!(batch.replies[1].as_deref(), Some(&b"r"[..]));
+        assert!(inbox.take_batch().publishes.is_empty());
+    }
+
+    #[test]
+    fn the_rest_of_a_divided_batch_precedes_later_publishes() {
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
+        let payloads = |batch: PublishBatch| -> Vec<_> {
+            batch.publishes.into_iter().map(|it| it.payload).collect()
+        };
+        for payload in ["1", "22", "333"] {
+            inbox.publish(&incoming(b"a", payload.as_bytes())).unwrap();
+        }
+        assert_eq!(payloads(inbox.take_while(|size| size < 4)), ["1"]);
+        inbox.publish(&incoming(b"a", b"4")).unwrap();
+        assert_eq!(payloads(inbox.take_batch()), ["22", "333"]);
+        assert_eq!(payloads(inbox.take_batch()), ["4"]);
+        assert_eq!(inbox.settled.queue.bytes(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_waits_for_publishes_that_nobody_is_told_about() {
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
+        let silent = Incoming {
+            reply: None,
+            ..incoming(b"a", b"one")
+        };
+        inbox.publish(&silent).unwrap();
+        let read = inbox.unsettled().expect("the publish");
+        inbox
+            .request(RequestKind::Pull, &incoming(b"pull", b""))
+            .unwrap();
+        let taken = inbox.take_requests();
+        assert_eq!(
+            taken.iter().map(|r| r.kind).collect::<Vec<_>>(),
+            [RequestKind::Pull]
+        );
+        assert!(!inbox.is_empty(), "the publish");
+        let batch = inbox.take_batch();
+        let waiter = batch.unanswered.clone();
+        drop(batch);
+        assert!(read.wait().now_or_never().is_none() && inbox.is_empty());
+        // A later publish does not hold it up.
+        inbox.publish(&silent).unwrap();
+        drop(waiter);
+        assert!(read.wait().now_or_never().is_some());
+    }
+
+    #[test]
+    fn a_read_does_not_wait_for_publishes_that_are_acknowledged() {
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
+        inbox.publish(&incoming(b"a", b"one")).unwrap();
+        assert!(inbox.unsettled().is_none());
+    }
+
+    #[tokio::test]
+    async fn who_asks_the_api_waits_for_publishes_that_nobody_is_told_about() {
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
+        inbox.publish(&incoming(b"a", b"zero")).unwrap();
+        inbox.settle().await;
+        let silent = Incoming {
+            reply: None,
+            ..incoming(b"a", b"one")
+        };
+        inbox.publish(&silent).unwrap();
+        let batch = inbox.take_batch();
+        let mut settle = std::pin::pin!(inbox.settle());
+        tokio::select! {
+            biased;
+            () = settle.as_mut() => panic!("the publish is not stored"),
+            () = tokio::task::yield_now() => {}
+        }
+        drop(batch);
+        tokio::select! {
+            biased;
+            () = settle => {}
+            () = tokio::task::yield_now() => panic!("the publish is stored"),
+        }
+    }
+
+    #[test]
+    fn batches_are_bounded() {
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
+        for _ in 0..MAX_BATCH_MESSAGES + 1 {
+            inbox.publish(&incoming(b"a", b"x")).unwrap();
+        }
+        assert_eq!(inbox.take_batch().publishes.len(), MAX_BATCH_MESSAGES);
+        assert_eq!(inbox.take_batch().publishes.len(), 1);
+        let big = vec![0; MAX_BATCH_BYTES];
+        inbox.publish(&incoming(b"a", &big)).unwrap();
+        inbox.publish(&incoming(b"a", &big)).unwrap();
+        assert_eq!(inbox.take_batch().publishes.len(), 1);
+    }
+
+    #[test]
+    fn a_flood_is_paused_and_refused_only_once_the_stream_has_stalled() {
+        let inbox = Inbox::new(
+            &Ceilings {
+                max_buffered_messages: 2,
+                max_buffered_bytes: 100,
+                ..Ceilings::default()
+            },
+            &budget::Pool::unlimited().share("A"),
+        );
+        let publish = |size: usize| inbox.publish(&incoming(b"a", &vec![0; size]));
+        assert_eq!([publish(1), publish(1), publish(1)], [Ok(()); 3]);
+        let ticket = inbox.publish_ticket().expect("backpressure");
+        assert!(ticket.queue().releases_overdue(Duration::MAX));
+        assert_eq!(publish(1), Err(Reason::StreamStalled));
+        inbox.take_batch();
+        assert!(ticket.is_ready());
+        assert_eq!([publish(200), publish(1)], [Ok(()); 2]);
+        let large = vec![0; MAX_REQUEST_BYTES / 2];
+        let ask = || inbox.request(RequestKind::Pull, &incoming(b"pull", &large));
+        assert_eq!([ask(), ask()], [Ok(()), Err(Reason::RequestQueue)]);
+        assert_eq!(inbox.take_requests().len(), 1);
+        assert_eq!(ask(), Ok(()));
+    }
+}

@@ -1,0 +1,111 @@
+//! Takes a stream's publishes from its inbox: in full batches, or in [turns](crate::turns) while another account needs them.
+
+use tokio::time::Instant;
+
+use super::inbox::Inbox;
+use crate::replica::Replica;
+use crate::replica::batch::PublishBatch;
+use crate::turns::{BYTES_PER_MESSAGE, Turns};
+
+/// A stream that had nothing to store and gets no more publishes than this has publishers that wait for each.
+const INTERACTIVE_MESSAGES_MAX: usize = 4;
+
+pub(super) struct Intake {
+    turns: Turns,
+    /// Since when it waits for its next turn, and until when at most.
+    wait: Option<(Instant, Instant)>,
+}
+
+impl Intake {
+    pub(super) fn new() -> Intake {
+        Intake {
+            turns: Turns::of_stream(),
+            wait: None,
+        }
+    }
+
+    /// If publishes wait for their turn: when that begins, unless the replica applies the last one earlier.
+    pub(super) fn next_turn(&self) -> Option<Instant> {
+        self.wait.map(|(_, until)| until)
+    }
+
+    /// The publishes of the next command, if any may be proposed now.
+    pub(super) fn take(&mut self, replica: &Replica, inbox: &Inbox) -> Option<PublishBatch> {
+        let (waiting, wait) = (inbox.waiting().0, self.wait.take());
+        if waiting == 0 {
+            return None;
+        }
+        let (now, is_idle) = (Instant::now(), replica.publishes_in_flight() == 0);
+        let (contention, share) = (&replica.env.contention, replica.memory_share());
+        if let Some((since, _)) = wait {
+            share.add_paused(now - since);
+        }
+        if is_idle && waiting <= INTERACTIVE_MESSAGES_MAX {
+            let batch = inbox.take_batch();
+            if batch.replies.iter().any(Option::is_some) {
+                contention.note_interactive(share.account(), now);
+            }
+            return Some(batch);
+        }
+        if !contention.affects(share.account(), now) {
+            return Some(inbox.take_batch());
+        }
+        let allowance = self.turns.allowance(now, is_idle);
+        self.wait = allowance.err().map(|until| (now, until));
+        let (allowance, mut work) = (allowance.ok()?, 0);
+        let batch = inbox.take_while(|size_bytes| {
+            let fits = work < allowance;
+            work += usize::from(fits) * (1 + size_bytes / BYTES_PER_MESSAGE);
+            fits
+        });
+        self.turns.spend(work);
+        Some(batch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use jetstream::StreamConfig;
+
+    use super::*;
+    use crate::bus::Incoming;
+    use crate::env::Ceilings;
+    use crate::testing;
+    use crate::turns::TURN_MESSAGES;
+
+    #[tokio::test(start_paused = true)]
+    async fn batches_are_short_only_beside_another_accounts_single_publishes() {
+        let env = testing::env();
+        let assignment = testing::assignment(StreamConfig::default());
+        let replica = Replica::open(env.clone(), assignment).expect("it opens");
+        let inbox = Inbox::new(&Ceilings::default(), replica.memory_share());
+        let (mut intake, contention) = (Intake::new(), &env.contention);
+        let mut next_batch = |count: usize, size_bytes: usize| {
+            let message = Incoming {
+                account: testing::ACCOUNT,
+                subject: b"a",
+                reply: Some(b"r"),
+                headers: b"",
+                payload: &vec![0; size_bytes],
+                connection: 0,
+                trace: None,
+            };
+            (0..count).for_each(|_| inbox.publish(&message).expect("it fits"));
+            let batch = intake.take(&replica, &inbox).expect("its turn");
+            while !inbox.take_batch().publishes.is_empty() {}
+            batch.publishes.len()
+        };
+        assert_eq!(next_batch(100, 1), 100);
+        assert!(!contention.affects("other", Instant::now()));
+        assert_eq!([next_batch(1, 1), next_batch(100, 1)], [1, 100]);
+        assert!(contention.affects("other", Instant::now()));
+
+        contention.note_interactive("other", Instant::now());
+        assert_eq!(next_batch(100, 1), TURN_MESSAGES);
+        assert_eq!(next_batch(8, 64 << 10), 1);
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(next_batch(100, 1), 100);
+    }
+}

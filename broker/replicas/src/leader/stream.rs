@@ -1,0 +1,67 @@
+//! A replica together with its leadership.
+
+use std::sync::Arc;
+
+use jetstream::consumer::End;
+use parking_lot::Mutex;
+
+use super::Leadership;
+use super::direct::Gets;
+use super::remote_pulls::RemotePulls;
+use super::updates::PendingUpdates;
+use crate::replica::Replica;
+
+/// A replica on this server, with the state that only its leader has.
+pub struct LocalStream {
+    pub replica: Arc<Replica>,
+    pub(super) leadership: Mutex<Option<Arc<Leadership>>>,
+
+    pub gets: Gets,
+    pub remote_pulls: RemotePulls,
+    /// Cloned by each pull or ack that is buffered for the next leader.
+    pub buffered: Arc<()>,
+    pub updates: PendingUpdates,
+}
+
+impl LocalStream {
+    pub fn new(replica: Arc<Replica>) -> Arc<LocalStream> {
+        Arc::new(LocalStream {
+            gets: Gets::new(&replica),
+            replica,
+            leadership: Mutex::default(),
+            remote_pulls: RemotePulls::default(),
+            buffered: Arc::default(),
+            updates: PendingUpdates::default(),
+        })
+    }
+
+    /// Present while this replica leads.
+    pub fn leadership(&self) -> Option<Arc<Leadership>> {
+        self.leadership.lock().clone()
+    }
+
+    /// Whether nobody waits for what this server was sent or has proposed.
+    pub fn is_drained(&self) -> bool {
+        self.leadership()
+            .is_none_or(|leadership| leadership.inbox.is_empty())
+            && self.replica.is_settled()
+            && Arc::strong_count(&self.buffered) == 1
+    }
+
+    /// Tells waiting clients why they get nothing more from this server.
+    pub fn end_leadership(&self, why: End) {
+        let Some(leadership) = self.leadership.lock().take() else {
+            return;
+        };
+        self.replica.role.set_mailbox(None);
+        leadership.is_over.send_replace(true);
+        let mut out = Vec::new();
+        crate::blocking::lock(&leadership.consumers).end(&self.replica, why, &mut out);
+        let mut copying = std::mem::take(&mut *leadership.copying.lock());
+        if why == End::ConsumerDeleted {
+            copying.release_origins(&self.replica);
+        }
+        drop(copying);
+        self.replica.env.bus.publish(&self.replica.account(), &out);
+    }
+}

@@ -1,0 +1,284 @@
+//! JetStream's use of the server's memory, and what the other servers of the cluster report about theirs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use budget::{Holding, Pool, Pressure, Purpose, Reason, Share};
+use consensus::NodeId;
+use jetstream::ApiError;
+pub use messages::ReadCache;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::time::Instant;
+
+/// Segment reads that wait for the disk at once, each with a buffer and a thread.
+const DISK_READS_MAX: usize = 128;
+/// Streams that write a short backlog at once, each with a thread.
+const DISK_WRITES_MAX: usize = 32;
+/// A larger read counts as several.
+const DISK_READ_BYTES: usize = 256 << 10;
+/// The checkpoints that run at once take at most this part of the pool, unless one alone needs more.
+const POOL_PER_CHECKPOINTS: u64 = 16;
+/// That part is handed out in so many units.
+const CHECKPOINT_UNITS: u32 = 1024;
+/// A transfer to or from the archive holds a segment in two forms.
+const TRANSFER_BYTES: u64 = 16 << 20;
+/// Uploads and downloads take at most these parts of the pool, unless one alone needs more.
+const POOL_PER_UPLOADS: u64 = 8;
+const POOL_PER_DOWNLOADS: u64 = 4;
+/// In a tiny pool a transfer counts for this part at most, so that two fit the reserve and leave state its room.
+const POOL_PER_TRANSFER_CHARGE: u64 = 11;
+const TRANSFERS_MAX: u64 = 16;
+/// Transfers are charged to this, because a slow bucket must not make a tenant's publishers wait.
+const ARCHIVE_ACCOUNT: &str = "(archive)";
+/// A peer's report holds for this long, unless another replaces it.
+pub const REPORT_LIFETIME: Duration = Duration::from_secs(5);
+
+/// The accounts of one server whose pressure is [`Pressure::Short`] or higher.
+pub type PressureReport = BTreeMap<String, Pressure>;
+
+pub struct Memory {
+    pub pool: Arc<Pool>,
+    /// Decoded frames of encrypted and compressed streams, and regions of plain ones on a slow disk.
+    pub read_cache: Arc<ReadCache>,
+    cache_charge: Holding,
+    disk_reads: Arc<Semaphore>,
+    disk_writes: Semaphore,
+    checkpoints: Semaphore,
+    /// Apart from downloads, since an upload may have to wait for one.
+    uploads: Semaphore,
+    downloads: Semaphore,
+    /// The accounts that were short of memory here when they were last looked at.
+    watched: Mutex<BTreeMap<String, Arc<Share>>>,
+    pub has_watched: Notify,
+    /// The latest report of each peer, if it is not empty, and when it arrived.
+    reports: RwLock<BTreeMap<NodeId, (Instant, PressureReport)>>,
+}
+
+impl Memory {
+    /// The read cache is charged to `cache_account`.
+    pub fn new(pool: Arc<Pool>, cache_account: &str, read_cache: ReadCache) -> Memory {
+        let limit = pool.limit();
+        let slots = |part: u64| {
+            Semaphore::new((limit / part / TRANSFER_BYTES).clamp(1, TRANSFERS_MAX) as usize)
+        };
+        Memory {
+            uploads: slots(POOL_PER_UPLOADS),
+            downloads: slots(POOL_PER_DOWNLOADS),
+            cache_charge: pool.share(cache_account).holding(Purpose::Caches),
+            pool,
+            read_cache: Arc::new(read_cache),
+            disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
+            disk_writes: Semaphore::new(DISK_WRITES_MAX),
+            checkpoints: Semaphore::new(CHECKPOINT_UNITS as usize),
+            watched: Mutex::default(),
+            has_watched: Notify::new(),
+            reports: RwLock::default(),
+        }
+    }
+
+    /// Charges the read cache, and shrinks it if its memory is needed elsewhere.
+    pub fn fit_read_cache(&self) {
+        let ceiling = usize::try_from(self.cache_charge.ceiling()).unwrap_or(usize::MAX);
+        self.cache_charge
+            .set(self.read_cache.fit_into(ceiling) as u64);
+    }
+
+    /// Has the account included in this server's reports, if it is short of memory.
+    pub fn watch(&self, share: &Arc<Share>) {
+        if share.pressure() >= Pressure::Short {
+            let account = share.account().to_owned();
+            self.watched.lock().insert(account, share.clone());
+            self.has_watched.notify_one();
+        }
+    }
+
+    /// What this server has to tell its peers.
+    pub fn own_report(&self) -> PressureReport {
+        let mut watched = self.watched.lock();
+        watched.retain(|_, share| share.pressure() >= Pressure::Short);
+        let pressures = watched
+            .iter()
+            .map(|(name, it)| (name.clone(), it.pressure()));
+        pressures.collect()
+    }
+
+    pub fn set_report(&self, peer: NodeId, report: PressureReport) {
+        let mut reports = self.reports.write();
+        match report.is_empty() {
+            true => reports.remove(&peer),
+            false => reports.insert(peer, (Instant::now(), report)),
+        };
+    }
+
+    /// The highest pressure on an account, here and on the peers that `counts` selects, and the limit that causes it.
+    pub fn pressure(&self, share: &Share, counts: impl Fn(NodeId) -> bool) -> (Pressure, Reason) {
+        let reports = self.reports.read();
+        let reported = reports.iter().filter_map(|(peer, (at, report))| {
+            let pressure = *report.get(share.account())?;
+            (at.elapsed() < REPORT_LIFETIME && counts(*peer)).then_some(pressure)
+        });
+        match (share.pressure(), reported.max()) {
+            (here, Some(elsewhere)) if elsewhere > here => (elsewhere, Reason::ReplicaMemory),
+            (here, _) => (here, share.state_limit()),
+        }
+    }
+
+    /// Waits until a checkpoint that needs this much memory may be written or read. A small one never waits. The wait
+    /// counts as the account's backpressure.
+    pub async fn admit_checkpoint(
+        &self,
+        share: &Share,
+        memory_bytes: u64,
+    ) -> Option<SemaphorePermit<'_>> {
+        let unit_bytes = self.pool.limit() / POOL_PER_CHECKPOINTS / u64::from(CHECKPOINT_UNITS);
+        let units = (memory_bytes / unit_bytes.max(1)).min(CHECKPOINT_UNITS.into());
+        if units == 0 {
+            return None;
+        }
+        let since = Instant::now();
+        let permit = self.checkpoints.acquire_many(units as u32).await;
+        share.add_paused(since.elapsed());
+        permit.ok()
+    }
+
+    /// Waits until an object may be written or verified. Its memory is charged until the result is dropped.
+    pub(crate) async fn admit_upload(&self) -> (SemaphorePermit<'_>, Holding) {
+        self.admit_transfer(&self.uploads).await
+    }
+
+    /// The same for bringing a segment back.
+    pub(crate) async fn admit_download(&self) -> (SemaphorePermit<'_>, Holding) {
+        self.admit_transfer(&self.downloads).await
+    }
+
+    /// The wait for a slot counts as backpressure on [`ARCHIVE_ACCOUNT`].
+    async fn admit_transfer<'a>(&self, slots: &'a Semaphore) -> (SemaphorePermit<'a>, Holding) {
+        let (share, since) = (self.pool.share(ARCHIVE_ACCOUNT), Instant::now());
+        let permit = match slots.try_acquire() {
+            Ok(permit) => permit,
+            Err(_) => {
+                let permit = slots.acquire().await;
+                share.add_paused(since.elapsed());
+                permit.expect("the semaphore is never closed")
+            }
+        };
+        let memory = share.holding(Purpose::Queues);
+        memory.set(TRANSFER_BYTES.min(self.pool.limit() / POOL_PER_TRANSFER_CHARGE));
+        (permit, memory)
+    }
+
+    pub(crate) fn try_admit_disk_write(&self) -> Option<SemaphorePermit<'_>> {
+        self.disk_writes.try_acquire().ok()
+    }
+
+    /// Waits until a disk read of this size may begin.
+    pub(crate) async fn admit_disk_read(&self, size_bytes: usize) -> OwnedSemaphorePermit {
+        let permit = self
+            .disk_reads
+            .clone()
+            .acquire_many_owned(slots(size_bytes));
+        permit.await.expect("the semaphore is never closed")
+    }
+
+    /// The same, if it may begin now.
+    pub(crate) fn try_admit_disk_read(&self, size_bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.disk_reads
+            .clone()
+            .try_acquire_many_owned(slots(size_bytes))
+            .ok()
+    }
+}
+
+fn slots(size_bytes: usize) -> u32 {
+    size_bytes
+        .div_ceil(DISK_READ_BYTES)
+        .clamp(1, DISK_READS_MAX) as u32
+}
+
+impl Default for Memory {
+    fn default() -> Memory {
+        Memory::new(Pool::unlimited(), "", ReadCache::default())
+    }
+}
+
+/// The buffers of a replica, measured on idle streams that were written to. In a cluster, most of it is the Raft group.
+pub fn idle_stream_bytes(is_clustered: bool) -> u64 {
+    match is_clustered {
+        true => 128 << 10,
+        false => 48 << 10,
+    }
+}
+
+/// Records that a limit has refused `count` operations of an account, and returns the error for their senders.
+#[cold]
+pub fn refuse(share: &Share, reason: Reason, count: usize) -> ApiError {
+    share.refuse(reason, count);
+    match reason {
+        // nats-server has no such limits, so its text alone would not tell which one is meant.
+        Reason::Memory | Reason::ReplicaMemory | Reason::StateQuota => {
+            let error = ApiError::MEMORY_RESOURCES_EXCEEDED;
+            let description = format!("{}: {}", error.description, reason.cause()).into();
+            ApiError {
+                description,
+                ..error
+            }
+        }
+        Reason::AccountStorage => ApiError::ACCOUNT_RESOURCES_EXCEEDED,
+        Reason::ServerStorage => ApiError::INSUFFICIENT_RESOURCES,
+        Reason::DiskFull => ApiError::STORAGE_RESOURCES_EXCEEDED,
+        Reason::MessageIds => {
+            ApiError::stream_store_failed("too many message ids in the duplicate window")
+        }
+        _ => ApiError::STREAM_TOO_MANY_REQUESTS,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_large_checkpoint_runs_alone_and_small_ones_together() {
+        let memory = Memory::new(Pool::new(256 << 20), "", ReadCache::default());
+        let share = memory.pool.share("A");
+        let admit =
+            |bytes| futures::FutureExt::now_or_never(memory.admit_checkpoint(&share, bytes));
+        let small = [admit(4 << 20), admit(4 << 20)];
+        assert!(small.iter().all(Option::is_some) && admit(1 << 30).is_none());
+        drop(small);
+        let large = admit(1 << 30);
+        assert!(large.is_some() && admit(4 << 20).is_none() && admit(1000).is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_current_report_of_a_replicas_server_counts() {
+        let memory = Memory::default();
+        let [full, other] = ["full", "other"].map(|account| memory.pool.share(account));
+        memory.set_report(NodeId(2), [("full".to_owned(), Pressure::Exhausted)].into());
+        let on = |share, node| memory.pressure(share, |peer| peer == NodeId(node));
+        assert_eq!(on(&full, 2), (Pressure::Exhausted, Reason::ReplicaMemory));
+        assert_eq!([on(&full, 3).0, on(&other, 2).0], [Pressure::None; 2]);
+        tokio::time::advance(REPORT_LIFETIME).await;
+        assert_eq!(on(&full, 2).0, Pressure::None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn archive_transfers_are_charged_and_wait_for_one_another() {
+        use futures::FutureExt;
+
+        let memory = Memory::new(Pool::new(176 << 20), "", ReadCache::default());
+        let first = [memory.admit_download().await, memory.admit_download().await];
+        assert!(memory.admit_download().now_or_never().is_none());
+        let _upload = memory.admit_upload().await;
+        assert_eq!(memory.pool.used(), 3 * TRANSFER_BYTES);
+        let (share, second) = (memory.pool.share(ARCHIVE_ACCOUNT), Duration::from_secs(1));
+        let finish = async {
+            tokio::time::advance(second).await;
+            drop(first);
+        };
+        let _third = futures::join!(memory.admit_download(), finish);
+        assert_eq!(share.paused(), second);
+    }
+}

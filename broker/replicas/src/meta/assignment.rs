@@ -1,0 +1,187 @@
+//! A stream's place in the cluster.
+
+use std::collections::BTreeSet;
+
+use consensus::NodeId;
+use jetstream::StreamConfig;
+use jetstream::config::{Placement, stored};
+use serde::{Deserialize, Serialize};
+use storage::wal::GroupId;
+
+use super::{Departure, Ownership};
+
+/// What a stream is known by: its account and its name.
+pub type StreamKey = (String, String);
+
+/// A stream and the servers that hold it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Assignment {
+    pub account: String,
+    #[serde(with = "stored")]
+    pub config: StreamConfig,
+    pub group: u64,
+    /// Counts the updates at feature level 3 and above.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub version: u64,
+    pub replicas: Vec<NodeId>,
+    /// The replicas the stream's group began with; replicas added later join it.
+    pub founders: Vec<NodeId>,
+    pub created_ns: i64,
+    /// The change of servers that is under way.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving: Option<Move>,
+    /// The stream begins as a backup that a client sends.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
+    /// What the configuration was before its first change; see [`Assignment::first_config`].
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        with = "stored::optional"
+    )]
+    pub changed_from: Option<Box<StreamConfig>>,
+    /// Only in a super-cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ownership: Option<Ownership>,
+}
+
+fn is_zero(version: &u64) -> bool {
+    *version == 0
+}
+
+/// A change of servers that the stream's leader has not finished.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Move {
+    pub begun_ns: i64,
+    /// Servers that held the stream before. They hold it until the others have it.
+    pub leaving: Vec<NodeId>,
+    /// What cancelling goes back to; nothing if a server's state made the stream move.
+    pub origin: Option<Origin>,
+}
+
+/// How a stream was placed before it was moved.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Origin {
+    pub replicas: Vec<NodeId>,
+    pub num_replicas: i64,
+    pub placement: Option<Placement>,
+}
+
+impl Origin {
+    pub fn of(stream: &Assignment) -> Origin {
+        Origin {
+            replicas: stream.replicas.clone(),
+            num_replicas: stream.config.num_replicas,
+            placement: stream.config.placement.clone(),
+        }
+    }
+}
+
+impl Assignment {
+    pub fn for_mqtt(&self) -> mqtt::capture::Stream {
+        mqtt::capture::Stream {
+            name: self.config.name.as_str().into(),
+            group: self.group,
+            created_ns: self.created_ns,
+        }
+    }
+
+    /// The servers that hold the stream: its replicas, then those that it is about to leave.
+    pub fn holders(&self) -> impl Iterator<Item = NodeId> {
+        let leaving = self.moving.iter().flat_map(|moving| &moving.leaving);
+        self.replicas.iter().chain(leaving).copied()
+    }
+
+    pub fn is_held_by(&self, node: NodeId) -> bool {
+        self.holders().any(|holder| holder == node)
+    }
+
+    /// Whether it counts towards `max_ha_assets`. It does while a scale-down can still be cancelled.
+    pub fn counts_as_replicated(&self) -> bool {
+        let origin = self.moving.as_ref().and_then(|it| it.origin.as_ref());
+        self.config.num_replicas > 1 || origin.is_some_and(|it| it.num_replicas > 1)
+    }
+
+    /// The same stream on other servers; a proposal for [`MetaCommand::UpdateStream`].
+    pub fn moved_to(self, replicas: Vec<NodeId>, now_ns: i64, origin: Option<Origin>) -> Self {
+        let moving = Some(Move {
+            begun_ns: now_ns,
+            leaving: Vec::new(),
+            origin,
+        });
+        Assignment {
+            replicas,
+            moving,
+            ..self
+        }
+    }
+
+    /// What is under way once `new` takes the place of this. A move goes on until the stream's
+    /// leader reports that the members are those assigned, also when it was taken back.
+    fn next_move(&self, new: &Assignment) -> Option<Move> {
+        let set = |nodes: &[NodeId]| nodes.iter().copied().collect::<BTreeSet<_>>();
+        if self.moving.is_none() && set(&self.replicas) == set(&new.replicas) {
+            return None;
+        }
+        let first = self.moving.as_ref().or(new.moving.as_ref());
+        Some(Move {
+            leaving: self
+                .holders()
+                .filter(|node| !new.replicas.contains(node))
+                .collect(),
+            ..first.cloned().unwrap_or_default()
+        })
+    }
+
+    /// The same stream with the configuration and the replicas of `new`.
+    pub fn changed_to(&self, new: Assignment) -> Assignment {
+        Assignment {
+            moving: self.next_move(&new),
+            changed_from: Some(Box::new(self.first_config().clone())),
+            config: new.config,
+            replicas: new.replicas,
+            ..self.clone()
+        }
+    }
+
+    /// The configuration with which the stream's group began. The log has the later ones, each behind
+    /// what was done under the one before.
+    pub fn first_config(&self) -> &StreamConfig {
+        self.changed_from.as_deref().unwrap_or(&self.config)
+    }
+
+    /// Why this server cannot serve the stream, if a newer one created or changed it.
+    pub fn unsupported(&self) -> Option<String> {
+        let unsupported = self.config.unsupported();
+        unsupported.or_else(|| self.first_config().unsupported())
+    }
+
+    /// Its move to another cluster.
+    pub fn departure(&self) -> Option<&Departure> {
+        match &self.ownership {
+            Some(Ownership::Leaving(departure)) => Some(departure),
+            _ => None,
+        }
+    }
+
+    pub fn is_arriving(&self) -> bool {
+        matches!(self.ownership, Some(Ownership::Arriving { .. }))
+    }
+
+    pub fn is_changing_cluster(&self) -> bool {
+        self.is_arriving() || self.departure().is_some()
+    }
+
+    /// Why this cluster does not serve the stream, if it does not.
+    pub fn suspension(&self) -> Option<String> {
+        self.ownership.as_ref()?.suspension()
+    }
+
+    pub fn key(&self) -> StreamKey {
+        (self.account.clone(), self.config.name.clone())
+    }
+
+    pub fn group_id(&self) -> GroupId {
+        GroupId(self.group)
+    }
+}

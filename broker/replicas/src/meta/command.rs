@@ -1,0 +1,201 @@
+//! Changes of the meta group's state, and what they did.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use consensus::NodeId;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::directory::DirectoryChange;
+use super::{Assignment, Ownership, ServerFacts, StreamKey};
+use crate::executions::RequestId;
+use crate::level::Level;
+
+/// Where to send the answer of an API request once its command is applied.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplyTo {
+    pub account: String,
+    pub subject: String,
+    /// Older releases ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<RequestId>,
+    /// Who asks, as the server describes clients.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub client: Value,
+    /// What is told about the request once it is answered, if somebody listens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit: Option<Box<Audit>>,
+}
+
+/// A change of the meta state. Every change goes through the group's log as JSON: they are rare.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "snake_case")]
+pub enum MetaCommand {
+    PutServer {
+        node: NodeId,
+        facts: ServerFacts,
+    },
+    RemoveServer {
+        node: NodeId,
+    },
+    AddStream {
+        stream: Box<Assignment>,
+        reply: Option<ReplyTo>,
+    },
+    UpdateStream {
+        stream: Box<Assignment>,
+        reply: Option<ReplyTo>,
+    },
+    RemoveStream {
+        account: String,
+        name: String,
+        reply: Option<ReplyTo>,
+    },
+    /// The members of the stream's group are those assigned: whoever else holds it lets it go.
+    FinishMove {
+        account: String,
+        name: String,
+        group: u64,
+        replicas: Vec<NodeId>,
+    },
+    /// The server is to be emptied, or not any more.
+    SetEvacuating {
+        node: NodeId,
+        evacuating: bool,
+    },
+    /// Begins or cancels a server's removal, which [`MetaCommand::RemoveServer`] ends. Needs feature level 3.
+    SetRetiring {
+        node: NodeId,
+        retiring: bool,
+    },
+    /// These stores are lost for good, and may never take part again. Needs feature level 2.
+    FenceStores {
+        nodes: BTreeSet<NodeId>,
+    },
+    /// Every member supports this feature level.
+    RaiseLevel {
+        level: Level,
+    },
+    /// Needs feature level 2.
+    ChangeDirectory {
+        token: u64,
+        change: DirectoryChange,
+    },
+    /// Needs feature level 2.
+    SetOwnership {
+        account: String,
+        name: String,
+        ownership: Option<Ownership>,
+    },
+}
+
+impl MetaCommand {
+    pub fn encode(&self) -> Bytes {
+        // Serialising plain data with string keys cannot fail.
+        Bytes::from(serde_json::to_vec(self).unwrap_or_default())
+    }
+
+    pub fn decode(command: &[u8]) -> Result<Self, serde_json::Error> {
+        match serde_json::from_slice(command)? {
+            MetaCommand::RaiseLevel { level } if level > Level::NEWEST => Err(
+                serde::de::Error::custom(format!("unsupported feature level {level}")),
+            ),
+            command => Ok(command),
+        }
+    }
+
+    /// Whether every server will be able to read it. What is in the log stays there.
+    pub fn is_readable(&self) -> bool {
+        MetaCommand::decode(&self.encode()).is_ok()
+    }
+
+    /// Who is told of the outcome.
+    pub fn reply(&self) -> Option<&ReplyTo> {
+        match self {
+            MetaCommand::AddStream { reply, .. }
+            | MetaCommand::UpdateStream { reply, .. }
+            | MetaCommand::RemoveStream { reply, .. } => reply.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// The stream that is changed, if it is one.
+    pub fn stream(&self) -> Option<StreamKey> {
+        match self {
+            MetaCommand::AddStream { stream, .. } | MetaCommand::UpdateStream { stream, .. } => {
+                Some(stream.key())
+            }
+            MetaCommand::RemoveStream { account, name, .. }
+            | MetaCommand::SetOwnership { account, name, .. }
+            | MetaCommand::FinishMove { account, name, .. } => {
+                Some((account.clone(), name.clone()))
+            }
+            MetaCommand::PutServer { .. }
+            | MetaCommand::RemoveServer { .. }
+            | MetaCommand::SetRetiring { .. }
+            | MetaCommand::FenceStores { .. }
+            | MetaCommand::RaiseLevel { .. }
+            | MetaCommand::ChangeDirectory { .. }
+            | MetaCommand::SetEvacuating { .. } => None,
+        }
+    }
+}
+
+/// What an applied command changed, for the server that runs the assigned streams. It looks at that
+/// later, when another stream may have the name: the group tells which one is meant.
+#[derive(Debug, Clone, PartialEq)]
+pub enum MetaEvent {
+    ServerChanged,
+    ServerRemoved(NodeId),
+    DirectoryChanged,
+    OwnershipChanged(StreamKey),
+    Added {
+        key: StreamKey,
+        group: u64,
+        reply: Option<ReplyTo>,
+    },
+    /// The stream exists already; its leader or the meta leader answers.
+    AddRefused {
+        key: StreamKey,
+        identical: bool,
+        reply: Option<ReplyTo>,
+    },
+    Updated {
+        key: StreamKey,
+        group: u64,
+        reply: Option<ReplyTo>,
+    },
+    Removed {
+        stream: Box<Assignment>,
+        reply: Option<ReplyTo>,
+    },
+    /// The stream's move may be over.
+    Moved(StreamKey),
+    /// An update or removal named a stream that is not there.
+    Missing {
+        key: StreamKey,
+        reply: Option<ReplyTo>,
+    },
+}
+
+impl MetaEvent {
+    /// The stream whose assignment may have changed.
+    pub fn stream(&self) -> Option<StreamKey> {
+        match self {
+            MetaEvent::Added { key, .. }
+            | MetaEvent::Updated { key, .. }
+            | MetaEvent::Moved(key)
+            | MetaEvent::OwnershipChanged(key) => Some(key.clone()),
+            MetaEvent::Removed { stream, .. } => Some(stream.key()),
+            _ => None,
+        }
+    }
+}
+
+/// A request that was not answered when it came.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Audit {
+    pub subject: String,
+    pub request: String,
+}

@@ -1,0 +1,112 @@
+//! What one server passes to another on behalf of clients.
+
+use std::time::Duration;
+
+use jetstream::consumer::PullSnapshot;
+use serde::{Deserialize, Serialize};
+
+use crate::bus::Incoming;
+
+/// Names a batch of one stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchId {
+    /// The start of the server that forwards it.
+    pub start: u64,
+    pub number: u64,
+}
+
+/// A message on its way to the next leader.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Forwarded {
+    pub subject: Vec<u8>,
+    pub reply: Option<Vec<u8>>,
+    pub headers: Vec<u8>,
+    pub payload: Vec<u8>,
+}
+
+impl Forwarded {
+    pub fn copy(message: &Incoming<'_>) -> Forwarded {
+        Forwarded {
+            subject: message.subject.to_vec(),
+            reply: message.reply.map(<[u8]>::to_vec),
+            headers: message.headers.to_vec(),
+            payload: message.payload.to_vec(),
+        }
+    }
+
+    pub fn as_incoming<'a>(&'a self, account: &'a str) -> Incoming<'a> {
+        Incoming {
+            account,
+            subject: &self.subject,
+            reply: self.reply.as_deref(),
+            headers: &self.headers,
+            payload: &self.payload,
+            connection: 0,
+            trace: None,
+        }
+    }
+}
+
+/// A request on its way to the next leader.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ForwardedRequest {
+    pub account: String,
+    pub request: Forwarded,
+    /// How long its client still waits for the answer.
+    pub patience: Duration,
+    /// How often it was relayed between clusters.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub hops: u8,
+}
+
+/// What identifies a request beside its reply subject, which a client of any account can copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestKey {
+    pub account: String,
+    pub subject: String,
+}
+
+/// Who waits at one consumer.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct WaitingPulls {
+    /// Of the stream.
+    pub group: u64,
+    pub consumer: String,
+    /// Empty from feature level 3.
+    pub readers: Vec<Reader>,
+    /// Only from feature level 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub report: Option<PullReport>,
+}
+
+impl WaitingPulls {
+    pub fn is_empty(&self) -> bool {
+        self.readers.is_empty() && self.report.as_ref().is_none_or(|it| it.pulls.is_empty())
+    }
+
+    pub(crate) fn pull_count(&self) -> usize {
+        self.readers.len() + self.report.as_ref().map_or(0, |it| it.pulls.pull_count())
+    }
+}
+
+/// A consumer's waiting pulls, with all that the next leader needs to continue them.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PullReport {
+    /// The leader's term and a serial number, which order the reports of one stream.
+    pub version: (u64, u64),
+    /// The leader has suspended its deliveries for a transfer. The reports of this version replace all earlier ones.
+    pub(crate) is_final: bool,
+    pub pulls: PullSnapshot,
+}
+
+/// A pull request that waits.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Reader {
+    pub reply: String,
+    /// Nanoseconds since 1970.
+    pub expires_ns: Option<i64>,
+}
+
+fn is_zero(hops: &u8) -> bool {
+    *hops == 0
+}

@@ -1,0 +1,355 @@
+//! Peer RPCs. Each is a type that names its reply, so caller and handler cannot disagree.
+//!
+//! A request is a JSON object whose field `ask` has its name, and a reply is JSON. Only [`StoreDeadLetters`] and
+//! [`StoreCaptured`] have binary requests. Names and fields are part of the released peer protocol.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::formation::ClusterId;
+use consensus::{DiskFault, NodeId, Release};
+use jetstream::codec::{Damaged, Reader, Writer};
+use jetstream::command::{DeadLetterBatch, MAX_BATCH_MESSAGES};
+use jetstream::{ApiError, Publish, config};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
+
+use super::{
+    AccountReport, BatchId, DeadLetterReceipt, Exclusion, Forwarded, ForwardedRequest,
+    GroupReports, LogEnd, MessageCopy, RequestKey, Space, WaitingPulls,
+};
+use crate::env::PeerCalls;
+use crate::level::Level;
+use crate::memory::PressureReport;
+use crate::meta::ServerFacts;
+use crate::meta::allowance::TierUsage;
+
+/// Longest reason in an [`UnsupportedRpc`], in characters; a reason may quote the request.
+const REASON_CHARS_MAX: usize = 120;
+
+/// A request that this release does not know or cannot parse.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("unsupported peer RPC: {0}")]
+pub struct UnsupportedRpc(String);
+
+impl UnsupportedRpc {
+    pub fn new(reason: impl ToString) -> Self {
+        UnsupportedRpc(reason.to_string().chars().take(REASON_CHARS_MAX).collect())
+    }
+}
+
+/// A request to another server of the cluster.
+pub trait Rpc {
+    type Reply: Serialize + DeserializeOwned + Send + 'static;
+
+    fn encode(&self) -> Bytes;
+
+    /// Encodes the handler's reply.
+    fn reply(&self, reply: Self::Reply) -> Bytes {
+        json(&reply)
+    }
+}
+
+/// Calls a peer. `None` if it does not reply in time, or does not support the request.
+pub fn call<R: Rpc>(
+    peers: &dyn PeerCalls,
+    to: NodeId,
+    request: &R,
+    timeout: Duration,
+) -> impl Future<Output = Option<R::Reply>> + Send + use<R> {
+    let reply = peers.call(to, request.encode(), timeout);
+    async move { serde_json::from_slice(&reply.await?).ok() }
+}
+
+fn json(value: &impl Serialize) -> Bytes {
+    // Plain data with string or integer keys always serializes.
+    serde_json::to_vec(value).unwrap_or_default().into()
+}
+
+/// Declares each request's type, its [`Rpc`] implementation and its variant of [`Request`].
+macro_rules! rpcs {
+    ($(
+        $(#[$doc:meta])*
+        $wire:literal: $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),* $(,)? } -> $reply:ty;
+    )*) => {
+        $(
+            $(#[$doc])*
+            #[derive(Debug, Clone, Serialize, Deserialize)]
+            #[serde(tag = "ask", rename = $wire)]
+            pub struct $name { $($(#[$attribute])* pub $field: $type),* }
+
+            impl Rpc for $name {
+                type Reply = $reply;
+
+                fn encode(&self) -> Bytes {
+                    json(self)
+                }
+            }
+        )*
+
+        /// Any request, as its receiver decodes it.
+        #[derive(Debug, Deserialize)]
+        #[serde(tag = "ask")]
+        pub enum Request {
+            $(#[serde(rename = $wire)] $name($name),)*
+            #[serde(skip)]
+            StoreDeadLetters(StoreDeadLetters),
+            #[serde(skip)]
+            StoreCaptured(StoreCaptured),
+        }
+
+        impl Request {
+            pub fn encode(&self) -> Bytes {
+                match self {
+                    $(Request::$name(request) => request.encode(),)*
+                    Request::StoreDeadLetters(request) => request.encode(),
+                    Request::StoreCaptured(request) => request.encode(),
+                }
+            }
+        }
+    };
+}
+
+rpcs! {
+    /// Delivers a message of the bootstrap and join protocol.
+    "formation": Formation { message: Vec<u8> } -> ();
+    /// Reports a server's name, tags and capacity to the meta leader.
+    "facts": ReportFacts { node: NodeId, facts: ServerFacts } -> ();
+    /// Announces that the caller is shutting down, so that no leadership is transferred to it.
+    "leaving": Leaving {} -> ();
+    /// Whether the callee has lost its connection to `node`.
+    "misses": IsUnreachable { node: NodeId } -> bool;
+    /// The highest feature level that the callee accepts. A level 1 server does not support this.
+    "level": AcceptedLevel {} -> Level;
+    /// The callee's own clock in Unix nanoseconds, unless that is likely to be wrong.
+    "time": Time {} -> Option<i64>;
+    /// The time that the callee goes by, without steps that are on probation. Only from feature level 3.
+    "trusted_time": TrustedTime {} -> i64;
+    /// The meta group's read index; `None` unless the callee is its leader.
+    "meta_index": MetaReadIndex {} -> Option<u64>;
+    /// Whether the caller, which has this name, is no longer a member of its cluster. Only from feature level 3.
+    "excluded": IsExcluded { cluster: ClusterId, name: String } -> Option<Exclusion>;
+    /// The state of the groups that `node` belongs to, for the safe-to-stop check.
+    "reliance": ReportGroups { node: NodeId } -> GroupReports;
+
+    /// The infos of the account's streams that the callee leads; all of them if `names` is empty.
+    "stream_infos": StreamInfos { account: String, names: Vec<String> } -> Vec<Value>;
+    /// The account's usage in the streams that the callee leads.
+    "usage": AccountUsage { account: String } -> AccountReport;
+    /// Reports every account's usage in the streams that the caller leads.
+    "all_usage": ReportUsage {
+        #[serde(deserialize_with = "usage_by_account")]
+        accounts: BTreeMap<String, TierUsage>,
+    } -> ();
+    /// Reports the accounts whose usage has changed; an empty usage removes one. `serial` counts these reports since
+    /// the last [`ReportUsage`]. False if the callee has missed one. Only from feature level 3.
+    "usage_changes": ReportUsageChanges {
+        serial: u64,
+        #[serde(deserialize_with = "usage_by_account")]
+        accounts: BTreeMap<String, TierUsage>,
+    } -> bool;
+    /// Reports the accounts that are short of memory on the caller, in place of its last such report.
+    "pressure": ReportPressure { accounts: PressureReport } -> ();
+    /// Reports the fault of the caller's disk. It is repeated while it lasts.
+    "disk": ReportDisk { fault: Option<DiskFault> } -> ();
+    /// The callee's free space, and the size of its replicas of these groups. Only from feature level 3.
+    "space": ReportSpace { groups: Vec<u64> } -> Space;
+    /// Checks a stream's existing consumers against new limits.
+    "consumer_limits": CheckConsumerLimits {
+        account: String,
+        stream: String,
+        limits: config::ConsumerLimits,
+    } -> Option<ApiError>;
+    /// Whether a stream's restore is incomplete; `None` if the callee has no replica.
+    "awaits_backup": AwaitsBackup { group: u64 } -> Option<bool>;
+    /// Tells the meta leader that a stream's Raft members are the assigned ones.
+    "moved": ReportMoved {
+        account: String,
+        name: String,
+        group: u64,
+        replicas: Vec<NodeId>,
+        /// The assignment's version. Absent below feature level 3.
+        #[serde(default)]
+        version: u64,
+    } -> ();
+    /// Tells the meta leader that a stream's restore was aborted.
+    "restore_failed": ReportRestoreFailed { account: String, name: String, group: u64 } -> ();
+
+    /// Forwards publishes that a former leader could not propose. True if the callee leads and takes them.
+    "publish": ForwardPublishes {
+        group: u64,
+        #[serde(default)]
+        batch: Option<BatchId>,
+        messages: Vec<Forwarded>,
+    } -> bool;
+    /// Forwards pulls that arrived during an election, and from feature level 3 also acks.
+    /// True if the callee leads and takes them.
+    "pulls": ForwardPulls { group: u64, requests: Vec<Forwarded> } -> bool;
+    /// The log index that a linearizable read of a stream must see; `None` unless the callee is its leader. Only from
+    /// feature level 3.
+    "read_index": StreamReadIndex { group: u64 } -> Option<u64>;
+    /// Forwards an API request that reached a former leader. True if the callee takes it.
+    "request": ForwardRequest { request: ForwardedRequest } -> bool;
+    /// Whether the callee, a former leader, has executed this API request.
+    "executed": WasExecuted { request: ForwardedRequest } -> bool;
+    /// Reports the pull requests that wait at the consumers which the caller leads.
+    "readers": ReportPulls { told: Vec<WaitingPulls> } -> ();
+    /// Reports that the caller has stepped down and has ended the stream's waiting pulls itself.
+    "readers_dismissed": PullsDismissed { group: u64 } -> ();
+    /// Describes the callee's client that sent an API request; null if it has none.
+    "asker": DescribeRequester {
+        reply: String,
+        /// Absent from level 1 callers, which get null.
+        #[serde(default)]
+        request: RequestKey,
+    } -> Value;
+    /// Whether the callee's subscribers of a subject have too much unread data.
+    "congested": IsCongested { account: String, subject: String } -> bool;
+    /// Whether the account's leafnode remote with `jetstream_cluster_migrate` is down on the callee.
+    "uplink_down": IsUplinkDown { account: String } -> bool;
+
+    /// Asks a group's leader to remove the caller's corrupt replica, so that it can rejoin.
+    "release": ReleaseReplica { group: u64 } -> Option<Release>;
+    /// A stored message, to repair a corrupt copy.
+    "message": FetchMessage { group: u64, seq: u64 } -> Option<MessageCopy>;
+    /// The log index that a follower must apply before it acts on the stream's archive; `None` unless the callee is its
+    /// leader. Only from feature level 4.
+    "archive_index": ArchiveReadIndex { group: u64 } -> Option<u64>;
+    /// The version of the stream's object table up to which the callee needs no retired object. Only from feature level 4.
+    "archive_settled": ArchiveSettled { group: u64 } -> Option<u64>;
+    /// Where the logs of these groups end on the callee. Empty until the callee refuses the stores in `fenced`.
+    "log_ends": LogEnds { groups: Vec<u64>, fenced: BTreeSet<NodeId> } -> Vec<(u64, LogEnd)>;
+    /// Makes the callee the only voter of each group that still has these voter sets.
+    "continue_alone": ForceSingleVoter { groups: Vec<(u64, Vec<BTreeSet<NodeId>>)> } -> ();
+}
+
+impl Request {
+    pub fn decode(request: Bytes) -> Result<Request, UnsupportedRpc> {
+        match request.first() {
+            Some(&StoreDeadLetters::KIND) => StoreDeadLetters::decode(request)
+                .map(Request::StoreDeadLetters)
+                .map_err(UnsupportedRpc::new),
+            Some(&StoreCaptured::KIND) => StoreCaptured::decode(request)
+                .map(Request::StoreCaptured)
+                .map_err(UnsupportedRpc::new),
+            _ => serde_json::from_slice(&request).map_err(UnsupportedRpc::new),
+        }
+    }
+}
+
+/// Inside an internally tagged enum serde does not parse integer map keys, which tiers are; a JSON value does.
+fn usage_by_account<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<BTreeMap<String, TierUsage>, D::Error> {
+    serde_json::from_value(Value::deserialize(from)?).map_err(serde::de::Error::custom)
+}
+
+/// Stores dead letters in the stream `target`. The reply is `None` unless the callee leads it and learns the outcome.
+/// Binary, because JSON would inflate the payloads. Needs feature level 2.
+#[derive(Debug, Clone)]
+pub struct StoreDeadLetters {
+    pub account: String,
+    pub target: String,
+    pub batch: DeadLetterBatch,
+}
+
+impl StoreDeadLetters {
+    /// The first byte, which no JSON request has.
+    const KIND: u8 = 1;
+
+    fn decode(encoded: Bytes) -> Result<Self, Damaged> {
+        let (limit, mut input) = (encoded.len(), Reader::new(encoded));
+        input.u8("request kind")?;
+        let request = StoreDeadLetters {
+            account: input.string(limit, "account")?,
+            target: input.string(limit, "stream name")?,
+            batch: DeadLetterBatch::read(&mut input)?,
+        };
+        input.finish("end of dead letters")?;
+        Ok(request)
+    }
+}
+
+impl Rpc for StoreDeadLetters {
+    type Reply = Option<DeadLetterReceipt>;
+
+    fn encode(&self) -> Bytes {
+        let mut out = Writer::default();
+        out.u8(Self::KIND);
+        out.str(&self.account);
+        out.str(&self.target);
+        self.batch.write(&mut out);
+        out.finish()
+    }
+}
+
+/// Stores publishes of MQTT clients in order. The reply is `None` unless the callee leads the stream. It has the outcomes of
+/// the first messages, as far as they are certain. Needs feature level 3.
+#[derive(Debug, Clone)]
+pub struct StoreCaptured {
+    pub group: u64,
+    /// Each with its reply subject.
+    pub messages: Vec<(Publish, Option<Bytes>)>,
+}
+
+impl StoreCaptured {
+    const KIND: u8 = 2;
+
+    fn decode(encoded: Bytes) -> Result<Self, Damaged> {
+        let (limit, mut input) = (encoded.len(), Reader::new(encoded));
+        input.u8("request kind")?;
+        let (group, mut messages) = (input.u64("group")?, Vec::new());
+        for _ in 0..input.count(MAX_BATCH_MESSAGES, "message count")? {
+            let message = Publish {
+                subject: input.bytes(limit, "subject")?,
+                headers: input.bytes(limit, "headers")?,
+                payload: input.bytes(limit, "payload")?,
+            };
+            let reply = input.bytes(limit, "reply subject")?;
+            messages.push((message, (!reply.is_empty()).then_some(reply)));
+        }
+        input.finish("end of messages")?;
+        Ok(StoreCaptured { group, messages })
+    }
+}
+
+impl Rpc for StoreCaptured {
+    type Reply = Option<Vec<Result<(), String>>>;
+
+    fn encode(&self) -> Bytes {
+        let mut out = Writer::default();
+        out.u8(Self::KIND);
+        out.u64(self.group);
+        out.u64(self.messages.len() as u64);
+        for (message, reply) in &self.messages {
+            out.bytes(&message.subject);
+            out.bytes(&message.headers);
+            out.bytes(&message.payload);
+            out.bytes(reply.as_deref().unwrap_or_default());
+        }
+        out.finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_of_released_servers_keep_their_encoding() {
+        for text in [
+            r#"{"ask":"leaving"}"#,
+            r#"{"ask":"meta_index"}"#,
+            r#"{"ask":"misses","node":7}"#,
+            r#"{"ask":"reliance","node":7}"#,
+            r#"{"ask":"restore_failed","account":"A","name":"S","group":16}"#,
+            r#"{"ask":"continue_alone","groups":[[16,[[1,2]]]]}"#,
+        ] {
+            let request = Request::decode(text.into()).unwrap();
+            assert_eq!(request.encode(), text);
+        }
+        assert!(Request::decode(r#"{"ask":"StoreDeadLetters"}"#.into()).is_err());
+    }
+}

@@ -1,0 +1,381 @@
+//! One replica of a stream on this server.
+//!
+//! Only committed commands change its state ([`machine`]). While it leads, a task proposes what clients send and delivers
+//! to consumers.
+
+pub mod acks;
+pub mod advisory;
+pub mod archive;
+mod assigned;
+pub mod batch;
+mod checkpoint;
+mod clock;
+mod directory;
+mod epoch;
+mod error;
+pub mod events;
+mod files;
+mod limits;
+mod log;
+mod log_gate;
+mod machine;
+mod pages;
+pub mod promotion;
+pub mod proposals;
+mod propose;
+pub mod quota;
+mod reads;
+mod repack;
+pub mod repair;
+mod role;
+mod snapshot;
+pub mod traces;
+pub mod ttls;
+mod unproposed;
+mod writes;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+
+use assigned::Assigned;
+use consensus::{Group, Lease, NodeId, Role};
+use directory::Directory;
+pub use directory::{groups_with_files, has_files, is_volatile, opening_bytes};
+pub use error::OpenError;
+use files::Files;
+use jetstream::api::publish::PubAckWriter;
+use jetstream::config::Storage;
+use jetstream::stream::Restoration;
+use jetstream::{StreamConfig, StreamMachine};
+use limits::Admission;
+pub use log::Propose;
+use log::{Log, Sink};
+use messages::StoredMessage;
+use parking_lot::{Mutex, RwLock};
+use role::RoleState;
+use tokio::sync::watch;
+
+use crate::activity::{Activity, Tracked};
+use crate::blocking;
+use crate::env::Env;
+use crate::meta::allowance::{TierUsage, Usage, replicas_of};
+use crate::meta::{Assignment, StreamKey};
+pub use crate::replica::proposals::Undecided;
+
+/// Messages from which a stream counts as large; a consumer counts as sixteen.
+const LARGE_MESSAGES: u64 = 20_000;
+
+fn is_large(machine: &StreamMachine) -> bool {
+    machine.store().state().messages + 16 * machine.consumers().len() as u64 >= LARGE_MESSAGES
+}
+
+/// A stream replica, shared by its group, its leader's task and the API.
+///
+/// Its locks are taken in this order:
+///
+/// 1. those of `files`, which are held during disk work, and the index of a volatile log;
+/// 2. `state`, which is never held while a message is written;
+/// 3. all others, which are held briefly.
+pub struct Replica {
+    pub env: Arc<Env>,
+    this: Weak<Replica>,
+    pub assignment: Assigned,
+    state: RwLock<Tracked<State>>,
+    pub activity: Arc<Activity>,
+    pub role: RoleState,
+    pub log: Log,
+    pub files: Files,
+    pub admission: Admission,
+    pub reopening: Mutex<Reopening>,
+    /// Set when this replica stops for good.
+    ended: watch::Sender<bool>,
+    /// Writes the acknowledgements of publishes.
+    pub acks: PubAckWriter,
+}
+
+/// What a replica that has stopped passes on to the attempt to reopen it.
+#[derive(Default)]
+pub struct Reopening {
+    /// The corrupt message without which a command could not be applied.
+    pub missing_seq: Option<u64>,
+    /// Its voter sets, if they have lost their quorum and it is to continue as the only voter.
+    pub lost_voters: Option<Vec<BTreeSet<NodeId>>>,
+}
+
+/// The state that the log determines.
+pub struct State {
+    pub machine: StreamMachine,
+    /// Why this replica stopped applying; it then serves nothing.
+    failed: Option<String>,
+    /// The store is taking the messages of a snapshot and is ahead of the machine.
+    is_merging: bool,
+    /// No command after this index has erased a message.
+    erased_until: u64,
+}
+
+impl State {
+    fn new(machine: StreamMachine) -> State {
+        State {
+            erased_until: machine.applied_index(),
+            machine,
+            failed: None,
+            is_merging: false,
+        }
+    }
+}
+
+impl Replica {
+    /// Opens what is stored for the assignment, or an empty stream. It is inactive until it has a group.
+    pub fn open(env: Arc<Env>, assignment: Assignment) -> Result<Arc<Replica>, OpenError> {
+        if let Some(reason) = assignment.unsupported() {
+            return Err(OpenError::Unsupported(reason));
+        }
+        let directory = Directory::new(&env.options.store_dir, assignment.group_id());
+        let state = directory.load(&*env.fs, &env, &assignment)?;
+        let activity = Arc::<Activity>::default();
+        let replica = Arc::new_cyclic(|this| Replica {
+            this: this.clone(),
+            admission: Admission::new(&env, &assignment.account),
+            acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
+            assignment: Assigned::new(assignment),
+            state: RwLock::new(Tracked::new(state, activity.clone())),
+            activity,
+            role: RoleState::new(&env.random),
+            log: Log::new(env.node().0 ^ env.options.start_id),
+            files: Files::new(directory),
+            reopening: Mutex::default(),
+            ended: watch::Sender::new(false),
+            env,
+        });
+        replica
+            .admission
+            .memory
+            .restore(replica.read(StreamMachine::memory_bytes));
+        replica.update_memory();
+        Ok(replica)
+    }
+
+    /// Joins the replica to its group.
+    pub fn attach(&self, group: Group) {
+        if group.is_replicated() {
+            self.log
+                .recorder
+                .get_or_init(|| self.env.executions.recorder(&group));
+        }
+        self.log.sink.set(Sink::Group(group)).ok();
+    }
+
+    /// Makes a memory stream of a standalone server work without a log.
+    pub fn attach_volatile(&self) {
+        self.log.sink.set(Sink::Volatile(Mutex::new(0))).ok();
+        self.role.current.send_replace(Role::Leader { term: 1 });
+    }
+
+    /// Whether its log is open.
+    pub fn is_attached(&self) -> bool {
+        self.log.sink.get().is_some()
+    }
+
+    pub fn this(&self) -> Option<Arc<Replica>> {
+        self.this.upgrade()
+    }
+
+    pub fn key(&self) -> StreamKey {
+        self.assignment.read().key()
+    }
+
+    /// Replaces the replica's copy of its assignment. One of another group, or an older one, stops the replica.
+    pub fn reassign(&self, assignment: Assignment) {
+        let before = self.assignment.replace(assignment.clone());
+        if before.group != assignment.group || before.version > assignment.version {
+            let describe =
+                |it: &Assignment| format!("version {} of group {}", it.version, it.group);
+            let (before, after) = (describe(&before), describe(&assignment));
+            let reason = format!("invariant violated: assignment {after} follows {before}");
+            self.fail(&mut blocking::write(&self.state), reason);
+        }
+        self.assignment.replaced.notify_one();
+        self.assignment.notify_changed();
+    }
+
+    pub fn account(&self) -> String {
+        self.assignment.read().account.clone()
+    }
+
+    pub fn group(&self) -> Option<&Group> {
+        match self.log.sink.get()? {
+            Sink::Group(group) => Some(group),
+            Sink::Volatile(_) => None,
+        }
+    }
+
+    pub fn role_changes(&self) -> watch::Receiver<Role> {
+        self.role.current.subscribe()
+    }
+
+    /// Returns when this replica has stopped for good.
+    pub async fn ended(&self) {
+        // The sender lives as long as this replica.
+        self.ended.subscribe().wait_for(|ended| *ended).await.ok();
+    }
+
+    pub fn has_ended(&self) -> bool {
+        *self.ended.borrow()
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.role.is_leader()
+    }
+
+    /// Whether what is read here is up to date; see [`Group::confirm_leader`].
+    pub async fn confirm_leader(&self) -> bool {
+        match self.group() {
+            Some(group) => group.confirm_leader().await,
+            None => true,
+        }
+    }
+
+    /// How long no other replica can lead; see [`Group::lease`].
+    pub fn lease(&self) -> Lease {
+        self.group().map_or(Lease::Endless, Group::lease)
+    }
+
+    /// Extends the lease, if a quorum confirms that this replica leads.
+    pub async fn renew_lease(&self) -> bool {
+        match self.group() {
+            Some(group) => group.renew_lease().await,
+            None => true,
+        }
+    }
+
+    /// The leader, if it is known.
+    pub fn leader(&self) -> Option<NodeId> {
+        match *self.role.current.borrow() {
+            Role::Leader { .. } => Some(self.env.node()),
+            Role::Follower { leader } => leader.or_else(|| self.group()?.leader()),
+        }
+    }
+
+    /// Reads the replicated state.
+    pub fn read<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> T {
+        read(&blocking::read(&self.state).machine)
+    }
+
+    /// `None` if the state is being changed.
+    pub fn try_read<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
+        Some(read(&self.state.try_read()?.machine))
+    }
+
+    /// Whether work that visits much of the stream would hold up other tasks.
+    pub fn is_large(&self) -> bool {
+        self.read(is_large)
+    }
+
+    pub fn is_merging(&self) -> bool {
+        blocking::read(&self.state).is_merging
+    }
+
+    /// Frees the read buffers and files that were not used since the last call. False if the stream is busy.
+    pub fn release_idle_buffers(&self) -> bool {
+        let Some(mut state) = self.state.try_write() else {
+            return false;
+        };
+        let machine = &mut state.untracked_mut().machine;
+        machine.store_mut().relax();
+        self.charge_memory(machine);
+        true
+    }
+
+    /// At least as many as the publishes that are proposed and not applied, atomic batches aside.
+    pub fn publishes_in_flight(&self) -> usize {
+        self.log.proposals.lock().len() * jetstream::command::MAX_BATCH_MESSAGES
+    }
+
+    /// Whether the stream is being restored from a backup that is still incomplete.
+    pub fn awaits_backup(&self) -> bool {
+        self.read(|machine| machine.restoration() != Restoration::Complete)
+    }
+
+    pub fn config(&self) -> StreamConfig {
+        self.read(|machine| machine.config().clone())
+    }
+
+    /// Why the replica is out of service, if it is.
+    pub fn failure(&self) -> Option<String> {
+        blocking::read(&self.state).failure()
+    }
+
+    /// Why the state machine or its log has stopped, if either has. It does not wait for a busy state machine.
+    pub fn stop_reason(&self) -> Option<String> {
+        let of_log = || {
+            let group = self.group().filter(|group| group.is_stopped())?;
+            Some(
+                group
+                    .failure()
+                    .unwrap_or("its group was shut down")
+                    .to_owned(),
+            )
+        };
+        let of_machine = self.state.try_read().and_then(|state| state.failure());
+        of_machine.or_else(of_log)
+    }
+
+    /// Whether a leader on another server has sent it entries since it was opened.
+    pub fn has_followed(&self) -> bool {
+        self.group().is_some_and(|group| group.taken() > 0)
+    }
+
+    /// Whether all that this replica has proposed or deferred has been completed.
+    pub fn is_settled(&self) -> bool {
+        self.log.unproposed.is_empty() && self.log.proposals.lock().is_empty()
+    }
+
+    /// The usage of the stream with all its replicas, and the number of its consumers.
+    pub fn usage(&self) -> TierUsage {
+        let replicas = self.assignment.read().replicas.len().max(1) as u64;
+        self.read(|machine| {
+            let bytes = machine.store().bytes() * replicas;
+            let (file_bytes, memory_bytes) = match machine.config().storage {
+                Storage::File => (bytes, 0),
+                Storage::Memory => (0, bytes),
+            };
+            let config = machine.config();
+            let stream = Usage {
+                memory_bytes,
+                file_bytes,
+                streams: 1,
+                consumers: 0,
+            };
+            let mut usage = TierUsage::from([(replicas_of(config), stream)]);
+            for (replicas, count) in machine.consumers().replica_counts(config) {
+                usage.entry(replicas).or_default().consumers += count as u64;
+            }
+            usage
+        })
+    }
+
+    /// Replaces a corrupt message with another replica's copy.
+    pub fn repair(&self, message: StoredMessage) -> Result<(), messages::Error> {
+        blocking::write(&self.state)
+            .machine
+            .store_mut()
+            .repair(message)
+    }
+
+    /// Whether new publishes must be refused because the device is full.
+    pub fn is_full(&self) -> bool {
+        self.env.wal.is_full() || self.read(|machine| machine.store().is_full())
+    }
+
+    /// Stops its group gracefully, and keeps its files.
+    pub async fn shutdown(&self) {
+        if let Some(group) = self.group() {
+            group.shutdown().await;
+        }
+    }
+
+    /// Marks the replica as stopped for good, which ends its tasks.
+    pub fn end(&self) {
+        self.ended.send_replace(true);
+    }
+}

@@ -1,0 +1,322 @@
+//! Moves one replica's segments to the archive and back.
+//!
+//! The leader uploads each range of messages once and records it in the stream's [`ObjectTable`]. Every replica then reads the
+//! object, and deletes its own file if all of its messages are there ([`share`]). An object is deleted after every member has
+//! said that it can do without ([`collect`]). Below feature level 4, and while its disk is full, each replica
+//! uploads its own files instead ([`own`]).
+
+mod collect;
+mod fetch;
+mod own;
+mod probe;
+mod share;
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+pub use collect::settled_version;
+use consensus::{MachineError, NodeId};
+pub use fetch::request;
+use jetstream::archive::{Change, Object, ObjectName, ObjectTable, Step, first_message};
+use jetstream::command::Action;
+use jetstream::{StreamMachine, config};
+use messages::{Compression, Uploaded};
+pub use own::delete_strays;
+use parking_lot::Mutex;
+pub(super) use probe::Sharing;
+use tokio::time::{Instant, timeout};
+
+use super::Replica;
+use crate::archive::{Archive, ArchiveError, Folder, Owners};
+use crate::level::Level;
+use crate::peer::rpc;
+
+/// Segments that each stage of a pass moves at most, so that one stream neither holds up the others nor fills the disk.
+const SEGMENTS_PER_STAGE: usize = 16;
+/// During long work, the time between checkpoints that free no file.
+const BUSY_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a pass waits for the log or for another server.
+const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub struct Archiving {
+    /// Held during a pass.
+    memory: tokio::sync::Mutex<PassMemory>,
+    /// See [`settled_version`].
+    settled_version: AtomicU64,
+    /// See [`inherited_objects`].
+    inherited: AtomicU64,
+    /// Held while a segment is downloaded to be read.
+    fetching: tokio::sync::Mutex<()>,
+    /// After a failed download, the time of the next attempt.
+    retry_at: Mutex<Option<Instant>>,
+    pub(super) sharing: Mutex<Sharing>,
+}
+
+/// What one pass leaves to the next. After a restart, the first pass finds it again.
+#[derive(Default)]
+struct PassMemory {
+    /// Objects that are garbage or may become so.
+    suspects: BTreeSet<ObjectName>,
+    /// When the stream's folder was last listed.
+    listed_at: Option<Instant>,
+    /// The members that did not answer when they were last asked about retired objects.
+    silent: Vec<NodeId>,
+    /// Live objects that the last listing lacked.
+    unlisted: Vec<Object>,
+    settling: Option<collect::Settling>,
+    /// When it last wrote the checkpoints for that.
+    settled_at: Option<Instant>,
+    /// Set during long work that frees no file, since each checkpoint lists all segments.
+    no_checkpoint_until: Option<Instant>,
+}
+
+/// One round of all that a replica has to do in the archive.
+struct Pass<'a> {
+    replica: &'a Replica,
+    archive: &'a Archive,
+    memory: &'a mut PassMemory,
+    owners: Owners,
+    /// The age at which the stream's segments are archived, if they are.
+    after: Option<Duration>,
+    /// Whether this replica needs all of its segments on disk.
+    keeps_all: bool,
+    is_current: bool,
+    /// The object that was last found complete.
+    verified: Option<ObjectName>,
+    has_more: bool,
+}
+
+/// Runs a pass, and returns whether work is left.
+///
+/// # Errors
+/// The archive, the disk or the log does not work. Nothing is lost, and the next pass continues.
+pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, ArchiveError> {
+    let archive = replica.env.archive.as_deref().ok_or(ArchiveError::None)?;
+    if replica.failure().is_some() || replica.is_merging() {
+        return Ok(false);
+    }
+    let group = replica.assignment.read().group;
+    let after = replica.read(|machine| archive.after(machine.config()));
+    let mut pass = Pass {
+        replica,
+        archive,
+        memory: &mut *replica.files.archiving.memory.lock().await,
+        owners,
+        after,
+        keeps_all: after.is_none() || archive.is_homebound(group),
+        is_current: false,
+        verified: None,
+        has_more: false,
+    };
+    // A stage that fails must not keep the others from freeing space.
+    let outcomes = [
+        pass.free_files().await,
+        pass.return_segments().await,
+        pass.archive_segments().await,
+        pass.free_files().await,
+        pass.collect().await,
+    ];
+    if replica.has_ended() {
+        // An upload may have ended after the replica's folder was emptied.
+        note_leftovers(replica);
+    }
+    let inherited = pass.table(|table| {
+        let objects = table
+            .live(0..=u64::MAX)
+            .chain(table.retired().map(|(object, _)| object));
+        objects.filter(|it| !owners.contains(it.name.owner)).count()
+    });
+    replica
+        .files
+        .archiving
+        .inherited
+        .store(inherited as u64, Ordering::Relaxed);
+    if !pass.has_more {
+        pass.memory.no_checkpoint_until = None;
+    }
+    outcomes
+        .into_iter()
+        .collect::<Result<(), _>>()
+        .map(|()| pass.has_more)
+}
+
+/// The objects in a former cluster's folder that the stream still needs, as of the last pass.
+pub fn inherited_objects(replica: &Replica) -> u64 {
+    replica.files.archiving.inherited.load(Ordering::Relaxed)
+}
+
+/// Has the folders of a replica checked that was deleted or replaced.
+pub(super) fn note_leftovers(replica: &Replica) {
+    if let Some(archive) = &replica.env.archive {
+        archive.check_later(own_folder(replica));
+    }
+}
+
+/// What a follower must have applied before it acts on the object table; `None` unless this replica leads.
+pub async fn confirmed_index(replica: &Replica) -> Option<u64> {
+    (replica.is_leader() && replica.confirm_leader().await)
+        .then(|| replica.read(StreamMachine::applied_index))
+}
+
+fn own_folder(replica: &Replica) -> Folder {
+    Folder::own(replica.env.node(), replica.assignment.read().group)
+}
+
+pub(super) fn shared_folder(replica: &Replica, owner: u64) -> Folder {
+    Folder::shared(owner, replica.assignment.read().group)
+}
+
+fn compression(machine: &StreamMachine) -> Compression {
+    match machine.config().compression {
+        config::Compression::None => Compression::None,
+        config::Compression::S2 => Compression::S2,
+    }
+}
+
+/// Works on the files of the store, which nobody deletes meanwhile.
+async fn with_files<T: Send + 'static>(
+    replica: &Replica,
+    work: impl FnOnce() -> Result<T, messages::Error> + Send + 'static,
+) -> Result<T, ArchiveError> {
+    let _working = replica.files.repacking.lock().await;
+    if replica.has_ended() {
+        return Err(ArchiveError::Closed);
+    }
+    let work = move || work().map_err(MachineError::new);
+    Ok(replica.env.consensus.blocking(work).await?)
+}
+
+impl Pass<'_> {
+    fn table<T>(&self, read: impl FnOnce(&ObjectTable) -> T) -> T {
+        self.replica.read(|machine| read(machine.archive()))
+    }
+
+    async fn return_segments(&mut self) -> Result<(), ArchiveError> {
+        let replica = self.replica;
+        for _ in 0..SEGMENTS_PER_STAGE {
+            let work = replica.read(|machine| machine.store().next_return(self.keeps_all));
+            let Some(work) = work.filter(|_| !replica.is_full()) else {
+                return Ok(());
+            };
+            let first =
+                replica.read(|machine| first_message(machine.store(), work.base_seq()..=u64::MAX));
+            match (
+                self.unless_unreadable(fetch::restore(replica, self.archive, work).await)?,
+                first,
+            ) {
+                // Its index stays in memory until a checkpoint.
+                (Some(true), _) => self.memory.no_checkpoint_until = None,
+                // Another replica may still have it.
+                (None, Some(seq)) => {
+                    return self
+                        .unless_unreadable(replica.bring_back(seq).await)
+                        .map(drop);
+                }
+                _ => return Ok(()),
+            }
+        }
+        self.has_more = true;
+        Ok(())
+    }
+
+    async fn archive_segments(&mut self) -> Result<(), ArchiveError> {
+        let Some(after) = self.after else {
+            return Ok(());
+        };
+        let after_ns = i64::try_from(after.as_nanos()).unwrap_or(i64::MAX);
+        let before_ns = self.replica.env.now_ns().saturating_sub(after_ns);
+        let may_share =
+            self.replica.env.level.get() >= Level::V4 || self.table(ObjectTable::is_open);
+        // A full disk takes no log entry, and own objects need none. They are shared once there is room again.
+        match may_share && !self.replica.is_full() {
+            true => self.share_segments(before_ns).await,
+            false => self.upload_own_segments(before_ns).await,
+        }
+    }
+
+    /// The first checkpoint records what is archived, and the second deletes what neither of them needs.
+    async fn free_files(&mut self) -> Result<(), ArchiveError> {
+        let (replica, now) = (self.replica, Instant::now());
+        if self
+            .memory
+            .no_checkpoint_until
+            .is_some_and(|until| now < until)
+        {
+            return Ok(());
+        }
+        for _ in 0..2 {
+            if replica.read(|machine| machine.store().awaits_checkpoint()) && !replica.has_ended() {
+                replica.checkpoint().await;
+            }
+        }
+        self.memory.no_checkpoint_until = self
+            .has_more
+            .then(|| Instant::now() + BUSY_CHECKPOINT_INTERVAL);
+        self.delete_unused_own_objects().await
+    }
+
+    fn note_archived(&mut self, done: Uploaded) -> bool {
+        if done.frees_file() {
+            self.memory.no_checkpoint_until = None;
+        }
+        crate::blocking::write(&self.replica.state)
+            .machine
+            .store_mut()
+            .uploaded(done)
+    }
+
+    /// Turns a message that cannot be read into `None`, so that the other segments need not wait for its repair.
+    fn unless_unreadable<T>(
+        &self,
+        outcome: Result<T, ArchiveError>,
+    ) -> Result<Option<T>, ArchiveError> {
+        match outcome {
+            Err(error)
+                if error.is_loss()
+                    || matches!(error, ArchiveError::Store(messages::Error::Damaged { .. })) =>
+            {
+                let (account, stream) = self.replica.key();
+                tracing::warn!(account, stream, %error, "archived segment is missing or corrupt");
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
+        }
+    }
+
+    /// Waits until the table here is no older than the pass. A replica that replays an old log, or one that the others have
+    /// gone on without, would rely on deleted objects and delete live ones.
+    async fn catch_up(&mut self) -> Result<(), ArchiveError> {
+        let (replica, env) = (self.replica, &self.replica.env);
+        let caught_up = async {
+            let group = replica.group()?;
+            let index = match replica.leader()? {
+                leader if leader == env.node() => return confirmed_index(replica).await.map(drop),
+                leader => {
+                    let request = rpc::ArchiveReadIndex {
+                        group: group.id().0,
+                    };
+                    rpc::call(&*env.peers, leader, &request, CONSENSUS_TIMEOUT).await??
+                }
+            };
+            group.until_applied(index).await.then_some(())
+        };
+        self.is_current =
+            self.is_current || timeout(CONSENSUS_TIMEOUT, caught_up).await == Ok(Some(()));
+        self.is_current
+            .then_some(())
+            .ok_or(ArchiveError::NotCurrent)
+    }
+
+    /// Commits a change that was made for this version of the table.
+    async fn commit(&self, version: u64, step: Step) -> Result<(), ArchiveError> {
+        let request = self
+            .replica
+            .request(Action::Archive(Change { version, step }));
+        match timeout(CONSENSUS_TIMEOUT, request).await {
+            Ok(Some(answer)) => answer.map(drop).map_err(ArchiveError::Refused),
+            _ => Err(ArchiveError::NotCurrent),
+        }
+    }
+}

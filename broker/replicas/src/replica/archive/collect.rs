@@ -1,0 +1,321 @@
+//! Deletes the objects that a stream no longer needs.
+//!
+//! 1. The leader retires an object.
+//! 2. Each replica settles: it makes sure that it can do without, also after a crash.
+//! 3. When all members have settled, the leader has the table forget the object.
+//! 4. Each replica deletes it, since brokers may have an archive each.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::join_all;
+use jetstream::archive::{Object, ObjectName, ObjectTable, RETIRED_AT_ONCE_MAX, Step};
+use messages::Place;
+use tokio::time::Instant;
+
+use super::{BUSY_CHECKPOINT_INTERVAL, CONSENSUS_TIMEOUT, Pass, SEGMENTS_PER_STAGE, shared_folder};
+use crate::archive::ArchiveError;
+use crate::peer::rpc;
+use crate::replica::{Replica, repair};
+
+/// Time between two searches of a stream's folder for interrupted uploads and lost objects. A start and an election cause one too.
+const LISTING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const DELETES_PER_PASS: usize = 1024;
+
+/// How far a replica has got with the objects that were retired up to a version.
+pub(super) struct Settling {
+    version: u64,
+    /// Those that are still to be checked, the next one last.
+    unchecked: Vec<Object>,
+}
+
+/// This replica needs no object that was retired up to this version of the table.
+pub fn settled_version(replica: &Replica) -> u64 {
+    match replica.env.archive {
+        Some(_) => replica
+            .files
+            .archiving
+            .settled_version
+            .load(Ordering::Acquire),
+        None => replica.read(|machine| match machine.store().archived() {
+            (_, 0) => machine.archive().version(),
+            _ => 0,
+        }),
+    }
+}
+
+impl Pass<'_> {
+    pub(super) async fn collect(&mut self) -> Result<(), ArchiveError> {
+        if !self.table(ObjectTable::is_open) || self.replica.has_ended() {
+            return Ok(());
+        }
+        let outcomes = [
+            self.retire().await,
+            self.settle().await,
+            self.forget().await,
+            self.list_folder().await,
+            self.restore_unlisted().await,
+            self.delete_garbage().await,
+        ];
+        outcomes.into_iter().collect()
+    }
+
+    /// Retires the objects without messages. If the stream is no longer archived, it retires those whose messages have
+    /// returned here, so that the others stay usable if the disk has no room for them.
+    async fn retire(&mut self) -> Result<(), ArchiveError> {
+        while self.replica.is_leader() {
+            let (version, first_seqs) = self.replica.read(|machine| {
+                let (table, store) = (machine.archive(), machine.store());
+                let has_returned = |it: &Object| {
+                    store
+                        .next_segment(it.seqs(), Place::SharedObjects)
+                        .is_none()
+                };
+                let unused: &mut dyn Iterator<Item = Object> = match self.after {
+                    Some(_) => &mut table.emptied(store),
+                    None => &mut table.live(0..=u64::MAX).filter(has_returned),
+                };
+                let first_seqs = unused.map(|it| it.name.first_seq).take(RETIRED_AT_ONCE_MAX);
+                (table.version(), Vec::from_iter(first_seqs))
+            });
+            if first_seqs.is_empty() {
+                break;
+            }
+            self.commit(version, Step::Retire(first_seqs)).await?;
+        }
+        Ok(())
+    }
+
+    async fn settle(&mut self) -> Result<(), ArchiveError> {
+        let (replica, settled) = (self.replica, settled_version(self.replica));
+        if self.memory.settling.is_none() {
+            let (version, mut unchecked) = self.table(|table| {
+                let new = table.retired().filter(|(_, since)| *since > settled);
+                (
+                    table.version(),
+                    Vec::from_iter(new.map(|(object, _)| object)),
+                )
+            });
+            unchecked.reverse();
+            self.memory.settling =
+                (!unchecked.is_empty()).then_some(Settling { version, unchecked });
+        }
+        let mut transfers = 0;
+        while let Some(&object) = self
+            .memory
+            .settling
+            .as_ref()
+            .and_then(|it| it.unchecked.last())
+        {
+            self.has_more |= transfers >= SEGMENTS_PER_STAGE;
+            if transfers >= SEGMENTS_PER_STAGE
+                || !self.can_do_without(object, &mut transfers).await?
+            {
+                return Ok(());
+            }
+            self.memory.suspects.insert(object.name);
+            self.memory.settling.as_mut().map(|it| it.unchecked.pop());
+            tokio::task::consume_budget().await;
+        }
+        // A crash may return to either of the last two checkpoints.
+        let is_recent = |at: Instant| at.elapsed() < BUSY_CHECKPOINT_INTERVAL;
+        let is_deferred = self.has_more && self.memory.settled_at.is_some_and(is_recent);
+        if self.memory.settling.is_some()
+            && !is_deferred
+            && replica.checkpoint().await
+            && replica.checkpoint().await
+        {
+            self.memory.settled_at = Some(Instant::now());
+            let version = self.memory.settling.take().map_or(settled, |it| it.version);
+            replica
+                .files
+                .archiving
+                .settled_version
+                .store(version, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Whether each message of a retired object is removed, on the disk, or readable from a live object.
+    async fn can_do_without(
+        &mut self,
+        object: Object,
+        transfers: &mut usize,
+    ) -> Result<bool, ArchiveError> {
+        let (replica, mut from) = (self.replica, object.name.first_seq);
+        while let Some(seqs) = replica.read(|it| {
+            it.store()
+                .next_segment(from..=object.last_seq, Place::SharedObjects)
+        }) {
+            (from, *transfers) = (seqs.end() + 1, *transfers + 1);
+            // The stream was taken out of the archive, and is put back before all of it has returned.
+            if self.after.is_some() && replica.is_leader() {
+                self.upload_uncovered(seqs.clone()).await?;
+            }
+            if self.uncovered(seqs.clone()).is_some() || !self.verify(seqs).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// A server that joins after the members were asked gets no reference to a retired object, so it need not be asked.
+    async fn forget(&mut self) -> Result<(), ArchiveError> {
+        let (replica, env) = (self.replica, &self.replica.env);
+        let (version, oldest) =
+            self.table(|it| (it.version(), it.retired().map(|(_, since)| since).min()));
+        let (Some(oldest), Some(group)) = (oldest, replica.group().filter(|_| replica.is_leader()))
+        else {
+            return Ok(());
+        };
+        let (members, request) = (
+            group.members(),
+            rpc::ArchiveSettled {
+                group: group.id().0,
+            },
+        );
+        let others = Vec::from_iter(
+            members
+                .voters
+                .union(&members.learners)
+                .copied()
+                .filter(|it| *it != env.node()),
+        );
+        let answers = join_all(
+            others
+                .iter()
+                .map(|node| rpc::call(&*env.peers, *node, &request, CONSENSUS_TIMEOUT)),
+        )
+        .await;
+        let answers = Vec::from_iter(answers.into_iter().map(Option::flatten));
+
+        let silent = others
+            .iter()
+            .zip(&answers)
+            .filter(|(_, answer)| answer.is_none());
+        let silent = Vec::from_iter(silent.map(|(node, _)| *node));
+        if !silent.is_empty() && silent != self.memory.silent {
+            let ((account, stream), replicas) = (replica.key(), silent.len());
+            tracing::warn!(
+                account,
+                stream,
+                replicas,
+                "unused archive objects are kept until offline replicas return or are removed"
+            );
+        }
+        self.memory.silent = silent;
+
+        let settled = answers
+            .into_iter()
+            .map(Option::unwrap_or_default)
+            .fold(settled_version(replica), u64::min);
+        match settled >= oldest {
+            true => {
+                self.commit(
+                    version,
+                    Step::Forget {
+                        version: settled.min(version),
+                    },
+                )
+                .await
+            }
+            false => Ok(()),
+        }
+    }
+
+    async fn list_folder(&mut self) -> Result<(), ArchiveError> {
+        let now = Instant::now();
+        let is_recent = |at: Instant| {
+            now < at + LISTING_INTERVAL && self.replica.role.leader_since() <= Some(at)
+        };
+        if self.memory.listed_at.is_some_and(is_recent) {
+            return Ok(());
+        }
+        let (version, mut listed) = (self.table(ObjectTable::version), BTreeSet::new());
+        for owner in self.owners.iter() {
+            let names = self
+                .archive
+                .list(shared_folder(self.replica, owner))
+                .await?;
+            listed.extend(
+                names
+                    .iter()
+                    .filter_map(|name| ObjectName::parse(owner, name)),
+            );
+        }
+        let is_unlisted = |it: &ObjectName| {
+            it.version < version && self.owners.contains(it.owner) && !listed.contains(it)
+        };
+        let unlisted = self.replica.read(|machine| {
+            let is_needed = |it: &Object| {
+                machine
+                    .store()
+                    .next_segment(it.seqs(), Place::SharedObjects)
+                    .is_some()
+            };
+            let live = machine.archive().live(0..=u64::MAX);
+            Vec::from_iter(live.filter(|it| is_unlisted(&it.name) && is_needed(it)))
+        });
+        if let Some(first) = unlisted.first() {
+            let ((account, stream), count) = (self.replica.key(), unlisted.len());
+            tracing::error!(account, stream, count, first = %first.name, "objects are missing from the archive");
+        }
+        (self.memory.unlisted, self.memory.listed_at) = (unlisted, Some(now));
+        self.memory.suspects.append(&mut listed);
+        Ok(())
+    }
+
+    /// Writes a lost object again, if any replica still has its messages. Those are repaired in memory until a checkpoint,
+    /// so it is one object in each pass.
+    async fn restore_unlisted(&mut self) -> Result<(), ArchiveError> {
+        let replica = self.replica;
+        let Some(&object) = self.memory.unlisted.last() else {
+            return Ok(());
+        };
+        if repair::known(replica).is_empty() && replica.checkpoint().await {
+            let verified = self.verify(object.seqs()).await;
+            self.unless_unreadable(verified)?;
+            self.memory.unlisted.pop();
+        }
+        Ok(())
+    }
+
+    async fn delete_garbage(&mut self) -> Result<(), ArchiveError> {
+        let (replica, owners, suspects) = (self.replica, self.owners, &mut self.memory.suspects);
+        let version = replica.read(|machine| {
+            suspects.retain(|name| owners.contains(name.owner) && !machine.archive().is_live(name));
+            machine.archive().version()
+        });
+        // An interrupted upload could be added until the version changes.
+        if replica.is_leader() && suspects.iter().any(|name| name.version == version) {
+            self.commit(version, Step::Retire(Vec::new())).await?;
+        }
+        let garbage = self.table(|table| {
+            let garbage = self
+                .memory
+                .suspects
+                .iter()
+                .filter(|name| table.is_garbage(name));
+            Vec::from_iter(garbage.copied().take(DELETES_PER_PASS))
+        });
+        if garbage.is_empty() {
+            return Ok(());
+        }
+        self.catch_up().await?;
+        for owner in owners.iter() {
+            let names = garbage
+                .iter()
+                .filter(|it| it.owner == owner)
+                .map(ObjectName::to_string);
+            self.archive
+                .delete(shared_folder(replica, owner), names.collect())
+                .await?;
+        }
+        for name in &garbage {
+            self.memory.suspects.remove(name);
+        }
+        self.has_more |= garbage.len() == DELETES_PER_PASS;
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! Archives a replica's files as objects of its own, which takes no log entry.
+
+use messages::Upload;
+
+use super::{Pass, SEGMENTS_PER_STAGE, compression, own_folder, with_files};
+use crate::archive::{Archive, ArchiveError};
+use crate::replica::Replica;
+
+/// Both copies of the index of a segment of tiny messages take about this part of it.
+const INDEX_PARTS: u64 = 4;
+
+impl Pass<'_> {
+    pub(super) async fn upload_own_segments(&mut self, before_ns: i64) -> Result<(), ArchiveError> {
+        let replica = self.replica;
+        for _ in 0..SEGMENTS_PER_STAGE {
+            let tag = replica.env.random.draw();
+            let work = replica.read(|machine| {
+                machine
+                    .store()
+                    .next_upload(compression(machine), before_ns, tag)
+            });
+            match work.filter(|_| !self.keeps_all) {
+                Some(work) => {
+                    if !self.upload_own(work).await? {
+                        return Ok(());
+                    }
+                }
+                None => return Ok(()),
+            }
+        }
+        self.has_more = true;
+        Ok(())
+    }
+
+    /// False if the segment is corrupt or has changed.
+    async fn upload_own(&mut self, work: Upload) -> Result<bool, ArchiveError> {
+        let (replica, folder, seqs) = (self.replica, own_folder(self.replica), work.seqs());
+        let _admitted = replica.env.memory.admit_upload().await;
+        let Some(work) = with_files(replica, move || work.read()).await? else {
+            self.find_corruption(seqs).await;
+            return Ok(false);
+        };
+        let object = work.object();
+        let uploaded = async {
+            let stored = self.archive.put(folder, &object, work.content()).await?;
+            // Its index has to be written before its file can go.
+            if replica.env.free_bytes() < stored.len() as u64 / INDEX_PARTS {
+                replica.release_log_spare().await;
+            }
+            let done = with_files(replica, move || work.confirm(&stored)).await?;
+            Ok(self.note_archived(done.ok_or_else(|| ArchiveError::Damaged(object.clone()))?))
+        };
+        let uploaded = uploaded.await;
+        if !matches!(uploaded, Ok(true)) {
+            self.archive.check_later(folder);
+        }
+        uploaded
+    }
+
+    /// Reads the messages of a segment, so that the corrupt ones become known and are repaired.
+    pub(super) async fn find_corruption(&self, seqs: std::ops::RangeInclusive<u64>) {
+        let mut from = *seqs.start();
+        while let Some(seq) = self
+            .replica
+            .read(|it| jetstream::archive::first_message(it.store(), from..=*seqs.end()))
+        {
+            self.replica.message(seq).await.ok();
+            from = seq + 1;
+        }
+    }
+
+    pub(super) async fn delete_unused_own_objects(&self) -> Result<(), ArchiveError> {
+        let unused = crate::blocking::write(&self.replica.state)
+            .untracked_mut()
+            .machine
+            .store_mut()
+            .take_unused_objects();
+        let folder = own_folder(self.replica);
+        let deleted = self.archive.delete(folder, unused).await;
+        deleted.inspect_err(|_| self.archive.check_later(folder))
+    }
+}
+
+/// Deletes the own objects of a replica that its store does not know: failed uploads, and those of a store that was replaced.
+pub async fn delete_strays(replica: &Replica, archive: &Archive) -> Result<(), ArchiveError> {
+    let mut stored = archive.list(own_folder(replica)).await?;
+    // No upload runs while this is held, so the store knows all that it needs of the list.
+    let no_pass = replica.files.archiving.memory.lock().await;
+    let needed = replica.read(|machine| machine.store().objects());
+    drop(no_pass);
+    stored.retain(|object| !needed.contains(object));
+    archive.delete(own_folder(replica), stored).await
+}

@@ -1,0 +1,116 @@
+//! Publishes on their way into the log.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use budget::Queue;
+use bytes::Bytes;
+use jetstream::Publish;
+use jetstream::fast::subject_of_place;
+use tokio::sync::Notify;
+
+use super::traces::Traces;
+use crate::bus::Follower;
+
+/// Publishes that go into one command, with the reply subjects of their publishers.
+#[derive(Debug, Default)]
+pub struct PublishBatch {
+    pub publishes: Vec<Publish>,
+    pub replies: Vec<Option<Bytes>>,
+    /// Kept until it is known what became of them.
+    pub unanswered: Unanswered,
+    pub traces: Traces,
+}
+
+impl PublishBatch {
+    pub fn push(
+        &mut self,
+        message: Publish,
+        reply: Option<Bytes>,
+        follower: Option<Arc<dyn Follower>>,
+    ) {
+        if let Some(follower) = follower {
+            self.traces.add(self.publishes.len(), follower);
+        }
+        self.publishes.push(message);
+        self.replies.push(reply);
+    }
+
+    /// Leaves out the publishes that are [retried](Follower::is_retried).
+    pub fn without_retried(self) -> PublishBatch {
+        let mut kept = PublishBatch {
+            unanswered: self.unanswered.clone(),
+            ..PublishBatch::default()
+        };
+        for (message, reply, follower) in self.into_each() {
+            if !follower.as_ref().is_some_and(|it| it.is_retried()) {
+                kept.push(message, reply, follower);
+            }
+        }
+        kept
+    }
+
+    /// Whether some of the publishes belong to fast batches.
+    pub fn has_fast(&self) -> bool {
+        let mut publishes = self.publishes.iter().zip(&self.replies);
+        publishes.any(|(publish, reply)| place(publish, reply.as_ref()).is_some())
+    }
+
+    /// For each publish the subject that says where in a fast batch it belongs, or nothing.
+    pub fn places(&self) -> Vec<Bytes> {
+        let publishes = self.publishes.iter().zip(&self.replies);
+        let places = publishes.map(|(publish, reply)| place(publish, reply.as_ref()));
+        places.map(Option::unwrap_or_default).collect()
+    }
+
+    /// The publishes one by one, with their reply subjects and followers.
+    pub fn into_each(
+        self,
+    ) -> impl Iterator<Item = (Publish, Option<Bytes>, Option<Arc<dyn Follower>>)> {
+        let mut traces = self.traces;
+        let publishes = self.publishes.into_iter().zip(self.replies).enumerate();
+        publishes.map(move |(position, (publish, reply))| (publish, reply, traces.take(position)))
+    }
+}
+
+/// The subject that says where in a fast batch a publish belongs.
+pub fn place(publish: &Publish, reply: Option<&Bytes>) -> Option<Bytes> {
+    subject_of_place(reply?, &publish.headers)
+}
+
+/// Publishes whose publisher is not told when they are stored. Whoever reads after them cannot know
+/// that it has to wait, so its request waits here; the end of the last copy of this settles them.
+#[derive(Debug, Clone, Default)]
+pub struct Unanswered {
+    pub(crate) _unsettled: Option<Arc<Unsettled>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Unsettled {
+    pub count: u64,
+    /// What all of the batch holds of the memory for queues.
+    pub bytes: u64,
+    pub settled: Arc<Settled>,
+    pub wake: Arc<Notify>,
+}
+
+/// How many publishes without a reply subject were stored, or lost.
+#[derive(Debug)]
+pub(crate) struct Settled {
+    /// The publishes from their arrival until they are applied or refused.
+    pub queue: Arc<Queue>,
+    pub count: AtomicU64,
+    pub grown: Notify,
+}
+
+impl Drop for Unsettled {
+    fn drop(&mut self) {
+        self.settled.queue.pop(self.bytes);
+        if self.count == 0 {
+            return;
+        }
+        self.settled.count.fetch_add(self.count, Ordering::Release);
+        self.settled.grown.notify_waiters();
+        self.wake.notify_one();
+    }
+}

@@ -1,0 +1,76 @@
+//! Keeps the timestamps of a stream that is led here in step with the broker's clock.
+
+use consensus::{Group, ProposeError};
+use jetstream::command::{Action, Restore};
+
+use super::{Propose, Replica};
+use crate::activity::Duty;
+use crate::level::Level;
+
+impl Replica {
+    /// Stream time if this replica leads. Whatever waits in the stream and its consumers waits by it.
+    pub fn now_ns(&self) -> i64 {
+        let clock = self.role.clock.lock();
+        clock.at(self.env.clock.read())
+    }
+
+    /// Corrects the stream's clock if it is led here. Returns how far its timestamps are still behind the broker's
+    /// time, negative if ahead; below feature level 3 that can last.
+    pub fn follow_clock(&self) -> i64 {
+        if !self.is_leader() {
+            return 0;
+        }
+        self.read(|machine| {
+            let mut clock = self.role.clock.lock();
+            let now = self.env.clock.read();
+            if self.env.level.get() >= Level::V3 {
+                clock.repeat_unless_in(machine.timeline());
+            } else if clock.lag_ns(now) != 0 {
+                clock.converge(now, machine.next_removal_ns().is_some());
+            }
+        });
+        // The next call repeats a correction that fails.
+        self.correct_clock(Group::propose, &Action::Tick).ok();
+        self.read(|machine| {
+            let clock = self.role.clock.lock();
+            let now = self.env.clock.read();
+            if !clock.is_settled(machine.timeline(), now) {
+                self.activity.revisit(Duty::FollowClock);
+            }
+            clock.lag_ns(now)
+        })
+    }
+
+    /// Proposes the correction that must precede `next`, if one is due. Returns the stream time for `next`.
+    pub(super) fn correct_clock(
+        &self,
+        propose: Propose,
+        next: &Action,
+    ) -> Result<i64, ProposeError> {
+        let may_correct = self.env.level.get() >= Level::V3 && self.is_leader();
+        let is_copying = matches!(
+            next,
+            Action::Copy(_) | Action::Restore(Restore::Messages(_))
+        );
+        let mut clock = self.role.clock.lock();
+        let now = self.env.clock.read();
+        let (time_ns, lag_ns) = (clock.at(now), clock.lag_ns(now));
+        let correction = may_correct.then(|| clock.correction(now, is_copying));
+        drop(clock);
+        let Some(correction) = correction.flatten() else {
+            return Ok(time_ns);
+        };
+        if lag_ns != 0 {
+            let ((account, stream), step_seconds) = (self.key(), lag_ns / 1_000_000_000);
+            tracing::warn!(
+                account,
+                stream,
+                step_seconds,
+                "stream timestamps step to follow the clock; stored messages keep their age"
+            );
+        }
+        let proposed = self.propose_at(time_ns, propose, correction, None);
+        proposed.inspect_err(|_| self.role.clock.lock().repeat())?;
+        Ok(time_ns)
+    }
+}

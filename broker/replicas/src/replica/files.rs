@@ -1,0 +1,120 @@
+//! A replica's files: who may work on them, and how they are closed and deleted.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use consensus::{GroupId, MachineError};
+use parking_lot::Mutex;
+
+use super::archive::Archiving;
+use super::directory::Directory;
+use super::{Replica, snapshot};
+use crate::archive::Folder;
+use crate::blocking;
+use crate::env::Env;
+use crate::level::Level;
+use crate::meta::Assignment;
+
+pub struct Files {
+    pub(super) directory: Directory,
+    /// The part of a snapshot that has been received.
+    pub(super) staging: Mutex<snapshot::Staging>,
+    pub(super) archiving: Archiving,
+    /// The size of the machine's state in the last checkpoint.
+    pub(super) checkpoint_bytes: AtomicU64,
+    /// The turn to rewrite a segment. No other task deletes or opens the files meanwhile.
+    pub(super) repacking: tokio::sync::Mutex<()>,
+    /// The turn to write applied messages.
+    pub(super) writing: Mutex<()>,
+    /// The turn to fetch corrupt messages from other replicas.
+    pub(super) repairing: tokio::sync::Mutex<()>,
+}
+
+impl Files {
+    pub(super) fn new(directory: Directory) -> Files {
+        Files {
+            directory,
+            staging: Mutex::default(),
+            archiving: Archiving::default(),
+            checkpoint_bytes: AtomicU64::new(0),
+            repacking: tokio::sync::Mutex::default(),
+            writing: Mutex::default(),
+            repairing: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// The bytes that every checkpoint writes, however little has changed.
+    pub fn checkpoint_bytes(&self) -> u64 {
+        self.checkpoint_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Waits for a segment that is being rewritten. No other is rewritten until the guard is dropped.
+    pub async fn pause_repacking(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.repacking.lock().await
+    }
+}
+
+impl Replica {
+    /// Ends the replica, and waits for the writes that could otherwise reach the files of its successor.
+    async fn release_files(&self) {
+        self.end();
+        drop(self.files.repacking.lock().await);
+        drop(blocking::lock(&self.files.writing));
+    }
+
+    /// Stops at once and for good, and keeps its files.
+    pub async fn close(&self) {
+        self.release_files().await;
+        if let Some(group) = self.group() {
+            group.halt().await;
+        }
+    }
+
+    /// Stops and deletes this replica. `stream_remains` if the stream continues elsewhere in the cluster.
+    pub async fn remove(&self, stream_remains: bool) {
+        self.release_files().await;
+        let bytes = self.read(|machine| machine.store().bytes());
+        self.admission.count_stored(bytes, 0, self.is_leader());
+        if let Some(group) = self.group() {
+            group.halt().await;
+            Self::discard_log(&self.env, group.id(), stream_remains).ok();
+        }
+        let assignment = self.assignment.read().clone();
+        if let Err(error) = Self::discard(&self.env, &assignment).await {
+            let (account, stream) = self.key();
+            tracing::warn!(account, stream, %error, "cannot delete all stream files");
+        }
+    }
+
+    /// Deletes the log of a replica that is not open. A stream that remains may move back, so a tombstone is kept for it.
+    pub fn discard_log(
+        env: &Env,
+        group: GroupId,
+        stream_remains: bool,
+    ) -> Result<(), consensus::OpenError> {
+        match stream_remains && env.level.get() >= Level::V3 {
+            true => env.consensus.retire(group),
+            false => env.consensus.remove(group),
+        }
+    }
+
+    /// Deletes the files of a replica that is not open.
+    pub async fn discard(env: &Arc<Env>, assignment: &Assignment) -> Result<(), MachineError> {
+        Self::discard_group(env, assignment.group_id()).await
+    }
+
+    /// The same for a stream that may no longer exist.
+    pub async fn discard_group(env: &Arc<Env>, group: GroupId) -> Result<(), MachineError> {
+        let files = env.clone();
+        // A large stream has thousands of them.
+        let delete = move || {
+            let directory = Directory::new(&files.options.store_dir, group);
+            directory.delete(&*files.fs).map_err(MachineError::new)
+        };
+        let deleted = env.consensus.blocking(delete).await;
+        if let Some(archive) = &env.archive {
+            archive.check_later(Folder::own(env.node(), group.0));
+        }
+        deleted
+    }
+}

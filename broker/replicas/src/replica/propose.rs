@@ -1,0 +1,168 @@
+//! Hands commands to a stream's log. Every command of a leader passes through here.
+
+use std::time::Duration;
+
+use consensus::{Group, ProposeError, Role};
+use jetstream::command::Action;
+use jetstream::consumer::scheduling::LEVEL_TOO_LOW;
+use jetstream::dead_letter::refusal;
+use jetstream::stream::Answer;
+use jetstream::{ApiError, Command};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::Replica;
+use super::log::{Propose, Sink};
+use super::log_gate::LogGate;
+use super::proposals::{Decision, Undecided, Waiter};
+use crate::blocking;
+use crate::executions::RequestId;
+use crate::level::Level;
+
+/// How long a request waits for its outcome when the leadership that took it has ended.
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time between two checks of the [`LogGate`] for a request that waits there.
+const GATE_RECHECK: Duration = Duration::from_millis(10);
+
+impl Replica {
+    /// Proposes an action and waits until it is applied; `None` if that will not be known.
+    pub async fn request(&self, action: Action) -> Option<Result<Answer, ApiError>> {
+        self.decide(None, action).await.ok()
+    }
+
+    /// The same for a client's request, which every replica then knows as executed. Says why there is no outcome.
+    pub async fn execute(&self, request: RequestId, action: Action) -> Decision {
+        self.decide(Some(request), action).await
+    }
+
+    pub(super) async fn decide(&self, request: Option<RequestId>, action: Action) -> Decision {
+        if !action.is_readable() {
+            return Ok(Err(ApiError::BAD_REQUEST));
+        }
+        if action.schedules_consumer() && !self.env.level.allows(Level::V3).await {
+            return Ok(Err(refusal(LEVEL_TOO_LOW)));
+        }
+        while self.is_held_back(&action) && self.is_leader() && !self.has_ended() {
+            tokio::time::sleep(GATE_RECHECK).await;
+        }
+        let mut roles = self.role_changes();
+        let (sender, outcome) = oneshot::channel();
+        match self.propose(action, Some(Waiter::Request(request, sender))) {
+            Ok(()) => {}
+            Err(ProposeError::NotLeader { .. } | ProposeError::Closed) => {
+                return Err(Undecided::Refused);
+            }
+            Err(ProposeError::Full) => return Ok(Err(ApiError::STORAGE_RESOURCES_EXCEEDED)),
+            Err(ProposeError::TooLarge { .. }) => return Ok(Err(ApiError::BAD_REQUEST)),
+            Err(ProposeError::Busy) => return Ok(Err(ApiError::CLUSTER_NOT_AVAIL)),
+        }
+        let is_over = async {
+            let leads = |role: &Role| matches!(role, Role::Leader { .. });
+            roles.wait_for(|role| !leads(role)).await.ok();
+            // The next leader may have it in its log.
+            tokio::time::sleep(OUTCOME_TIMEOUT).await;
+        };
+        tokio::select! {
+            biased;
+            outcome = outcome => outcome.unwrap_or(Err(Undecided::Unknown)),
+            () = is_over => Err(Undecided::Unknown),
+        }
+    }
+
+    /// Hands a command to the log. The waiter learns the outcome when it is applied here.
+    pub fn propose(&self, action: Action, waiter: Option<Waiter>) -> Result<(), ProposeError> {
+        self.propose_by(Group::propose, action, waiter)
+    }
+
+    /// The same, the given way.
+    fn propose_by(
+        &self,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
+        let time_ns = self.correct_clock(propose, &action)?;
+        self.propose_at(time_ns, propose, action, waiter)
+    }
+
+    pub(super) fn propose_at(
+        &self,
+        time_ns: i64,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
+        self.begin_epoch(time_ns)?;
+        self.append(time_ns, propose, action, waiter)
+    }
+
+    /// Whether the action has to wait for checkpoints. Counts the wait as backpressure.
+    fn is_held_back(&self, action: &Action) -> bool {
+        if self.group().is_none() || !LogGate::applies_to(action) {
+            return false;
+        }
+        let is_log_ahead = self.env.wal.is_ahead_of_checkpoints();
+        let waited = self.log.gate.lock().hold(is_log_ahead);
+        waited
+            .inspect(|it| self.memory_share().add_paused(*it))
+            .is_some()
+    }
+
+    pub(super) fn append(
+        &self,
+        time_ns: i64,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
+        if self.is_held_back(&action) {
+            return Err(ProposeError::Busy);
+        }
+        let proposal = waiter.map(|waiter| self.log.proposals.lock().register(waiter));
+        let command = Command {
+            time_ns,
+            proposal,
+            action,
+        };
+        let outcome = match self.log.sink.get() {
+            Some(Sink::Group(group)) => {
+                let bytes = command.encode();
+                if self.env.wal.is_ahead_of_checkpoints() {
+                    self.log.gate.lock().spend(bytes.len());
+                }
+                propose(group, bytes)
+            }
+            Some(Sink::Volatile(index)) => {
+                self.apply_here(index, command);
+                Ok(())
+            }
+            None => Err(ProposeError::Closed),
+        };
+        if let (Err(_), Some(id)) = (&outcome, proposal) {
+            self.log.proposals.lock().take(id);
+        }
+        outcome
+    }
+
+    /// Proposes what was made of the state as of a leadership, unless that has ended: under another
+    /// one it would not follow what it was made of.
+    pub fn propose_as(
+        &self,
+        role_count: u64,
+        propose: Propose,
+        action: Action,
+        waiter: Option<Waiter>,
+    ) -> Result<(), ProposeError> {
+        match self.role.count() == role_count {
+            true => self.propose_by(propose, action, waiter),
+            false => Err(ProposeError::NotLeader { leader: None }),
+        }
+    }
+
+    fn apply_here(&self, index: &Mutex<u64>, command: Command) {
+        // The lock also orders concurrent proposals.
+        let mut index = blocking::lock(index);
+        *index += 1;
+        self.apply_commands([(*index, Ok(command), None)].into_iter());
+    }
+}

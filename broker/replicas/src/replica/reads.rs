@@ -1,0 +1,151 @@
+//! Reads messages without waiting for the disk under the state's lock, which applying needs.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::thread;
+use std::time::Duration;
+
+use jetstream::StreamMachine;
+use jetstream::stream::Restoration;
+use messages::{ColdRead, Error, Loaded, StoredMessage};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{Replica, State};
+use crate::blocking;
+use crate::memory::Memory;
+
+/// Disk reads for one call, enough for a binary search. After that it waits under the lock, so that it ends even if
+/// what it looks for keeps moving.
+const COLD_READS_MAX: usize = 64;
+/// The same for the rounds of a [`Preload`], enough for all the messages that a command prefetches.
+const ROUNDS_MAX: usize = 1024;
+/// A read that takes longer did not come from the page cache.
+const SLOW_READ: Duration = Duration::from_micros(500);
+
+/// The cold reads of work that cannot await them. It keeps the latest [`COLD_READS_MAX`] in memory.
+#[derive(Default)]
+pub struct Preload {
+    loaded: VecDeque<Loaded>,
+    rounds: usize,
+}
+
+impl Preload {
+    pub(super) fn may_continue(&self) -> bool {
+        self.rounds < ROUNDS_MAX
+    }
+
+    /// Runs the reads off the runtime's workers, in parallel as far as the broker has free slots.
+    pub(super) fn load(&mut self, memory: &Memory, reads: Vec<ColdRead>) {
+        self.rounds += 1;
+        let others = reads.iter().skip(1).filter(|_| blocking::has_threads());
+        let slots =
+            Vec::from_iter(others.map_while(|it| memory.try_admit_disk_read(it.size_bytes())));
+        self.loaded
+            .truncate(COLD_READS_MAX.saturating_sub(reads.len()));
+        let (queue, loaded) = (Mutex::new(reads.into_iter()), Mutex::new(&mut self.loaded));
+        let drain = || {
+            for done in std::iter::from_fn(|| queue.lock().next()).map(run_timed) {
+                loaded.lock().push_front(done);
+            }
+        };
+        blocking::hand_off(&mut || {
+            thread::scope(|scope| {
+                for _ in &slots {
+                    // The others do the work of a thread that cannot start.
+                    thread::Builder::new().spawn_scoped(scope, drain).ok();
+                }
+                drain();
+            })
+        });
+    }
+}
+
+fn run_timed(read: ColdRead) -> Loaded {
+    let (started, loaded) = (Instant::now(), read.run());
+    if started.elapsed() > SLOW_READ {
+        loaded.note_slow();
+    }
+    loaded
+}
+
+impl State {
+    fn servable(&self) -> Option<&StreamMachine> {
+        let is_complete = !self.is_merging && self.machine.restoration() == Restoration::Complete;
+        (is_complete && self.failure().is_none()).then_some(&self.machine)
+    }
+}
+
+impl Replica {
+    /// As [`Replica::read`], unless the replica has failed, or is installing a snapshot or a backup.
+    pub fn serve<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
+        blocking::read(&self.state).servable().map(read)
+    }
+
+    /// The same, but also `None` while the state is being changed.
+    pub(crate) fn try_serve<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
+        self.state.try_read()?.servable().map(read)
+    }
+
+    /// Reads on behalf of a task that is inside [`Replica::read`], and so does not queue behind a waiting writer.
+    pub(crate) fn read_while_locked<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> T {
+        read(&self.state.read_recursive().machine)
+    }
+
+    /// As [`Replica::read`], for calls that read messages. `read` is repeated after each wait for the disk.
+    pub async fn read_messages<T>(
+        &self,
+        mut read: impl FnMut(&StreamMachine) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.retry_cold(|| self.read(&mut read)).await
+    }
+
+    /// The same for an `attempt` that takes its locks itself.
+    pub(crate) async fn retry_cold<T>(
+        &self,
+        mut attempt: impl FnMut() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let mut loaded = Vec::new();
+        for _ in 0..COLD_READS_MAX {
+            match messages::without_waiting(&mut attempt) {
+                Err(Error::Cold(read)) => loaded.push(self.load(*read).await),
+                outcome => return outcome,
+            }
+        }
+        attempt()
+    }
+
+    /// As [`Replica::read_messages`], for a caller that cannot await or a `read` that hides the store's errors. `read`
+    /// must have no effects.
+    pub fn query<T>(&self, read: impl Fn(&StreamMachine) -> T) -> T {
+        self.preload(read).0
+    }
+
+    /// The same, and keeps what was cold in memory.
+    pub fn preload<T>(&self, read: impl Fn(&StreamMachine) -> T) -> (T, Preload) {
+        let mut preload = Preload::default();
+        for _ in 0..COLD_READS_MAX {
+            match self.read(|machine| messages::collect_cold(|| read(machine))) {
+                Ok(result) => return (result, preload),
+                Err(reads) => preload.load(&self.env.memory, reads),
+            }
+        }
+        (self.read(read), preload)
+    }
+
+    pub async fn message(&self, seq: u64) -> Result<Option<StoredMessage>, Error> {
+        self.read_messages(|machine| machine.store().get(seq)).await
+    }
+
+    /// Runs a disk read on another thread.
+    pub async fn load(&self, read: ColdRead) -> Loaded {
+        let slot = self.env.memory.admit_disk_read(read.size_bytes()).await;
+        blocking::spawn(move || {
+            let _slot = slot;
+            run_timed(read)
+        })
+        .await
+    }
+}

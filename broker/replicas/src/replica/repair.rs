@@ -1,0 +1,172 @@
+//! Gets a damaged message back from another replica.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::MachineError;
+use messages::StoredMessage;
+use tokio::task::JoinSet;
+
+use crate::peer::{MessageCopy, rpc};
+use crate::replica::Replica;
+
+/// How long one replica is waited for.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Messages of one stream that are asked for at a time.
+const REPAIRS_AT_A_TIME: usize = 64;
+
+/// Starts the repair of one message; it is asked for again as long as somebody wants to read it.
+pub fn request(replica: &Replica, seq: u64) {
+    if let Some(replica) = replica.this() {
+        task_cpu::spawn("jetstream", async move {
+            let (account, stream) = replica.key();
+            if repair(&replica, seq).await {
+                tracing::warn!(
+                    account,
+                    stream,
+                    seq,
+                    "corrupt message repaired from a replica"
+                );
+            } else {
+                tracing::error!(
+                    account,
+                    stream,
+                    seq,
+                    "cannot repair corrupt message: no replica has a copy"
+                );
+            }
+        });
+    }
+}
+
+/// Repairs all messages of a stream that are known to be damaged, unless that is going on already.
+pub async fn repair_known(replica: Arc<Replica>) {
+    if let Ok(_turn) = replica.files.repairing.try_lock() {
+        repair_all(&replica, known(&replica)).await;
+    }
+}
+
+/// The messages that are known to be damaged, and that somebody may still have.
+pub fn known(replica: &Replica) -> Vec<u64> {
+    let state = crate::blocking::read(&replica.state);
+    let store = state.untracked().machine.store();
+    let mut damaged = store.damaged();
+    damaged.retain(|seq| !store.is_given_up(*seq));
+    damaged
+}
+
+/// Repairs many messages, and says how many.
+pub async fn repair_all(replica: &Arc<Replica>, seqs: Vec<u64>) {
+    let mut missing = Vec::new();
+    let count = seqs.len();
+    for some in seqs.chunks(REPAIRS_AT_A_TIME) {
+        if replica.has_ended() {
+            return;
+        }
+        let mut repairs = JoinSet::new();
+        for seq in some.iter().copied() {
+            let replica = replica.clone();
+            repairs.spawn(async move { (!repair(&replica, seq).await).then_some(seq) });
+        }
+        missing.extend(repairs.join_all().await.into_iter().flatten());
+    }
+    // Its stream may have no use for one any more, or somebody else was faster.
+    let damaged: BTreeSet<u64> = known(replica).into_iter().collect();
+    missing.retain(|seq| damaged.contains(seq));
+    let (account, stream) = replica.key();
+    if count > missing.len() {
+        let repaired = count - missing.len();
+        tracing::warn!(
+            account,
+            stream,
+            repaired,
+            "corrupt messages repaired from replicas"
+        );
+    }
+    if let Some(first) = missing.iter().min() {
+        let count = missing.len();
+        tracing::error!(
+            account,
+            stream,
+            count,
+            first,
+            "cannot repair corrupt messages: no replica has a copy"
+        );
+    }
+}
+
+/// Repairs a message with the copy of the first replica that has one; false if none has.
+pub async fn repair(replica: &Replica, seq: u64) -> bool {
+    fetch(replica, seq)
+        .await
+        .is_some_and(|message| replica.repair(message).is_ok())
+}
+
+/// The copy of the first other replica that has one.
+pub(super) async fn fetch(replica: &Replica, seq: u64) -> Option<StoredMessage> {
+    let (group, replicas) = {
+        let assignment = replica.assignment.read();
+        (assignment.group, assignment.replicas.clone())
+    };
+    let query = rpc::FetchMessage { group, seq };
+    for node in replicas
+        .into_iter()
+        .filter(|node| *node != replica.env.node())
+    {
+        let call = rpc::call(&*replica.env.peers, node, &query, ANSWER_TIMEOUT);
+        if let Some(copy) = call.await.flatten().filter(|copy| copy.seq == seq) {
+            return Some(message(copy));
+        }
+    }
+    None
+}
+
+/// Has a replica that does not take part yet get a message back for good, if it is damaged. False if none of the
+/// others has it any more.
+///
+/// # Errors
+/// The disk has no room for it, or does not work.
+pub async fn restore(replica: &Arc<Replica>, seq: u64) -> Result<bool, MachineError> {
+    // Only who reads it finds out.
+    match replica.message(seq).await {
+        Err(messages::Error::Damaged { .. }) => {}
+        _ => return Ok(true),
+    }
+    if !repair(replica, seq).await {
+        return Ok(false);
+    }
+    replica.store_as_opened().await.map(|()| true)
+}
+
+/// This server's copy of a message, for another server.
+pub async fn copy(replica: &Replica, seq: u64) -> Option<MessageCopy> {
+    let message = replica.copy_for_replica(seq).await?;
+    Some(MessageCopy {
+        seq,
+        time_ns: message.time_ns,
+        subject: message.subject.to_vec(),
+        headers: message.headers.to_vec(),
+        payload: message.payload.to_vec(),
+    })
+}
+
+fn message(copy: MessageCopy) -> StoredMessage {
+    StoredMessage {
+        seq: copy.seq,
+        time_ns: copy.time_ns,
+        subject: Bytes::from(copy.subject),
+        headers: Bytes::from(copy.headers),
+        payload: Bytes::from(copy.payload),
+    }
+}
+
+pub fn repair_if_damaged(replica: &Replica, error: &messages::Error) {
+    if let messages::Error::Damaged { seq } = error {
+        crate::replica::repair::request(replica, *seq);
+    } else {
+        let (account, stream) = replica.key();
+        tracing::error!(account, stream, %error, "cannot read the message store");
+    }
+}

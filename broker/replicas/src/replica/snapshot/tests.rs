@@ -1,0 +1,255 @@
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use consensus::{Machine, MachineError, SnapshotReader, SnapshotWriter};
+use jetstream::StreamConfig;
+use jetstream::command::{Action, Command, Publish};
+
+use super::record::{VERSION, put_record};
+use super::*;
+use crate::replica::Replica;
+use crate::testing;
+
+const PRECIOUS: &[u8] = b"precious";
+
+/// A replica with one precious message, in a segment that is finished.
+fn replica(env: &Arc<crate::env::Env>) -> Arc<Replica> {
+    let publish = |payload: &[u8]| Publish {
+        subject: "a".into(),
+        payload: Bytes::copy_from_slice(payload),
+        ..Publish::default()
+    };
+    let replica = open(env);
+    let fill = vec![0; messages::FileOptions::default().segment_size_bytes as usize];
+    for (index, payload) in [PRECIOUS, &fill, b"last"].into_iter().enumerate() {
+        let command = Command {
+            time_ns: 1,
+            proposal: None,
+            action: Action::PublishBatch(vec![publish(payload)]),
+        };
+        replica.apply(index as u64 + 1, command.encode());
+    }
+    Machine::checkpoint(&*replica, Bytes::new()).expect("durable");
+    replica
+}
+
+fn open(env: &Arc<crate::env::Env>) -> Arc<Replica> {
+    let assignment = testing::assignment(StreamConfig::default());
+    Replica::open(env.clone(), assignment).expect("it opens")
+}
+
+/// A replica that has lost its precious message.
+fn broken(env: &Arc<crate::env::Env>) -> Arc<Replica> {
+    drop(replica(env));
+    let streams = env.options.store_dir.join("streams");
+    assert!(testing::corrupt(&*env.fs, &streams, PRECIOUS));
+    open(env)
+}
+
+fn transfer(from: &Arc<Replica>, to: &Arc<Replica>) -> Result<(), MachineError> {
+    let mut sent = Reader::new(from.clone());
+    let mut received = Writer::new(to.clone());
+    while let Some(chunk) = sent.next_chunk()? {
+        received.chunk(chunk)?;
+    }
+    received.finish(Bytes::new())
+}
+
+fn precious(replica: &Replica) -> Result<Bytes, messages::Error> {
+    let message = replica.read(|machine| machine.store().get(1))?;
+    Ok(message.expect("there").payload)
+}
+
+#[tokio::test]
+async fn a_replica_keeps_its_copy_of_what_the_sender_has_lost() {
+    let first = testing::env();
+    let second = testing::env();
+    let (broken, whole) = (broken(&first), replica(&second));
+    transfer(&broken, &whole).expect("all is sent");
+    assert_eq!(precious(&whole).expect("readable"), PRECIOUS);
+}
+
+#[tokio::test]
+async fn it_gets_that_copy_from_its_archive() {
+    let first = testing::env();
+    let second = testing::env_with_archive();
+    // Own objects need no log, which this replica lacks.
+    second.level.set(crate::level::Level::V3);
+    let (broken, whole) = (broken(&first), replica(&second));
+    crate::replica::archive::maintain(
+        &whole,
+        crate::archive::Owners {
+            current: 1,
+            founder: None,
+        },
+    )
+    .await
+    .expect("there is an archive");
+    // The first names what is archived, the second lets the file go.
+    for _ in 0..2 {
+        Machine::checkpoint(&*whole, Bytes::new()).expect("durable");
+    }
+    assert!(matches!(
+        precious(&whole),
+        Err(messages::Error::Archived { seq: 1 })
+    ));
+    let refused = transfer(&broken, &whole).expect_err("it is not here");
+    assert!(refused.may_pass());
+    while precious(&whole).is_err() {
+        tokio::task::yield_now().await;
+    }
+    transfer(&broken, &whole).expect("all is sent");
+    assert_eq!(precious(&whole).expect("readable"), PRECIOUS);
+}
+
+#[tokio::test]
+async fn a_newer_snapshot_is_refused_and_the_replica_kept() {
+    let env = testing::env();
+    let replica = replica(&env);
+    let mut chunk = BytesMut::new();
+    put_record(&mut chunk, VERSION, &[2]);
+    let refused = Writer::new(replica.clone()).chunk(chunk.freeze());
+    let refused = refused.unwrap_err().to_string();
+    assert!(refused.contains("snapshot format version 2"), "{refused}");
+    drop(replica);
+    assert_eq!(precious(&open(&env)).unwrap(), PRECIOUS);
+}
+
+fn apply(replicas: &[&Arc<Replica>], action: Action) {
+    let command = Command {
+        time_ns: 1,
+        proposal: None,
+        action,
+    }
+    .encode();
+    for replica in replicas {
+        replica.apply(
+            replica.read(|machine| machine.applied_index()) + 1,
+            command.clone(),
+        );
+    }
+}
+
+const SIZE: usize = 32 * 1024;
+
+fn fill(replicas: &[&Arc<Replica>], count: u8) {
+    let publish = |n| Publish {
+        subject: format!("a.{n}").into(),
+        payload: vec![n; SIZE].into(),
+        ..Publish::default()
+    };
+    apply(
+        replicas,
+        Action::PublishBatch((0..count).map(publish).collect()),
+    );
+}
+
+/// Sends at most `chunks` of what is missing; returns how many messages' worth that was.
+fn resume(from: &Arc<Replica>, to: &Arc<Replica>, chunks: usize) -> Result<usize, MachineError> {
+    let (mut reader, mut writer, mut bytes) = (from.snapshot()?, to.receive()?, 0);
+    reader.resume(to.resume_point());
+    for _ in 0..chunks {
+        let Some(chunk) = reader.next_chunk()? else {
+            writer.finish(Bytes::new())?;
+            break;
+        };
+        bytes += chunk.len();
+        writer.chunk(chunk)?;
+    }
+    Ok(bytes / SIZE)
+}
+
+fn content(replica: &Replica) -> impl PartialEq + use<> {
+    replica.read(|machine| {
+        let limits = messages::ReadLimits {
+            messages_max: usize::MAX,
+            bytes_max: usize::MAX,
+        };
+        (
+            machine.encode_state(),
+            machine.store().state(),
+            machine.store().read_batch(0, limits).unwrap(),
+        )
+    })
+}
+
+fn delete(seq: u64, no_erase: bool) -> Action {
+    Action::DeleteMsg { seq, no_erase }
+}
+
+#[tokio::test]
+async fn only_what_is_missing_is_sent_also_after_an_interruption() {
+    let (first, second) = (testing::env(), testing::env());
+    let (leader, follower) = (open(&first), open(&second));
+    fill(&[&leader, &follower], 100);
+    fill(&[&leader], 60);
+    let before = content(&follower);
+    let begun = resume(&leader, &follower, 2).unwrap();
+    assert!((1..60).contains(&begun) && content(&follower) == before);
+    for seq in [1, 50, 100, 103, 160] {
+        apply(&[&leader], delete(seq, true));
+    }
+    assert_eq!(begun + resume(&leader, &follower, usize::MAX).unwrap(), 59);
+    assert!(content(&follower) == content(&leader));
+    drop(follower);
+    assert!(content(&open(&second)) == content(&leader));
+}
+
+#[tokio::test]
+async fn a_replica_that_has_diverged_gets_everything() {
+    let (first, second) = (testing::env(), testing::env());
+    let (leader, follower) = (open(&first), open(&second));
+    fill(&[&leader, &follower], 10);
+    apply(&[&follower], delete(5, true));
+    fill(&[&leader], 1);
+    assert!(resume(&leader, &follower, usize::MAX).is_err());
+    assert_eq!(resume(&leader, &follower, usize::MAX).unwrap(), 11);
+    assert!(content(&follower) == content(&leader));
+}
+
+#[tokio::test]
+async fn a_message_erased_meanwhile_is_erased_on_the_receiver() {
+    let (first, second) = (testing::env(), testing::env());
+    let (leader, follower) = (replica(&first), replica(&second));
+    apply(&[&leader], delete(1, false));
+    assert_eq!(resume(&leader, &follower, usize::MAX).unwrap(), 0);
+    let env = &second;
+    assert!(!testing::corrupt(
+        &*env.fs,
+        &env.options.store_dir.join("streams"),
+        PRECIOUS
+    ));
+}
+
+#[tokio::test]
+async fn a_catch_up_that_outgrows_the_replica_becomes_a_full_one_early() {
+    let first = testing::env();
+    let second = testing::env();
+    let (ahead, behind) = (open(&first), open(&second));
+    let keys = |numbers: std::ops::Range<u32>| {
+        let key = |number| Publish {
+            subject: format!("{number:04000}").into(),
+            ..Publish::default()
+        };
+        Action::PublishBatch(numbers.map(key).collect())
+    };
+    apply(&[&ahead, &behind], keys(0..1));
+    (0..24).for_each(|n| apply(&[&ahead], keys(1 + n * 500..501 + n * 500)));
+    let mut sent = Reader::new(ahead.clone());
+    sent.resume(behind.resume_point());
+    let (mut received, mut received_bytes) = (Writer::new(behind.clone()), 0);
+    let refusal = loop {
+        let chunk = sent
+            .next_chunk()
+            .expect("readable")
+            .expect("refused before the end");
+        received_bytes += chunk.len() as u64;
+        if let Err(refusal) = received.chunk(chunk) {
+            break refusal;
+        }
+    };
+    assert!(refusal.to_string().contains("full snapshot"), "{refusal}");
+    assert!(received_bytes < ahead.read(|it| it.store().bytes()) * 2 / 3);
+    transfer(&ahead, &behind).expect("all is sent");
+    assert_eq!(behind.read(|it| it.store().state().messages), 12_001);
+}
