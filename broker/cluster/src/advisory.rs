@@ -166,7 +166,7 @@ fn tell(env: &Env, event: &Leader, advisory: impl Fn(Leader) -> Advisory) {
         ..event.clone()
     });
     if event.account != env.system_account() {
-        publish_if_wanted(env, &event.account, &own);
+        publish_if_subscribed(env, &event.account, &own);
     }
     publish_to_system(env, &advisory(event.clone()));
 }
@@ -174,12 +174,12 @@ fn tell(env: &Env, event: &Leader, advisory: impl Fn(Leader) -> Advisory) {
 fn publish_to_system(env: &Env, event: &Advisory) {
     let account = env.system_account();
     if !account.is_empty() {
-        publish_if_wanted(env, account, event);
+        publish_if_subscribed(env, account, event);
     }
 }
 
-/// A stream may have many consumers: what nobody listens to is not written.
-fn publish_if_wanted(env: &Env, account: &str, event: &Advisory) {
+/// A stream may have many consumers: so an event without subscribers is not encoded.
+fn publish_if_subscribed(env: &Env, account: &str, event: &Advisory) {
     let bus = &env.bus;
     if bus.has_interest(account, &event.subject()) {
         bus.publish(account, &[message(env, event)]);

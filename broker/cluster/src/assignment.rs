@@ -9,7 +9,7 @@ use replicas::meta::Assignment;
 use replicas::meta::allowance::max_bytes;
 
 use crate::Servers;
-use crate::candidates::{Candidates, wanted_tags};
+use crate::candidates::{Candidates, required_tags};
 use crate::meta_group::plan::Plan;
 use crate::placement::{Reason, Refusal, tag_mismatch};
 
@@ -68,10 +68,10 @@ pub fn probe(servers: &Servers, config: &StreamConfig, keep: &[NodeId]) -> Resul
     let (env, plan) = (&servers.env, servers.meta.plan());
     if env.is_clustered() {
         return Candidates::new(servers, &plan)
-            .place_asked(config, keep)
+            .place_requested(config, keep)
             .map(drop);
     }
-    if let Some(reason) = tag_mismatch(&servers.tags(), wanted_tags(config)) {
+    if let Some(reason) = tag_mismatch(&servers.tags(), required_tags(config)) {
         return Err(reason.into());
     }
     let reserved = plan.load(env.node()).replicas.bytes(config.storage);
@@ -99,7 +99,7 @@ pub fn assign(
 ) -> Result<Assignment, ApiError> {
     let env = &servers.env;
     let replicas = match env.is_clustered() {
-        true => Candidates::new(servers, plan).place_asked(&config, &[]),
+        true => Candidates::new(servers, plan).place_requested(&config, &[]),
         false => Ok(vec![env.node()]),
     };
     let replicas = replicas.map_err(ApiError::cluster_no_peers)?;
@@ -129,7 +129,7 @@ pub fn place(
     if !env.is_clustered() {
         return Ok(vec![env.node()]);
     }
-    let placed = Candidates::new(servers, plan).place_asked(config, keep);
+    let placed = Candidates::new(servers, plan).place_requested(config, keep);
     placed.map_err(ApiError::cluster_no_peers)
 }
 
@@ -148,7 +148,7 @@ pub fn check_growth(
     let candidates = Candidates::new(servers, plan);
     let mut staying = replicas.iter().filter(|node| old.is_held_by(**node));
     match config.storage {
-        storage if staying.all(|node| candidates.has_room(*node, storage, growth)) => Ok(()),
+        storage if staying.all(|node| candidates.has_space(*node, storage, growth)) => Ok(()),
         storage => Err(insufficient(storage)),
     }
 }

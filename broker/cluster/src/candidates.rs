@@ -12,7 +12,7 @@ use replicas::meta::{Assignment, Load, MetaState};
 use crate::Servers;
 use crate::Standing;
 use crate::meta_group::plan::Plan;
-use crate::placement::{Candidate, Refusal, Spread, Wanted, place, tag_mismatch};
+use crate::placement::{Candidate, Refusal, Requirements, Spread, place, tag_mismatch};
 
 /// The servers' state after all placements so far.
 pub struct Candidates {
@@ -89,7 +89,7 @@ impl Candidates {
     }
 
     /// Places a stream for a client's request. Servers in `keep` stay if they qualify. A minority may be offline.
-    pub fn place_asked(
+    pub fn place_requested(
         &mut self,
         config: &StreamConfig,
         keep: &[NodeId],
@@ -125,14 +125,14 @@ impl Candidates {
     pub fn spread_out(
         &mut self,
         stream: &Assignment,
-        has_room: impl Fn(NodeId) -> bool,
+        has_space: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
         let before = self.locations(&stream.replicas);
         let zone = critical_zone(&before)?;
         let mut keep = stream.replicas.clone();
         let leaving = keep.remove(before.iter().rposition(|one| one.zone == Some(zone))?);
         let mut excluded: Vec<NodeId> = self.by_node.keys().copied().collect();
-        excluded.retain(|node| *node == leaving || !keep.contains(node) && !has_room(*node));
+        excluded.retain(|node| *node == leaving || !keep.contains(node) && !has_space(*node));
         let chosen = self.choose(&stream.config, &keep, &excluded, false).ok()?;
         let is_better = Overlap::of(self.locations(&chosen)).zones < Overlap::of(before).zones;
         is_better.then(|| self.reserve(&stream.config, &keep, chosen))
@@ -161,8 +161,8 @@ impl Candidates {
         if !placement.cluster.is_empty() && placement.cluster != self.cluster {
             return Err(Refusal::default());
         }
-        let wanted = Wanted {
-            replicas: wanted_replicas(config),
+        let required = Requirements {
+            replicas: desired_replicas(config),
             tags: &placement.tags,
             bytes: max_bytes(config),
             unique_tag: self.unique_tag.as_deref(),
@@ -179,7 +179,7 @@ impl Candidates {
                 ..candidate.clone()
             })
             .collect();
-        place(&candidates, &wanted)
+        place(&candidates, &required)
     }
 
     /// Counts the new replicas among `chosen` towards the next placement.
@@ -210,7 +210,7 @@ impl Candidates {
     }
 
     /// Whether a server can reserve this much more. One that is being removed or replaced is not asked to.
-    pub fn has_room(&self, node: NodeId, storage: Storage, bytes: u64) -> bool {
+    pub fn has_space(&self, node: NodeId, storage: Storage, bytes: u64) -> bool {
         let candidate = self.by_node.get(&node);
         candidate.is_none_or(|candidate| self.free_bytes(candidate, storage) >= bytes)
     }
@@ -229,7 +229,7 @@ impl Candidates {
 
 /// The replicas of a stream that are on eligible servers.
 pub fn fitting(meta: &MetaState, unique_tag: Option<&str>, stream: &Assignment) -> Vec<NodeId> {
-    let tags = wanted_tags(&stream.config);
+    let tags = required_tags(&stream.config);
     let mut spread = Spread::new(unique_tag, tags);
     let replicas = stream.replicas.iter().copied();
     replicas
@@ -245,12 +245,12 @@ pub fn fitting(meta: &MetaState, unique_tag: Option<&str>, stream: &Assignment) 
 }
 
 /// The tags that a stream asks for.
-pub fn wanted_tags(config: &StreamConfig) -> &[String] {
+pub fn required_tags(config: &StreamConfig) -> &[String] {
     config.placement.as_ref().map_or(&[], |it| &it.tags)
 }
 
 /// How many replicas a stream asks for.
-pub fn wanted_replicas(config: &StreamConfig) -> usize {
+pub fn desired_replicas(config: &StreamConfig) -> usize {
     usize::try_from(config.num_replicas).unwrap_or(1).max(1)
 }
 

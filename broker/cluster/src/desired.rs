@@ -8,7 +8,7 @@ use jetstream::timestamp::Timestamp;
 use replicas::meta::Assignment;
 
 use crate::Servers;
-use crate::candidates::{Candidates, fitting, wanted_replicas};
+use crate::candidates::{Candidates, desired_replicas, fitting};
 
 /// Where the stream is to be and what that waits for; `None` if it is where it belongs.
 pub fn describe(
@@ -45,7 +45,7 @@ pub fn describe(
 fn waiting(servers: &Servers, stream: &Assignment) -> Option<DesiredStatus> {
     let unique_tag = servers.env.options.unique_tag.as_deref();
     let keep = servers.meta.read(|meta| fitting(meta, unique_tag, stream));
-    if keep.len() >= wanted_replicas(&stream.config) {
+    if keep.len() >= desired_replicas(&stream.config) {
         return None;
     }
     let refusal = Candidates::new(servers, &servers.meta.plan())
@@ -61,14 +61,14 @@ fn waiting(servers: &Servers, stream: &Assignment) -> Option<DesiredStatus> {
 }
 
 fn progress(servers: &Servers, stream: &Assignment, members: &Members) -> DesiredStatus {
-    let wanted: BTreeSet<NodeId> = stream.replicas.iter().copied().collect();
+    let desired: BTreeSet<NodeId> = stream.replicas.iter().copied().collect();
     let names = |nodes: &mut dyn Iterator<Item = NodeId>| {
         let names: Vec<String> = nodes.map(|node| servers.server_name(node)).collect();
         names.join(", ")
     };
-    let is_learning = wanted.iter().any(|node| members.learners.contains(node));
+    let is_learning = desired.iter().any(|node| members.learners.contains(node));
     let missing = || {
-        wanted
+        desired
             .iter()
             .copied()
             .filter(|node| !members.voters.contains(node))
@@ -79,7 +79,7 @@ fn progress(servers: &Servers, stream: &Assignment, members: &Members) -> Desire
             .voters
             .iter()
             .copied()
-            .filter(|node| !wanted.contains(node))
+            .filter(|node| !desired.contains(node))
     };
     let (kind, description) = if away().next().is_some() {
         let names = names(&mut away());

@@ -97,13 +97,13 @@ fn is_assigned(replica: &Replica, machine: &StreamMachine) -> bool {
 }
 
 pub fn has_assigned_members(replica: &Replica) -> bool {
-    let (wanted, is_moving): (BTreeSet<NodeId>, _) = {
+    let (desired, is_moving): (BTreeSet<NodeId>, _) = {
         let assignment = replica.assignment.read();
-        let wanted = assignment.replicas.iter().copied().collect();
-        (wanted, assignment.moving.is_some())
+        let desired = assignment.replicas.iter().copied().collect();
+        (desired, assignment.moving.is_some())
     };
     let replicated = replica.group().filter(|group| group.is_replicated());
-    !is_moving && replicated.is_none_or(|group| has_members(group, &wanted))
+    !is_moving && replicated.is_none_or(|group| has_members(group, &desired))
 }
 
 /// Whether a group has exactly these voters, no learners, and no membership change under way.

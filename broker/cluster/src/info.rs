@@ -148,7 +148,7 @@ impl Servers {
         })
     }
 
-    /// The members of a group as a follower sees them, without itself unless nobody leads.
+    /// The members of a group as a follower sees them, without itself unless there is no leader.
     fn members_seen(&self, group: &Group, has_leader: bool) -> Vec<ReplicaStatus> {
         let here = self.env.node();
         let voters = group.members().voters.into_iter();

@@ -10,6 +10,7 @@ mod desired;
 pub mod drift;
 pub mod exclusion;
 pub mod info;
+pub mod leader_transfer;
 mod member;
 pub mod membership;
 pub mod meta_group;
@@ -18,7 +19,6 @@ pub mod placement;
 pub mod read_index;
 mod registry;
 mod servers;
-pub mod succession;
 
 use std::sync::Arc;
 use std::time::Duration;

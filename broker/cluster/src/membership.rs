@@ -21,7 +21,7 @@ use super::candidates::Candidates;
 use super::meta_group::MetaGroup;
 use super::meta_group::plan::{Commit, Plan};
 use super::placement::Reason;
-use super::{Cluster, advisory, drift, succession};
+use super::{Cluster, advisory, drift, leader_transfer};
 use crate::servers::standing::{Standing, final_voters};
 use crate::{LocalMember, Servers};
 
@@ -111,7 +111,7 @@ impl MembershipChanges {
         if voters.contains(&node) || meta.read(|meta| meta.retiring().contains(&node)) {
             return Ok(());
         }
-        // As a learner it finds the leader, and reports its facts. Without that record, nobody would know whose place it took.
+        // As a learner it finds the leader, and reports its facts. Without that record, it would be unknown which store it replaces.
         group.add_learner(node).await?;
         // A level 1 server turns JetStream off if it sees another voter with its name, so it cannot wait for that.
         let is_recorded = meta.read(|meta| meta.servers().contains_key(&node));
@@ -221,7 +221,7 @@ impl MembershipChanges {
         successor: Option<NodeId>,
     ) -> Result<Removal, ChangeError> {
         if node == self.servers.env.node() {
-            succession::hand_over_meta(&self.servers).await;
+            leader_transfer::hand_over_meta(&self.servers).await;
             return Err(ChangeError::NotLeader { leader: None });
         }
         self.member.keep_out(node);

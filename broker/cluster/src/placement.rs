@@ -1,6 +1,6 @@
 //! Chooses the servers that hold a stream's replicas: pure, so that a choice can be explained.
 //!
-//! A server qualifies when it is online and not evacuated, carries every wanted tag and none of the unwanted ones
+//! A server qualifies when it is online and not evacuated, carries every required tag and none of the excluded ones
 //! (`!tag`), and has room for the stream's `max_bytes`. Among those, the server that shares a zone, and then a node,
 //! with the fewest replicas of the stream wins. Then the fewest replicas, the most free storage and the name decide.
 //! When clients say where a stream is to be, a majority of its replicas is enough for now: the others may be on servers
@@ -31,13 +31,13 @@ pub struct Candidate {
     pub replicas: usize,
     /// How many of them belong to streams that have others.
     pub replicated: usize,
-    /// Storage of the wanted kind that is not yet promised to other streams, in bytes.
+    /// Storage of the required kind that is not yet promised to other streams, in bytes.
     pub free_bytes: u64,
 }
 
 /// What a stream asks of its servers.
 #[derive(Debug, Clone, Default)]
-pub struct Wanted<'a> {
+pub struct Requirements<'a> {
     pub replicas: usize,
     pub tags: &'a [String],
     /// Bytes to reserve: the stream's `max_bytes`, or 0 without a limit.
@@ -82,7 +82,7 @@ impl From<Reason> for Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("no suitable peers for placement")?;
-        let (mut missing, mut unwanted) = (Vec::new(), Vec::new());
+        let (mut missing, mut excluded) = (Vec::new(), Vec::new());
         for reason in &self.0 {
             match reason {
                 Reason::Offline => f.write_str(", peer offline")?,
@@ -92,10 +92,10 @@ impl fmt::Display for Refusal {
                 Reason::MaxHaAssets => f.write_str(", miscellaneous issue")?,
                 Reason::LessSpread => f.write_str(", more replicas would share a zone or node")?,
                 Reason::MissingTag(tag) => missing.push(tag.as_str()),
-                Reason::UnwantedTag(tag) => unwanted.push(tag.as_str()),
+                Reason::UnwantedTag(tag) => excluded.push(tag.as_str()),
             }
         }
-        for (label, tags) in [("not matched", missing), ("excluded", unwanted)] {
+        for (label, tags) in [("not matched", missing), ("excluded", excluded)] {
             if !tags.is_empty() {
                 write!(f, ", tags {label} ['{}']", tags.join("', '"))?;
             }
@@ -104,23 +104,26 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Picks `wanted.replicas` servers, best first.
-pub fn place(candidates: &[Candidate], wanted: &Wanted<'_>) -> Result<Vec<NodeId>, Refusal> {
-    let is_open = |c: &&Candidate| !c.evacuating && !wanted.leaving.contains(&c.node);
+/// Picks `required.replicas` servers, best first.
+pub fn place(
+    candidates: &[Candidate],
+    required: &Requirements<'_>,
+) -> Result<Vec<NodeId>, Refusal> {
+    let is_open = |c: &&Candidate| !c.evacuating && !required.leaving.contains(&c.node);
     let open: Vec<&Candidate> = candidates.iter().filter(is_open).collect();
-    if open.len() < wanted.replicas {
+    if open.len() < required.replicas {
         return Err(Refusal::default());
     }
-    let (chosen, mut reasons) = select(open, wanted);
-    if chosen.len() < wanted.replicas {
+    let (chosen, mut reasons) = select(open, required);
+    if chosen.len() < required.replicas {
         return Err(Refusal(reasons));
     }
     let present = chosen
         .iter()
-        .filter(|c| c.online || wanted.keep.contains(&c.node));
-    if present.count() <= wanted.replicas / 2 {
+        .filter(|c| c.online || required.keep.contains(&c.node));
+    if present.count() <= required.replicas / 2 {
         reasons.insert(Reason::Offline);
-    } else if reduces_spread(candidates, wanted, overlap(chosen.iter().copied())) {
+    } else if reduces_spread(candidates, required, overlap(chosen.iter().copied())) {
         reasons.insert(Reason::LessSpread);
     } else {
         return Ok(chosen.iter().map(|c| c.node).collect());
@@ -131,16 +134,16 @@ pub fn place(candidates: &[Candidate], wanted: &Wanted<'_>) -> Result<Vec<NodeId
 /// Takes the best remaining server until there are enough. Also returns why servers were passed over.
 fn select<'a>(
     mut open: Vec<&'a Candidate>,
-    wanted: &Wanted<'_>,
+    required: &Requirements<'_>,
 ) -> (Vec<&'a Candidate>, BTreeSet<Reason>) {
-    let mut spread = Spread::new(wanted.unique_tag, wanted.tags);
+    let mut spread = Spread::new(required.unique_tag, required.tags);
     let (mut chosen, mut reasons) = (Vec::<&Candidate>::new(), BTreeSet::new());
-    while chosen.len() < wanted.replicas {
-        let best = (0..open.len()).min_by_key(|at| rank(open[*at], wanted.keep, &chosen));
+    while chosen.len() < required.replicas {
+        let best = (0..open.len()).min_by_key(|at| rank(open[*at], required.keep, &chosen));
         let Some(candidate) = best.map(|at| open.remove(at)) else {
             break;
         };
-        if let Some(reason) = objection(candidate, wanted) {
+        if let Some(reason) = objection(candidate, required) {
             reasons.insert(reason);
         } else if chosen.iter().any(|other| other.name == candidate.name) {
             // Two stores with one name are one server, in the middle of a replacement.
@@ -156,12 +159,13 @@ fn select<'a>(
 
 /// Whether a move would end with more overlap than the stream has now, although the cluster could do better: with a
 /// server that is offline or full, or by not moving. Replacing a replica that is down comes before the spread.
-fn reduces_spread(candidates: &[Candidate], wanted: &Wanted<'_>, after: Overlap) -> bool {
-    let holds = |c: &&Candidate| wanted.keep.contains(&c.node) || wanted.leaving.contains(&c.node);
+fn reduces_spread(candidates: &[Candidate], required: &Requirements<'_>, after: Overlap) -> bool {
+    let holds =
+        |c: &&Candidate| required.keep.contains(&c.node) || required.leaving.contains(&c.node);
     let holders: Vec<&Candidate> = candidates.iter().filter(holds).collect();
-    let is_lost = |c: &&Candidate| wanted.leaving.contains(&c.node) && !c.online;
-    if wanted.leaving.is_empty()
-        || holders.len() != wanted.replicas
+    let is_lost = |c: &&Candidate| required.leaving.contains(&c.node) && !c.online;
+    if required.leaving.is_empty()
+        || holders.len() != required.replicas
         || holders.iter().any(is_lost)
         || after <= overlap(holders)
     {
@@ -175,7 +179,7 @@ fn reduces_spread(candidates: &[Candidate], wanted: &Wanted<'_>, after: Overlap)
         ..c.clone()
     });
     let unhindered: Vec<Candidate> = unhindered.collect();
-    after > overlap(select(unhindered.iter().collect(), wanted).0)
+    after > overlap(select(unhindered.iter().collect(), required).0)
 }
 
 fn overlap<'a>(servers: impl IntoIterator<Item = &'a Candidate>) -> Overlap {
@@ -183,20 +187,20 @@ fn overlap<'a>(servers: impl IntoIterator<Item = &'a Candidate>) -> Overlap {
 }
 
 /// Why a server cannot hold a replica, whichever others do.
-fn objection(candidate: &Candidate, wanted: &Wanted<'_>) -> Option<Reason> {
-    let mismatch = tag_mismatch(&candidate.tags, wanted.tags);
+fn objection(candidate: &Candidate, required: &Requirements<'_>) -> Option<Reason> {
+    let mismatch = tag_mismatch(&candidate.tags, required.tags);
     // A replica that is offline for a while is no reason to build another one.
-    if mismatch.is_some() || wanted.keep.contains(&candidate.node) {
+    if mismatch.is_some() || required.keep.contains(&candidate.node) {
         mismatch
-    } else if candidate.free_bytes < wanted.bytes {
+    } else if candidate.free_bytes < required.bytes {
         Some(Reason::Storage)
-    } else if wanted.replicas > 1
-        && wanted.max_replicated > 0
-        && candidate.replicated >= wanted.max_replicated
+    } else if required.replicas > 1
+        && required.max_replicated > 0
+        && candidate.replicated >= required.max_replicated
     {
         Some(Reason::MaxHaAssets)
     } else {
-        (!candidate.online && !wanted.can_wait).then_some(Reason::Offline)
+        (!candidate.online && !required.can_wait).then_some(Reason::Offline)
     }
 }
 
@@ -223,14 +227,14 @@ fn rank<'a>(candidate: &'a Candidate, keep: &[NodeId], chosen: &[&'a Candidate])
     )
 }
 
-/// The first reason why a server with the tags `have` may not hold a stream that asks for `wanted`.
-pub fn tag_mismatch(have: &[String], wanted: &[String]) -> Option<Reason> {
+/// The first reason why a server with the tags `have` may not hold a stream that asks for `required`.
+pub fn tag_mismatch(have: &[String], required: &[String]) -> Option<Reason> {
     let has = |tag: &str| have.iter().any(|t| t.eq_ignore_ascii_case(tag));
     if has(EXCLUDE_TAG) {
         return Some(Reason::ExcludeTag);
     }
-    wanted.iter().find_map(|tag| match tag.strip_prefix('!') {
-        Some(unwanted) => has(unwanted).then(|| Reason::UnwantedTag(unwanted.to_owned())),
+    required.iter().find_map(|tag| match tag.strip_prefix('!') {
+        Some(excluded) => has(excluded).then(|| Reason::UnwantedTag(excluded.to_owned())),
         None => (!has(tag)).then(|| Reason::MissingTag(tag.clone())),
     })
 }
@@ -243,9 +247,9 @@ pub struct Spread<'a> {
 
 impl<'a> Spread<'a> {
     /// A stream whose tags ask for one value, such as a zone, is not spread.
-    pub fn new(unique_tag: Option<&'a str>, wanted: &[String]) -> Self {
+    pub fn new(unique_tag: Option<&'a str>, required: &[String]) -> Self {
         Spread {
-            prefix: unique_tag.filter(|prefix| unique_value(wanted, prefix).is_none()),
+            prefix: unique_tag.filter(|prefix| unique_value(required, prefix).is_none()),
             taken: BTreeSet::new(),
         }
     }
@@ -296,14 +300,14 @@ mod tests {
             server(3, &["ssd"], 0, 1),
             server(4, &["ssd", EXCLUDE_TAG], 0, 10),
         ];
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 1,
             tags: &strings(&["ssd", "!old"]),
             bytes: 5,
-            ..Wanted::default()
+            ..Requirements::default()
         };
         assert_eq!(
-            place(&servers, &wanted).unwrap_err().to_string(),
+            place(&servers, &required).unwrap_err().to_string(),
             "no suitable peers for placement, exclude tag set, insufficient storage, \
              tags not matched ['ssd'], tags excluded ['old']"
         );
@@ -313,13 +317,13 @@ mod tests {
     fn a_stream_that_names_its_zone_is_not_spread() {
         let servers = [server(1, &["az:a"], 0, 10), server(2, &["az:a"], 0, 10)];
         let with_tag = |tag| {
-            let wanted = Wanted {
+            let required = Requirements {
                 replicas: 2,
                 tags: &strings(&[tag]),
                 unique_tag: Some("az:"),
-                ..Wanted::default()
+                ..Requirements::default()
             };
-            place(&servers, &wanted)
+            place(&servers, &required)
         };
         assert!(with_tag("az:a").is_ok());
         assert_eq!(with_tag("!az:b"), Err(Reason::NotUnique.into()));
@@ -333,12 +337,12 @@ mod tests {
             ..server(3, &[], 0, 10)
         };
         let servers = [server(1, &[], 0, 10), server(2, &[], 0, 10), former];
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 3,
             can_wait: true,
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        assert_eq!(place(&servers, &wanted), Err(Reason::Offline.into()));
+        assert_eq!(place(&servers, &required), Err(Reason::Offline.into()));
     }
 
     #[test]
@@ -348,11 +352,11 @@ mod tests {
             server(2, &[], 0, 10),
             server(3, &[], 2, 10),
         ];
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 2,
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        assert_eq!(place(&servers, &wanted), Ok(vec![NodeId(2), NodeId(3)]));
+        assert_eq!(place(&servers, &required), Ok(vec![NodeId(2), NodeId(3)]));
     }
 
     #[test]
@@ -362,12 +366,12 @@ mod tests {
             server(2, &[], 9, 10),
             server(3, &[], 5, 10),
         ];
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 2,
             keep: &[2, 3, 1].map(NodeId),
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        assert_eq!(place(&servers, &wanted), Ok(vec![NodeId(2), NodeId(3)]));
+        assert_eq!(place(&servers, &required), Ok(vec![NodeId(2), NodeId(3)]));
     }
 
     #[test]
@@ -377,27 +381,27 @@ mod tests {
             server(2, &["az:b"], 0, 10),
         ];
         let ssd = strings(&["SSD"]);
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 1,
             tags: &ssd,
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        assert_eq!(place(&servers, &wanted), Ok(vec![NodeId(1)]));
+        assert_eq!(place(&servers, &required), Ok(vec![NodeId(1)]));
         let not_ssd = strings(&["!ssd"]);
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 1,
             tags: &not_ssd,
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        assert_eq!(place(&servers, &wanted), Ok(vec![NodeId(2)]));
+        assert_eq!(place(&servers, &required), Ok(vec![NodeId(2)]));
         let none = strings(&["gpu"]);
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 1,
             tags: &none,
-            ..Wanted::default()
+            ..Requirements::default()
         };
         assert_eq!(
-            place(&servers, &wanted),
+            place(&servers, &required),
             Err(Reason::MissingTag("gpu".into()).into())
         );
     }
@@ -409,18 +413,18 @@ mod tests {
             server(2, &["az:a"], 0, 10),
             server(3, &["az:b"], 9, 10),
         ];
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 2,
             unique_tag: Some("az:"),
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        assert_eq!(place(&servers, &wanted), Ok(vec![NodeId(1), NodeId(3)]));
-        let wanted = Wanted {
+        assert_eq!(place(&servers, &required), Ok(vec![NodeId(1), NodeId(3)]));
+        let required = Requirements {
             replicas: 3,
             unique_tag: Some("az:"),
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        assert_eq!(place(&servers, &wanted), Err(Reason::NotUnique.into()));
+        assert_eq!(place(&servers, &required), Err(Reason::NotUnique.into()));
     }
 
     #[test]
@@ -430,26 +434,26 @@ mod tests {
             server(2, &[], 0, 50),
             server(3, &[], 0, 50),
         ];
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 3,
             bytes: 10,
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        assert_eq!(place(&servers, &wanted), Err(Reason::Storage.into()));
+        assert_eq!(place(&servers, &required), Err(Reason::Storage.into()));
         let keep = [NodeId(1)];
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 2,
             bytes: 10,
             keep: &keep,
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        assert_eq!(place(&servers, &wanted), Ok(vec![NodeId(1), NodeId(2)]));
+        assert_eq!(place(&servers, &required), Ok(vec![NodeId(1), NodeId(2)]));
         servers[2].online = false;
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 3,
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        assert_eq!(place(&servers, &wanted), Err(Reason::Offline.into()));
+        assert_eq!(place(&servers, &required), Err(Reason::Offline.into()));
     }
 
     #[test]
@@ -459,25 +463,25 @@ mod tests {
             server(2, &[], 1, 50),
             server(3, &[], 2, 50),
         ];
-        let wanted = |replicas| Wanted {
+        let required = |replicas| Requirements {
             replicas,
             can_wait: true,
-            ..Wanted::default()
+            ..Requirements::default()
         };
         servers[0].online = false;
         let all = vec![NodeId(2), NodeId(3), NodeId(1)];
-        assert_eq!(place(&servers, &wanted(3)), Ok(all));
-        assert_eq!(place(&servers, &wanted(1)), Ok(vec![NodeId(2)]));
-        let more = Wanted {
+        assert_eq!(place(&servers, &required(3)), Ok(all));
+        assert_eq!(place(&servers, &required(1)), Ok(vec![NodeId(2)]));
+        let more = Requirements {
             keep: &[NodeId(3)],
-            ..wanted(3)
+            ..required(3)
         };
         let kept_first = vec![NodeId(3), NodeId(2), NodeId(1)];
         assert_eq!(place(&servers, &more), Ok(kept_first));
         servers[1].online = false;
         let refusal = Refusal::from(Reason::Offline);
-        assert_eq!(place(&servers, &wanted(3)), Err(refusal));
-        assert_eq!(place(&servers, &wanted(1)), Ok(vec![NodeId(3)]));
+        assert_eq!(place(&servers, &required(3)), Err(refusal));
+        assert_eq!(place(&servers, &required(1)), Ok(vec![NodeId(3)]));
     }
 
     #[test]
@@ -487,19 +491,19 @@ mod tests {
             server(2, &[], 4, 10),
             server(3, &[], 5, 10),
         ];
-        let wanted = |replicas, keep| Wanted {
+        let required = |replicas, keep| Requirements {
             replicas,
             max_replicated: 5,
             keep,
-            ..Wanted::default()
+            ..Requirements::default()
         };
         assert_eq!(
-            place(&servers, &wanted(2, &[])),
+            place(&servers, &required(2, &[])),
             Err(Reason::MaxHaAssets.into())
         );
-        let kept = place(&servers, &wanted(2, &[NodeId(3)]));
+        let kept = place(&servers, &required(2, &[NodeId(3)]));
         assert_eq!(kept, Ok(vec![NodeId(3), NodeId(2)]));
-        assert_eq!(place(&servers, &wanted(1, &[])), Ok(vec![NodeId(2)]));
+        assert_eq!(place(&servers, &required(1, &[])), Ok(vec![NodeId(2)]));
     }
 
     #[test]
@@ -512,17 +516,17 @@ mod tests {
         servers[0].evacuating = true;
         servers[2].online = false;
         let keep = [NodeId(1), NodeId(3)];
-        let wanted = Wanted {
+        let required = Requirements {
             replicas: 2,
             keep: &keep,
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        assert_eq!(place(&servers, &wanted), Ok(vec![NodeId(3), NodeId(2)]));
-        let wanted = Wanted {
+        assert_eq!(place(&servers, &required), Ok(vec![NodeId(3), NodeId(2)]));
+        let required = Requirements {
             replicas: 3,
-            ..Wanted::default()
+            ..Requirements::default()
         };
-        let refused = place(&servers, &wanted);
+        let refused = place(&servers, &required);
         assert_eq!(refused, Err(Refusal::default()));
     }
 }

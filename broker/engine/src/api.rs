@@ -106,7 +106,7 @@ pub fn answer(env: &Env, reply: Option<ReplyTo>, response: Vec<u8>) {
         let response = Bytes::from(response);
         let message = Outgoing::new(reply.subject.clone(), response.clone());
         env.bus.publish(&reply.account, &[message]);
-        crate::api::audit::tell_late(env, &reply, &response);
+        crate::api::audit::publish_late(env, &reply, &response);
     }
 }
 
@@ -218,7 +218,7 @@ fn listen(
     subjects.iter().map(subscribe).collect()
 }
 
-/// Handles one request, now or when somebody leads.
+/// Handles one request, now or once there is a leader.
 pub async fn serve(api: &Arc<Api>, job: Job) {
     let Some(mut job) = api.router.park(job) else {
         return;
@@ -363,7 +363,7 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
     if is_creation
         && api.cluster.env.is_clustered()
         && api.cluster.meta.is_leader()
-        && let Some((config, _)) = federated::asked_config(job, request)
+        && let Some((config, _)) = federated::requested_config(job, request)
         && federated::placed_elsewhere(&api.federation, &config).is_none()
         && api
             .cluster
@@ -446,7 +446,7 @@ async fn dispatch_to_stream(
     request: &ApiRequest<'_>,
 ) -> Outcome {
     use Verb::*;
-    // Another leader may have changed the consumers. Stream info still answers, and shows that nobody leads.
+    // Another leader may have changed the consumers. Stream info still answers, and shows that there is no leader.
     let is_cut_off = |group: &consensus::Group| !api.cluster.servers.reaches_quorum(group);
     if matches!(request.verb, ConsumerInfo | ConsumerList | ConsumerNames)
         && local.replica.group().is_some_and(is_cut_off)

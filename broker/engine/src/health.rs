@@ -1,6 +1,6 @@
 //! What `/healthz`, `/safez`, `/quorumz` and the metrics report.
 //!
-//! All of them judge this server's replicas by [`problem`], which reads the reconciler's comparison, and the
+//! All of them evaluate this server's replicas by [`problem`], which reads the reconciler's comparison, and the
 //! cluster's streams by [`under_replicated`].
 
 pub(crate) mod quorum;
@@ -11,7 +11,7 @@ use std::fmt;
 use std::time::Duration;
 
 use cluster::Standing;
-use cluster::candidates::wanted_replicas;
+use cluster::candidates::desired_replicas;
 use cluster::drift::{self, Drift};
 use cluster::{Cluster, Registry};
 use replicas::env::Env;
@@ -145,7 +145,7 @@ fn is_under_replicated(
         let voters = local.replica.group().map(|group| group.members().voters);
         voters.is_some_and(|voters| !stream.replicas.iter().all(|node| voters.contains(node)))
     };
-    on_members.count() < wanted_replicas(&stream.config)
+    on_members.count() < desired_replicas(&stream.config)
         || stream.moving.is_some()
         || registry.offline.is_known(&stream.key())
         || lacks_voter()

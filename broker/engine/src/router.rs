@@ -1,6 +1,6 @@
 //! Gets requests to the leader that answers them, while it is elsewhere or changing.
 //!
-//! [`lookup`] says who leads. What arrives while nobody does is buffered, then [offered](offer) to the next leader and
+//! [`lookup`] finds the leader. What arrives while there is none is buffered, then [offered](offer) to the next leader and
 //! [retried](retry) until a deadline, after which its client gets an error. The kinds of traffic differ in what may
 //! safely be repeated: API [`requests`], [`publishes`], [`pulls`] and direct [`gets`].
 

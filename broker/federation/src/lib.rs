@@ -162,7 +162,7 @@ impl Federation {
         true
     }
 
-    pub fn has_heard_any(&self) -> bool {
+    pub fn has_met_any(&self) -> bool {
         !self.peers.lock().is_empty()
     }
 
@@ -215,7 +215,7 @@ impl Federation {
         best.map(|(_, cluster)| cluster)
     }
 
-    /// Publishes in the system account. False if nobody listens.
+    /// Publishes in the system account. False if there is no subscriber.
     pub fn send(&self, message: Outgoing) -> bool {
         let env = &self.env;
         env.bus.deliver(env.system_account(), &[message]).is_empty()

@@ -2,7 +2,7 @@
 //! other that says it can.
 
 use cluster::assignment;
-use cluster::candidates::wanted_tags;
+use cluster::candidates::required_tags;
 use cluster::placement::{Reason, Refusal};
 use consensus::NodeId;
 use futures::StreamExt;
@@ -33,14 +33,14 @@ pub async fn choose(
         return Ok(None);
     };
     // A restart must not decide for good in which region a stream is.
-    let has_tags = !wanted_tags(config).is_empty();
+    let has_tags = !required_tags(config).is_empty();
     if refusal.0.contains(&Reason::Offline)
         || !has_tags && (is_standalone || assignment::expects_servers(&federation.servers))
         || !federation.env.level.allows(Level::V3).await
     {
         return Ok(None);
     }
-    match ask_others(federation, account, config).await {
+    match probe_others(federation, account, config).await {
         Ok(cluster) => return Ok(Some(cluster)),
         Err(theirs) => refusal.0.extend(theirs.0),
     }
@@ -53,7 +53,7 @@ pub async fn choose(
 }
 
 /// The quickest to agree, which is usually the nearest, or else the reasons of all.
-async fn ask_others(
+async fn probe_others(
     federation: &Federation,
     account: &str,
     config: &StreamConfig,
@@ -63,7 +63,9 @@ async fn ask_others(
         members.map(|(name, it)| (name.clone(), it.votes)).collect()
     });
     // A leafnode gets only the streams that ask for one of its tags.
-    let selects = wanted_tags(config).iter().any(|tag| !tag.starts_with('!'));
+    let selects = required_tags(config)
+        .iter()
+        .any(|tag| !tag.starts_with('!'));
     members.retain(|(name, votes)| *votes || selects && federation.is_reachable(name));
     let ask = async |(name, _): (String, bool)| {
         let probe = Box::new(Probe {

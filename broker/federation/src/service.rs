@@ -126,7 +126,7 @@ impl Service {
         if self.federation.env.level.get() >= Level::V2 {
             self.send_heartbeat();
             self.log_reachability();
-        } else if self.federation.has_heard_any() {
+        } else if self.federation.has_met_any() {
             self.warn_once(
                 "JetStream joins the super-cluster once this cluster is at feature level 2".into(),
             );

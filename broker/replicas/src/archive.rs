@@ -165,7 +165,7 @@ impl Archive {
 
     /// When segments of a stream are archived; `None` if they have to stay, or come back.
     pub fn after(&self, config: &StreamConfig) -> Option<Duration> {
-        // The log decides by the content of older messages, and nobody may wait for it then.
+        // The log decides by the content of older messages, and the applier cannot wait for a download.
         let reads_content = config.allow_msg_counter
             || config.allow_msg_schedules
             || config.subject_delete_marker_ttl_ns > 0;

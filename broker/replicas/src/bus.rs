@@ -96,8 +96,8 @@ impl Outgoing {
 /// It is called on the task that read the message from its connection, so it only queues work.
 pub trait Handler: Send + Sync {
     fn deliver(&self, message: &Incoming<'_>);
-    /// Somebody asks what would become of this message, see [`Incoming::trace`]. It must have no effect.
-    fn rehearse(&self, _: &Incoming<'_>) {}
+    /// A trace asks what would happen to this message, see [`Incoming::trace`]. It must have no effect.
+    fn start_dry_run(&self, _: &Incoming<'_>) {}
     /// What the sender of the last message has to wait for, if the handler's queue is full.
     fn backpressure(&self) -> Option<Ticket> {
         None
@@ -141,7 +141,7 @@ pub trait Bus: Send + Sync {
         self.publish(account, wills);
     }
 
-    /// Like [`Bus::publish`]. Returns the positions of the messages that reached nobody; a bus that cannot tell names
+    /// Like [`Bus::publish`]. Returns the positions of the messages without a subscriber; a bus that cannot tell names
     /// none.
     fn deliver(&self, account: &str, messages: &[Outgoing]) -> Vec<usize> {
         self.publish(account, messages);

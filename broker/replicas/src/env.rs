@@ -38,9 +38,9 @@ pub struct Options {
     pub unique_tag: Option<String>,
     /// Directory of this server's streams.
     pub store_dir: PathBuf,
-    /// Nobody said how many bytes of files this server offers: a share of what is free, and of what it stores already.
+    /// No file storage limit is configured, so the server offers a share of the free space and of what it already stores.
     pub offers_free_space: bool,
-    /// Fields of requests that nobody knows are only logged.
+    /// Unknown fields in requests are only logged.
     pub tolerates_unknown_fields: bool,
     /// Ack and flow control subjects include the domain and the account hash (`js_ack_fc_v2`).
     pub has_scoped_acks: bool,
@@ -50,7 +50,7 @@ pub struct Options {
     pub start_id: u64,
 }
 
-/// The share of memory and free space that is offered if nobody says how much.
+/// The share of memory and free space that is offered if no limit is configured.
 pub const OFFERED_PERCENT: u64 = 75;
 
 /// What this server offers to streams. Can be changed while it runs: streams that exist stay as they are.

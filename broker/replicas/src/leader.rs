@@ -62,7 +62,7 @@ const RECHECK_MAX: Duration = Duration::from_secs(60);
 /// Longest wait of who changed a stream for its leader to work by that.
 const MAX_FOLLOWING: Duration = Duration::from_secs(1);
 
-/// Pause after nobody confirmed that this replica leads.
+/// Pause after a quorum has failed to confirm that this replica leads.
 const RENEW_AGAIN: Duration = Duration::from_millis(50);
 
 /// The leader's working set; dropped with the leadership.
@@ -290,7 +290,7 @@ fn forget_memory_consumers(replica: &Replica) {
         in_memory.map(|(name, _)| name.clone()).collect()
     });
     for name in names {
-        // If this fails the consumer lives on until nobody has used it for long enough.
+        // If this fails the consumer remains until its inactivity threshold has passed.
         replica.propose(Action::DeleteConsumer { name }, None).ok();
     }
 }
@@ -378,12 +378,12 @@ fn round(
         outbox.publish(replica, batch);
     }
     let mut messages = Vec::new();
-    for rehearsal in leadership.inbox.take_rehearsals() {
-        traces::rehearse(replica, rehearsal, &mut messages);
+    for dry_run in leadership.inbox.take_dry_runs() {
+        traces::start_dry_run(replica, dry_run, &mut messages);
     }
     let rest = leadership.with_consumers(replica, |consumers| {
         consumers.requests(replica, &leadership.inbox, &mut messages);
-        let rest = match outbox.has_room() {
+        let rest = match outbox.has_space() {
             true => consumers.run(replica, &mut messages),
             false => Rest::Nothing,
         };
@@ -404,7 +404,7 @@ fn round(
     rest == Rest::More || !outbox.is_blocked() && has_input()
 }
 
-/// Sends what consumers deliver. What reaches nobody is delivered to the next reader at once.
+/// Sends what consumers deliver. A message without a subscriber goes to the next reader at once.
 fn deliver(replica: &Replica, leadership: &Leadership, messages: &[Outgoing]) {
     if messages.is_empty() {
         return;

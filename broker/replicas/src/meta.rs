@@ -273,7 +273,7 @@ impl MetaState {
         let is_meant = |stream: &&Assignment| stream.group == group && stream.replicas == replicas;
         if let Some(finished) = self.stream(&key.0, &key.1).filter(is_meant) {
             let mut stream = finished.clone();
-            // The group exists: nobody may found it again, least of all who left it.
+            // The group exists, so no server may bootstrap it again, especially not one that has left it.
             stream.founders.clear();
             stream.moving = None;
             self.streams.insert(stream);

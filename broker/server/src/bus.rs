@@ -207,7 +207,7 @@ impl hub::Handler for Adapter {
 
     fn dry_run(&self, delivery: &Delivery<'_>) {
         let trace = delivery.trace.map(BusTrace);
-        self.0.rehearse(&incoming(delivery, trace.as_ref()));
+        self.0.start_dry_run(&incoming(delivery, trace.as_ref()));
     }
 }
 

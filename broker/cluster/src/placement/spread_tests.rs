@@ -26,14 +26,14 @@ fn placed(
     leaving: &[u64],
 ) -> Result<Vec<u64>, Refusal> {
     let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-    let wanted = Wanted {
+    let required = Requirements {
         replicas,
         bytes: 10,
         keep: &nodes(keep),
         leaving: &nodes(leaving),
-        ..Wanted::default()
+        ..Requirements::default()
     };
-    let mut ids: Vec<u64> = place(servers, &wanted)?.iter().map(|it| it.0).collect();
+    let mut ids: Vec<u64> = place(servers, &required)?.iter().map(|it| it.0).collect();
     ids.sort_unstable();
     Ok(ids)
 }

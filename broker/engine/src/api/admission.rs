@@ -112,10 +112,10 @@ fn decide(
     let quota = u128::try_from(limits.max_bytes(config.storage)).unwrap_or(u128::MAX);
     let limit = server.map_or(quota, |server| quota.min(server.limit.into()));
     let in_tier = old.filter(|old| allowance.counts_together(replicas_of(old), replicas));
-    let wanted = allowance.reservation(config);
-    let grows = wanted > in_tier.map_or(0, |old| allowance.reservation(old));
+    let desired = allowance.reservation(config);
+    let grows = desired > in_tier.map_or(0, |old| allowance.reservation(old));
     let reserved = others.bytes(config.storage);
-    if grows && reserved + u128::from(wanted) > limit {
+    if grows && reserved + u128::from(desired) > limit {
         return Err(insufficient(config.storage));
     }
 
@@ -132,7 +132,7 @@ fn decide(
             "other streams have reserved the account's whole quota",
         ));
     }
-    let needed = u128::from(wanted.max(1));
+    let needed = u128::from(desired.max(1));
     if (is_added || grows) && server.is_some_and(|it| it.reserved + needed > u128::from(it.limit)) {
         return Ok(Admitted::Overcommits(
             "the streams of all accounts need more than the server has",

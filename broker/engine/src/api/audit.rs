@@ -42,7 +42,7 @@ pub async fn client(cluster: &Arc<Cluster>, job: &Job) -> Value {
 
 /// The client of this server that wants an answer there; null if none does.
 pub fn client_here(env: &Env, router: &Router, reply: &str, request: &RequestKey) -> Value {
-    let connection = router.queue.asker(reply, request);
+    let connection = router.queue.requester(reply, request);
     connection.map_or(Value::Null, |connection| env.bus.client(connection))
 }
 
@@ -81,7 +81,7 @@ pub fn tell(env: &Env, account: &str, asked: &Audit, client: &Value, response: &
 }
 
 /// The same of an answer that came later.
-pub fn tell_late(env: &Env, reply: &ReplyTo, response: &[u8]) {
+pub fn publish_late(env: &Env, reply: &ReplyTo, response: &[u8]) {
     if let Some(asked) = &reply.audit {
         tell(env, &reply.account, asked, &reply.client, response);
     }

@@ -123,7 +123,7 @@ impl StreamChanges {
         if !is_stamped {
             level::forget_base_level(&mut config.metadata);
         }
-        self.check_room(plan, &job.account, &config, body.state.bytes)?;
+        self.check_space(plan, &job.account, &config, body.state.bytes)?;
         Ok(Assignment {
             is_restored: true,
             ..assignment::assign(&self.servers, plan, &job.account, config)?
@@ -131,7 +131,7 @@ impl StreamChanges {
     }
 
     /// The account must have room for all that the backup holds.
-    fn check_room(
+    fn check_space(
         &self,
 
         plan: &Plan<'_>,

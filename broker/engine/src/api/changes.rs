@@ -26,7 +26,7 @@ use replicas::peer::rpc;
 use super::{Infos, Job, Outcome, account, admission, offline};
 
 /// Timeout of a peer RPC.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a new stream may take to elect a leader, in nanoseconds.
 const BEGINNING_MAX_NS: i64 = 4_000_000_000;
 const BEGINNING_POLL: Duration = Duration::from_millis(50);
@@ -99,7 +99,7 @@ impl StreamChanges {
         let query = rpc::AwaitsBackup { group };
         let peers = &*self.env.peers;
         for node in planned.holders().filter(|node| peers.is_online(*node)) {
-            let answer = rpc::call(peers, node, &query, ASK_TIMEOUT).await;
+            let answer = rpc::call(peers, node, &query, RPC_TIMEOUT).await;
             if let Some(Some(awaits)) = answer {
                 return awaits;
             }
@@ -289,7 +289,7 @@ impl StreamChanges {
         };
         let peers = &*self.env.peers;
         for node in stream.holders().filter(|node| peers.is_online(*node)) {
-            let answer = rpc::call(peers, node, &query, ASK_TIMEOUT).await;
+            let answer = rpc::call(peers, node, &query, RPC_TIMEOUT).await;
             if let Some(refusal) = answer {
                 return refusal;
             }

@@ -485,7 +485,7 @@ pub async fn delete(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_
         .await
     {
         Ok(Ok(_)) => {
-            tell_events(local);
+            publish_events(local);
             Outcome::respond(request.verb, &SUCCESS)
         }
         Ok(Err(error)) => error.into(),
@@ -531,7 +531,7 @@ pub async fn pause(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>
                 pause_until: until,
                 pause_remaining_ns: until.0.saturating_sub(now_ns).max(0),
             };
-            tell_events(local);
+            publish_events(local);
             Outcome::respond(request.verb, &response)
         }
         Ok(Err(error)) => error.into(),
@@ -540,7 +540,7 @@ pub async fn pause(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>
 }
 
 /// Has the events that a change brings sent before its answer.
-fn tell_events(local: &LocalStream) {
+fn publish_events(local: &LocalStream) {
     if let Some(leadership) = local.leadership() {
         leadership.with_consumers(&local.replica, |_| ());
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::accounts::Accounts;
-use cluster::candidates::wanted_tags;
+use cluster::candidates::required_tags;
 use cluster::meta_group::MetaGroup;
 use federation::claims::Reservation;
 use federation::errors::{no_such_place, unavailable, unreachable};
@@ -107,10 +107,10 @@ async fn account_move(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Ro
         (None, true) => return Continue(None),
         (None, false) => {}
     }
-    let Some(wanted) = api.moves.unmet_placement(job, &stream) else {
+    let Some(desired) = api.moves.unmet_placement(job, &stream) else {
         return Continue(None);
     };
-    match placement::choose(&api.federation, account, &wanted, &stream.replicas).await {
+    match placement::choose(&api.federation, account, &desired, &stream.replicas).await {
         Ok(Some(target)) => {
             let config = stream.config.clone();
             Break(departures::update(&api.infos, federation, &stream, config, Some(&target)).await)
@@ -141,7 +141,7 @@ pub(super) fn check_unjoined(
         ));
     }
     if membership.has_gateway
-        && let Some((asked, _)) = asked_config(job, request)
+        && let Some((asked, _)) = requested_config(job, request)
         && let Some(cluster) = placed_elsewhere(federation, &asked)
         && old.is_none_or(|old| old.config.placement != asked.placement)
     {
@@ -208,7 +208,10 @@ pub(super) fn placed_elsewhere<'a>(
 }
 
 /// `None` if the request is malformed, which its handler reports.
-pub(super) fn asked_config(job: &Job, request: &ApiRequest<'_>) -> Option<(StreamConfig, bool)> {
+pub(super) fn requested_config(
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Option<(StreamConfig, bool)> {
     if request.verb != Verb::StreamRestore {
         return changes::checked_config(job, request).ok();
     }
@@ -223,7 +226,7 @@ pub(super) fn asked_config(job: &Job, request: &ApiRequest<'_>) -> Option<(Strea
 }
 
 async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
-    let Some((asked, pedantic)) = asked_config(job, request) else {
+    let Some((asked, pedantic)) = requested_config(job, request) else {
         return Continue(None);
     };
     let (federation, account) = (&api.federation, &job.account);
@@ -319,7 +322,7 @@ async fn refresh_origins(federation: &Arc<Federation>, account: &str, config: &S
 }
 
 async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assignment) -> Routed {
-    let Some((asked, pedantic)) = asked_config(job, request) else {
+    let Some((asked, pedantic)) = requested_config(job, request) else {
         return Continue(None);
     };
     let added = |subjects: &[String]| -> Vec<String> {
@@ -353,7 +356,7 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
             api.federation.is_member(cluster) || config.placement != old.config.placement
         });
         let is_retagged =
-            config.placement != old.config.placement && !wanted_tags(&config).is_empty();
+            config.placement != old.config.placement && !required_tags(&config).is_empty();
         let chosen = match is_retagged && old.departure().is_none() {
             true => placement::choose(&api.federation, &job.account, &config, &old.replicas).await,
             false => Ok(None),

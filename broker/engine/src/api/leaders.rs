@@ -33,7 +33,7 @@ pub async fn step_down(
         return ApiError::CONSUMER_NOT_FOUND.into();
     }
     if group.members().voters.len() == 1 {
-        // There is nobody to hand over to, which clients do not take for a failure.
+        // There is no other voter. Clients expect success in that case.
         return Outcome::respond(request.verb, &SUCCESS);
     }
     let body: StepDownRequest = match job.read_if_any() {
@@ -51,7 +51,7 @@ pub async fn step_down(
     };
     let outcome = respond(transfer, request.verb);
     if matches!(outcome, Outcome::Response(_)) {
-        // An elected leader first commits an entry. Until then the client's next request would find nobody.
+        // An elected leader first commits an entry. Until then the client's next request would find no leader.
         publishes::until_successor_serves(local).await;
     }
     outcome
@@ -80,13 +80,13 @@ pub async fn meta_step_down(meta: &MetaGroup, servers: &Servers, job: &Job) -> O
 
 fn respond(transfer: Result<NodeId, ChangeError>, verb: Verb) -> Outcome {
     match transfer {
-        // A group of one has nobody to hand over to and stays as it is, as clients expect.
+        // A group of one keeps its leader, as clients expect.
         Ok(_) | Err(ChangeError::NoTarget) => Outcome::respond(verb, &SUCCESS),
         Err(error) => ApiError::raft_general(error).into(),
     }
 }
 
-/// Who is to lead next; `None` if there is nobody else.
+/// The next leader; `None` if no other replica qualifies.
 fn target(
     meta: &MetaGroup,
     servers: &Servers,
@@ -95,7 +95,9 @@ fn target(
 ) -> Result<Option<NodeId>, ApiError> {
     let placement = placement.unwrap_or_default();
     if placement == Placement::default() {
-        return Ok(cluster::succession::successor(servers, group, |_| true));
+        return Ok(cluster::leader_transfer::successor(servers, group, |_| {
+            true
+        }));
     }
     let here = servers.cluster_name().unwrap_or_default();
     let elsewhere = !placement.cluster.is_empty() && placement.cluster != here;
@@ -113,7 +115,7 @@ fn target(
         let text = format!("preferred server {preferred:?} not known");
         return Err(ApiError::cluster_no_peers(text));
     }
-    match cluster::succession::successor(servers, group, suits).filter(|_| !elsewhere) {
+    match cluster::leader_transfer::successor(servers, group, suits).filter(|_| !elsewhere) {
         Some(node) => Ok(Some(node)),
         None => Err(ApiError::cluster_no_peers("no replacement peer connected")),
     }

@@ -8,7 +8,7 @@ use jetstream::read::{self, ReadError};
 use replicas::archive::ArchiveError;
 use replicas::leader::{LocalStream, read_index};
 use replicas::replica::Replica;
-use replicas::replica::repair::repair_if_damaged;
+use replicas::replica::repair::repair_if_corrupt;
 use serde::de::DeserializeOwned;
 
 use super::{Job, Outcome};
@@ -35,7 +35,7 @@ pub async fn get(local: &LocalStream, job: &Job) -> Outcome {
         Ok(Err(error)) => error.into(),
         Err(error) => {
             if let ArchiveError::Store(error) = &error {
-                repair_if_damaged(replica, error);
+                repair_if_corrupt(replica, error);
             }
             ApiError::stream_general_error(error).into()
         }

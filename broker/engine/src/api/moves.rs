@@ -147,8 +147,8 @@ impl Moves {
                     &body.tags,
                 )
             };
-            let (wanted, staying) = (with_tags(stream, &body.tags), others(stream, leaving));
-            assignment::place_without(&self.servers, plan, &wanted, &staying, leaving, &[])
+            let (desired, staying) = (with_tags(stream, &body.tags), others(stream, leaving));
+            assignment::place_without(&self.servers, plan, &desired, &staying, leaving, &[])
                 .or_else(|error| replace_one().map_err(|_| error))?
         };
         if stream.moving.is_some() {

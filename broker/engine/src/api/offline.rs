@@ -18,7 +18,7 @@ use crate::api::Api;
 /// Requests that wait to be refused. More are refused at once.
 pub const MAX_WAITING: usize = 1024;
 /// Whoever does answer after all, because only this server has lost sight of it, is heard first.
-const PATIENCE: Duration = Duration::from_millis(500);
+const REFUSAL_DELAY: Duration = Duration::from_millis(500);
 
 /// Refuses a request about a stream of this server that is out of service.
 pub fn refusal(verb: Verb, reason: &str) -> ApiError {
@@ -82,7 +82,7 @@ pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Out
     let (verb, reply, own) = (request.verb, job.reply_to(), api.clone());
     api.cluster.tasks.spawn(async move {
         let _waits = waits;
-        tokio::time::sleep(PATIENCE).await;
+        tokio::time::sleep(REFUSAL_DELAY).await;
         let (account, name) = stream.key();
         if absent(&own.cluster.meta, &own.cluster.servers, &account, &name).is_none() {
             return;

@@ -58,13 +58,13 @@ pub(super) fn is_local(
     // The consumer of a stream with limits retention has a suffix.
     let is_named = |name: &String| consumer.name.starts_with(name);
     wire::headers::get(&job.headers, LOCAL_HEADER).is_some()
-        || wanted_names(env, meta, origin, consumer)
+        || expected_names(env, meta, origin, consumer)
             .iter()
             .any(is_named)
 }
 
 /// The names of the consumers with which the stream that `consumer` is for copies `origin` now.
-pub(crate) fn wanted_names(
+pub(crate) fn expected_names(
     env: &Env,
     meta: &MetaGroup,
     origin: &Replica,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster::candidates::Candidates;
 use cluster::membership::MembershipChanges;
 use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Servers, succession};
+use cluster::{Cluster, Servers, leader_transfer};
 use consensus::{ChangeError, NodeId};
 use jetstream::ApiError;
 use jetstream::api::{
@@ -56,7 +56,7 @@ impl ServerRequests {
         };
         if node == self.env.node() {
             // A leader cannot remove itself, but the next one can.
-            succession::hand_over_meta(&self.servers).await;
+            leader_transfer::hand_over_meta(&self.servers).await;
             return ApiError::CLUSTER_NOT_AVAIL.into();
         }
         // A replicated stream can do with one replica less.

@@ -255,7 +255,7 @@ impl Infos {
             accounts.count_request(&account, false);
             let message = Outgoing::new(reply.subject.clone(), response.clone());
             self.env.bus.publish(&reply.account, &[message]);
-            crate::api::audit::tell_late(&self.env, &reply, &response);
+            crate::api::audit::publish_late(&self.env, &reply, &response);
         }
         replicas::replica::advisory::stream_action(
             &self.env,
@@ -271,11 +271,11 @@ impl Infos {
         let named = names
             .iter()
             .filter_map(|name| self.registry.get(account, name));
-        let wanted = match names {
+        let desired = match names {
             [] => self.registry.of_account(account),
             _ => named.collect(),
         };
-        wanted
+        desired
             .into_iter()
             .filter(|local| local.replica.is_leader())
             .filter_map(|local| serde_json::to_value(self.stream_info(&local)).ok())

@@ -1,6 +1,6 @@
 //! Runs the handlers of requests.
 //!
-//! Each lane of the queue has a task while it has requests, so a stream that is busy or has no quorum delays nobody else.
+//! Each lane of the queue has a task while it has requests, so a stream that is busy or has no quorum delays no other.
 //! The task yields between requests, so that a flood leaves the server time for messages.
 
 use std::sync::Arc;

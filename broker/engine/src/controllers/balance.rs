@@ -1,12 +1,12 @@
 //! Spreads leaderships over the servers: without it they pile up on those that restarted first.
 //!
 //! Each server looks at the groups it takes part in and hands over what it leads beyond the others,
-//! a few at a time. Small differences stay, so that nobody's choice of a leader is taken back.
+//! a few at a time. Small differences stay, so that a leader chosen by hand is kept.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster::{Cluster, Registry, Servers, succession};
+use cluster::{Cluster, Registry, Servers, leader_transfer};
 use consensus::{Group, NodeId};
 use replicas::activity::Duty;
 use replicas::env::Env;
@@ -116,11 +116,11 @@ impl Balancer {
         if !has_surplus(own, theirs) {
             return None;
         }
-        succession::successor(&self.servers, group, |node| node == fewest)
+        leader_transfer::successor(&self.servers, group, |node| node == fewest)
     }
 }
 
-/// Whether nobody minds another leader. Who has just created a stream is using it.
+/// Whether the leadership may move. A new stream is probably in use, so its leadership stays.
 fn is_at_rest(local: &Arc<LocalStream>) -> bool {
     let now_ns = local.replica.env.now_ns();
     let is_settled =

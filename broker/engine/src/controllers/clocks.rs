@@ -86,7 +86,7 @@ impl ClockMonitor {
         if !env.is_clustered() || voters == Some(BTreeSet::from([env.node()])) {
             return votes;
         }
-        let asked = self.ask_peers(&mut votes);
+        let asked = self.query_peers(&mut votes);
         match tokio::time::timeout(START_TIMEOUT, asked).await {
             Ok(trusted_ns) if env.clock.verify_downtime(trusted_ns) => env.clock.confirm(),
             Ok(_) => {}
@@ -103,7 +103,7 @@ impl ClockMonitor {
     }
 
     /// Waits for a peer, and collects the votes. Returns the earliest time that a peer trusts.
-    async fn ask_peers(&self, votes: &mut Votes) -> i64 {
+    async fn query_peers(&self, votes: &mut Votes) -> i64 {
         let env = &self.env;
         loop {
             let peers = self.servers.connected();
@@ -130,7 +130,7 @@ impl ClockMonitor {
         let verify_downtime = async {
             // For the replicated streams, which cannot elect a leader before a peer is up.
             if is_downtime_open {
-                let trusted_ns = self.ask_peers(&mut Votes::default()).await;
+                let trusted_ns = self.query_peers(&mut Votes::default()).await;
                 self.env.clock.verify_downtime(trusted_ns);
             }
         };

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cluster::accounts::Accounts;
 use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers, drift, read_index, succession};
+use cluster::{Cluster, Registry, Servers, drift, leader_transfer, read_index};
 use consensus::{ChangeError, Group, NodeId};
 use jetstream::api::advisory::ActionKind;
 use jetstream::api::respond;
@@ -187,23 +187,25 @@ impl Convergence {
 
     /// True once the members are the assigned ones.
     async fn write_members(&self, group: &Group, assignment: &Assignment) -> bool {
-        let wanted: BTreeSet<NodeId> = assignment.replicas.iter().copied().collect();
+        let desired: BTreeSet<NodeId> = assignment.replicas.iter().copied().collect();
         let here = self.env.node();
         let change = async {
-            let with_leader: BTreeSet<NodeId> = wanted.iter().copied().chain([here]).collect();
+            let with_leader: BTreeSet<NodeId> = desired.iter().copied().chain([here]).collect();
             if !drift::has_members(group, &with_leader) {
-                let away = wanted.iter().filter(|node| !self.servers.is_online(**node));
+                let away = desired
+                    .iter()
+                    .filter(|node| !self.servers.is_online(**node));
                 let away = away.copied().collect();
                 group.change_members_without(with_leader, &away).await?;
             }
-            if wanted.contains(&here) {
+            if desired.contains(&here) {
                 return Ok(true);
             }
             // A leader that is leaving transfers first, which avoids an election. The next leader removes it.
-            let stays = |node| wanted.contains(&node);
+            let stays = |node| desired.contains(&node);
             // A move to a server that is evacuated meanwhile has to end before the stream can move on.
-            let next = succession::successor(&self.servers, group, stays)
-                .or_else(|| succession::any_successor(&self.servers, group, stays));
+            let next = leader_transfer::successor(&self.servers, group, stays)
+                .or_else(|| leader_transfer::any_successor(&self.servers, group, stays));
             let next = next.ok_or(ChangeError::NoTarget)?;
             let local = self
                 .registry

@@ -1,7 +1,7 @@
 //! The consumers that a stream keeps for mirrors and sources: makes them when it begins to remove what was read, and ends
 //! those of mirrors and sources that are no more.
 //!
-//! Such a consumer keeps messages however long nobody reads them. So it ends when the stream that copies is
+//! Such a consumer keeps messages however long they stay unread. So it ends when the stream that copies is
 //! deleted, or copies something else, and never only because it is away. The meta state knows that, once it is as
 //! new here as it was in the cluster when the consumer was looked at. It knows nothing of a stream behind a leafnode link,
 //! which deletes its consumer itself, nor of one whose consumer came from a backup and that has not asked for it since.
@@ -205,7 +205,7 @@ fn is_in_use(
     if !consumer.has_local_reader() {
         return true;
     }
-    let wanted = readers::wanted_names(env, meta, replica, consumer);
+    let desired = readers::expected_names(env, meta, replica, consumer);
     let is_there = |name: &String| kept.iter().any(|other| other.name == *name);
-    wanted.contains(&consumer.name) || !wanted.iter().all(is_there)
+    desired.contains(&consumer.name) || !desired.iter().all(is_there)
 }

@@ -88,7 +88,7 @@ impl Reconciler {
         streams_changed: Arc<Notify>,
         mut changes: mpsc::UnboundedReceiver<Change>,
     ) -> Reconciler {
-        // These were replayed from the log, and nobody waits for their responses.
+        // These were replayed from the log, and no client waits for their responses.
         while changes.try_recv().is_ok() {}
         let mut reconciler = Reconciler {
             cluster: api.cluster.clone(),
@@ -467,7 +467,7 @@ impl Reconciler {
                     )
                     .await;
                 }
-                ReplicaRecovery::new(&self.cluster).settle_wal_damage();
+                ReplicaRecovery::new(&self.cluster).clear_wal_corruption();
             }
         }
     }

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::candidates::{Candidates, fitting, wanted_replicas};
+use cluster::candidates::{Candidates, desired_replicas, fitting};
 use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers, succession};
+use cluster::{Cluster, Registry, Servers, leader_transfer};
 use consensus::NodeId;
 use replicas::env::Env;
 use replicas::meta::{Assignment, MetaCommand, MetaState};
@@ -66,7 +66,7 @@ impl Relocator {
                 all_placed_at = applied.filter(|_| is_placed && is_spread);
             }
             if self.servers.is_evacuating() {
-                succession::hand_over_all(&self.servers, &self.registry, false).await;
+                leader_transfer::hand_over_all(&self.servers, &self.registry, false).await;
             }
             uplinks::migrate(&self.env, &self.servers, &self.registry, &self.uplinks).await;
             rounds = rounds.wrapping_add(1);
@@ -127,5 +127,5 @@ impl Relocator {
 fn is_misplaced(meta: &MetaState, stream: &Assignment, keep: &[NodeId]) -> bool {
     let is_listed = |node: NodeId| meta.servers().contains_key(&node);
     let may_end = stream.moving.is_some() && stream.replicas.iter().copied().all(is_listed);
-    keep.len() < wanted_replicas(&stream.config) && !may_end && stream.holders().any(is_listed)
+    keep.len() < desired_replicas(&stream.config) && !may_end && stream.holders().any(is_listed)
 }

@@ -108,11 +108,11 @@ impl ZoneSpreader {
                 continue;
             };
             // Placement checks a stream's reservation. One without could fill its new server.
-            let has_room = |node: NodeId| {
+            let has_space = |node: NodeId| {
                 let fits_on = |space| fits(space, stream.config.storage, bytes, moving);
                 stream.config.max_bytes > 0 || spaces.get(&node).is_some_and(fits_on)
             };
-            let Some(replicas) = candidates.spread_out(&stream, has_room) else {
+            let Some(replicas) = candidates.spread_out(&stream, has_space) else {
                 continue;
             };
             (moving, is_done) = (moving + 1, false);

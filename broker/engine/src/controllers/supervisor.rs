@@ -49,7 +49,7 @@ async fn wake_on_changes(replica: &Replica) {
     while watchers.next().await.is_some() {}
 }
 
-/// Runs until the replica ends. A panic stops its group, which would otherwise keep a leader that serves nobody.
+/// Runs until the replica ends. A panic stops its group, which would otherwise keep a leader that serves no client.
 async fn run(api: Arc<Api>, local: Arc<LocalStream>) {
     let group = local.replica.group().cloned();
     let task = Box::pin(lead_or_follow(api, local.clone()));

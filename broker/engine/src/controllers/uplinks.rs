@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster::{Registry, Servers, succession};
+use cluster::{Registry, Servers, leader_transfer};
 use consensus::NodeId;
 use parking_lot::RwLock;
 use replicas::env::{Env, PeerCalls};
 use replicas::peer::rpc;
 
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Leaderships handed over in one go.
 const HAND_OVERS_MAX: usize = 256;
 
@@ -39,7 +39,7 @@ impl Uplinks {
             return true;
         }
         let account = account.to_owned();
-        rpc::call(peers, node, &rpc::IsUplinkDown { account }, ASK_TIMEOUT).await == Some(false)
+        rpc::call(peers, node, &rpc::IsUplinkDown { account }, RPC_TIMEOUT).await == Some(false)
     }
 }
 
@@ -60,7 +60,7 @@ pub(super) async fn migrate(env: &Env, servers: &Servers, registry: &Registry, u
         }
         let moves = led.iter().filter_map(|local| {
             let group = local.replica.group()?;
-            let next = succession::successor(servers, group, |node| linked.contains(&node))?;
+            let next = leader_transfer::successor(servers, group, |node| linked.contains(&node))?;
             Some(async move {
                 if local.transfer_leader(next, None).await.is_ok() {
                     let (stream, to) = (local.replica.key().1, servers.server_name(next));

@@ -104,7 +104,7 @@ pub(super) async fn run(
         changes: Some(changes),
         roster: Roster::new(),
         started,
-        said: String::new(),
+        last_status: String::new(),
         actions: VecDeque::new(),
         is_stuck: false,
     };
@@ -141,7 +141,7 @@ struct Driver {
     roster: Roster,
     started: tokio::time::Instant,
     /// The status logged last.
-    said: String,
+    last_status: String,
     /// Pending actions. Empty unless the identity cannot be stored.
     actions: VecDeque<Action>,
     is_stuck: bool,
@@ -248,7 +248,7 @@ impl Driver {
         } else {
             self.forget_disconnected();
         }
-        self.say_status();
+        self.log_status();
         self.engine.cluster.member.announce_fenced_stores();
         let is_member = self.formation.membership().is_some();
         self.engine.cluster.member.look_for_leader(is_member);
@@ -314,14 +314,14 @@ impl Driver {
         }
     }
 
-    fn say_status(&mut self) {
+    fn log_status(&mut self) {
         if self.formation.membership().is_some() {
             return;
         }
         let status = self.formation.status();
-        if status != self.said {
+        if status != self.last_status {
             tracing::info!(status, "waiting for the JetStream cluster");
-            self.said = status;
+            self.last_status = status;
         }
     }
 }

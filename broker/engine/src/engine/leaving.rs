@@ -3,8 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use cluster::leader_transfer;
 use cluster::meta_group::MetaGroup;
-use cluster::succession;
 use replicas::env::Env;
 use replicas::peer::rpc;
 
@@ -19,8 +19,8 @@ const LEAVING_TIMEOUT: Duration = Duration::from_millis(250);
 impl Engine {
     /// Tells the other servers that this one is about to stop, and hands over all leaderships.
     pub async fn leave(&self) {
-        self.say_leaving().await;
-        succession::hand_over_all(&self.cluster.servers, &self.cluster.registry, true).await;
+        self.announce_leaving().await;
+        leader_transfer::hand_over_all(&self.cluster.servers, &self.cluster.registry, true).await;
     }
 
     /// Hands over all leaderships and stops all groups.
@@ -70,7 +70,7 @@ impl Engine {
 
     /// Tells the other servers that this one stops, so that servers that stop together do not wait
     /// for each other to take their leaderships.
-    async fn say_leaving(&self) {
+    async fn announce_leaving(&self) {
         let peers = self.cluster.servers.connected();
         let request = rpc::Leaving {};
         let calls: Vec<_> = peers

@@ -128,7 +128,7 @@ async fn detach(env: &Arc<Env>, stream: &Assignment) -> Result<bool, Failure> {
     }
     // A corrupt replica keeps its files and is reported as offline, like any other.
     let replica = match Replica::open(env.clone(), stream.clone()) {
-        Err(error) if error.is_damage() => return Ok(true),
+        Err(error) if error.is_corruption() => return Ok(true),
         opened => opened?,
     };
     if replica.seal().is_none() && env.wal.log(group).next_index() == 0 {

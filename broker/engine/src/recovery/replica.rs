@@ -100,7 +100,7 @@ impl ReplicaRecovery {
                     tracing::error!(
                         "meta group log is corrupt; asking the other servers to let this replica rejoin"
                     );
-                    if let Some(release) = self.ask_release(META_GROUP).await {
+                    if let Some(release) = self.request_release(META_GROUP).await {
                         meta.is_rejoining.store(true, Ordering::Relaxed);
                         start = Start::Rejoin(release);
                         continue;
@@ -129,7 +129,7 @@ impl ReplicaRecovery {
         let opened = Replica::open(self.env.clone(), assignment.clone());
         let replica = match opened {
             Ok(replica) => replica,
-            Err(error) if error.is_damage() && others => {
+            Err(error) if error.is_corruption() && others => {
                 return self.rebuild(assignment).await;
             }
             Err(error) => return Err(error.into()),
@@ -157,7 +157,7 @@ impl ReplicaRecovery {
         let start = start.unwrap_or_else(|| start_of(&self.env, &assignment));
         let group = match consensus.replicated(group, start, replica.clone()).await {
             Err(OpenError::Damaged(group)) if others => {
-                let release = self.ask_release( group)
+                let release = self.request_release( group)
                 .await
                 .ok_or("Raft log is corrupt; waiting for a leader to remove this replica so that it can rejoin")?;
                 let start = Start::Rejoin(release);
@@ -172,7 +172,7 @@ impl ReplicaRecovery {
     /// Deletes a replica's files and rejoins its group with an empty one.
     async fn rebuild(&self, assignment: Assignment) -> Result<Arc<Replica>, Reason> {
         let group = assignment.group_id();
-        let release = self.ask_release( group)
+        let release = self.request_release( group)
         .await
         .ok_or("replica files are corrupt; waiting for a leader to remove this replica so that it can be rebuilt")?;
         let discarded = Replica::discard(&self.env, &assignment).await;
@@ -189,7 +189,7 @@ impl ReplicaRecovery {
     }
 
     /// Asks the group's leader, whichever peer that is, to remove this server's replica.
-    async fn ask_release(&self, group: GroupId) -> Option<Release> {
+    async fn request_release(&self, group: GroupId) -> Option<Release> {
         let peers = self.servers.connected();
         let request = rpc::ReleaseReplica { group: group.0 };
         let peer_calls = &*self.env.peers;
@@ -229,9 +229,9 @@ impl ReplicaRecovery {
     }
 
     /// Clears the WAL's corruption report once no replica needs it. The meta state must be current.
-    pub(crate) fn settle_wal_damage(&self) {
+    pub(crate) fn clear_wal_corruption(&self) {
         let wal = &self.env.wal;
-        if !wal.damaged().is_empty() && self.is_damage_settled() {
+        if !wal.damaged().is_empty() && self.is_corruption_handled() {
             tracing::warn!(
                 "WAL corruption handled: every affected replica has recovered or is offline and \
              marked corrupt"
@@ -241,7 +241,7 @@ impl ReplicaRecovery {
     }
 
     /// Whether every assigned replica is either open, or offline with its loss recorded in the WAL.
-    fn is_damage_settled(&self) -> bool {
+    fn is_corruption_handled(&self) -> bool {
         let here = self.env.node();
         let expected: Vec<(StreamKey, u64)> = self.meta.read(|meta| {
             let held = meta

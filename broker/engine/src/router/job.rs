@@ -25,11 +25,11 @@ pub struct Job {
     pub payload: Bytes,
     /// The client of this server that asks; 0 if it is not one of them.
     pub connection: u64,
-    /// Who asks, as the server describes clients; null as long as nobody needs to know.
+    /// The requester, as the server describes clients; null until that is needed.
     pub client: Value,
-    /// Somebody listens to what is asked and answered.
+    /// Audit events have a subscriber.
     pub is_audited: bool,
-    /// Fields that nobody knows are passed over.
+    /// Unknown fields are ignored.
     pub is_tolerated: bool,
     pub routing: Routing,
 }

@@ -106,7 +106,7 @@ pub fn is_answered_here(cluster: &Arc<Cluster>, account: &str, request: &ApiRequ
     answering(cluster, account, request).contains(&cluster.env.node())
 }
 
-/// The servers one of which answers the request now, as far as this one can tell; none while nobody leads.
+/// The servers one of which answers the request now, as far as this one can tell; none while there is no leader.
 pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> Vec<NodeId> {
     if !cluster.member.is_ready() {
         return Vec::new();

@@ -17,11 +17,11 @@ use super::lookup::stream_leader;
 use super::{offer, retry};
 
 /// How long the next leader is looked for.
-const PATIENCE: Duration = Duration::from_secs(3);
+const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Forwards what was deferred, or puts it into this replica's own inbox if it leads again.
 pub async fn forward(local: &LocalStream, in_doubt: &mut Option<consensus::NodeId>) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_MAX;
     while let Some((number, messages)) = local.replica.log.unproposed.front() {
         let batch = Some(BatchId {
             start: local.replica.env.options.start_id,
@@ -29,7 +29,7 @@ pub async fn forward(local: &LocalStream, in_doubt: &mut Option<consensus::NodeI
         });
         let is_over = match stream_leader(&local.replica) {
             None => false,
-            // Whoever did not answer may have the batch, so nobody else may get it.
+            // A server that did not respond may have the batch, so no other may get it.
             Some(leader) if in_doubt.is_some_and(|asked| asked != leader) => true,
             Some(leader) if leader == local.replica.env.node() => accept(local, None, &messages),
             Some(leader) => {
@@ -64,7 +64,7 @@ pub async fn forward(local: &LocalStream, in_doubt: &mut Option<consensus::NodeI
 /// Waits until the leader that has succeeded this replica takes publishes, or until it is not looked for any more.
 pub async fn until_successor_serves(local: &LocalStream) {
     let (deadline, group) = (
-        Instant::now() + PATIENCE,
+        Instant::now() + WAIT_MAX,
         local.replica.assignment.read().group,
     );
     while !local.replica.has_ended() {

@@ -1,6 +1,6 @@
 //! Pull requests while a stream has no leader.
 //!
-//! A client that is told that nobody is there asks again only when it has missed heartbeats, half a minute later. So the replicas
+//! A client that gets "no responders" pulls again only when it has missed heartbeats, half a minute later. So the replicas
 //! keep what comes until one of them leads, and pass it on. After a transfer, the former leader does the same with acks.
 
 use std::sync::{Arc, Weak};
@@ -29,8 +29,8 @@ const RESERVED_FOR_PULLS: usize = 2_000;
 const ACK_LINGER: Duration = Duration::from_millis(100);
 /// Requests that are passed on together.
 const BATCH: usize = 256;
-/// How long a request waits until its client is told that nobody is there.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a request waits until its client gets "no responders".
+const WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long a new leader's interest may take to be known everywhere.
 const LINGER: Duration = Duration::from_secs(1);
 
@@ -232,7 +232,7 @@ async fn place(router: &Router, local: &LocalStream, parked: &mut Vec<Parked>) {
             return parked.clear();
         }
         let is_over =
-            |parked: &mut Parked| local.replica.has_ended() || parked.since.elapsed() >= PATIENCE;
+            |parked: &mut Parked| local.replica.has_ended() || parked.since.elapsed() >= WAIT_MAX;
         let refused = parked.extract_if(.., is_over);
         let refusals = refused.filter_map(|parked| refusal(parked.request));
         let refusals: Vec<Outgoing> = refusals.collect();

@@ -1,7 +1,7 @@
 //! API requests that wait for a worker.
 //!
 //! The task that receives a request puts it straight into a [`Lane`]: that of its stream, or else that of its account.
-//! Each lane has its own worker and limit, and its memory is charged to the account, so a flood delays nobody else.
+//! Each lane has its own worker and limit, and its memory is charged to the account, so a flood delays no other.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -24,7 +24,7 @@ const SHARDS: usize = 32;
 /// Dropped requests that wait to be refused. Further ones get no response.
 const SHED_MAX: usize = 10_000;
 /// Latest requests of clients here of which it is known who asked.
-const ASKERS_MAX: usize = 1024;
+const REQUESTERS_MAX: usize = 1024;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -42,7 +42,7 @@ struct Shared {
     overflow: Mutex<Overflow>,
     has_overflowed: Notify,
     /// Reply subjects and connections of the latest requests of clients here: another server may answer them.
-    askers: Mutex<VecDeque<(String, RequestKey, u64)>>,
+    requesters: Mutex<VecDeque<(String, RequestKey, u64)>>,
 }
 
 struct Backlog {
@@ -198,27 +198,27 @@ impl RequestQueue {
     }
 
     /// The connection of the client of this server that wants an answer there.
-    pub fn asker(&self, reply: &str, request: &RequestKey) -> Option<u64> {
-        let askers = self.0.askers.lock();
-        let asker = askers
+    pub fn requester(&self, reply: &str, request: &RequestKey) -> Option<u64> {
+        let requesters = self.0.requesters.lock();
+        let requester = requesters
             .iter()
             .rev()
             .find(|(to, key, _)| to == reply && key == request);
-        asker.map(|(.., connection)| *connection)
+        requester.map(|(.., connection)| *connection)
     }
 
-    fn note_asker(&self, job: &Job) {
-        let mut askers = self.0.askers.lock();
-        if askers.len() == ASKERS_MAX {
-            askers.pop_front();
+    fn note_requester(&self, job: &Job) {
+        let mut requesters = self.0.requesters.lock();
+        if requesters.len() == REQUESTERS_MAX {
+            requesters.pop_front();
         }
-        askers.push_back((job.reply.clone(), job.key(), job.connection));
+        requesters.push_back((job.reply.clone(), job.key(), job.connection));
     }
 }
 
 impl Handler for RequestQueue {
     fn deliver(&self, message: &Incoming<'_>) {
-        // A request without a reply subject has nobody to answer; one that is not text is none.
+        // A request without a reply subject cannot be answered, and one that is not text is invalid.
         let Some(reply) = message
             .reply
             .and_then(|reply| std::str::from_utf8(reply).ok())
@@ -241,7 +241,7 @@ impl Handler for RequestQueue {
             routing: super::Routing::arriving(),
         };
         if job.connection != 0 {
-            self.note_asker(&job);
+            self.note_requester(&job);
         }
         if let Some(cluster) = self.0.cluster.upgrade()
             && !lookup::is_for_others(&cluster, &job)
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn the_latest_who_asked_are_known() {
         let waiting = RequestQueue::new(Weak::new());
-        for connection in 1..=ASKERS_MAX as u64 + 1 {
+        for connection in 1..=REQUESTERS_MAX as u64 + 1 {
             waiting.deliver(&Incoming {
                 account: "A",
                 subject: b"call",
@@ -282,14 +282,14 @@ mod tests {
                 trace: None,
             });
         }
-        let asker = |account: &str, subject: &str, reply| {
+        let requester = |account: &str, subject: &str, reply| {
             let (account, subject) = (account.to_owned(), subject.to_owned());
-            waiting.asker(reply, &RequestKey { account, subject })
+            waiting.requester(reply, &RequestKey { account, subject })
         };
-        assert_eq!(asker("A", "call", "r1"), None);
-        assert_eq!(asker("A", "call", "r2"), Some(2));
-        assert_eq!(asker("B", "call", "r2"), None);
-        assert_eq!(asker("A", "other", "r2"), None);
+        assert_eq!(requester("A", "call", "r1"), None);
+        assert_eq!(requester("A", "call", "r2"), Some(2));
+        assert_eq!(requester("B", "call", "r2"), None);
+        assert_eq!(requester("A", "other", "r2"), None);
     }
 
     #[tokio::test]

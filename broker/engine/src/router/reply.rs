@@ -41,7 +41,7 @@ pub fn take(router: &Router, handler: &Arc<dyn Handler>, message: &Incoming<'_>)
     });
 }
 
-/// Returns once somebody listens for the answer, or surely is gone.
+/// Returns once the reply subject has a subscriber, or the client is certainly gone.
 pub async fn until_awaited(bus: &dyn Bus, account: &str, reply: &str) {
     let end = Instant::now() + GRACE;
     let mut pause = LOOK_MIN;
@@ -51,7 +51,7 @@ pub async fn until_awaited(bus: &dyn Bus, account: &str, reply: &str) {
     }
 }
 
-/// Whether somebody listens for the answer, as far as this server knows.
+/// Whether the reply subject has a subscriber, as far as this server knows.
 fn is_awaited(bus: &dyn Bus, message: &Incoming<'_>) -> bool {
     reply(message).is_none_or(|reply| bus.has_interest(message.account, reply))
 }

@@ -23,7 +23,7 @@ use super::parking::Permit;
 use super::{Job, Router, offer, reply, retry};
 
 /// How long a request waits: a little less than clients do, so that nothing is done for those that gave up.
-const PATIENCE: Duration = Duration::from_secs(4);
+const WAIT_MAX: Duration = Duration::from_secs(4);
 /// No failover is quicker than this.
 const FAILOVER_MIN: Duration = Duration::from_millis(50);
 
@@ -37,7 +37,7 @@ pub enum Admission {
     InDoubt,
     /// This server led until a moment ago. If it has no answer, the next leader is to be asked.
     Late,
-    /// It waited for a leader in vain. If this server has no answer, nobody has.
+    /// It waited for a leader in vain. If this server has no response, no other has one.
     Overdue,
 }
 
@@ -61,7 +61,7 @@ impl Router {
         let deadline = *job
             .routing
             .waits_until
-            .get_or_insert(Instant::now() + PATIENCE);
+            .get_or_insert(Instant::now() + WAIT_MAX);
         let Some(permit) = self.reserve(&job).filter(|_| Instant::now() < deadline) else {
             // Without space to wait it is overdue at once.
             job.routing.waits_until = Some(deadline.min(Instant::now()));
@@ -85,7 +85,7 @@ impl Router {
         permit
     }
 
-    /// Who answers the request after a pause; nobody if the deadline comes first.
+    /// The servers that may respond after a pause; none if the deadline comes first.
     async fn next_leaders(&self, job: &Job, deadline: Instant) -> Vec<NodeId> {
         while let Some(request) = ApiRequest::parse(&job.subject)
             && retry(deadline).await
@@ -141,7 +141,7 @@ impl Router {
         let deadline = *job
             .routing
             .waits_until
-            .get_or_insert(Instant::now() + PATIENCE);
+            .get_or_insert(Instant::now() + WAIT_MAX);
         let Some(permit) = self.reserve(&job) else {
             return self.refuse(&job);
         };
@@ -211,7 +211,7 @@ impl Router {
     }
 
     /// Why a new leader must not execute a request, if an earlier one did or may have.
-    async fn ask_predecessors(&self, job: &Job, request: &ApiRequest<'_>) -> Option<Admission> {
+    async fn query_predecessors(&self, job: &Job, request: &ApiRequest<'_>) -> Option<Admission> {
         let cluster = &self.cluster;
         if is_read(request.verb) || job.routing.is_repeat {
             return None;
@@ -246,7 +246,7 @@ impl Router {
         {
             return Admission::Serve;
         }
-        if let Some(admission) = self.ask_predecessors(job, request).await {
+        if let Some(admission) = self.query_predecessors(job, request).await {
             return admission;
         }
         let leaders = answering(cluster, &job.account, request);

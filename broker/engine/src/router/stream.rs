@@ -66,7 +66,7 @@ impl StreamRoutes {
     /// Ends a leadership, and keeps what came too late for it for the next leader.
     pub fn step_down(&mut self, leader: Leader, why: End) {
         let has_successor = why == End::LeadershipChange && !self.local.replica.has_ended();
-        // First, so that somebody listens at every moment.
+        // First, so that there is a subscriber at every moment.
         if has_successor {
             self.buffer_pulls();
         }

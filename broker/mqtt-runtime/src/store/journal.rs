@@ -12,7 +12,7 @@ use messages::ReadLimits;
 use mqtt::store::{ReplayError, Round, State};
 use replicas::replica::Replica;
 use replicas::replica::proposals::Waiter;
-use replicas::replica::repair::repair_if_damaged;
+use replicas::replica::repair::repair_if_corrupt;
 use tokio::sync::oneshot;
 use wire::headers::Builder;
 
@@ -72,7 +72,7 @@ impl<'a> Journal<'a> {
                     continue;
                 }
                 Err(error) => {
-                    repair_if_damaged(replica, &error);
+                    repair_if_corrupt(replica, &error);
                     return Err(error.into());
                 }
             };

@@ -81,7 +81,7 @@ impl Owners {
     }
 }
 
-/// Accepts only what Weir writes, so that nobody else's folder is taken for one of its own.
+/// Accepts only what Weir writes, so that no other program's folder is taken for one of its own.
 pub(super) fn parse_id(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16)
         .ok()

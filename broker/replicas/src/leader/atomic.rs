@@ -123,7 +123,7 @@ impl AtomicBatches {
         self.staging.next_deadline()
     }
 
-    /// Gives up batches that nobody completes.
+    /// Abandons the batches that have timed out.
     pub fn expire(&mut self, replica: &Replica) {
         let now_ns = replica.now_ns();
         if self.next_deadline().is_none_or(|due_ns| due_ns > now_ns) {

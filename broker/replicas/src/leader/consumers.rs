@@ -245,7 +245,7 @@ impl Consumers {
                     crate::blocking::run(is_wide && replica.is_large(), || {
                         self.open(replica, &name)
                     });
-                    self.tell_pause(replica, &name, before, &mut out);
+                    self.announce_pause(replica, &name, before, &mut out);
                 }
                 ChangeEvent::ConsumerDeleted(name) => self.close(replica, &name, &mut out),
                 ChangeEvent::DeadLettersWaiting(name) => self.copy_dead_letters(name),

@@ -21,7 +21,7 @@ use crate::bus::{Bus, Follower, Incoming, Outgoing};
 use crate::env::Ceilings;
 use crate::peer::Forwarded;
 use crate::replica::batch::{PublishBatch, Settled, Unanswered, Unsettled};
-use crate::replica::traces::{Rehearsal, Traces};
+use crate::replica::traces::{DryRun, Traces};
 
 /// Most acknowledgements and pull requests waiting for one stream.
 const MAX_WAITING_REQUESTS: usize = 200_000;
@@ -115,7 +115,7 @@ pub struct Inbox {
     /// Wakes the stream's task when something arrives.
     pub wake: Arc<Notify>,
     settled: Arc<Settled>,
-    /// The requests and the rehearsals.
+    /// The requests and the dry runs.
     requests: Arc<Queue>,
 }
 
@@ -130,7 +130,7 @@ struct Queues {
     bytes: usize,
     traces: Traces,
     requests: Vec<Request>,
-    rehearsals: Vec<Rehearsal>,
+    dry_runs: Vec<DryRun>,
     /// Publishes without a reply subject so far.
     unanswered: u64,
 }
@@ -275,17 +275,17 @@ impl Inbox {
         Ok(())
     }
 
-    /// Takes a publish that is only followed. What arrived before it is stored when it is judged.
-    pub fn rehearse(
+    /// Queues a publish that is only traced. It is evaluated once the publishes before it are stored.
+    pub fn start_dry_run(
         &self,
         message: &Incoming<'_>,
         follower: Arc<dyn Follower>,
     ) -> Result<(), Reason> {
         let mut queues = self.queues.lock();
-        let count = queues.rehearsals.len();
+        let count = queues.dry_runs.len();
         self.count_request(count, message)?;
         let after = queues.unanswered;
-        queues.rehearsals.push(Rehearsal {
+        queues.dry_runs.push(DryRun {
             message: Publish {
                 subject: Bytes::copy_from_slice(message.subject),
                 headers: Bytes::copy_from_slice(message.headers),
@@ -300,17 +300,15 @@ impl Inbox {
         Ok(())
     }
 
-    /// Takes the publishes that are only followed and can be judged now.
-    pub fn take_rehearsals(&self) -> Vec<Rehearsal> {
+    /// Takes the publishes that are only traced and can be evaluated now.
+    pub fn take_dry_runs(&self) -> Vec<DryRun> {
         let mut queues = self.queues.lock();
-        if queues.rehearsals.is_empty() {
+        if queues.dry_runs.is_empty() {
             return Vec::new();
         }
         let settled = self.settled.count.load(Ordering::Acquire);
-        let ready = queues
-            .rehearsals
-            .partition_point(|one| one.after <= settled);
-        let ready: Vec<Rehearsal> = queues.rehearsals.drain(..ready).collect();
+        let ready = queues.dry_runs.partition_point(|one| one.after <= settled);
+        let ready: Vec<DryRun> = queues.dry_runs.drain(..ready).collect();
         self.requests.set(queues.request_bytes());
         ready
     }
@@ -443,8 +441,8 @@ impl Queues {
                 + one.headers.len()
                 + one.payload.len()
         });
-        let rehearsals = self.rehearsals.iter().map(|one| one.message.size());
-        let sizes = requests.chain(rehearsals);
+        let dry_runs = self.dry_runs.iter().map(|one| one.message.size());
+        let sizes = requests.chain(dry_runs);
         sizes
             .map(|size| (REQUEST_OVERHEAD_BYTES + size) as u64)
             .sum()

@@ -1,4 +1,4 @@
-//! Learns at once when somebody starts or stops to listen where a push consumer delivers.
+//! Detects at once when a push consumer's deliver subject gains or loses subscribers.
 //!
 //! Clients create a consumer first and subscribe then. What they were told about pending messages
 //! must still hold when delivery starts, so it can not wait for the next look at the bus.

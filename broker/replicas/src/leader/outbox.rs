@@ -44,7 +44,7 @@ pub struct Outbox {
 
 /// Messages for one command.
 enum Proposal {
-    /// Each is judged on its own.
+    /// Each is validated on its own.
     Each(PublishBatch),
     /// All are stored, or none.
     Together(Complete),
@@ -188,7 +188,7 @@ impl Outbox {
         !self.publishes.is_empty() || !self.waiting.is_empty()
     }
 
-    pub fn has_room(&self) -> bool {
+    pub fn has_space(&self) -> bool {
         self.waiting.len() < MAX_WAITING_PROGRESS
     }
 
@@ -270,7 +270,7 @@ impl Outbox {
         }
     }
 
-    /// Gives up atomic batches that nobody completes.
+    /// Abandons the atomic batches that have timed out.
     pub fn expire_batches(&mut self, replica: &Replica) {
         self.atomic.expire(replica);
     }

@@ -30,7 +30,7 @@ impl RateLimit {
     }
 
     pub fn follow(&self, config: &StreamConfig) {
-        // A refusal would reach nobody.
+        // A refusal would reach no client.
         let rate = |key| {
             config
                 .rate_limit(key)

@@ -40,7 +40,7 @@ impl LocalStream {
         self.leadership.lock().clone()
     }
 
-    /// Whether nobody waits for what this server was sent or has proposed.
+    /// Whether all that this server has received or proposed has been completed.
     pub fn is_drained(&self) -> bool {
         self.leadership()
             .is_none_or(|leadership| leadership.inbox.is_empty())

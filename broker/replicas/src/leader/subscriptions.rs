@@ -98,15 +98,15 @@ impl Subscriptions {
     }
 
     /// Answers these direct gets, named by what follows `DIRECT.GET.`, and no others.
-    pub fn answer_direct_gets(&mut self, wanted: &[String]) {
+    pub fn answer_direct_gets(&mut self, desired: &[String]) {
         self.direct.retain(|(known, id)| {
-            let stays = wanted.contains(known);
+            let stays = desired.contains(known);
             if !stays {
                 self.bus.unsubscribe(*id);
             }
             stays
         });
-        for gets in wanted {
+        for gets in desired {
             if self.direct.iter().any(|(known, _)| known == gets) {
                 continue;
             }
@@ -123,11 +123,11 @@ impl Subscriptions {
         self.rate_limit.follow(&config);
         self.no_ack.store(config.no_ack, Ordering::Relaxed);
         self.subjects.retain(|(subject, id)| {
-            let wanted = config.subjects.contains(subject);
-            if !wanted {
+            let desired = config.subjects.contains(subject);
+            if !desired {
                 self.bus.unsubscribe(*id);
             }
-            wanted
+            desired
         });
         let captured = replica.assignment.read().for_mqtt();
         let publishes: Arc<dyn Handler> = Arc::new(Publishes {
@@ -202,11 +202,11 @@ impl Handler for Publishes {
         self.leadership.inbox.publish_ticket()
     }
 
-    fn rehearse(&self, message: &Incoming<'_>) {
+    fn start_dry_run(&self, message: &Incoming<'_>) {
         if let Some(trace) = message.trace {
             let follower = trace.enter(&self.stream);
             // One too many is told that the stream has it before it, and no more.
-            self.leadership.inbox.rehearse(message, follower).ok();
+            self.leadership.inbox.start_dry_run(message, follower).ok();
         }
     }
 }

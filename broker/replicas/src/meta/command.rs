@@ -23,7 +23,7 @@ pub struct ReplyTo {
     /// Who asks, as the server describes clients.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub client: Value,
-    /// What is told about the request once it is answered, if somebody listens.
+    /// The audit event to publish with the response, if such events have a subscriber.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit: Option<Box<Audit>>,
 }

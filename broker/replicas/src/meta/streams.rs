@@ -1,4 +1,4 @@
-//! The cluster's streams, with sums and an index that follow each change: nobody who adds a stream to thousands has to
+//! The cluster's streams, with sums and an index that follow each change: adding a stream to thousands does not have to
 //! look at all of them.
 
 use std::collections::{BTreeMap, BTreeSet};

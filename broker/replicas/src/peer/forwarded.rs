@@ -52,7 +52,7 @@ impl Forwarded {
 pub struct ForwardedRequest {
     pub account: String,
     pub request: Forwarded,
-    /// How long its client still waits for the answer.
+    /// How long its client still waits for the response.
     pub patience: Duration,
     /// How often it was relayed between clusters.
     #[serde(default, skip_serializing_if = "is_zero")]

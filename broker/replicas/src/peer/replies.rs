@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::meta::allowance::TierUsage;
 
-/// A stored message on its way to a server whose copy is damaged.
+/// A stored message on its way to a server whose copy is corrupt.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct MessageCopy {
     pub seq: u64,

@@ -24,7 +24,7 @@ pub fn stream_action(env: &Env, account: &str, stream: &str, action: ActionKind)
     publish(env, account, &Advisory::StreamAction(event));
 }
 
-/// Tells that a consumer was created. Nobody is told when one is changed.
+/// Announces a new consumer. Updates are not announced.
 pub fn consumer_created(replica: &Replica, consumer: &str) {
     let event = consumer_action(replica, consumer, ActionKind::Create);
     replica.env.bus.publish(&replica.account(), &[event]);

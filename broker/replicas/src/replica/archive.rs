@@ -175,7 +175,7 @@ fn compression(machine: &StreamMachine) -> Compression {
     }
 }
 
-/// Works on the files of the store, which nobody deletes meanwhile.
+/// Works on the files of the store, which are not deleted meanwhile.
 async fn with_files<T: Send + 'static>(
     replica: &Replica,
     work: impl FnOnce() -> Result<T, messages::Error> + Send + 'static,

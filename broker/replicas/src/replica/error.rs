@@ -21,7 +21,7 @@ pub enum OpenError {
 
 impl OpenError {
     /// Whether the files will never be usable again.
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         match self {
             OpenError::Damaged(_) => true,
             OpenError::Store(error) => matches!(error, messages::Error::Manifest { .. }),

@@ -45,7 +45,7 @@ pub enum ChangeEvent {
         source: String,
         stalled: Option<ApiError>,
     },
-    /// Somebody may have started or stopped to listen where this consumer delivers.
+    /// This consumer's deliver subject may have gained or lost subscribers.
     InterestChanged(String),
 }
 

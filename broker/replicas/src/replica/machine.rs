@@ -420,7 +420,7 @@ impl Outcome {
             Some(Waiter::Request(_, sender)) => request = Some(sender),
             None => {}
         }
-        // Nobody waits for what schedules make and other streams bring.
+        // Scheduled and copied messages have no waiter.
         let republishes = self.is_leader || !publishers.is_empty() || request.is_some();
         for effect in self.effects.drain(..) {
             match effect {

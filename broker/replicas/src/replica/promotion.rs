@@ -31,14 +31,14 @@ pub fn tracks_ids(replica: &Replica) -> bool {
         })
 }
 
-/// Fills the duplicate window if `wanted` promotes a mirror. `None` if the log did
+/// Fills the duplicate window if `desired` promotes a mirror. `None` if the log did
 /// not take a step; the configuration must then wait for the next attempt.
-pub async fn prepare(replica: &Replica, wanted: &StreamConfig) -> Option<()> {
+pub async fn prepare(replica: &Replica, desired: &StreamConfig) -> Option<()> {
     let current = replica.config();
     let is_detached =
         current.mirror.is_none() && current.subjects.is_empty() && current.sources.is_empty();
-    let is_promotion = wanted.mirror.is_none() && (current.mirror.is_some() || is_detached);
-    if !is_promotion || wanted.duplicate_window_ns == 0 {
+    let is_promotion = desired.mirror.is_none() && (current.mirror.is_some() || is_detached);
+    if !is_promotion || desired.duplicate_window_ns == 0 {
         return Some(());
     }
     if !is_detached {
@@ -53,12 +53,12 @@ pub async fn prepare(replica: &Replica, wanted: &StreamConfig) -> Option<()> {
         }
         let detached = StreamConfig {
             mirror: None,
-            duplicate_window_ns: wanted.duplicate_window_ns,
+            duplicate_window_ns: desired.duplicate_window_ns,
             ..current
         };
         commit(replica, Action::UpdateConfig(Box::new(detached))).await?;
     }
-    let mut scan = Scan::new(replica, wanted.duplicate_window_ns);
+    let mut scan = Scan::new(replica, desired.duplicate_window_ns);
     while let Some(ids) = scan.next_batch().await {
         commit(replica, Action::RememberIds(ids)).await?;
     }

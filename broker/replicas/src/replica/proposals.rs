@@ -31,7 +31,7 @@ pub type Decision = Result<Result<Answer, ApiError>, Undecided>;
 pub enum Undecided {
     /// It is not in the log and never will be: another leader may do it.
     Refused,
-    /// The leadership ended, and nobody here knows what became of it.
+    /// The leadership ended, and this server does not know the outcome.
     Unknown,
 }
 

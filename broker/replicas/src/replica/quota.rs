@@ -85,8 +85,8 @@ impl Share {
     /// Whether the account may store this many bytes more.
     pub fn is_allowed(&self, bytes: u64) -> bool {
         self.room.left().is_none_or(|left| {
-            let wanted = bytes.saturating_mul(self.replicas.max(1));
-            i64::try_from(wanted).is_ok_and(|wanted| wanted <= left)
+            let desired = bytes.saturating_mul(self.replicas.max(1));
+            i64::try_from(desired).is_ok_and(|desired| desired <= left)
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Gets a damaged message back from another replica.
+//! Gets a corrupt message back from another replica.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use crate::peer::{MessageCopy, rpc};
 use crate::replica::Replica;
 
 /// How long one replica is waited for.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Messages of one stream that are asked for at a time.
 const REPAIRS_AT_A_TIME: usize = 64;
 
-/// Starts the repair of one message; it is asked for again as long as somebody wants to read it.
+/// Starts the repair of one message; each read of the message starts it again.
 pub fn request(replica: &Replica, seq: u64) {
     if let Some(replica) = replica.this() {
         task_cpu::spawn("jetstream", async move {
@@ -41,14 +41,14 @@ pub fn request(replica: &Replica, seq: u64) {
     }
 }
 
-/// Repairs all messages of a stream that are known to be damaged, unless that is going on already.
+/// Repairs all messages of a stream that are known to be corrupt, unless that is going on already.
 pub async fn repair_known(replica: Arc<Replica>) {
     if let Ok(_turn) = replica.files.repairing.try_lock() {
         repair_all(&replica, known(&replica)).await;
     }
 }
 
-/// The messages that are known to be damaged, and that somebody may still have.
+/// The messages that are known to be corrupt, and that another replica may still have.
 pub fn known(replica: &Replica) -> Vec<u64> {
     let state = crate::blocking::read(&replica.state);
     let store = state.untracked().machine.store();
@@ -72,7 +72,7 @@ pub async fn repair_all(replica: &Arc<Replica>, seqs: Vec<u64>) {
         }
         missing.extend(repairs.join_all().await.into_iter().flatten());
     }
-    // Its stream may have no use for one any more, or somebody else was faster.
+    // Its stream may have no use for one any more, or another task has repaired it.
     let damaged: BTreeSet<u64> = known(replica).into_iter().collect();
     missing.retain(|seq| damaged.contains(seq));
     let (account, stream) = replica.key();
@@ -115,7 +115,7 @@ pub(super) async fn fetch(replica: &Replica, seq: u64) -> Option<StoredMessage> 
         .into_iter()
         .filter(|node| *node != replica.env.node())
     {
-        let call = rpc::call(&*replica.env.peers, node, &query, ANSWER_TIMEOUT);
+        let call = rpc::call(&*replica.env.peers, node, &query, RESPONSE_TIMEOUT);
         if let Some(copy) = call.await.flatten().filter(|copy| copy.seq == seq) {
             return Some(message(copy));
         }
@@ -123,7 +123,7 @@ pub(super) async fn fetch(replica: &Replica, seq: u64) -> Option<StoredMessage> 
     None
 }
 
-/// Has a replica that does not take part yet get a message back for good, if it is damaged. False if none of the
+/// Has a replica that does not take part yet get a message back for good, if it is corrupt. False if none of the
 /// others has it any more.
 ///
 /// # Errors
@@ -162,7 +162,7 @@ fn message(copy: MessageCopy) -> StoredMessage {
     }
 }
 
-pub fn repair_if_damaged(replica: &Replica, error: &messages::Error) {
+pub fn repair_if_corrupt(replica: &Replica, error: &messages::Error) {
     if let messages::Error::Damaged { seq } = error {
         crate::replica::repair::request(replica, *seq);
     } else {

@@ -6,8 +6,8 @@
 //! again, are skipped by it. So the picture may be later than the position consensus gave it, never
 //! in between two commands.
 //!
-//! A message that is damaged here goes as what is known of it. The receiver keeps its own copy, if it has one; else the
-//! message is damaged there, too, until another replica helps.
+//! A message that is corrupt here goes as what is known of it. The receiver keeps its own copy, if it has one; else the
+//! message is corrupt there, too, until another replica helps.
 //!
 //! Messages in the stream's archive go as references: their index, without their content.
 //!

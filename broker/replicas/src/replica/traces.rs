@@ -74,7 +74,7 @@ impl Traces {
                     }
                 }
                 Action::AtomicBatch { messages, .. } => {
-                    self.tell_together(machine, messages, *position, outcome);
+                    self.report_together(machine, messages, *position, outcome);
                 }
                 _ => {}
             }
@@ -82,7 +82,7 @@ impl Traces {
     }
 
     /// Of an atomic batch that is refused, one message is to blame.
-    fn tell_together(
+    fn report_together(
         &self,
         machine: &StreamMachine,
         messages: &[Publish],
@@ -150,7 +150,7 @@ fn reason(message: &Publish, error: &ApiError) -> String {
 
 /// A publish that is only followed: it is never stored.
 #[derive(Debug)]
-pub struct Rehearsal {
+pub struct DryRun {
     pub message: Publish,
     pub reply: Option<Bytes>,
     pub follower: Arc<dyn Follower>,
@@ -159,13 +159,13 @@ pub struct Rehearsal {
 }
 
 /// Finds out what would become of a message, and tells its follower. Its publisher is told only if it would be refused.
-pub fn rehearse(replica: &Replica, rehearsal: Rehearsal, out: &mut Vec<Outgoing>) {
-    let Rehearsal {
+pub fn start_dry_run(replica: &Replica, dry_run: DryRun, out: &mut Vec<Outgoing>) {
+    let DryRun {
         message,
         reply,
         follower,
         ..
-    } = rehearsal;
+    } = dry_run;
     let outcome = replica.query(|machine| machine.rehearse(&message));
     let no_ack = replica.read(|machine| {
         tell(&*follower, machine, &message, &outcome);

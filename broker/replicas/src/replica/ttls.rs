@@ -11,9 +11,9 @@ use super::Replica;
 use crate::level::Level;
 
 /// Whether the update needs a scan. Streams without origins have refused the header.
-pub fn needs_scan(replica: &Replica, wanted: &StreamConfig) -> bool {
+pub fn needs_scan(replica: &Replica, desired: &StreamConfig) -> bool {
     let current = replica.config();
-    wanted.allow_msg_ttl
+    desired.allow_msg_ttl
         && !current.allow_msg_ttl
         && (current.mirror.is_some() || !current.sources.is_empty())
         && replica.env.level.get() >= Level::V3

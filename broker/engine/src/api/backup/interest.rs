@@ -31,7 +31,7 @@ impl Interest {
         }
     }
 
-    /// Returns once somebody listens to exactly the subject. Clients have wildcards that match it
+    /// Returns once exactly this subject has a subscriber. Clients have wildcards that match it
     /// before they are ready.
     pub async fn begins(&self) {
         while !self.bus.has_literal_interest(&self.account, &self.subject) {
@@ -39,7 +39,7 @@ impl Interest {
         }
     }
 
-    /// Returns once nobody listens any more.
+    /// Returns once the last subscriber is gone.
     pub async fn ends(&self) {
         while self.bus.has_interest(&self.account, &self.subject) {
             self.look_again().await;

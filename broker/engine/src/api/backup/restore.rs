@@ -111,7 +111,7 @@ async fn receive(
             .publish(&account, &[Outgoing::new(subject, payload)]);
     };
     answer(client.subject.clone().into(), response.clone());
-    crate::api::audit::tell_late(&api.cluster.env, client, &response);
+    crate::api::audit::publish_late(&api.cluster.env, client, &response);
     let mut session = Session::new(api, local, &memory);
     let outcome = loop {
         let Ok(Some(chunk)) = tokio::time::timeout(SILENCE_MAX, waiting.recv()).await else {

@@ -38,9 +38,9 @@ struct Sizes {
 
 impl Sizes {
     fn of(request: &SnapshotRequest) -> Sizes {
-        let within = |wanted: i64, default: i64, max: i64| match wanted {
+        let within = |desired: i64, default: i64, max: i64| match desired {
             0 => default,
-            wanted => wanted.clamp(BYTES_MIN, max),
+            desired => desired.clamp(BYTES_MIN, max),
         };
         let chunk = within(request.chunk_size, CHUNK_BYTES_DEFAULT, CHUNK_BYTES_MAX);
         let window = within(request.window_size, WINDOW_BYTES_DEFAULT, WINDOW_BYTES_MAX);

@@ -15,7 +15,7 @@ impl Consumers {
     }
 
     /// Tells of a pause that a change of the consumer brought; `before` is what was set before.
-    pub(super) fn tell_pause(
+    pub(super) fn announce_pause(
         &self,
         replica: &Replica,
         name: &str,
@@ -36,7 +36,7 @@ impl Consumers {
     }
 
     /// Tells that a consumer goes on because its pause is over.
-    pub(super) fn tell_end_of_pause(
+    pub(super) fn announce_resume(
         &mut self,
         replica: &Replica,
         id: u32,

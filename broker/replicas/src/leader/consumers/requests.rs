@@ -117,7 +117,7 @@ impl Consumers {
         self.perform(replica, id, actions, out);
     }
 
-    /// Takes note that nobody was there for a message.
+    /// Records that a message had no subscriber.
     pub fn undelivered(&mut self, replica: &Replica, message: &Outgoing) {
         let Some(ack) = message.reply.as_deref().and_then(AckSubject::parse) else {
             return;

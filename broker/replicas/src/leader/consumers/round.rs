@@ -44,7 +44,7 @@ struct Round {
 #[derive(Default)]
 struct Job {
     runs: Vec<Run>,
-    /// Messages that reached nobody.
+    /// Messages that reached no subscriber.
     missed: Vec<Outgoing>,
     confirmations: Vec<Outgoing>,
 }
@@ -212,7 +212,7 @@ impl Consumers {
             self.reports.pulls_changed(&run.entry.0);
         }
         self.all.restore(id, run.entry);
-        self.tell_end_of_pause(replica, id, now_ns, out);
+        self.announce_resume(replica, id, now_ns, out);
         if let Some(due_ns) = inactivity_check_ns {
             self.schedule_inactivity_check(id, due_ns);
         }
@@ -224,9 +224,9 @@ impl Round {
     fn read(&self, mut job: Job) -> Job {
         let mut job_bytes = 0;
         for run in &mut job.runs {
-            let has_room =
+            let has_space =
                 job_bytes < JOB_BYTES_MAX && self.bytes.load(Ordering::Relaxed) < ROUND_BYTES_MAX;
-            if !has_room || !self.lease.holds() {
+            if !has_space || !self.lease.holds() {
                 break;
             }
             let bytes = self

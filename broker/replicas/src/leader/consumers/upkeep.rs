@@ -64,7 +64,7 @@ impl Consumers {
     }
 }
 
-/// Whether somebody listens to what a push consumer delivers, and in its group if it has one. Who watches with a
+/// Whether a push consumer's deliveries have a subscriber, in its queue group if it has one. A client that watches with a
 /// wildcard, or from outside the group, would take the messages of readers that are away.
 fn has_reader(replica: &Replica, config: &ConsumerConfig) -> bool {
     let group = (!config.deliver_group.is_empty()).then_some(config.deliver_group.as_str());

@@ -13,10 +13,10 @@ use crate::bus::{Incoming, Outgoing};
 use crate::leader::LocalStream;
 use crate::leader::pacing::Pacer;
 use crate::replica::Replica;
-use crate::replica::repair::repair_if_damaged;
+use crate::replica::repair::repair_if_corrupt;
 
 /// Most bytes sent for one request.
-const ANSWER_BYTES_MAX: u64 = 64 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Bytes read under one lock. The client can begin with them while the next ones are read.
 const PIECE_BYTES: usize = 64 * 1024;
 
@@ -113,7 +113,7 @@ impl Answer {
             Ok(rest) => rest,
             Err(Error::Archived { seq }) => Rest::Archived(seq),
             Err(error) => {
-                repair_if_damaged(replica, &error);
+                repair_if_corrupt(replica, &error);
                 Rest::Unreadable(match error {
                     Error::Damaged { seq } => Some(seq),
                     _ => None,
@@ -136,7 +136,7 @@ impl Answer {
                 machine.timeline(),
                 stream,
                 &self.request,
-                ANSWER_BYTES_MAX,
+                RESPONSE_BYTES_MAX,
             )? {
                 Ok(get) => self.get.insert(get),
                 Err(refusal) => {

@@ -27,7 +27,7 @@ pub(super) struct Barrier {
 /// The number of the latest round in each state.
 #[derive(Default)]
 struct Rounds {
-    wanted: u64,
+    desired: u64,
     started: u64,
     finished: u64,
     /// Ended with [`Verdict::Read`].
@@ -75,10 +75,10 @@ pub(super) async fn wait(local: &Arc<LocalStream>, Ticket(round): Ticket) -> Ver
             if rounds.finished >= round {
                 return rounds.verdict;
             }
-            if rounds.wanted == rounds.finished {
+            if rounds.desired == rounds.finished {
                 task_cpu::spawn("read_index", run_rounds(local.clone()));
             }
-            rounds.wanted = rounds.wanted.max(round);
+            rounds.desired = rounds.desired.max(round);
         }
         finished.await;
     }
@@ -101,7 +101,7 @@ async fn run_rounds(local: Arc<LocalStream>) {
             rounds.passed = rounds.finished;
         }
         barrier.finished.notify_waiters();
-        if rounds.wanted == rounds.finished {
+        if rounds.desired == rounds.finished {
             return;
         }
     }

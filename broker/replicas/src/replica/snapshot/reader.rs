@@ -63,7 +63,7 @@ impl Reader {
                 self.loaded = Some(read.run());
                 return Ok(());
             }
-            Err(messages::Error::Damaged { seq }) => return self.tell_damaged(store, seq),
+            Err(messages::Error::Damaged { seq }) => return self.report_corrupt(store, seq),
             Err(messages::Error::Archived { seq }) => {
                 crate::replica::archive::request(&replica, seq);
                 return Err(MachineError::passing(messages::Error::Archived { seq }));
@@ -109,7 +109,7 @@ impl Reader {
 
     /// Sends what is known of a message that cannot be read. The receiver may get its content from another
     /// replica, unless there is none.
-    fn tell_damaged(&mut self, store: &dyn MessageStore, seq: u64) -> Result<(), MachineError> {
+    fn report_corrupt(&mut self, store: &dyn MessageStore, seq: u64) -> Result<(), MachineError> {
         let (here, group) = (self.replica.env.node(), self.replica.group());
         if group.is_some_and(|group| group.members().voters.iter().all(|voter| *voter == here)) {
             store.give_up(seq);

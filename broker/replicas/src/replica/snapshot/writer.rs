@@ -163,7 +163,7 @@ impl Replica {
             .is_none_or(|staging| staging.staged.is_some())
     }
 
-    /// Deletes what a transfer has left that nobody resumed.
+    /// Deletes the files of a transfer that was not resumed.
     pub fn expire_staging(&self) {
         if let Some(mut staging) = self.files.staging.try_lock()
             && staging
