@@ -15,6 +15,7 @@ use crate::measure::{cost, memory, seconds, settle};
 use crate::server::{LAZY, Server, Setup, start_again, stop};
 use crate::target::Target;
 use crate::{Outcome, ensure};
+use std::time::Duration;
 
 pub const RECOVERY: Metric = Metric::Lower("Restart after `kill -9`, s");
 const PAYLOAD_BYTES_MAX: usize = 40;
@@ -61,16 +62,24 @@ fn heap_mib(servers: &[Server]) -> Outcome<f64> {
     servers.iter().map(|it| it.process.anonymous_mib()).sum()
 }
 
+/// A client for requests that are repeated. A nats-server cluster does not respond while a stream has no leader.
+fn poller(server: &Server) -> Outcome<Client> {
+    const POLL_TIMEOUT: Duration = Duration::from_millis(500);
+    server
+        .connect_with(json!({}), Some(POLL_TIMEOUT))?
+        .with_inbox()
+}
+
 /// Starts stopped servers, and returns the seconds until the stream has all its messages, with a client of its leader.
 fn restart(target: &Target, servers: &mut [Server], messages: usize) -> Outcome<(f64, Client)> {
     let elapsed = seconds(|| {
         start_again(target, servers)?;
-        target.until(|| expect_messages(&mut servers[0].requester()?, messages))
+        target.until(|| expect_messages(&mut poller(&servers[0])?, messages))
     })?;
     let at = target.until(|| {
         leader(
             servers,
-            &servers[0].requester()?.api("STREAM.INFO.S", &json!({}))?,
+            &poller(&servers[0])?.api("STREAM.INFO.S", &json!({}))?,
         )
     })?;
     servers.swap(0, at);
