@@ -12,8 +12,8 @@ use crate::workloads::flow::{self, Flow, LinkKind};
 use crate::workloads::lifecycle::{self, CREATE, FAILOVER, RESTART, STOP};
 use crate::workloads::reads::{self, Encoding, Reader};
 use crate::workloads::{
-    accounts, connections, disk, interest, leaves, mqtt, ordering, relay, retention, size, streams,
-    tasks,
+    accounts, connections, disk, interest, leaves, mqtt, offered, ordering, relay, retention, size,
+    streams, tasks,
 };
 
 /// One table.
@@ -208,6 +208,7 @@ fn replication() -> Vec<Row> {
         shared("R3, fsync, one at a time", |t| {
             streams::synchronous(t, FSYNC, 3, 1)
         }),
+        offered::row("R3, fsync, fixed load"),
         fresh("R3, leader killed", lifecycle::failover),
     ]
 }

@@ -37,6 +37,8 @@ pub const IDLE: Metric = Metric::Lower("Idle, millicores");
 pub const SECONDS: Metric = Metric::Lower("Seconds");
 pub const P50: Metric = Metric::Lower("p50, ms");
 pub const P99: Metric = Metric::Lower("p99, ms");
+pub const P999: Metric = Metric::Lower("p99.9, ms");
+pub const SLEEPS: Metric = Metric::Lower("Thread sleeps");
 pub const LONGEST: Metric = Metric::Lower("Longest, ms");
 
 /// A sample of at least one value.

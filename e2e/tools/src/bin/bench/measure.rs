@@ -5,7 +5,7 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::Outcome;
-use crate::figures::{CPU, Figures, IDLE, MEMORY, Metric, P50, P99, RATE, Sample};
+use crate::figures::{CPU, Figures, IDLE, MEMORY, Metric, P50, P99, RATE, SLEEPS, Sample};
 use crate::server::Server;
 use crate::target::Target;
 
@@ -58,7 +58,13 @@ pub fn one_at_a_time<C: Send>(
     clients: &mut [C],
     operation: impl Fn(&mut C, usize) -> Outcome<()> + Sync,
 ) -> Outcome<Figures> {
-    let mut waits = Vec::new();
+    let sleeps = || {
+        servers
+            .iter()
+            .map(|it| it.process.sleeps())
+            .sum::<Outcome<f64>>()
+    };
+    let (mut waits, sleeps_before) = (Vec::new(), sleeps()?);
     let cost = cost(servers, || {
         let run = |client: &mut C, _| -> Outcome<Vec<f64>> {
             for_a_round(target)
@@ -68,10 +74,15 @@ pub fn one_at_a_time<C: Send>(
         waits = in_parallel(clients, run)?.concat();
         Ok(waits.len())
     })?;
+    let sleeps = (sleeps()? - sleeps_before) / waits.len() as f64;
     let waits = Sample::new(waits).ok_or("no clients")?;
     Ok([
         cost.figures(),
-        vec![(P50, waits.median()), (P99, waits.quantile(0.99))],
+        vec![
+            (P50, waits.median()),
+            (P99, waits.quantile(0.99)),
+            (SLEEPS, sleeps),
+        ],
     ]
     .concat())
 }

@@ -78,6 +78,16 @@ impl Process {
         Ok(clock.seconds)
     }
 
+    /// How often its threads have gone to sleep. Threads that have exited do not count.
+    pub fn sleeps(&self) -> Outcome<f64> {
+        let threads = fs::read_dir(self.proc.join("task"))?.flatten();
+        let sleeps = threads.filter_map(|thread| {
+            let status = Path::new("task").join(thread.file_name()).join("status");
+            self.field(status, "voluntary_ctxt_switches:").ok()
+        });
+        Ok(sleeps.sum())
+    }
+
     pub fn memory_mib(&self) -> Outcome<f64> {
         Ok(self.field("status", "VmRSS:")? / 1024.0)
     }
@@ -92,7 +102,7 @@ impl Process {
         self.field("io", "write_bytes:")
     }
 
-    fn field(&self, file: &str, key: &str) -> Outcome<f64> {
+    fn field(&self, file: impl AsRef<Path>, key: &str) -> Outcome<f64> {
         let text = fs::read_to_string(self.proc.join(file))?;
         let value = text
             .lines()

@@ -12,6 +12,7 @@ pub mod interest;
 pub mod leaves;
 pub mod lifecycle;
 pub mod mqtt;
+pub mod offered;
 pub mod ordering;
 pub mod reads;
 pub mod relay;
