@@ -72,7 +72,7 @@ const EXCEPTIONS: List<'_> = &[
     ("reconcile", "answer=7 ask=2 damage=6 judge=6 nobody=20 room=1 say=4 somebody=13 tell=1 wanted=8"),
     ("replicas", "allowance=2 answer=7 ask=2 damage=9 hear=4 judge=1 nobody=2 patience=1 rehearse=1 room=1 tell=3 wanted=1"),
     ("routing", "answer=3 ask=3 room=2 wanted=2"),
-    ("server", "allowance=2 answer=3 ask=5 damage=2 founding=2 rehearse=1 say=1 unserved=1 wanted=2"),
+    ("server", "allowance=2 answer=3 ask=5 damage=2 founding=2 say=1 unserved=1 wanted=2"),
     ("settings", "judge=2 nobody=2 unserved=2 wanted=1"),
     ("sim", "answer=4 ask=1 damage=6 founding=3 hear=1 nobody=14 patience=1 say=1 tell=1 wanted=2"),
     ("storage", "answer=2 ask=1 damage=50 nobody=7 room=6 somebody=2 wanted=1"),
