@@ -121,7 +121,12 @@ fn a_broker_with_a_faulty_disk_leads_nothing_until_that_works_again() {
                     (fault(cluster, sick).is_none() && cluster.is_whole()).then_some(())
                 })
                 .await;
-                assert_eq!(group.transfer_leader(Some(sick)).await.ok(), Some(sick));
+                until("the leader has its report", || {
+                    group.may_lead(sick).then_some(())
+                })
+                .await;
+                let transfer = group.transfer_leader(Some(sick)).await;
+                assert_eq!(transfer.expect("the leadership moves"), sick);
             });
         }
     }
