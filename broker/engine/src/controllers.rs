@@ -1,6 +1,7 @@
 //! The background tasks that keep this server in line with the cluster's metadata.
 //!
-//! Each is a struct whose fields are the collaborators that it uses. [`crate::Engine`] starts them.
+//! Each holds only the collaborators that it uses. The reconciler and the supervisors run whole replicas, and so use all of
+//! them. [`crate::Engine`] starts the controllers.
 
 pub(crate) mod archiving;
 mod balance;

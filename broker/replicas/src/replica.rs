@@ -73,8 +73,9 @@ fn is_large(machine: &StreamMachine) -> bool {
 ///
 /// Its locks are taken in this order:
 ///
-/// 1. those of `files`, which are held during disk work, and the index of a volatile log;
-/// 2. `state`, which is never held while a message is written;
+/// 1. those that are held during disk or network work: `files.{repairing, repacking, staging, writing}` and
+///    `files.archiving.{memory, fetching}`; also the index of a volatile log;
+/// 2. `state`;
 /// 3. all others, which are held briefly.
 pub struct Replica {
     pub env: Arc<Env>,
