@@ -12,6 +12,7 @@ use tokio::process::{Child, Command};
 
 use crate::{Account, Login};
 
+const DIRECTORY_PREFIX: &str = "weir-proof-";
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const START_POLL: Duration = Duration::from_millis(20);
 /// What the broker offers to streams, so that no reservation is refused: 1 PiB.
@@ -36,7 +37,7 @@ impl Scratch {
     pub async fn start(options: &ScratchOptions) -> Result<Scratch> {
         // Only this user can enter it, and so read the token and the messages.
         let directory = tempfile::Builder::new()
-            .prefix("weir-proof-")
+            .prefix(DIRECTORY_PREFIX)
             .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700))
             .tempdir_in(&options.directory)
             .with_context(|| {
@@ -67,7 +68,7 @@ impl Scratch {
                 ".",
             ])
             .current_dir(root)
-            .stdin(Stdio::null())
+            .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(std::fs::File::create(&log)?)
             .kill_on_drop(true)
@@ -109,6 +110,21 @@ impl Scratch {
     pub async fn stop(mut self) {
         self.process.kill().await.ok();
     }
+}
+
+/// For the broker's process: once the command that started it is gone, even by SIGKILL, deletes its files and exits.
+pub fn exit_with_parent() {
+    std::thread::spawn(|| {
+        std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).ok();
+        if let Ok(directory) = std::env::current_dir()
+            && directory
+                .file_name()
+                .is_some_and(|name| name.to_string_lossy().starts_with(DIRECTORY_PREFIX))
+        {
+            std::fs::remove_dir_all(directory).ok();
+        }
+        std::process::exit(1);
+    });
 }
 
 /// From the ports file, once the broker has written it.

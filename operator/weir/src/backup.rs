@@ -168,6 +168,9 @@ pub async fn run(command: Command) -> Result<()> {
     }
 }
 
+/// The hidden first argument that makes this program the scratch broker of a proof.
+pub const SCRATCH_SUBCOMMAND: &str = "scratch-broker";
+
 async fn prove(
     repository: &Repository,
     manifest: &Manifest,
@@ -175,7 +178,7 @@ async fn prove(
 ) -> Result<()> {
     let scratch = ScratchOptions {
         program: std::env::current_exe().context("cannot locate the weir executable")?,
-        arguments: vec![crate::brokers::SUBCOMMAND.to_owned()],
+        arguments: vec![SCRATCH_SUBCOMMAND.to_owned()],
         directory: directory.unwrap_or_else(std::env::temp_dir),
     };
     repository

@@ -89,10 +89,11 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    if std::env::args_os()
-        .nth(1)
-        .is_some_and(|first| first == brokers::SUBCOMMAND)
-    {
+    let first = std::env::args_os().nth(1).unwrap_or_default();
+    if first == backup::SCRATCH_SUBCOMMAND {
+        backups::exit_with_parent();
+    }
+    if first == brokers::SUBCOMMAND || first == backup::SCRATCH_SUBCOMMAND {
         return server::run(std::env::args().skip(2));
     }
     let command = Cli::parse().command;
