@@ -1,5 +1,6 @@
 //! Transfers stream snapshots, chunk by chunk, without decoding them.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 
+use crate::progress::say;
 use crate::{Endpoint, StreamInfo, code, codes, parse, request};
 
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -80,6 +82,7 @@ impl Download {
 /// A restore that a server is receiving. If it is not finished, it leaves no stream.
 pub struct Upload {
     client: Client,
+    stream: String,
     subject: String,
 }
 
@@ -122,6 +125,7 @@ impl Upload {
         let subject = begun["deliver_subject"].as_str();
         Ok(Upload {
             client: endpoint.client.clone(),
+            stream: stream.to_owned(),
             subject: subject.context("the restore has no subject")?.to_owned(),
         })
     }
@@ -143,8 +147,23 @@ impl Upload {
     /// After an error without a [`code`](crate::code), the stream may exist.
     pub async fn finish(self) -> Result<StreamInfo> {
         let end = Request::new().timeout(Some(COMPLETION_TIMEOUT));
-        let response = request(&self.client, &self.subject, end).await;
-        let response = response.context("the server did not confirm the restore")?;
+        let connections = || self.client.statistics().connects.load(Ordering::Relaxed);
+        let connection = connections();
+        let mut confirmation = std::pin::pin!(request(&self.client, &self.subject, end));
+        let response = loop {
+            match tokio::time::timeout(SILENCE_MAX, &mut confirmation).await {
+                Ok(response) => {
+                    break response.context("the server did not confirm the restore")?;
+                }
+                Err(_) if connections() != connection => {
+                    bail!("the connection was lost before the server confirmed the restore")
+                }
+                Err(_) => say(
+                    &self.stream,
+                    "waiting for the server to confirm the restore",
+                ),
+            }
+        };
         parse(&self.subject, &response).context("the server refused the restore")
     }
 }
