@@ -28,6 +28,8 @@ const SEGMENT_BYTES: usize = 4 * 1024 * 1024;
 const SEGMENT_PLAIN_BYTES: usize = 64 * 1024 * 1024;
 /// With room for two more blocks. Buffers of one size are reused by the allocator, which keeps outgrown ones for a while.
 const SEGMENT_CAPACITY: usize = SEGMENT_BYTES + 2 * 1024 * 1024;
+/// The most that a message counts towards `max_bytes` beside its content.
+const MESSAGE_OVERHEAD_BYTES: u64 = 34;
 /// Failed passes in a row that stored nothing.
 const FAILURES_MAX: u32 = 4;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -46,6 +48,8 @@ pub(crate) struct Stored {
     segments: Vec<Segment>,
     /// An earlier reading of this backup. The next one adds messages to it, if the stream's limits admit both.
     extended: Option<(Stream, Index)>,
+    /// At most this much of the stream's size is in the messages that were added to the repository.
+    added_bytes: u64,
 }
 
 impl Stored {
@@ -58,6 +62,7 @@ impl Stored {
             live: index.live.clone(),
             segments: stream.segments.clone(),
             extended: Some((stream.clone(), index)),
+            added_bytes: 0,
         })
     }
 
@@ -69,7 +74,7 @@ impl Stored {
                 through_seq: stream.last_seq,
                 live: index.live,
                 segments: stream.segments.clone(),
-                extended: None,
+                ..Stored::default()
             },
             Err(error) => {
                 say(&stream.label(), format_args!("copying in full: {error:#}"));
@@ -106,6 +111,8 @@ pub(crate) struct Captured {
     pub stream: Stream,
     /// What it lacks, if values were replaced during every pass.
     pub shortfall: Option<String>,
+    /// It still has every message of an earlier reading of this backup.
+    pub is_extended: bool,
 }
 
 /// Returns `None` if the stream does not exist any more.
@@ -128,7 +135,7 @@ pub(crate) async fn capture(
         }
         let through_seq = stored.through_seq;
         let error = match pass(account, name, &mut stored, uploads).await? {
-            Outcome::Complete(info, files) => {
+            Outcome::Complete(mut info, mut files) => {
                 if account
                     .stream(name)
                     .await?
@@ -142,9 +149,14 @@ pub(crate) async fn capture(
                     let shortfall = (missed > 0).then(|| {
                         format!("up to {missed} of its values, which were replaced faster than they could be read")
                     });
+                    let is_extended = extend(&mut stored, &mut info, &mut files);
                     let mut stream = finish(account, name, stored, *info, files, uploads).await?;
                     stream.incarnation = incarnation;
-                    return Ok(Some(Captured { stream, shortfall }));
+                    return Ok(Some(Captured {
+                        stream,
+                        shortfall,
+                        is_extended,
+                    }));
                 }
                 anyhow!("the stream was deleted while it was read")
             }
@@ -179,15 +191,40 @@ fn missed_values(info: &StreamInfo, stored: &Stored) -> u64 {
     }
 }
 
+/// Adds the messages of an earlier reading of this backup. Returns false if there is none, or if both exceed the stream's
+/// limits: a restore would then evict the oldest messages, which may have existed throughout. The later reading alone has
+/// those, and the streams to which the others have gone are read again.
+fn extend(stored: &mut Stored, info: &mut StreamInfo, files: &mut Files) -> bool {
+    let Some((earlier, index)) = stored.extended.take() else {
+        return false;
+    };
+    let mut all = index.live;
+    for run in stored
+        .live
+        .runs()
+        .filter(|run| *run.end() > earlier.last_seq)
+    {
+        all.push(*run.start().max(&(earlier.last_seq + 1))..=*run.end());
+    }
+    let bytes_at_most = earlier.bytes + stored.added_bytes.min(info.state.bytes);
+    let exceeds = |limit, amount| info.limit(limit).is_some_and(|max| amount > max);
+    if exceeds("max_msgs", all.count()) || exceeds("max_bytes", bytes_at_most) {
+        return false;
+    }
+    // The consumers stay as they were, so they have not finished any of the added messages.
+    (stored.live, files.consumers) = (all, index.consumers);
+    info.state.first_seq = earlier.first_seq.min(info.state.first_seq);
+    info.state.bytes = bytes_at_most;
+    true
+}
+
 async fn finish(
     account: &Account,
     name: &str,
     stored: Stored,
-    StreamInfo {
-        config, mut state, ..
-    }: StreamInfo,
+    StreamInfo { config, state, .. }: StreamInfo,
     Files {
-        mut consumers,
+        consumers,
         positions,
         lineage,
         taken_ns,
@@ -196,32 +233,10 @@ async fn finish(
 ) -> Result<Stream> {
     let Stored {
         created,
-        mut live,
+        live,
         mut segments,
-        extended,
         ..
     } = stored;
-    if let Some((earlier, index)) = extended {
-        let mut all = index.live;
-        for run in live.runs().filter(|run| *run.end() > earlier.last_seq) {
-            all.push(*run.start().max(&(earlier.last_seq + 1))..=*run.end());
-        }
-        // A restore would evict the oldest messages, which may have existed throughout. The later reading alone has those,
-        // and the streams to which the others have gone are read again.
-        let bytes_at_most = earlier.bytes + state.bytes;
-        let limit = |name: &str| config[name].as_u64().filter(|limit| *limit > 0);
-        if limit("max_msgs").is_none_or(|max| all.count() <= max)
-            && limit("max_bytes").is_none_or(|max| bytes_at_most <= max)
-        {
-            // The consumers stay as they were, so they have not finished any of the added messages.
-            (live, consumers) = (all, index.consumers);
-            state.first_seq = earlier.first_seq.min(state.first_seq);
-            state.bytes = match limit("max_bytes") {
-                Some(_) => bytes_at_most,
-                None => earlier.bytes.max(state.bytes),
-            };
-        }
-    }
     {
         let mut has_any = live.cursor();
         segments.retain(|segment| has_any(segment.first_seq..=segment.last_seq));
@@ -293,6 +308,7 @@ async fn pass(
                 continue;
             }
             segment.add(&entry, &mut reader);
+            stored.added_bytes += MESSAGE_OVERHEAD_BYTES + content_bytes(&entry) as u64;
             if segment.is_full() {
                 stored.segments.extend(
                     std::mem::take(&mut segment)
@@ -423,6 +439,10 @@ impl Seen {
     }
 }
 
+fn content_bytes(message: &Entry) -> usize {
+    message.name.len() + message.headers.len() + message.payload.len()
+}
+
 #[derive(Default)]
 struct OpenSegment {
     writer: BackupWriter,
@@ -445,7 +465,7 @@ impl OpenSegment {
                 .reserve_exact(SEGMENT_CAPACITY.saturating_sub(self.content.len()));
             self.collect();
         }
-        self.plain_bytes += message.name.len() + message.headers.len() + message.payload.len();
+        self.plain_bytes += content_bytes(message);
         self.messages += 1;
         self.last_seq = message.seq;
         self.newest_ns = self.newest_ns.max(message.time_ns);

@@ -1,6 +1,7 @@
 //! One backup: every stream, the keys, and then the manifest.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use client::progress::say;
@@ -19,6 +20,8 @@ const SMALL_SEGMENTS_MAX: usize = 1000;
 const SMALL_SEGMENT_BYTES: u64 = 1024 * 1024;
 /// Spares the other streams of an unreachable account their timeouts.
 const NO_RESPONSE: &str = "its account stopped responding";
+const STILL_MOVING: &str = "messages kept moving into it from a stream that was read after it; \
+                            repeat the backup when no redrive runs and the streams are below their limits";
 
 #[derive(Debug, Default)]
 pub struct Request {
@@ -131,18 +134,20 @@ async fn read_streams(
         .map(|(account, name, info)| (&*account.name, &**name, &info.config));
     let mut reading = order::Reading::new(&Vec::from_iter(nodes));
     let mut saved: BTreeMap<usize, Stream> = BTreeMap::new();
+    let mut read_at: BTreeMap<usize, Instant> = BTreeMap::new();
     let mut silent = BTreeSet::new();
+    let mut report = |at: usize, reason: String| {
+        let (account, name, _) = &found[at];
+        let part = Missing::stream(&account.name, name, reason);
+        if !missing.iter().any(|it| it.is_same_part(&part)) {
+            missing.push(part);
+        }
+    };
     while let Some(at) = reading.next() {
         let (account, name, surveyed) = &found[at];
         let label = format!("{}/{name}", account.name);
-        let mut report = |reason: String| {
-            let part = Missing::stream(&account.name, name, reason);
-            if !missing.iter().any(|it| it.is_same_part(&part)) {
-                missing.push(part);
-            }
-        };
         if silent.contains(&account.name) {
-            report(NO_RESPONSE.to_owned());
+            report(at, NO_RESPONSE.to_owned());
             continue;
         }
         let (base, removed) = match (saved.get(&at), parents.get(&label)) {
@@ -167,21 +172,35 @@ async fn read_streams(
                 )
             }
         };
+        let previous_read = read_at.insert(at, Instant::now());
         match capture(account, name, base, uploads).await {
-            Ok(Some(Captured { stream, shortfall })) => {
+            Ok(Some(Captured {
+                stream,
+                shortfall,
+                is_extended,
+            })) => {
                 say(
                     &label,
                     format_args!("{} messages backed up", stream.messages),
                 );
-                reading.note(at, stream.last_seq - stream.messages > removed);
+                // An extended reading lacks only messages that arrived after the previous one began.
+                let age = previous_read
+                    .filter(|_| is_extended)
+                    .map_or(Duration::MAX, |it| it.elapsed());
+                let has_lost = stream.last_seq - stream.messages > removed;
+                for exhausted in reading.note(at, has_lost.then_some(age)) {
+                    report(exhausted, STILL_MOVING.to_owned());
+                }
                 saved.insert(at, stream);
-                shortfall.into_iter().for_each(report);
+                if let Some(shortfall) = shortfall {
+                    report(at, shortfall);
+                }
             }
             Ok(None) => say(&label, "deleted during the backup"),
             Err(error) if uploads.has_failed => return Err(error),
             Err(error) => {
                 say(&label, format_args!("failed: {error:#}"));
-                report(format!("{error:#}"));
+                report(at, format!("{error:#}"));
                 if account.stream_names().await.is_err() {
                     silent.insert(&account.name);
                 }

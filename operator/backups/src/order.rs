@@ -4,13 +4,15 @@
 //! [`rewrites_messages`] those within one. A new way belongs there, or backups will lose its messages.
 
 use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
 
+use client::REDRIVE_AGE_MIN;
 use serde_json::Value;
 
 /// The longest chain of streams that is put in order. It also ends cycles.
 const DEPTH_MAX: usize = 32;
-/// How often one stream is read. Only a message that goes round a cycle of streams this often can be missed.
-const READS_MAX: u32 = 4;
+/// How often one stream is read. If messages still move past the backup then, it is incomplete.
+const READS_MAX: u32 = 8;
 const DEAD_LETTER_ORIGINS: &str = "weir.dev/dead-letters-from";
 const MQTT_JOURNAL: &str = "$MQTT_state";
 
@@ -113,22 +115,29 @@ impl Reading {
         Some(at)
     }
 
-    /// Notes that a stream was read, and whether messages have left it that the backup has not seen.
-    pub fn note(&mut self, read: usize, has_lost_messages: bool) {
+    /// Notes that a stream was read. If messages have left it that the backup lacks, `lost_age` is the most time that they
+    /// can have spent in it.
+    ///
+    /// Returns the streams to which such messages may have gone, and which cannot be read again.
+    pub fn note(&mut self, read: usize, lost_age: Option<Duration>) -> Vec<usize> {
+        let mut exhausted = Vec::new();
         for &Precedence { first, then, flow } in &self.precedences {
             let is_violated = match flow {
                 Flow::Copy => self.reads[read] > 1,
-                Flow::Drain | Flow::DeadLetter | Flow::Redrive => has_lost_messages,
+                Flow::Drain | Flow::DeadLetter => lost_age.is_some(),
+                Flow::Redrive => lost_age >= Some(REDRIVE_AGE_MIN),
             };
             let entry = |round| (round, self.places[then], then);
-            if first == read
-                && is_violated
-                && self.reads[then] < READS_MAX
-                && !self.due.contains(&entry(self.round))
-            {
+            if first != read || !is_violated || self.due.contains(&entry(self.round)) {
+                continue;
+            }
+            if self.reads[then] < READS_MAX {
                 self.due.insert(entry(self.round + 1));
+            } else if flow != Flow::Copy {
+                exhausted.push(then);
             }
         }
+        exhausted
     }
 }
 
@@ -193,15 +202,27 @@ mod tests {
 
     use super::*;
 
-    /// The names in the order of their reading. Those in `losing` lose messages before every read.
-    fn read(streams: &[(&str, Value)], losing: &[&str]) -> String {
+    /// The names in the order of their reading, then those that are incomplete, after `!`. Those in `losing` lose
+    /// messages before every read, which can be as old as `age` after the first.
+    fn read_aged(streams: &[(&str, Value)], losing: &[&str], age: Duration) -> String {
         let nodes = Vec::from_iter(streams.iter().map(|(name, config)| ("A", *name, config)));
         let (mut reading, mut order) = (Reading::new(&nodes), Vec::new());
         while let Some(at) = reading.next() {
-            order.push(nodes[at].1);
-            reading.note(at, losing.contains(&nodes[at].1));
+            let name = nodes[at].1.to_owned();
+            let age = if order.contains(&name) {
+                age
+            } else {
+                Duration::MAX
+            };
+            let exhausted = reading.note(at, losing.contains(&&*name).then_some(age));
+            order.push(name);
+            order.extend(exhausted.iter().map(|at| format!("!{}", nodes[*at].1)));
         }
         order.join(" ")
+    }
+
+    fn read(streams: &[(&str, Value)], losing: &[&str]) -> String {
+        read_aged(streams, losing, Duration::MAX)
     }
 
     #[test]
@@ -213,9 +234,14 @@ mod tests {
             let streams = [("FAILED", dead_letters(from)), ("JOBS", queue.clone())];
             assert_eq!(read(&streams, &["JOBS"]), "JOBS FAILED");
             assert_eq!(read(&streams, &["FAILED"]), "JOBS FAILED JOBS");
+            let both = ["JOBS", "FAILED"];
             assert_eq!(
-                read(&streams, &["JOBS", "FAILED"]).split(' ').count(),
-                2 * READS_MAX as usize
+                read_aged(&streams, &both, REDRIVE_AGE_MIN / 2),
+                "JOBS FAILED JOBS FAILED"
+            );
+            assert_eq!(
+                read(&streams, &both),
+                "JOBS FAILED ".repeat(READS_MAX as usize) + "!JOBS"
             );
         }
         assert_eq!(

@@ -100,7 +100,10 @@ impl Safety {
             let base = Stored::read(repository, parent).await;
             let saved = capture(account, name, base, &mut uploads).await;
             let saved = saved.with_context(|| format!("stream {label}"))?;
-            if let Some(Captured { stream, shortfall }) = saved {
+            if let Some(Captured {
+                stream, shortfall, ..
+            }) = saved
+            {
                 if let Some(shortfall) = shortfall {
                     bail!("stream {label} would lack {shortfall}; stop its publishers");
                 }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context as _, Result, ensure};
 use async_nats::HeaderMap;
 use bytes::Bytes;
-use client::Endpoint;
+use client::{Endpoint, REDRIVE_AGE_MIN};
 use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::Value;
@@ -115,6 +115,9 @@ impl Redrive<'_> {
             .state
             .last_seq
             .min(selection.last_seq.unwrap_or(u64::MAX));
+        if !self.dry_run && stream.state.messages > 0 {
+            tokio::time::sleep(REDRIVE_AGE_MIN).await;
+        }
         let mut next_seq = selection.first_seq.unwrap_or(1);
         let mut left = selection.limit.unwrap_or(u64::MAX);
         let (mut origins, mut window, mut bytes) = (BTreeMap::new(), Vec::new(), 0);

@@ -1,5 +1,6 @@
 //! A job that exists throughout a backup is in it, while it moves between a queue and its dead-letter stream.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use base64::Engine as _;
@@ -9,11 +10,11 @@ use serde_json::{Value, json};
 
 use super::{Site, assert_says};
 
-const JOBS: u32 = 300;
+pub(super) const JOBS: u32 = 300;
 
 impl Site {
     /// A work queue `JOBS` with its jobs, and `FAILED`, which sorts before it. `FILL` takes a while to save between them.
-    async fn with_jobs() -> Site {
+    pub(super) async fn with_jobs() -> Site {
         let site = Site::start().await;
         let failed = json!({"name": "FAILED", "metadata": {"weir.dev/dead-letters-from": "JOBS"}});
         site.call("STREAM.CREATE.FAILED", failed).await;
@@ -40,7 +41,7 @@ impl Site {
     }
 
     /// Fails a job every few milliseconds, and never ends.
-    async fn fail_jobs(&self) {
+    pub(super) async fn fail_jobs(&self) {
         let inbox = self.client.new_inbox();
         let mut jobs = self.client.subscribe(inbox.clone()).await.unwrap();
         loop {
@@ -54,7 +55,7 @@ impl Site {
         }
     }
 
-    async fn jobs(&self) -> BTreeSet<Vec<u8>> {
+    pub(super) async fn jobs(&self) -> BTreeSet<Vec<u8>> {
         let mut jobs = BTreeSet::new();
         // The queue first, because its waiting dead letters move on.
         for stream in ["JOBS", "FAILED"] {
@@ -88,14 +89,16 @@ async fn no_job_is_lost_between_a_queue_and_its_dead_letters() {
         let noise = Vec::from_iter((0..500_000).map(|_| rand::random::<u8>()));
         site.client.request("FILL", noise.into()).await.unwrap();
     }
+    let redrives = Cell::new(0);
     let redrive = async {
         loop {
-            site.weir("redrive FAILED -s SERVER").await.unwrap();
+            let said = site.weir("redrive FAILED -s SERVER").await.unwrap();
+            redrives.set(redrives.get() + u32::from(!said.contains("redrove 0 ")));
         }
     };
     let backups = async {
         let mut ids = Vec::new();
-        for _ in 0..3 {
+        while ids.len() < 3 || redrives.get() == 0 {
             ids.push(site.back_up("--full").await);
         }
         ids
@@ -105,7 +108,8 @@ async fn no_job_is_lost_between_a_queue_and_its_dead_letters() {
         () = site.fail_jobs() => unreachable!(),
         () = redrive => unreachable!(),
     };
-    for id in ids {
+    // The last ones have met the redrive.
+    for id in &ids[ids.len() - 3..] {
         site.restore(&format!(
             "--replace --no-safety-backup --skip FILL --backup {id}"
         ))
@@ -197,4 +201,28 @@ async fn a_full_queue_that_is_read_twice_keeps_its_oldest_jobs() {
     let mut jobs = site.jobs().await;
     jobs.remove(&b"x"[..]);
     assert_eq!(jobs.len(), JOBS as usize);
+}
+
+#[tokio::test]
+async fn a_scratch_broker_ends_with_the_command_and_takes_its_files_along() {
+    let dir = tempfile::Builder::new()
+        .prefix("weir-proof-")
+        .tempdir()
+        .unwrap();
+    let mut broker = tokio::process::Command::new(e2e::weir())
+        .args([
+            "scratch-broker",
+            "--addr",
+            "127.0.0.1",
+            "--port",
+            &e2e::free_port().to_string(),
+        ])
+        .current_dir(dir.path())
+        .stdin(std::process::Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    drop(broker.stdin.take());
+    broker.wait().await.unwrap();
+    assert!(!dir.path().exists());
 }

@@ -6,6 +6,7 @@ use futures::StreamExt as _;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use super::conservation::JOBS;
 use super::{Site, assert_says, output_of, signal};
 
 const PREFIX: &str = "$JS.relay.API.";
@@ -298,4 +299,34 @@ async fn the_safety_backup_has_what_was_published_while_the_replacement_was_sent
     let undo = format!("--replace --backup {}", rest.split(' ').next().unwrap());
     site.restore(&undo).await.unwrap();
     assert_eq!(site.contents().await, contents);
+}
+
+#[tokio::test]
+async fn jobs_that_are_redriven_into_a_full_queue_between_two_readings_are_saved() {
+    let site = Site::with_jobs().await;
+    let queue = json!({"name": "JOBS", "retention": "workqueue", "max_msgs": JOBS});
+    site.call("STREAM.UPDATE.JOBS", queue).await;
+    let have_failed = until("all jobs have failed", async || {
+        let info = site.call("STREAM.INFO.JOBS", Value::Null).await;
+        (info["state"]["messages"] == 0)
+            .then_some(())
+            .ok_or(info.to_string())
+    });
+    tokio::select! {
+        () = have_failed => {}
+        () = site.fail_jobs() => unreachable!(),
+    }
+    let mut relay = Relay::start(&site).await;
+    let redrive = async {
+        let request = relay.hold("STREAM.SNAPSHOT.FAILED").await;
+        site.weir("redrive FAILED -s SERVER").await.unwrap();
+        relay.forward(request).await;
+        relay.forward_all().await
+    };
+    tokio::select! {
+        _ = site.back_up("--domain relay") => {}
+        never = redrive => never,
+    }
+    site.restore("--replace --no-safety-backup").await.unwrap();
+    assert_eq!(site.jobs().await.len(), JOBS as usize);
 }
