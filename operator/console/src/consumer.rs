@@ -50,6 +50,7 @@ impl Consumer {
                 "pauseUntil": config["pause_until"],
             },
             "scheduling": scheduling(&info),
+            "deliveryRate": info["delivery_rate"],
             "config": format!("{config:#}"),
         }))
     }

@@ -22,7 +22,8 @@
  * @typedef {{deliverSubject: ?string, deliverPolicy: string, ackPolicy: string, ackWait: ?number, backoff: number[],
  *   maxDeliver: ?number, maxAckPending: ?number, pauseUntil: ?string}} Settings Durations are in nanoseconds.
  * @typedef {{consumer: Consumer, ackFloor: Position, delivered: Position, waitingPulls: number, isBound: boolean,
- *   filters: string[], settings: Settings, scheduling: ?Scheduling, config: string}} ConsumerDetail
+ *   filters: string[], settings: Settings, scheduling: ?Scheduling, config: string,
+ *   deliveryRate: ?{max_deliveries?: string, max_deliveries_per_tenant?: string}}} ConsumerDetail
  * @typedef {{msgs: number, bytes: number}} Traffic
  * @typedef {{id: string, name: string, cluster: ?string, version: string, weirVersion: ?string, started: string,
  *   cpu: number, memory: number, connections: number, slowConsumers: number, received: Traffic, sent: Traffic,

@@ -50,7 +50,7 @@ function obstacles(detail) {
  * @param {string} account
  * @param {ConsumerDetail} detail
  */
-function summary(account, { consumer: row, filters, settings, delivered }) {
+function summary(account, { consumer: row, filters, settings, delivered, deliveryRate }) {
   const { ackPolicy, ackWait, backoff, maxDeliver, deliverSubject } = settings;
   const target = row.deadLetter?.stream ?? null;
   return facts({
@@ -60,6 +60,8 @@ function summary(account, { consumer: row, filters, settings, delivered }) {
     Acks: ackPolicy === "none" || !ackWait ? ackPolicy : `${ackPolicy}, within ${duration(ackWait)}`,
     Backoff: backoff.map(duration).join(", "),
     "Max deliveries": limitOf(maxDeliver) < Infinity ? count(limitOf(maxDeliver)) : "unlimited",
+    "Delivery rate": deliveryRate?.max_deliveries ?? null,
+    "Rate for each tenant": deliveryRate?.max_deliveries_per_tenant ?? null,
     "Dead letters": target && label(target, href("dead-letters", account, target)),
     "Last delivered": row.delivered === 0 ? "nothing yet" : `sequence ${delivered.sequence}${delivered.at ? `, ${ago(delivered.at)}` : ""}`,
     Replicas: row.group && h("span", {}, replicaSummary(row.group), row.group.leader && ` leader ${row.group.leader}`),
