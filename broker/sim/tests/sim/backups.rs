@@ -65,6 +65,18 @@ async fn swap(cluster: &Cluster, client: &mut Client, stream: &str, request: &Va
     assert_eq!(created(client, stream).await, request["weir_replacement"]);
 }
 
+async fn until_info(client: &mut Client, stream: &str, is_expected: impl Fn(&Value) -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let info = ask(client, &format!("STREAM.INFO.{stream}"), &Value::Null).await;
+        if is_expected(&info) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{info}");
+        sleep(network::PROPAGATION).await;
+    }
+}
+
 #[test]
 fn any_state_is_restored_equal() {
     play(async |cluster| {
@@ -79,7 +91,11 @@ fn any_state_is_restored_equal() {
                 copy["sources"][0]["filter_subject"] = json!(format!("{stream}.none"));
             }
             perform(&mut client, "STREAM.CREATE.COPY", &copy).await;
-            sleep(Duration::from_secs(3)).await;
+            until_info(&mut client, "COPY", |info| {
+                let source = &info["sources"][0];
+                source["active"].as_i64() >= Some(0) && source["lag"] == 0
+            })
+            .await;
             let before = states::describe(&mut client, stream).await;
             let backup = Backup::take(&mut client, stream).await.expect("a backup");
             let request = stage(&mut client, stream, backup).await;
@@ -121,7 +137,14 @@ fn any_state_moves_to_another_cluster_equal() {
                     .filter(|leader| topology::site(*leader) == 1)
             };
             until("it has moved", has_moved).await;
-            sleep(Duration::from_secs(3)).await;
+            until_info(&mut client, stream, |info| {
+                info["cluster"]["name"] == topology::cluster_name(1)
+                    && info["cluster"]["replicas"]
+                        .as_array()
+                        .is_none_or(Vec::is_empty)
+            })
+            .await;
+            until_serving(cluster, stream).await;
             assert_eq!(
                 states::describe(&mut client, stream).await,
                 before,

@@ -111,3 +111,30 @@ fn a_lease_takes_no_slot_and_outlasts_a_failover_during_a_long_backoff() {
     assert!(rig.fetch(10).is_empty());
     assert_eq!(rig.info().active_keys, 1);
 }
+
+#[test]
+fn new_messages_wait_visibly_while_leases_take_their_whole_memory() {
+    // A lease counts 128 bytes and its key, and 16 MiB are allowed.
+    const KEY_BYTES: usize = 4096 - 128;
+    const LEASES_MAX: usize = 4096;
+    let mut rig = Rig::new(ConsumerConfig {
+        max_ack_pending: -1,
+        ..config("order-by=1")
+    });
+    let mut take_and_purge = |keys: std::ops::Range<usize>| {
+        rig.publish(keys.clone().map(|key| format!("{key:0>KEY_BYTES$}")));
+        let received = rig.fetch(keys.len());
+        assert_eq!(received.len(), keys.len());
+        rig.commit();
+        rig.apply(Change::Purge(Purge::default()));
+        rig.commit();
+        received
+    };
+    take_and_purge(0..LEASES_MAX / 2);
+    let held = take_and_purge(LEASES_MAX / 2..LEASES_MAX);
+    rig.publish(["other"]);
+    assert!(rig.fetch(1).is_empty());
+    assert!(format!("{:?}", rig.info().error).contains("await an answer"));
+    rig.finish(&held);
+    assert_eq!(rig.fetch(1).len(), 1);
+}
