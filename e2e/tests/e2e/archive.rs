@@ -1,10 +1,12 @@
 //! Old segments go to an archive and are read from there as if nothing had happened.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use async_nats::jetstream::{Context, stream};
-use e2e::upgrade::{files, level_is_raised};
+use e2e::upgrade::level_is_raised;
 use e2e::{Broker, Cluster, Setup, read_stream, until};
+use objects::{Keys, Options, Store};
 
 const SUBJECT: &str = "old.news";
 const MESSAGES: usize = 300;
@@ -119,13 +121,61 @@ async fn old_segments_leave_the_disk_and_are_read_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_with_keys_of_their_own_share_one_archive_and_a_new_one_downloads_nothing() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
-    let archive = dir.path().join("archive");
+    share_an_archive(Options::new(format!("file://{}", dir.path().display()))).await;
+}
+
+fn service(url: &str, variable: &str, id: &str, secret: &str) -> Options {
+    Options {
+        endpoint: Some(std::env::var(variable).expect(variable)),
+        keys: Some(Keys {
+            id: id.to_owned(),
+            secret: secret.to_owned(),
+        }),
+        ..Options::new(url)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs SeaweedFS: .ci/full s3"]
+async fn object_storage_s3_holds_the_archive() {
+    share_an_archive(service(
+        "s3://bucket/archive",
+        "WEIR_TEST_S3",
+        "testid",
+        "testsecret",
+    ))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Azurite: .ci/full s3"]
+async fn object_storage_azure_holds_the_archive() {
+    share_an_archive(service(
+        "az://bucket@account/archive",
+        "WEIR_TEST_AZURE",
+        "account",
+        "c2VjcmV0",
+    ))
+    .await;
+}
+
+async fn share_an_archive(archive: Options) {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let store = Store::open(&archive).expect("valid options");
+    let list = async || {
+        let objects = store.list("").await.expect("listed");
+        BTreeSet::from_iter(objects.into_iter().map(|object| object.name))
+    };
+    let mut options = format!("url: {:?}, after: 1s", archive.url);
+    if let (Some(endpoint), Some(Keys { id, secret })) = (&archive.endpoint, &archive.keys) {
+        options += &format!(
+            ", endpoint: {endpoint:?}, access_key_id: {id:?}, secret_access_key: {secret:?}"
+        );
+    }
     let mut setups = Cluster::setups(3, dir.path());
     for setup in &mut setups {
-        let (url, name) = (archive.display(), setup.name.clone());
-        setup.set_jetstream_options(&format!(
-            "key: 'key of {name}', archive {{ url: 'file://{url}', after: 1s }}"
-        ));
+        let name = setup.name.clone();
+        setup.set_jetstream_options(&format!("key: 'key of {name}', archive {{ {options} }}"));
     }
     let mut cluster = Cluster::start_with(setups).await;
     level_is_raised(&cluster).await;
@@ -153,9 +203,12 @@ async fn replicas_with_keys_of_their_own_share_one_archive_and_a_new_one_downloa
     for number in 0..3 {
         is_archived(cluster.broker(number)).await;
     }
-    let objects = files(&archive, "");
+    let objects = list().await;
     assert_eq!(objects.len(), 4);
-    let content = std::fs::read(&objects[0]).expect("readable");
+    let content = store
+        .get(objects.first().expect("there"))
+        .await
+        .expect("readable");
     assert!(!content.windows(4).any(|part| part == b"news"));
 
     cluster.kill(2).await;
@@ -172,11 +225,11 @@ async fn replicas_with_keys_of_their_own_share_one_archive_and_a_new_one_downloa
     );
     cluster.lead("NEWS", 2).await;
     check(&context).await;
-    assert_eq!(files(&archive, ""), objects);
+    assert_eq!(list().await, objects);
 
     context.delete_stream("NEWS").await.expect("deleted");
     until("the objects of a deleted stream are gone", async || {
-        let objects = count(&archive, "").map_err(|error| error.to_string())?;
+        let objects = list().await.len();
         expect(&format!("{objects} objects"), objects == 0)
     })
     .await;
