@@ -86,6 +86,7 @@ nav:
       - Custom resources: reference/crds.md
       - Configuration: reference/config.md
       - Commands: reference/cli.md
+      - Reasons: reference/reasons.md
       - Metrics: reference/metrics.md
       - Helm values: reference/helm.md
   - Internals:

@@ -7,6 +7,7 @@ mod helm;
 mod links;
 mod markdown;
 mod metrics;
+mod reasons;
 mod schema;
 
 use std::collections::BTreeSet;

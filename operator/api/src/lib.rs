@@ -7,7 +7,7 @@
 //! - [`Bridge`]: a connector to another system; the crate `bridge-spec` has its pipeline.
 //! - [`Duration`] and [`Quantity`]: values as people write them, such as `7d` and `256Mi`.
 //! - [`parse_manifest`]: reads a file as kubectl does and validates it as the API server does.
-//! - [`status`]: what is reported back, the same for every kind.
+//! - [`status`]: what is reported back, the same for every kind, with a [`Reason`].
 //!
 //! This crate must not know brokers, connections or Kubernetes clients. Start with [`Stream`].
 
@@ -31,6 +31,7 @@ pub mod pod;
 pub mod policy;
 mod quantity;
 mod rate_limits;
+mod reason;
 mod reference;
 mod resource;
 mod spelling;
@@ -53,6 +54,7 @@ pub use object_store::{ObjectStore, ObjectStoreSpec, ObjectStoreStatus};
 pub use policy::{AdoptionPolicy, DeletionPolicy, ManagementPolicy, Policies};
 pub use quantity::{Quantity, QuantityError};
 pub use rate_limits::{RateLimits, StreamRateLimits};
+pub use reason::{Explanation, Reason};
 pub use reference::{AccountRef, ClusterRef, Connection, ConnectionTls, SecretKeyRef, StreamRef};
 pub use resource::{Kind, Resource, ResourceId};
 pub use status::{FieldDiff, SyncStatus};

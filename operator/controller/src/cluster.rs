@@ -55,6 +55,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::Reason;
 use api::cluster::{Cluster, ClusterStatus, UpdateStrategy};
 use futures::future::BoxFuture;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -191,7 +192,7 @@ async fn reconcile(
     if let Err(error) = &outcome {
         let error = chain(error);
         let failing = match guard::explain_termination(cluster, &error) {
-            Some(message) => status::stalled(cluster, "NamespaceTerminating", message, now),
+            Some(message) => status::stalled(cluster, Reason::NamespaceTerminating, message, now),
             None => status::failing(cluster, &error, now),
         };
         // The API server may be what is away: the error itself is told in the log.
@@ -218,13 +219,13 @@ async fn look_after(cluster: &Cluster, context: &Context, now: Timestamp) -> Res
     }
     let found = match dereference::dereference(cluster, context).await {
         Err(error @ dereference::Error::KeysLost(_)) => {
-            return await_person(cluster, context, "KeysLost", &error, now).await;
+            return await_person(cluster, context, Reason::KeysLost, &error, now).await;
         }
         Err(error @ dereference::Error::NoKeysToCopy(_)) => {
-            return await_person(cluster, context, "SecretNotFound", &error, now).await;
+            return await_person(cluster, context, Reason::SecretNotFound, &error, now).await;
         }
         Err(error @ dereference::Error::KeysDiffer(_)) => {
-            return await_person(cluster, context, "KeysDiffer", &error, now).await;
+            return await_person(cluster, context, Reason::KeysDiffer, &error, now).await;
         }
         outcome => outcome?,
     };
@@ -262,7 +263,7 @@ async fn await_certificates(
     let wanted = build::issued(valid);
     match apply::issue(&context.client, valid, &found.issuance, wanted).await {
         Err(error @ apply::Error::Taken { .. }) => {
-            let told = await_person(cluster, context, "NameTaken", &error, now);
+            let told = await_person(cluster, context, Reason::NameTaken, &error, now);
             return told.await.map(Some);
         }
         outcome => outcome?,
@@ -283,7 +284,7 @@ async fn await_certificates(
 async fn await_person(
     cluster: &Cluster,
     context: &Context,
-    reason: &'static str,
+    reason: Reason,
     error: &impl ToString,
     now: Timestamp,
 ) -> Result<Action, Error> {
@@ -308,7 +309,7 @@ impl Pass<'_> {
         if let Some(obsolete) = claim_settings::obsolete(&valid.pools, &self.found) {
             acts.delete_obsolete(&obsolete).await?;
             let message = "replacing unbound PVCs that have another StorageClass";
-            let status = status::waiting(self.cluster, "ReplacingClaims", message, self.now);
+            let status = status::waiting(self.cluster, Reason::ReplacingClaims, message, self.now);
             report(self.cluster, self.context, status).await?;
             return Ok(Action::requeue(WORKING));
         }
@@ -334,8 +335,14 @@ impl Pass<'_> {
         let applied = match apply::apply(client, valid, built.objects, was_settled).await {
             Ok(applied) => applied,
             Err(error @ apply::Error::Taken { .. }) => {
-                return await_person(self.cluster, self.context, "NameTaken", &error, self.now)
-                    .await;
+                return await_person(
+                    self.cluster,
+                    self.context,
+                    Reason::NameTaken,
+                    &error,
+                    self.now,
+                )
+                .await;
             }
             Err(error) => return Err(error.into()),
         };

@@ -1,5 +1,6 @@
 //! Conditions, whose times change only when they do. Pure.
 
+use api::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
@@ -9,7 +10,7 @@ pub struct Claim {
     pub type_: &'static str,
     /// `None` if nobody knows.
     pub holds: Option<bool>,
-    pub reason: &'static str,
+    pub reason: Reason,
     pub message: String,
 }
 
@@ -17,7 +18,7 @@ impl Claim {
     pub fn new(
         type_: &'static str,
         holds: bool,
-        reason: &'static str,
+        reason: Reason,
         message: impl Into<String>,
     ) -> Claim {
         Claim {
@@ -49,7 +50,7 @@ pub fn merge(
                 .map_or(Time(now), |former| former.last_transition_time.clone()),
             message: claim.message,
             observed_generation: generation,
-            reason: claim.reason.to_owned(),
+            reason: claim.reason.to_string(),
             status: status.to_owned(),
             type_: claim.type_.to_owned(),
         }
@@ -83,7 +84,7 @@ mod tests {
     #[test]
     fn times_tell_since_when_a_condition_holds() {
         let at = |second| Timestamp::from_second(second).expect("a time");
-        let claim = |holds| vec![Claim::new("Ready", holds, "A", "b")];
+        let claim = |holds| vec![Claim::new("Ready", holds, api::Reason::Working, "b")];
         let first = merge(&[], claim(true), Some(1), at(1));
         let second = merge(&first, claim(true), Some(2), at(2));
         assert_eq!(second[0].last_transition_time.0, at(1));

@@ -1,5 +1,6 @@
 //! What every controller is given.
 
+use api::Reason;
 use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
 use kube::api::{ApiResource, DynamicObject};
 use kube::core::NamespaceResourceScope;
@@ -139,16 +140,22 @@ impl Context {
 
     /// Tells people who look at an object what happened. Repeated events are counted by the API.
     /// Events are for people only, so that one that cannot be written is logged and forgotten.
-    pub async fn event(&self, about: &ObjectReference, type_: EventType, reason: &str, note: &str) {
+    pub async fn event(
+        &self,
+        about: &ObjectReference,
+        type_: EventType,
+        reason: Reason,
+        note: &str,
+    ) {
         let event = Event {
             type_,
-            reason: reason.to_owned(),
+            reason: reason.to_string(),
             note: Some(shortened(note)),
             action: "Reconcile".to_owned(),
             secondary: None,
         };
         if let Err(error) = self.recorder.publish(&event, about).await {
-            tracing::warn!(error = chain(&error), reason, note, "cannot record Event");
+            tracing::warn!(error = chain(&error), %reason, note, "cannot record Event");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Objects that the API server accepts and that are not understood here: an amount without end, say, or a word of a
 //! later version. Fields of later versions are passed over. People are told, and nothing here keeps such an object from being deleted.
 
+use api::Reason;
 use api::status::{READY, RECONCILING, STALLED};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
@@ -13,8 +14,6 @@ use crate::conditions::{self, Claim};
 use crate::context::{Context, MANAGER};
 use crate::finalizer::{self, let_go};
 use crate::secrets::is_missing;
-
-const REASON: &str = "NotUnderstood";
 
 /// Says so in the object's conditions, and once in an Event. One that is being deleted is let go by the finalizer.
 pub async fn tell<K>(
@@ -43,7 +42,7 @@ where
             let note = "the resource cannot be parsed, so its finalizer is removed without cleanup; what it manages \
              remains on the servers";
             context
-                .event(&about, EventType::Warning, REASON, note)
+                .event(&about, EventType::Warning, Reason::NotUnderstood, note)
                 .await;
         }
         return let_go(&api, object, finalizer).await;
@@ -66,9 +65,9 @@ async fn explain(
     let before = &object.data["status"]["conditions"];
     let before: Vec<Condition> = serde_json::from_value(before.clone()).unwrap_or_default();
     let claims = vec![
-        Claim::new(READY, false, REASON, message.as_str()),
-        Claim::new(RECONCILING, false, REASON, message.as_str()),
-        Claim::new(STALLED, true, REASON, message.as_str()),
+        Claim::new(READY, false, Reason::NotUnderstood, message.as_str()),
+        Claim::new(RECONCILING, false, Reason::NotUnderstood, message.as_str()),
+        Claim::new(STALLED, true, Reason::NotUnderstood, message.as_str()),
     ];
     let now = conditions::whole_seconds(context.environment.now());
     let generation = object.metadata.generation;
@@ -87,7 +86,7 @@ async fn explain(
         .await?;
     let about = object.object_ref(resource);
     context
-        .event(&about, EventType::Warning, REASON, &message)
+        .event(&about, EventType::Warning, Reason::NotUnderstood, &message)
         .await;
     Ok(())
 }

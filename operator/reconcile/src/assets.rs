@@ -3,7 +3,9 @@
 use api::consumer::DeadLetterStatus;
 use api::status::{Moving, ReplicaStatus};
 use api::stream::{SourceGap, SourceStatus};
-use api::{ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus, StreamStatus};
+use api::{
+    ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus, Reason, StreamStatus,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};
@@ -61,7 +63,7 @@ pub(crate) async fn reconcile(session: Session<'_>, wanted: ValidatedAsset) -> R
         && is_origin_missing(session, &mirror, &reconciled.status).await
     {
         let message = format!("stream {origin}, which this one mirrors, does not exist");
-        reconciled.verdict = Verdict::retrying("OriginNotFound", &message);
+        reconciled.verdict = Verdict::retrying(Reason::OriginNotFound, &message);
     }
     reconciled
 }
@@ -127,7 +129,7 @@ async fn observe(
         let Some(info) = observer.info(&address, freshness).await? else {
             let message = format!("stream {stream} does not exist yet");
             return Ok(Seen::NoStream(Verdict::retrying(
-                "StreamNotFound",
+                Reason::StreamNotFound,
                 &message,
             )));
         };
@@ -163,7 +165,7 @@ async fn act(
         Plan::Blocked { reason, diff } => (info, Verdict::of_blocked(reason), diff),
         Plan::Create if let Some(objection) = session.history.objection(wanted) => (
             None,
-            Verdict::stalled("StreamVanished", &objection),
+            Verdict::stalled(Reason::StreamVanished, &objection),
             Vec::new(),
         ),
         Plan::Create => {
@@ -229,7 +231,7 @@ fn confirm(
         "the server accepted the update but did not apply {}; set the spec to the server's values",
         fields.join(", ")
     );
-    (Verdict::stalled("NotKept", &message), left)
+    (Verdict::stalled(Reason::NotKept, &message), left)
 }
 
 async fn try_delete(

@@ -4,7 +4,7 @@ mod health;
 mod state;
 
 use api::bridge::BridgePolicy;
-use api::{Account, Bridge, Resource};
+use api::{Account, Bridge, Reason, Resource};
 
 use crate::set::{Lookup, account_id};
 
@@ -25,19 +25,19 @@ pub fn account_of(lookup: &dyn Lookup, bridge: &Bridge) -> Option<Box<Account>> 
 /// Why the Bridge must not run.
 pub fn admit(lookup: &dyn Lookup, bridge: &Bridge) -> Result<Box<Account>, Health> {
     if let Some(invalid) = bridge.spec.pipeline.validate().first() {
-        return Err(Health::stalled("InvalidSpec", invalid));
+        return Err(Health::stalled(Reason::InvalidSpec, invalid));
     }
     let namespace = bridge.namespace_or_default();
     let id = account_id(namespace, &bridge.spec.account_ref);
     let Some(account) = account_of(lookup, bridge) else {
         let message = format!("{id} does not exist; create it or correct accountRef");
-        return Err(Health::waiting("AccountNotFound", message));
+        return Err(Health::waiting(Reason::AccountNotFound, message));
     };
     if !account.allows(namespace) {
         let message = format!(
             "{id} does not allow namespace {namespace}; add it to the Account's allowedNamespaces"
         );
-        return Err(Health::stalled("ReferenceNotUsable", message));
+        return Err(Health::stalled(Reason::ReferenceNotUsable, message));
     }
     Ok(account)
 }
@@ -52,7 +52,7 @@ pub fn restrict(bridge: &Bridge, policy: &BridgePolicy) -> Result<Vec<String>, H
     };
     if bridge.spec.image.is_some() {
         let message = "the Cluster sets bridges.allowedDestinations, which another image would not enforce; remove spec.image";
-        return Err(Health::stalled("ImageNotAllowed", message));
+        return Err(Health::stalled(Reason::ImageNotAllowed, message));
     }
     let destinations = bridge.spec.pipeline.destinations();
     for destination in &destinations {
@@ -60,7 +60,7 @@ pub fn restrict(bridge: &Bridge, policy: &BridgePolicy) -> Result<Vec<String>, H
             let message = format!(
                 "the Cluster does not allow bridges to {destination}; add it to the Cluster's bridges.allowedDestinations"
             );
-            return Err(Health::stalled("DestinationNotAllowed", message));
+            return Err(Health::stalled(Reason::DestinationNotAllowed, message));
         }
     }
     let relevant = allowed.iter().filter(|_| !destinations.is_empty());

@@ -22,6 +22,8 @@ mod tokens;
 pub(crate) mod usage;
 pub(crate) mod users;
 
+use api::Reason;
+
 use crate::bootstrap::{Roots, RootsError};
 use crate::broker::{Broker, RequestError};
 use crate::environment::Environment;
@@ -55,12 +57,12 @@ impl Verdict {
                 Verdict::Conflict(message.clone())
             }
             RootsError::KeyStore(KeyStoreError::Failed { .. }) => {
-                Verdict::retrying("KeyStoreNotReady", error)
+                Verdict::retrying(Reason::KeyStoreNotReady, error)
             }
-            RootsError::NotGiven { .. } => Verdict::retrying("KeyMissing", error),
-            RootsError::Damaged { .. } => Verdict::stalled("KeyDamaged", error),
-            RootsError::Lost { .. } => Verdict::stalled("KeyLost", error),
-            RootsError::Signing(_) => Verdict::stalled("NotSigned", error),
+            RootsError::NotGiven { .. } => Verdict::retrying(Reason::KeyMissing, error),
+            RootsError::Damaged { .. } => Verdict::stalled(Reason::KeyDamaged, error),
+            RootsError::Lost { .. } => Verdict::stalled(Reason::KeyLost, error),
+            RootsError::Signing(_) => Verdict::stalled(Reason::NotSigned, error),
         }
     }
 }
@@ -87,7 +89,7 @@ impl Error {
         match self {
             Error::Keys(error) => Verdict::of_keys(error),
             Error::Request(error) => Verdict::of_request(error),
-            Error::Unconfirmed => Verdict::retrying("BrokerNotReady", self),
+            Error::Unconfirmed => Verdict::retrying(Reason::BrokerNotReady, self),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The five steps for one resource. Every driver goes through them.
 
-use api::{FieldDiff, Kind, Resource, SyncStatus, UserStatus};
+use api::{FieldDiff, Kind, Reason, Resource, SyncStatus, UserStatus};
 
 use crate::assets::{self, Session};
 use crate::bootstrap::RootsError;
@@ -132,20 +132,11 @@ fn outcome(
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// Until a person changes something.
-    Stalled {
-        reason: &'static str,
-        message: String,
-    },
+    Stalled { reason: Reason, message: String },
     /// For a while.
-    Retrying {
-        reason: &'static str,
-        message: String,
-    },
+    Retrying { reason: Reason, message: String },
     /// Until a resource that it refers to is created.
-    Waiting {
-        reason: &'static str,
-        message: String,
-    },
+    Waiting { reason: Reason, message: String },
     /// Until people let the servers run again.
     Asleep { message: String },
     /// It is being deleted, and what it stood for is out of reach for good.
@@ -175,17 +166,19 @@ impl Judge<'_> {
         let may_go = resource.is_deleted()
             && matches!(references, Ok(_) | Err(DereferenceError::NotFound(_)));
         let validated = match references {
-            Ok(to) => validate(resource, to).map_err(|error| Verdict::stalled("Invalid", &error)),
+            Ok(to) => {
+                validate(resource, to).map_err(|error| Verdict::stalled(Reason::Invalid, &error))
+            }
             Err(error @ DereferenceError::NotFound(_)) => {
-                Err(Verdict::waiting("ReferenceNotUsable", &error))
+                Err(Verdict::waiting(Reason::ReferenceNotUsable, &error))
             }
             Err(error) if resource.is_deleted() => {
                 let message = format!(
                     "{error}; or, to delete only this resource, set deletionPolicy: Retain"
                 );
-                Err(Verdict::stalled("ReferenceNotUsable", &message))
+                Err(Verdict::stalled(Reason::ReferenceNotUsable, &message))
             }
-            Err(error) => Err(Verdict::stalled("ReferenceNotUsable", &error)),
+            Err(error) => Err(Verdict::stalled(Reason::ReferenceNotUsable, &error)),
         };
         match (validated, self.site, resource) {
             (Ok(Validated::User(wanted)), Site::Cluster(registry), Resource::User(user)) => {
@@ -202,7 +195,7 @@ impl Judge<'_> {
             (Ok(Validated::Asset(asset)), ..) => self.asset(resource, asset, before).await,
             (Ok(Validated::Account(_) | Validated::User(_)), ..) => {
                 let message = "Accounts and Users cannot be managed on external servers";
-                Judged::plain(kind, Verdict::stalled("NotServed", &message))
+                Judged::plain(kind, Verdict::stalled(Reason::NotServed, &message))
             }
         }
     }
@@ -255,7 +248,7 @@ impl Judge<'_> {
                     }
                     Ok(None) => {
                         let message = format!("{} has no key yet", account.id);
-                        let verdict = Verdict::retrying("AccountNotReady", &message);
+                        let verdict = Verdict::retrying(Reason::AccountNotReady, &message);
                         return Judged::plain(kind, verdict);
                     }
                     Err(error) => return Judged::plain(kind, Verdict::of_keys(&error)),
@@ -265,11 +258,11 @@ impl Judge<'_> {
             (Site::Servers { broker, caller }, Place::Connection) => (broker, caller),
             (Site::Cluster(_), Place::Connection) => {
                 let message = "connection is supported only on Kubernetes; use accountRef instead";
-                return Judged::plain(kind, Verdict::stalled("NotServed", &message));
+                return Judged::plain(kind, Verdict::stalled(Reason::NotServed, &message));
             }
             (Site::Servers { .. }, Place::Account(account)) => {
                 let message = format!("{} is not hosted on these external servers", account.id);
-                return Judged::plain(kind, Verdict::stalled("NotServed", &message));
+                return Judged::plain(kind, Verdict::stalled(Reason::NotServed, &message));
             }
         };
         let domain = wanted.domain.clone();

@@ -8,7 +8,7 @@ mod tests;
 use api::status::{
     CONFLICT, DEAD_LETTER_READY, DRIFTED, MQTT_AVAILABLE, READY, RECONCILING, STALLED, SYNCED,
 };
-use api::{FieldDiff, SyncStatus};
+use api::{FieldDiff, Reason, SyncStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
@@ -30,40 +30,31 @@ pub(crate) enum Verdict {
     /// It is somebody else's.
     Conflict(String),
     /// A person has to change something first.
-    Stalled {
-        reason: &'static str,
-        message: String,
-    },
+    Stalled { reason: Reason, message: String },
     /// Trying again may help.
-    Retrying {
-        reason: &'static str,
-        message: String,
-    },
+    Retrying { reason: Reason, message: String },
     /// Another resource has yet to be created or changed, which triggers a reconciliation.
-    Waiting {
-        reason: &'static str,
-        message: String,
-    },
+    Waiting { reason: Reason, message: String },
     /// The servers are stopped because people want it so.
     Asleep(String),
 }
 
 impl Verdict {
-    pub(crate) fn stalled(reason: &'static str, error: &impl ToString) -> Verdict {
+    pub(crate) fn stalled(reason: Reason, error: &impl ToString) -> Verdict {
         Verdict::Stalled {
             reason,
             message: error.to_string(),
         }
     }
 
-    pub(crate) fn retrying(reason: &'static str, error: &impl ToString) -> Verdict {
+    pub(crate) fn retrying(reason: Reason, error: &impl ToString) -> Verdict {
         Verdict::Retrying {
             reason,
             message: error.to_string(),
         }
     }
 
-    pub(crate) fn waiting(reason: &'static str, error: &impl ToString) -> Verdict {
+    pub(crate) fn waiting(reason: Reason, error: &impl ToString) -> Verdict {
         Verdict::Waiting {
             reason,
             message: error.to_string(),
@@ -72,26 +63,28 @@ impl Verdict {
 
     pub(crate) fn of_request(error: &RequestError) -> Verdict {
         match error {
-            RequestError::NotReachable(_) => Verdict::retrying("BrokerNotReachable", error),
-            RequestError::NoAnswer { .. } => Verdict::retrying("NoLeader", error),
+            RequestError::NotReachable(_) => Verdict::retrying(Reason::BrokerNotReachable, error),
+            RequestError::NoAnswer { .. } => Verdict::retrying(Reason::NoLeader, error),
             RequestError::Refused { .. } if error.is_transient() => {
-                Verdict::retrying("BrokerNotReady", error)
+                Verdict::retrying(Reason::BrokerNotReady, error)
             }
-            RequestError::Refused { .. } => Verdict::stalled("RefusedByBroker", error),
-            RequestError::NotUnderstood { .. } => Verdict::stalled("AnswerNotUnderstood", error),
+            RequestError::Refused { .. } => Verdict::stalled(Reason::RefusedByBroker, error),
+            RequestError::NotUnderstood { .. } => {
+                Verdict::stalled(Reason::AnswerNotUnderstood, error)
+            }
         }
     }
 
     pub(crate) fn of_blocked(reason: Blocked) -> Verdict {
         match reason {
             Blocked::Conflict(message) => Verdict::Conflict(message),
-            Blocked::Illegal(message) => Verdict::stalled("ChangeNotPossible", &message),
-            Blocked::LosesData(message) => Verdict::stalled("ApprovalNeeded", &message),
+            Blocked::Illegal(message) => Verdict::stalled(Reason::ChangeNotPossible, &message),
+            Blocked::LosesData(message) => Verdict::stalled(Reason::ApprovalNeeded, &message),
             Blocked::Policy(policy) => Verdict::Reported(format!(
                 "the server differs from the spec; managementPolicy {policy:?} does not correct drift"
             )),
             Blocked::Missing => Verdict::stalled(
-                "NotFound",
+                Reason::NotFound,
                 &"not found on the server, and managementPolicy Observe does not create it",
             ),
         }
@@ -122,7 +115,7 @@ impl Verdict {
 struct Say {
     type_: &'static str,
     status: &'static str,
-    reason: &'static str,
+    reason: Reason,
     message: String,
 }
 
@@ -138,7 +131,7 @@ impl Say {
         Condition {
             type_: self.type_.to_owned(),
             status: self.status.to_owned(),
-            reason: self.reason.to_owned(),
+            reason: self.reason.to_string(),
             message: self.message,
             observed_generation: generation,
             last_transition_time: same
@@ -150,7 +143,7 @@ impl Say {
 /// Why MQTT clients of an account are refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MqttUnavailable {
-    pub(crate) reason: &'static str,
+    pub(crate) reason: Reason,
     pub(crate) message: String,
 }
 
@@ -164,7 +157,7 @@ pub(crate) fn mqtt_condition(
     let (status, reason, message) = match checked {
         Ok(()) => (
             "True",
-            "LimitsSufficient",
+            Reason::LimitsSufficient,
             "the account's JetStream limits allow MQTT sessions".to_owned(),
         ),
         Err(MqttUnavailable { reason, message }) => ("False", reason, message),
@@ -186,8 +179,8 @@ pub(crate) fn dead_letter_condition(
     now: Timestamp,
 ) -> Condition {
     let (status, reason) = match error {
-        None => ("True", "TargetAvailable"),
-        Some(_) => ("False", "TargetUnavailable"),
+        None => ("True", Reason::TargetAvailable),
+        Some(_) => ("False", Reason::TargetUnavailable),
     };
     let say = Say {
         type_: DEAD_LETTER_READY,
@@ -263,21 +256,27 @@ fn conditions(verdict: &Verdict) -> Vec<Say> {
     ]
 }
 
-fn reason(verdict: &Verdict) -> (&'static str, String) {
+fn reason(verdict: &Verdict) -> (Reason, String) {
     let (reason, message) = match verdict {
-        Verdict::Synced => ("Synced", "the server matches the spec"),
+        Verdict::Synced => (Reason::Synced, "the server matches the spec"),
         Verdict::Changed(action) | Verdict::Gone(Some(action)) => match action {
-            Action::Created => ("Created", "created on the server"),
-            Action::Updated => ("Updated", "updated on the server to match the spec"),
-            Action::Corrected => ("Corrected", "drift detected on the server and corrected"),
-            Action::Adopted => ("Adopted", "already existed on the server and was adopted"),
-            Action::Renewed => ("Renewed", "credentials were renewed"),
-            Action::Deleted => ("Deleted", "deleted from the server"),
+            Action::Created => (Reason::Created, "created on the server"),
+            Action::Updated => (Reason::Updated, "updated on the server to match the spec"),
+            Action::Corrected => (
+                Reason::Corrected,
+                "drift detected on the server and corrected",
+            ),
+            Action::Adopted => (
+                Reason::Adopted,
+                "already existed on the server and was adopted",
+            ),
+            Action::Renewed => (Reason::Renewed, "credentials were renewed"),
+            Action::Deleted => (Reason::Deleted, "deleted from the server"),
         },
-        Verdict::Gone(None) => ("Retained", "nothing was deleted from the server"),
-        Verdict::Reported(message) => ("ManagementPolicy", message.as_str()),
-        Verdict::Conflict(message) => ("Conflict", message.as_str()),
-        Verdict::Asleep(message) => ("Hibernated", message.as_str()),
+        Verdict::Gone(None) => (Reason::Retained, "nothing was deleted from the server"),
+        Verdict::Reported(message) => (Reason::ManagementPolicy, message.as_str()),
+        Verdict::Conflict(message) => (Reason::Conflict, message.as_str()),
+        Verdict::Asleep(message) => (Reason::Hibernated, message.as_str()),
         Verdict::Stalled { reason, message }
         | Verdict::Waiting { reason, message }
         | Verdict::Retrying { reason, message } => (*reason, message.as_str()),

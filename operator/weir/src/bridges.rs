@@ -5,7 +5,7 @@ mod process;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use api::{Bridge, Resource};
+use api::{Bridge, Reason, Resource};
 use reconcile::bridge::{Health, account_of, admit, restrict};
 use reconcile::{Directory, Entry, Outcome, Reconciler, Report};
 
@@ -122,11 +122,11 @@ impl Local {
         self.stop().await;
         if let Some(account) = account_of(&desired.manifests.set, &old) {
             let removed = desired.reconciler.remove_bridge(&account, &old).await;
-            removed.map_err(|error| Health::waiting("CleanupFailed", error))?;
+            removed.map_err(|error| Health::waiting(Reason::CleanupFailed, error))?;
         }
         if directory.exists() {
             let removed = std::fs::remove_dir_all(directory);
-            removed.map_err(|error| Health::waiting("CleanupFailed", error))?;
+            removed.map_err(|error| Health::waiting(Reason::CleanupFailed, error))?;
         }
         self.started_as = None;
         Ok(())
@@ -165,7 +165,7 @@ impl Local {
     }
 
     fn print(&mut self, name: &Name, health: Health) -> anyhow::Result<()> {
-        if self.printed.as_ref() == Some(&health) || health.reason == process::STARTING {
+        if self.printed.as_ref() == Some(&health) || health.reason == Reason::Starting {
             // A restart is worth a line once it has succeeded.
             self.printed = Some(health);
             return Ok(());
@@ -210,7 +210,7 @@ fn launch(
     let is_pending = outcome.is_some_and(|outcome| outcome.retry) && creds.exists();
     if !outcome.is_some_and(Outcome::is_synced) && !is_pending {
         let message = format!("{user} is not reconciled");
-        return Err(Health::waiting("UserNotReady", message));
+        return Err(Health::waiting(Reason::UserNotReady, message));
     }
     arguments.extend(servers.iter().map(|url| format!("--server={url}")));
     let mut secrets = BTreeMap::new();
@@ -221,7 +221,7 @@ fn launch(
         };
         let Some(entries) = manifests.secrets.get(&wanted) else {
             let message = format!("the manifests have no Secret {wanted}; add it");
-            return Err(Health::waiting("SecretNotFound", message));
+            return Err(Health::waiting(Reason::SecretNotFound, message));
         };
         secrets.insert(wanted.name, entries.clone());
     }

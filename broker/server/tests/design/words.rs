@@ -41,6 +41,9 @@ const RETIRED_IN_NAMES: [(&str, &str); 6] = [
     ("tell tells told", "notify"),
 ];
 
+/// Condition reasons, whose names are public.
+const RELEASED_NAMES: [&str; 3] = ["AnswerNotUnderstood", "KeyDamaged", "NoAnswer"];
+
 /// The uses that remain, as `WORD=COUNT`. Raise no count. Lower it once a fifth of the uses is gone.
 #[rustfmt::skip]
 const EXCEPTIONS: List<'_> = &[
@@ -48,7 +51,7 @@ const EXCEPTIONS: List<'_> = &[
     ("backups", "say=1 wanted=13"),
     ("bridge", "answer=2 ask=1 nobody=4 tell=1 wanted=2"),
     ("budget", "nobody=3 room=1"),
-    ("client", "answer=1 say=1"),
+    ("client", "say=1"),
     ("cluster", "allowance=2 answer=1 ask=2 hear=1 tell=1"),
     ("consensus", "answer=18 ask=6 damage=8 founding=8 hear=3 nobody=11 room=2 say=1 somebody=5 succession=1 tell=1 wanted=4"),
     ("console", "answer=4 ask=4 hear=1 unserved=1 wanted=1"),
@@ -81,7 +84,7 @@ const EXCEPTIONS: List<'_> = &[
     ("system", "ask=1 hear=1"),
     ("tools", "answer=3 ask=3 nobody=2 patience=2 wanted=3"),
     ("websocket", "answer=2 ask=1 judge=2 room=2"),
-    ("weir", "answer=2 nobody=1 patience=1 somebody=3 tell=2 wanted=3"),
+    ("weir", "answer=1 nobody=1 patience=1 somebody=3 tell=2 wanted=3"),
     ("wire", "damage=2 judge=1 wanted=1"),
 ];
 
@@ -119,7 +122,7 @@ fn uses(one: &Crate) -> BTreeMap<&'static str, (&'static str, Vec<String>)> {
     let names = one
         .files()
         .flat_map(|it| &it.code)
-        .filter(|it| it.kind == Kind::Word);
+        .filter(|it| it.kind == Kind::Word && !RELEASED_NAMES.contains(&&*it.text));
     for name in names.map(|it| &it.text).collect::<BTreeSet<_>>() {
         record(name, name, &in_names);
     }

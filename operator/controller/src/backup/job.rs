@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api::Reason;
 use api::backup::JobSettings;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::batch::v1::Job;
@@ -112,10 +113,13 @@ impl<'a, K: Kind> Stage<'a, K> {
             Some(failure) => {
                 let reason = failure.reason.as_deref().unwrap_or_default();
                 let detail = problem.map(|text| format!(": {text}")).unwrap_or_default();
-                Halt::failed("JobFailed", format!("Job {name} failed ({reason}){detail}"))
+                Halt::failed(
+                    Reason::JobFailed,
+                    format!("Job {name} failed ({reason}){detail}"),
+                )
             }
             None if is_complete => Halt::failed(
-                "JobFailed",
+                Reason::JobFailed,
                 format!("the pod of Job {name} is gone, and with it its report"),
             ),
             None if pods.is_empty() => self.running(Some(
@@ -154,7 +158,7 @@ impl<'a, K: Kind> Stage<'a, K> {
             matches!(&plan.work, Work::Backup { settings, .. } if settings.verify_restore);
         let job = self
             .job(parts.len(), has_scratch_broker)
-            .map_err(|message| Halt::failed("InvalidSpec", message))?;
+            .map_err(|message| Halt::failed(Reason::InvalidSpec, message))?;
         for (number, part) in parts.enumerate() {
             let files = std::mem::take(&mut files).into_iter();
             let mut data: BTreeMap<_, _> = files
@@ -196,7 +200,10 @@ impl<'a, K: Kind> Stage<'a, K> {
             .rfind(|pod| report_of(pod).is_some_and(|report| report.error.is_none()));
         let name = succeeded.map(|pod| pod.name_any());
         let name = name.ok_or_else(|| {
-            Halt::failed("JobFailed", format!("the pod of Job {} is gone", self.name))
+            Halt::failed(
+                Reason::JobFailed,
+                format!("the pod of Job {} is gone", self.name),
+            )
         })?;
         let params = LogParams {
             container: Some(CONTAINER.to_owned()),
@@ -337,7 +344,7 @@ pub async fn check_references(
         let data = secrets.get_opt(name).await?.and_then(|secret| secret.data);
         if data.is_none_or(|data| !data.contains_key(key)) {
             return Err(Halt::pending(
-                "SecretNotFound",
+                Reason::SecretNotFound,
                 format!("Secret {name} does not exist or has no entry {key}"),
             ));
         }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use api::backup::JobSettings;
-use api::{Account, Bridge, Consumer, KVBucket, ObjectStore, Stream, User};
+use api::{Account, Bridge, Consumer, KVBucket, ObjectStore, Reason, Stream, User};
 use backups::keys::Bundle;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, ObjectMeta, PostParams};
@@ -148,7 +148,10 @@ pub async fn collect(
             None => secrets.get_opt(name).await?,
         };
         let mut secret = secret.ok_or_else(|| {
-            Halt::pending("SecretNotFound", format!("Secret {name} does not exist"))
+            Halt::pending(
+                Reason::SecretNotFound,
+                format!("Secret {name} does not exist"),
+            )
         })?;
         secret.metadata = ObjectMeta {
             name: Some(name.clone()),
@@ -234,8 +237,8 @@ pub async fn restore(
     bundle: &Bundle,
     is_approved: impl Fn(&str) -> bool,
 ) -> Result<(), Halt> {
-    let mut wanted =
-        secrets_of(bundle, settings).map_err(|message| Halt::failed("KeysNotUsable", message))?;
+    let mut wanted = secrets_of(bundle, settings)
+        .map_err(|message| Halt::failed(Reason::KeysNotUsable, message))?;
     let secrets = Api::<Secret>::namespaced(context.client.clone(), namespace);
     let mut starts_cluster = false;
     for (secret, role) in &wanted {
@@ -251,7 +254,7 @@ pub async fn restore(
                      namespace, or remove passphraseSecretRef to restore only the streams",
                     secret.name_any()
                 );
-                return Err(Halt::failed("KeysDiffer", message));
+                return Err(Halt::failed(Reason::KeysDiffer, message));
             }
             found => starts_cluster |= found.is_none() && matches!(role, Role::ClusterKeys),
         }
@@ -285,7 +288,7 @@ pub async fn restore(
                 missing[..missing.len().min(NAMES_SHOWN_MAX)].join(", "),
                 api::APPROVE_ANNOTATION
             );
-            return Err(Halt::pending("ResourcesMissing", message));
+            return Err(Halt::pending(Reason::ResourcesMissing, message));
         }
     }
     for (secret, _) in wanted {

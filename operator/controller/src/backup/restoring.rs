@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::backup::{Phase, RESTORED_ANNOTATION, RunStatus};
-use api::{APPROVE_ANNOTATION, Restore};
+use api::{APPROVE_ANNOTATION, Reason, Restore};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::ResourceExt as _;
@@ -126,7 +126,7 @@ async fn restore_keys(
     let bundle = tokio::task::spawn_blocking(decrypt).await.ok().flatten();
     let unreadable = || {
         Halt::failed(
-            "KeysNotUsable",
+            Reason::KeysNotUsable,
             format!("cannot read the keys from the log of Job {}", stage.name),
         )
     };
@@ -160,7 +160,7 @@ async fn restore_streams(
             .map(|condition| condition.message.clone());
         return Err(Halt::At(
             Phase::AwaitingApproval,
-            "ApprovalRequired",
+            Reason::ApprovalRequired,
             message.unwrap_or_default(),
         ));
     }
@@ -206,7 +206,7 @@ async fn restore_streams(
     status.approval = Some(needed);
     Err(Halt::At(
         Phase::AwaitingApproval,
-        "ApprovalRequired",
+        Reason::ApprovalRequired,
         with_first_error(message, &failures),
     ))
 }
@@ -242,7 +242,7 @@ async fn await_brokers(context: &Context, target: &Target) -> Result<(), Halt> {
         && !conditions.any(|found| found["type"] == api::status::READY && found["status"] == "True")
     {
         return Err(Halt::pending(
-            "ClusterNotReady",
+            Reason::ClusterNotReady,
             format!("waiting for Cluster {} to be ready", cluster.id()),
         ));
     }
@@ -256,7 +256,7 @@ async fn await_brokers(context: &Context, target: &Target) -> Result<(), Halt> {
                 "Account {} has not been created on the brokers yet",
                 account.name_any()
             );
-            Err(Halt::pending("AccountNotReady", message))
+            Err(Halt::pending(Reason::AccountNotReady, message))
         }
         None => Ok(()),
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::Reason;
 use api::backup::{Phase, RunStatus};
 use api::status::{READY, RECONCILING, STALLED};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -24,7 +25,7 @@ const POLL: Duration = Duration::from_secs(5);
 /// Why a run has not completed.
 #[derive(Debug)]
 pub enum Halt {
-    At(Phase, &'static str, String),
+    At(Phase, Reason, String),
     /// A Job that has not ended, and why its pod does not start or its last attempt failed.
     Running {
         job: String,
@@ -38,7 +39,7 @@ impl From<kube::Error> for Halt {
         match error {
             // Such as a quota or an admission policy, which the resource's owner must hear of.
             kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422) => {
-                Halt::pending("RequestRefused", status.message)
+                Halt::pending(Reason::RequestRefused, status.message)
             }
             error => Halt::Kubernetes(error),
         }
@@ -46,11 +47,11 @@ impl From<kube::Error> for Halt {
 }
 
 impl Halt {
-    pub fn pending(reason: &'static str, message: impl Into<String>) -> Halt {
+    pub fn pending(reason: Reason, message: impl Into<String>) -> Halt {
         Halt::At(Phase::Pending, reason, message.into())
     }
 
-    pub fn failed(reason: &'static str, message: impl Into<String>) -> Halt {
+    pub fn failed(reason: Reason, message: impl Into<String>) -> Halt {
         Halt::At(Phase::Failed, reason, message.into())
     }
 }
@@ -85,13 +86,13 @@ pub async fn conclude<K: Kind>(
 ) -> kube::Result<Action> {
     status.problem = None;
     let (phase, reason, message) = match outcome {
-        Ok(message) => (Phase::Completed, "Completed", message),
+        Ok(message) => (Phase::Completed, Reason::Completed, message),
         Err(Halt::At(phase, reason, message)) => (phase, reason, message),
         Err(Halt::Running { job, problem }) => {
             let detail = problem.as_ref().map(|text| format!(": {text}"));
             status.problem = problem;
             let message = format!("Job {job} is running{}", detail.unwrap_or_default());
-            (Phase::Running, "Running", message)
+            (Phase::Running, Reason::Running, message)
         }
         Err(Halt::Kubernetes(error)) => return Err(error),
     };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::backup::{BackupSpec, Phase, RunStatus, ScheduledBackupSpec, ScheduledBackupStatus};
 use api::status::{READY, RECONCILING, STALLED};
-use api::{Backup, ScheduledBackup};
+use api::{Backup, Reason, ScheduledBackup};
 use jetstream::schedule::{Invalid, Schedule};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -39,7 +39,7 @@ const START_GRACE: SignedDuration = SignedDuration::from_mins(2);
 const METRICS_EVERY: Duration = Duration::from_secs(2);
 
 /// The reason and message of whatever keeps Backups from starting.
-type Obstacle = Option<(&'static str, String)>;
+type Obstacle = Option<(Reason, String)>;
 
 pub async fn reconcile(scheduled: ScheduledBackup, context: Arc<Context>) -> kube::Result<Action> {
     let now = run::now(&context);
@@ -77,12 +77,12 @@ pub async fn reconcile(scheduled: ScheduledBackup, context: Arc<Context>) -> kub
         // As if a Backup were pending: the run stays due, and the deadline for the alert is reported.
         runs.push(RunStatus::default());
         let note = format!("cannot create a Backup: {}", chain(&error));
-        let refusal = Some(("RequestRefused", note.clone()));
+        let refusal = Some((Reason::RequestRefused, note.clone()));
         let status = decide(&scheduled, &runs, &refusal, now).0;
         run::write_status(&context, &scheduled, &status).await?;
         let about = scheduled.object_ref(&());
         context
-            .event(&about, EventType::Warning, "RequestRefused", &note)
+            .event(&about, EventType::Warning, Reason::RequestRefused, &note)
             .await;
         return Err(error);
     }
@@ -171,25 +171,27 @@ fn decide(
     }
     let blocked = obstacle.clone().or_else(|| {
         let why = runs.iter().find_map(|run| why_stuck(run, now))?;
-        Some(("BackupBlocked", why.to_owned()))
+        Some((Reason::BackupBlocked, why.to_owned()))
     });
     let failed = runs
         .iter()
         .rfind(|run| run.phase.is_final())
         .filter(|run| run.phase == Phase::Failed);
     let (is_ready, reason, message) = match (&schedule, blocked, failed) {
-        (Err(message), ..) => (false, "InvalidSpec", (*message).to_owned()),
-        _ if spec.suspend => (true, "Suspended", last_good),
+        (Err(message), ..) => (false, Reason::InvalidSpec, (*message).to_owned()),
+        _ if spec.suspend => (true, Reason::Suspended, last_good),
         (_, Some((reason, why)), _) => (false, reason, format!("{why}; {last_good}")),
         (_, _, Some(failed)) => {
             let why = failed
                 .conditions
                 .first()
                 .map_or("", |condition| &condition.message);
-            (false, "BackupFailed", format!("{last_good}; {why}"))
+            (false, Reason::BackupFailed, format!("{last_good}; {why}"))
         }
-        _ if overdue.is_some_and(|overdue| overdue <= now) => (false, "BackupOverdue", last_good),
-        _ => (true, "Scheduled", last_good),
+        _ if overdue.is_some_and(|overdue| overdue <= now) => {
+            (false, Reason::BackupOverdue, last_good)
+        }
+        _ => (true, Reason::Scheduled, last_good),
     };
     let claims = [
         (READY, is_ready),
@@ -430,12 +432,12 @@ mod tests {
             let ready = status.conditions.remove(0);
             format!("{} {}: {}", ready.status, ready.reason, ready.message)
         };
-        let typo = Some(("SecretNotFound", "no Secret".to_owned()));
+        let typo = Some((Reason::SecretNotFound, "no Secret".to_owned()));
         assert!(ready(&[], typo, "00:31").starts_with("False SecretNotFound: no Secret"));
 
         let mut stuck = [run(Phase::Pending, "01:00")];
         assert!(ready(&stuck, None, "01:00").starts_with("True"));
-        let claim = Claim::new(READY, false, "Waiting", "the cause");
+        let claim = Claim::new(READY, false, api::Reason::Working, "the cause");
         stuck[0].conditions = conditions::merge(&[], vec![claim], None, at("01:00"));
         assert!(ready(&stuck, None, "01:00").starts_with("False BackupBlocked: the cause"));
         stuck[0].phase = Phase::Running;

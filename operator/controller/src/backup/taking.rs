@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use api::Backup;
 use api::backup::{JobSettings, Phase, RunStatus};
+use api::{Backup, Reason};
 use kube::Resource as _;
 use kube::ResourceExt as _;
 use kube::runtime::controller::Action;
@@ -51,13 +51,18 @@ async fn advance(
         if report.retention_failed {
             let about = backup.object_ref(&());
             context
-                .event(&about, EventType::Warning, "RetentionFailed", &report.note)
+                .event(
+                    &about,
+                    EventType::Warning,
+                    Reason::RetentionFailed,
+                    &report.note,
+                )
                 .await;
         }
         if let Some(error) = report.error {
             let reason = match report.verified {
-                Some(false) => "VerificationFailed",
-                _ => "Incomplete",
+                Some(false) => Reason::VerificationFailed,
+                _ => Reason::Incomplete,
             };
             return Err(Halt::failed(reason, error));
         }
@@ -122,7 +127,7 @@ async fn find_target(
     let mut target = Target::find(context, namespace, settings).await?;
     if let Some(restore) = &target.cluster.awaited_restore {
         return Err(Halt::pending(
-            "AwaitingRestore",
+            Reason::AwaitingRestore,
             format!("the Cluster is waiting for Restore {restore}"),
         ));
     }
@@ -132,7 +137,7 @@ async fn find_target(
         .retain(|account| account.public_key().is_some());
     if target.accounts.is_empty() && settings.cluster_ref.is_none() {
         return Err(Halt::pending(
-            "AccountNotReady",
+            Reason::AccountNotReady,
             "the account has not been created on the brokers yet",
         ));
     }

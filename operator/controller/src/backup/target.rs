@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use api::backup::JobSettings;
-use api::{Account, ManagementPolicy};
+use api::{Account, ManagementPolicy, Reason};
 use backups::format::Missing;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DynamicObject, ListParams};
@@ -50,7 +50,7 @@ pub fn clusters(context: &Context, namespace: &str) -> Api<DynamicObject> {
 
 pub fn not_found(what: String) -> Halt {
     Halt::pending(
-        "ReferenceNotUsable",
+        Reason::ReferenceNotUsable,
         format!("{what} does not exist; create it or correct the reference"),
     )
 }
@@ -105,11 +105,11 @@ impl Target {
                 "Cluster {} does not allow accounts of namespace {namespace}",
                 cluster.id()
             );
-            return Err(Halt::pending("ReferenceNotUsable", message));
+            return Err(Halt::pending(Reason::ReferenceNotUsable, message));
         }
         if cluster.is_hibernated {
             return Err(Halt::pending(
-                "ClusterNotReady",
+                Reason::ClusterNotReady,
                 format!("Cluster {} is hibernated", cluster.id()),
             ));
         }
@@ -187,7 +187,7 @@ impl Target {
         creds.map_err(|_| {
             let name = self.name_of(account);
             Halt::pending(
-                "SecretNotFound",
+                Reason::SecretNotFound,
                 format!("Secret {secret} has no valid seed of Account {name}"),
             )
         })
@@ -232,7 +232,10 @@ impl Target {
             .await?;
         let shown = shown.and_then(|secret| Certificates::kept(&secret).remove(&Listener::Client));
         let shown = shown.ok_or_else(|| {
-            Halt::pending("ClusterNotReady", "the brokers have no certificates yet")
+            Halt::pending(
+                Reason::ClusterNotReady,
+                "the brokers have no certificates yet",
+            )
         })?;
         // The CA is public: every User's Secret has it.
         if !shown.authority.is_empty() {
@@ -245,7 +248,7 @@ impl Target {
                     "Cluster {} verifies client certificates; set clientCertificateSecretName",
                     cluster.id()
                 );
-                return Err(Halt::pending("SecretNotFound", message));
+                return Err(Halt::pending(Reason::SecretNotFound, message));
             }
             files.insert(plan::CERTIFICATE_FILE, shown.certificate.clone());
             files.insert(plan::KEY_FILE, shown.key.expose().to_owned());

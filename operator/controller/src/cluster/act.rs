@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use api::Reason;
 use api::cluster::{Cluster, StreamRecoveryStatus};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -83,7 +84,7 @@ impl<'a> Acts<'a> {
             Err(source) => return Err(failed("evicting pod", &server.name, source)),
         }
         let note = format!("restarting broker {}", server.name);
-        self.event(EventType::Normal, "RestartingServer", &note)
+        self.event(EventType::Normal, Reason::RestartingServer, &note)
             .await;
         Ok(true)
     }
@@ -91,7 +92,7 @@ impl<'a> Acts<'a> {
     /// Tells people what was repaired. Events of one reason are counted and keep their first text, so that it is one.
     pub async fn tell_of_repairs(&self, repaired: &[String]) {
         if !repaired.is_empty() {
-            self.event(EventType::Normal, "Repaired", &repaired.join("; "))
+            self.event(EventType::Normal, Reason::Repaired, &repaired.join("; "))
                 .await;
         }
     }
@@ -104,7 +105,8 @@ impl<'a> Acts<'a> {
         }
         let cause = trouble::oom_kill(trouble::memory_limit(pod).as_deref());
         let note = format!("broker {server} exited: {cause}; raise resources.limits.memory");
-        self.event(EventType::Warning, "OOMKilled", &note).await;
+        self.event(EventType::Warning, Reason::OOMKilled, &note)
+            .await;
         self.annotate(server, &json!({ names::OOM_REPORTED_ANNOTATION: at }))
             .await
     }
@@ -129,14 +131,14 @@ impl<'a> Acts<'a> {
         let body = json!({ "peer_ids": offer.lost_stores });
         let (reason, note) = match self.ask(FENCE, &body).await {
             Ok(()) => (
-                "RecoveringStreams",
+                Reason::RecoveringStreams,
                 format!(
                     "the approved forced recovery {}",
                     recovery::streams::effect(offer)
                 ),
             ),
             Err(error) => (
-                "RecoveryFailed",
+                Reason::RecoveryFailed,
                 format!("cannot fence the lost stores: {error}"),
             ),
         };
@@ -183,7 +185,8 @@ impl<'a> Acts<'a> {
                     "broker {} cannot reload its configuration and needs a restart: {error}",
                     server.name
                 );
-                self.event(EventType::Normal, "ReloadRefused", &note).await;
+                self.event(EventType::Normal, Reason::ReloadRefused, &note)
+                    .await;
                 Ok(false)
             }
             Err(error) => {
@@ -348,7 +351,7 @@ impl<'a> Acts<'a> {
         answer.map(drop)
     }
 
-    pub async fn event(&self, type_: EventType, reason: &str, note: &str) {
+    pub async fn event(&self, type_: EventType, reason: Reason, note: &str) {
         let reference = self.cluster.object_ref(&());
         self.context.event(&reference, type_, reason, note).await;
     }

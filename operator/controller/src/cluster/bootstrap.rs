@@ -1,8 +1,8 @@
 //! A Cluster that starts from a backup. It must not generate keys of its own.
 
-use api::Restore;
 use api::backup::{Phase, RESTORED_ANNOTATION};
 use api::cluster::{Cluster, ClusterStatus};
+use api::{Reason, Restore};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
@@ -13,8 +13,6 @@ use serde_json::json;
 use super::status;
 use crate::context::Context;
 use crate::names;
-
-const AWAITING: &str = "AwaitingRestore";
 
 /// The status to report while the keys are missing. Marks the Cluster as restored once its Restore has completed.
 pub async fn await_keys(
@@ -44,13 +42,23 @@ pub async fn await_keys(
             let message = format!(
                 "waiting for the keys from Restore {restore}, which needs clusterRef and passphraseSecretRef"
             );
-            Some(status::waiting(cluster, AWAITING, &message, now))
+            Some(status::waiting(
+                cluster,
+                Reason::AwaitingRestore,
+                &message,
+                now,
+            ))
         }
         (None, Progress::Completed | Progress::Failed) => {
             let message = format!(
                 "the keys are missing and Restore {restore} has already ended; see its status, then delete it and create it again"
             );
-            Some(status::stalled(cluster, AWAITING, &message, now))
+            Some(status::stalled(
+                cluster,
+                Reason::AwaitingRestore,
+                &message,
+                now,
+            ))
         }
     })
 }

@@ -155,9 +155,12 @@ mod tests {
             "{text}"
         );
         assert_eq!(stalls(&events, 101), Some(None));
-        assert_eq!(stalls(&events, 200), Some(Some("ResourceQuotaExceeded")));
+        assert_eq!(
+            stalls(&events, 200),
+            Some(Some(api::Reason::ResourceQuotaExceeded))
+        );
         events.push(event("Warning", "FailedCreate", "denied by policy", 110));
-        assert_eq!(stalls(&events, 200), Some(Some("PodRejected")));
+        assert_eq!(stalls(&events, 200), Some(Some(api::Reason::PodRejected)));
         events.push(event("Normal", "SuccessfulCreate", "", 120));
         assert_eq!(stalls(&events, 200), None);
     }

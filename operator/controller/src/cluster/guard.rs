@@ -3,8 +3,8 @@
 
 pub mod keys;
 
-use api::Account;
 use api::cluster::Cluster;
+use api::{Account, Reason};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::core::{DeserializeGuard, NamespaceResourceScope};
@@ -34,7 +34,7 @@ pub async fn guard(cluster: &Cluster, context: &Context) -> kube::Result<bool> {
              false to proceed";
         let about = cluster.object_ref(&());
         context
-            .event(&about, EventType::Warning, "DeletionProtected", note)
+            .event(&about, EventType::Warning, Reason::DeletionProtected, note)
             .await;
     }
     let is_protected = cluster.spec.deletion_protection;

@@ -10,7 +10,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use api::cluster::{Cluster, LeafnodeRemote};
-use api::{Account, ClusterSpec, ResourceId};
+use api::{Account, ClusterSpec, Reason, ResourceId};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
@@ -65,7 +65,7 @@ type Entries = BTreeMap<String, reconcile::Secret>;
 /// Why a link does not work as specified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    pub reason: &'static str,
+    pub reason: Reason,
     pub message: String,
 }
 
@@ -156,7 +156,7 @@ fn resolve(
             "remote {} connects the same Account to the same address; remove one of them",
             other.spec.name
         );
-        return Err(Problem::new("DuplicateRemote", message));
+        return Err(Problem::new(Reason::DuplicateRemote, message));
     }
     // Files are never kept for other addresses or Secrets: credentials go only where they were meant to.
     let origin = hash(&(&spec.urls, &spec.credentials_secret_name, &spec.tls));
@@ -198,7 +198,7 @@ fn account_key(
     found: &References,
 ) -> Result<String, Problem> {
     let id = account_id(cluster, spec);
-    let unusable = |why: &str| Problem::new("ReferenceNotUsable", format!("{id} {why}"));
+    let unusable = |why: &str| Problem::new(Reason::ReferenceNotUsable, format!("{id} {why}"));
     let account = match found.accounts.get(&spec.name) {
         Some(Ok(account)) => account,
         Some(Err(why)) => return Err(unusable(&format!("cannot be read: {why}"))),
@@ -224,7 +224,7 @@ fn account_key(
         )));
     }
     let key = account.public_key().map(str::to_owned);
-    key.ok_or_else(|| Problem::new("AccountNotReady", format!("{id} has no key yet")))
+    key.ok_or_else(|| Problem::new(Reason::AccountNotReady, format!("{id} has no key yet")))
 }
 
 /// What the remote's Secrets hold, if brokers could use it.
@@ -236,7 +236,7 @@ fn entries(
     let secret = |name: &String| {
         let message = format!("Secret {name} does not exist; create it or correct the reference");
         let secret = found.secrets.get(name);
-        secret.ok_or_else(|| Problem::new("SecretNotFound", message))
+        secret.ok_or_else(|| Problem::new(Reason::SecretNotFound, message))
     };
     let mut entries = Vec::new();
     if let Some(name) = &spec.credentials_secret_name {
@@ -254,7 +254,7 @@ fn entries(
         let message = format!(
             "the credentials and certificates of all remotes exceed {MAX_FILE_BYTES} bytes; remove unneeded CAs from ca.crt"
         );
-        return Err(Problem::new("SecretTooLarge", message));
+        return Err(Problem::new(Reason::SecretTooLarge, message));
     }
     Ok(entries)
 }
@@ -264,13 +264,13 @@ fn credentials(name: &str, secret: &Secret) -> Result<Vec<(&'static str, String)
     if !creds.is_empty() {
         Caller::from_creds(&creds).map_err(|error| {
             let message = format!("{CREDS} of Secret {name} is not a credentials file: {error}");
-            Problem::new("CredentialsNotUsable", message)
+            Problem::new(Reason::CredentialsNotUsable, message)
         })?;
         return Ok(vec![(CREDS, creds)]);
     }
     let Login { user, password } = login(secret).map_err(|_| {
         let message = format!("Secret {name} needs {CREDS}, or {USERNAME} and {PASSWORD}");
-        Problem::new("SecretIncomplete", message)
+        Problem::new(Reason::SecretIncomplete, message)
     })?;
     let password = password.expose().to_owned();
     Ok(vec![(USERNAME, user), (PASSWORD, password)])
@@ -280,14 +280,16 @@ fn certificates(tls: TlsSecret) -> Result<Vec<(&'static str, String)>, Problem> 
     let name = &tls.name;
     if tls.authority.is_empty() {
         let message = format!("Secret {name} has no entry {CA}; add it");
-        return Err(Problem::new("SecretIncomplete", message));
+        return Err(Problem::new(Reason::SecretIncomplete, message));
     }
     let has_identity = !tls.certificate.is_empty() || !tls.key.expose().is_empty();
     let checked = match has_identity {
         true => tls.check(true),
         false => certificates::check_authority(&tls.authority),
     };
-    checked.map_err(|why| Problem::new("CertificateUnusable", format!("Secret {name}: {why}")))?;
+    checked.map_err(|why| {
+        Problem::new(Reason::CertificateUnusable, format!("Secret {name}: {why}"))
+    })?;
     let mut entries = vec![(CA, tls.authority)];
     if has_identity {
         entries.push((CERTIFICATE, tls.certificate));
@@ -343,7 +345,7 @@ impl Resolved {
 }
 
 impl Problem {
-    fn new(reason: &'static str, message: String) -> Problem {
+    fn new(reason: Reason, message: String) -> Problem {
         Problem { reason, message }
     }
 }

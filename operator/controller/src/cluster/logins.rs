@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use api::cluster::{Cluster, LOGINS_RESOLVED, Login};
-use api::{ResourceId, SecretKeyRef, User};
+use api::{Reason, ResourceId, SecretKeyRef, User};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
@@ -93,10 +93,10 @@ pub fn condition(cluster: &ValidCluster) -> Option<Claim> {
     let (reason, message) = match problems.len() {
         _ if cluster.spec.logins.is_empty() => return None,
         0 => (
-            "Resolved",
+            Reason::Resolved,
             "all logins are in the brokers' configuration".to_owned(),
         ),
-        count => ("LoginNotUsable", format!("{count} left out: {named}")),
+        count => (Reason::LoginNotUsable, format!("{count} left out: {named}")),
     };
     Some(Claim::new(
         LOGINS_RESOLVED,

@@ -10,6 +10,7 @@ mod rollout;
 #[cfg(test)]
 mod tests;
 
+use api::Reason;
 use api::cluster::{
     CONFIG_APPLIED, Cluster, QUORUM_HEALTHY, ROTATE_CA_ANNOTATION, ROUTES_AUTHENTICATED, UPGRADING,
 };
@@ -219,27 +220,27 @@ impl RouteTls {
         let waiting = |step: &str| format!("{step}; waiting for {pending}");
         let (reason, message) = match (&self.rejected, &self.rollout) {
             (Some(why), _) => (
-                "CertificateUnusable",
+                Reason::CertificateUnusable,
                 format!(
                     "brokers would reject the route certificate in Secret {secret} ({why}); they keep their current settings until it is replaced"
                 ),
             ),
             (None, None) => (
-                "MigrationPending",
+                Reason::MigrationPending,
                 "routes are plaintext and unauthenticated; mutual TLS is enabled once all brokers are up to date and healthy".to_owned(),
             ),
             (None, Some(rollout)) if rollout.pins().is_none() => (
-                "EnablingTLS",
+                Reason::EnablingTLS,
                 waiting("requiring mutual TLS for new connections"),
             ),
             (None, Some(_)) if !self.is_enforced => (
-                "Enforcing",
+                Reason::Enforcing,
                 waiting("closing connections without a pinned certificate"),
             ),
             (None, Some(rollout)) => match rollout.activity() {
-                Some(step) => ("Rotating", waiting(step)),
+                Some(step) => (Reason::Rotating, waiting(step)),
                 None => (
-                    "MutualTLS",
+                    Reason::MutualTLS,
                     format!("routes and Raft peers require the certificate in Secret {secret}"),
                 ),
             },

@@ -4,6 +4,7 @@ mod claims;
 mod endpoints;
 mod members;
 
+use api::Reason;
 use api::cluster::{CertificateStatus, Cluster, ClusterStatus, UpdateStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -26,9 +27,6 @@ use super::zones;
 use crate::conditions::{self, Claim};
 use crate::context::{Context, MANAGER};
 use crate::names;
-
-/// The reason while something goes wrong that may heal.
-const FAILED: &str = "Failed";
 
 /// Everything that the status is made of.
 pub struct Situation<'a> {
@@ -147,12 +145,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
 }
 
 /// The status of a cluster that nothing can be done about.
-pub fn stalled(
-    cluster: &Cluster,
-    reason: &'static str,
-    message: &str,
-    now: Timestamp,
-) -> ClusterStatus {
+pub fn stalled(cluster: &Cluster, reason: Reason, message: &str, now: Timestamp) -> ClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
     let claims = vec![
         Claim::new(api::status::READY, false, reason, message),
@@ -176,16 +169,11 @@ pub fn invalid(cluster: &Cluster, invalid: &Invalid, now: Timestamp) -> ClusterS
 
 /// The status of a cluster that could not be looked after, and will be tried again.
 pub fn failing(cluster: &Cluster, message: &str, now: Timestamp) -> ClusterStatus {
-    waiting(cluster, FAILED, message, now)
+    waiting(cluster, Reason::Failed, message, now)
 }
 
 /// The status of a cluster that can not be looked after yet.
-pub fn waiting(
-    cluster: &Cluster,
-    reason: &'static str,
-    message: &str,
-    now: Timestamp,
-) -> ClusterStatus {
+pub fn waiting(cluster: &Cluster, reason: Reason, message: &str, now: Timestamp) -> ClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
     let generation = cluster.metadata.generation;
     let mut claims = vec![
@@ -193,7 +181,7 @@ pub fn waiting(
         Claim::new(
             api::status::STALLED,
             false,
-            "Working",
+            Reason::Working,
             "no manual action required",
         ),
     ];
@@ -209,7 +197,7 @@ pub fn waiting(
 pub fn paused(cluster: &Cluster, now: Timestamp) -> ClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
     let (reason, message) = (
-        "Paused",
+        Reason::Paused,
         "reconciliation is paused; set paused: false to resume",
     );
     let mut claims = vec![
@@ -267,9 +255,11 @@ pub async fn report(
     }
     let reference = cluster.object_ref(&());
     for (type_, condition) in news(&before.conditions, &status.conditions) {
-        context
-            .event(&reference, type_, &condition.reason, &condition.message)
-            .await;
+        if let Some(reason) = Reason::parse(&condition.reason) {
+            context
+                .event(&reference, type_, reason, &condition.message)
+                .await;
+        }
     }
     Ok(())
 }
@@ -297,13 +287,13 @@ fn news<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<(EventType, &'a
         let holds = condition.status == "True";
         let type_ = match condition.type_.as_str() {
             api::status::READY if holds => EventType::Normal,
-            api::status::READY if is_lost && condition.reason == claims::SERVERS_NOT_READY => {
+            api::status::READY if is_lost && condition.reason == Reason::ServersNotReady => {
                 EventType::Warning
             }
             api::status::STALLED if holds => EventType::Warning,
-            api::status::RECONCILING if condition.reason == FAILED => EventType::Warning,
+            api::status::RECONCILING if condition.reason == Reason::Failed => EventType::Warning,
             api::cluster::CERTIFICATE_EXPIRING if holds => EventType::Warning,
-            api::cluster::SAFE_TO_RESTART if condition.reason == claims::NOT_CATCHING_UP => {
+            api::cluster::SAFE_TO_RESTART if condition.reason == Reason::NotCatchingUp => {
                 EventType::Warning
             }
             api::cluster::QUORUM_HEALTHY | api::cluster::SERVERS_APART
@@ -311,17 +301,21 @@ fn news<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<(EventType, &'a
             {
                 EventType::Warning
             }
-            api::cluster::ZONE_TOLERANT if condition.reason == zones::STREAMS_DEPEND_ON_ZONE => {
+            api::cluster::ZONE_TOLERANT if condition.reason == Reason::StreamsDependOnZone => {
                 EventType::Warning
             }
             api::cluster::UPGRADING | api::cluster::RESIZING if holds => EventType::Normal,
             api::cluster::LOGINS_RESOLVED if !holds => EventType::Warning,
-            api::cluster::TOKEN_LOGIN_READY if !holds && condition.reason != "BrokerNotReady" => {
+            api::cluster::TOKEN_LOGIN_READY
+                if !holds && condition.reason != Reason::BrokerNotReady =>
+            {
                 EventType::Warning
             }
             api::cluster::ROUTES_AUTHENTICATED => EventType::Normal,
             api::cluster::LINKS_CONNECTED if holds => EventType::Normal,
-            api::cluster::LINKS_CONNECTED if !state::is_transient_reason(&condition.reason) => {
+            api::cluster::LINKS_CONNECTED
+                if !Reason::parse(&condition.reason).is_some_and(state::is_transient_reason) =>
+            {
                 EventType::Warning
             }
             _ => return None,
@@ -423,14 +417,14 @@ mod tests {
         let now = Timestamp::UNIX_EPOCH;
         let conditions = |claims| conditions::merge(&[], claims, Some(1), now);
         let before = conditions(vec![
-            Claim::new(api::status::READY, true, "Ready", ""),
-            Claim::new(api::status::STALLED, false, "Working", ""),
+            Claim::new(api::status::READY, true, api::Reason::Ready, ""),
+            Claim::new(api::status::STALLED, false, api::Reason::Working, ""),
         ]);
         assert!(news(&before, &before).is_empty());
         let rolling = conditions(vec![
-            Claim::new(api::status::READY, false, "ServersNotReady", ""),
-            Claim::new(api::status::STALLED, false, "Working", ""),
-            Claim::new(api::cluster::UPGRADING, true, "Restarting", ""),
+            Claim::new(api::status::READY, false, api::Reason::ServersNotReady, ""),
+            Claim::new(api::status::STALLED, false, api::Reason::Working, ""),
+            Claim::new(api::cluster::UPGRADING, true, api::Reason::Restarting, ""),
         ]);
         let told: Vec<&str> = news(&before, &rolling)
             .iter()
@@ -440,7 +434,7 @@ mod tests {
         let stalled = conditions(vec![Claim::new(
             api::status::STALLED,
             true,
-            "RollStalled",
+            api::Reason::RollStalled,
             "",
         )]);
         assert!(matches!(
@@ -451,10 +445,10 @@ mod tests {
             let claim = Claim::new(api::cluster::SAFE_TO_RESTART, false, reason, "");
             conditions(vec![claim])
         };
-        let late = safe(claims::NOT_CATCHING_UP);
-        assert!(news(&late, &safe("CatchingUp")).is_empty());
+        let late = safe(Reason::NotCatchingUp);
+        assert!(news(&late, &safe(api::Reason::CatchingUp)).is_empty());
         assert!(matches!(
-            news(&safe("CatchingUp"), &late)[..],
+            news(&safe(api::Reason::CatchingUp), &late)[..],
             [(EventType::Warning, _)]
         ));
     }
@@ -463,7 +457,7 @@ mod tests {
     fn nobody_knows_whether_a_paused_cluster_is_as_it_was_changed_since() {
         let now = Timestamp::UNIX_EPOCH;
         let mut cluster = Cluster::new("shop", Default::default());
-        let ready = Claim::new(api::status::READY, true, "Ready", "");
+        let ready = Claim::new(api::status::READY, true, api::Reason::Ready, "");
         cluster.metadata.generation = Some(2);
         let mut seen = |generation| {
             cluster.status = Some(ClusterStatus {
@@ -483,10 +477,15 @@ mod tests {
 
     #[test]
     fn servers_that_are_lost_are_told_unless_a_change_takes_them_away() {
-        let conditions = |ready: &str, reason: &'static str, is_upgrading: bool| {
+        let conditions = |ready: &str, reason: Reason, is_upgrading: bool| {
             let claims = vec![
                 Claim::new(api::status::READY, ready == "True", reason, ""),
-                Claim::new(api::cluster::UPGRADING, is_upgrading, "Any", ""),
+                Claim::new(
+                    api::cluster::UPGRADING,
+                    is_upgrading,
+                    api::Reason::Working,
+                    "",
+                ),
             ];
             conditions::merge(&[], claims, None, Timestamp::UNIX_EPOCH)
         };
@@ -497,13 +496,16 @@ mod tests {
                 .filter(|(type_, _)| *type_ == EventType::Warning);
             warnings.count()
         };
-        let well = conditions("True", "Ready", false);
-        let lost = conditions("False", claims::SERVERS_NOT_READY, false);
+        let well = conditions("True", api::Reason::Ready, false);
+        let lost = conditions("False", Reason::ServersNotReady, false);
         assert_eq!(told(&well, &lost), 1);
         assert_eq!(told(&lost, &lost), 0);
         assert_eq!(told(&[], &lost), 0);
-        let rolled = conditions("False", claims::SERVERS_NOT_READY, true);
+        let rolled = conditions("False", Reason::ServersNotReady, true);
         assert_eq!(told(&well, &rolled), 0);
-        assert_eq!(told(&well, &conditions("False", "Hibernated", false)), 0);
+        assert_eq!(
+            told(&well, &conditions("False", api::Reason::Hibernated, false)),
+            0
+        );
     }
 }

@@ -3,6 +3,7 @@
 //! Brokers never ask the API server, so logins outlast its outage. The last keys are also stored beside the configuration: a
 //! failure to read them changes nothing.
 
+use api::Reason;
 use api::cluster::{Cluster, TOKEN_LOGIN_READY};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -83,12 +84,12 @@ impl TokenLogin {
     }
 
     pub fn condition<'a>(&self, brokers: impl Iterator<Item = Broker<'a>>) -> Option<Claim> {
-        let claim = |reason: &'static str, problems: &[String]| {
+        let claim = |reason: Reason, problems: &[String]| {
             let named = problems[..problems.len().min(NAMED_MAX)].join("; ");
             Some(Claim::new(TOKEN_LOGIN_READY, false, reason, named))
         };
         if !self.config.problems.is_empty() {
-            return claim("InvalidSpec", &self.config.problems);
+            return claim(Reason::InvalidSpec, &self.config.problems);
         }
         if let Some(error) = &self.read_error {
             let effect = match self.keys {
@@ -96,7 +97,7 @@ impl TokenLogin {
                 None => "no ServiceAccount can log in",
             };
             let problem = format!("cannot read the API server's keys, so {effect}: {error}");
-            return claim("IssuerKeysUnavailable", &[problem]);
+            return claim(Reason::IssuerKeysUnavailable, &[problem]);
         }
         if self.config.fields.is_empty() {
             return None;
@@ -133,11 +134,16 @@ impl TokenLogin {
             pending.push("no broker is running".to_owned());
         }
         match (failures.is_empty(), pending.is_empty()) {
-            (false, _) => claim("IssuerKeysUnavailable", &failures),
-            (true, false) => claim("BrokerNotReady", &pending),
+            (false, _) => claim(Reason::IssuerKeysUnavailable, &failures),
+            (true, false) => claim(Reason::BrokerNotReady, &pending),
             (true, true) => {
                 let message = "all running brokers have the keys of all issuers";
-                Some(Claim::new(TOKEN_LOGIN_READY, true, "KeysLoaded", message))
+                Some(Claim::new(
+                    TOKEN_LOGIN_READY,
+                    true,
+                    Reason::KeysLoaded,
+                    message,
+                ))
             }
         }
     }
@@ -190,7 +196,7 @@ mod tests {
         };
         let claim = login.condition([broker].into_iter()).expect("a condition");
         assert_eq!(claim.holds, Some(claim.reason == "KeysLoaded"));
-        (claim.reason, claim.message)
+        (claim.reason.as_str(), claim.message)
     }
 
     #[tokio::test]

@@ -1,5 +1,6 @@
 //! What keeps a server's pod from running, as Kubernetes says. Pure.
 
+use api::Reason;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -141,18 +142,18 @@ impl Trouble {
     }
 
     /// The reason of `Stalled`, if this does not pass without a person.
-    pub fn stalls(&self) -> Option<&'static str> {
+    pub fn stalls(&self) -> Option<Reason> {
         match self {
             Trouble::Rejected {
                 message,
                 lasts: true,
             } => Some(match message.contains(" quota: ") {
-                true => "ResourceQuotaExceeded",
-                false => "PodRejected",
+                true => Reason::ResourceQuotaExceeded,
+                false => Reason::PodRejected,
             }),
             Trouble::OutOfMemory {
                 repeatedly: true, ..
-            } => Some("OutOfMemory"),
+            } => Some(Reason::OutOfMemory),
             _ => None,
         }
     }
@@ -240,7 +241,7 @@ mod tests {
         );
         assert_eq!(restarting.stalls(), None);
         let looping = with(json!({"waiting": {"reason": CRASH_LOOP}}), false).expect("a trouble");
-        assert_eq!(looping.stalls(), Some("OutOfMemory"));
+        assert_eq!(looping.stalls(), Some(api::Reason::OutOfMemory));
         assert_eq!(with(json!({"running": {}}), true), None);
     }
 

@@ -1,6 +1,7 @@
 //! The steps of a reconciliation that concern single pods and replicas: why brokers do not run, restarts on request,
 //! spreading over nodes, and rebalancing.
 
+use api::Reason;
 use api::cluster::{RESTART_ANNOTATION, RebalanceStatus, UpdateStrategy};
 use kube::ResourceExt;
 use kube::runtime::events::EventType;
@@ -118,7 +119,8 @@ impl Pass<'_> {
         acts.annotate_claim(&names::claim(&name), &noted).await?;
         let note =
             format!("broker {name} shares its node while another is free, and will be restarted");
-        acts.event(EventType::Normal, "Respreading", &note).await;
+        acts.event(EventType::Normal, Reason::Respreading, &note)
+            .await;
         for server in servers.iter_mut().filter(|server| server.name == name) {
             server.outdated = true;
         }

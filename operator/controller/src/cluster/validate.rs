@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::Reason;
 use api::cluster::{Cluster, ClusterSpec, Endpoints, Storage};
 use api::container::{Amount, Resources};
 use jetstream::spread::{Location, NODE_TAG, ZONE_TAG};
@@ -151,21 +152,21 @@ pub enum Invalid {
 
 impl Invalid {
     /// For conditions and Events.
-    pub fn reason(&self) -> &'static str {
+    pub fn reason(&self) -> Reason {
         match self {
-            Invalid::NoSecret { .. } => "SecretNotFound",
-            Invalid::NoEntry { .. } | Invalid::NoAuthority { .. } => "SecretIncomplete",
-            Invalid::NoCertManager { .. } => "CertManagerNotAvailable",
-            Invalid::NotIssued { .. } => "CertificateNotReady",
-            Invalid::NoCertificate { .. } => "CertificateUnusable",
+            Invalid::NoSecret { .. } => Reason::SecretNotFound,
+            Invalid::NoEntry { .. } | Invalid::NoAuthority { .. } => Reason::SecretIncomplete,
+            Invalid::NoCertManager { .. } => Reason::CertManagerNotAvailable,
+            Invalid::NotIssued { .. } => Reason::CertificateNotReady,
+            Invalid::NoCertificate { .. } => Reason::CertificateUnusable,
             Invalid::NoAmount { .. }
             | Invalid::NoWindow(_)
             | Invalid::Field(_)
             | Invalid::TooMany(_)
             | Invalid::MqttReplicas { .. }
-            | Invalid::SamePool(_) => "InvalidSpec",
-            Invalid::Settings(_) | Invalid::Config(_) => "InvalidConfig",
-            Invalid::PoolInUse(_) => "PoolInUse",
+            | Invalid::SamePool(_) => Reason::InvalidSpec,
+            Invalid::Settings(_) | Invalid::Config(_) => Reason::InvalidConfig,
+            Invalid::PoolInUse(_) => Reason::PoolInUse,
         }
     }
 

@@ -1,12 +1,12 @@
 //! Whether the loss of one zone would stop streams, as the meta leader reports it. Pure.
 
+use api::Reason;
 use api::cluster::{ZONE_TOLERANT, ZoneDependentStream};
 use serde::Deserialize;
 
 use super::recovery::Reports;
 use crate::conditions::Claim;
 
-pub const STREAMS_DEPEND_ON_ZONE: &str = "StreamsDependOnZone";
 /// Streams that the condition's message names.
 const NAMED_MAX: usize = 5;
 
@@ -33,15 +33,17 @@ pub fn condition(reports: &Reports) -> Claim {
     let (holds, reason, message) = match of_leader(reports) {
         None => (
             None,
-            "NoAnswer",
+            Reason::NoAnswer,
             "no meta leader of 0.2.0 or later reports the zones of streams".to_owned(),
         ),
-        Some(report) if report.dependent_count > 0 => {
-            (Some(false), STREAMS_DEPEND_ON_ZONE, dependencies(report))
-        }
+        Some(report) if report.dependent_count > 0 => (
+            Some(false),
+            Reason::StreamsDependOnZone,
+            dependencies(report),
+        ),
         Some(report) if !report.servers_without_zone.is_empty() => (
             None,
-            "ZoneUnknown",
+            Reason::ZoneUnknown,
             format!(
                 "the zone of {} is unknown; it comes from the node label topology.kubernetes.io/zone",
                 report.servers_without_zone.join(", ")
@@ -49,12 +51,12 @@ pub fn condition(reports: &Reports) -> Claim {
         ),
         Some(report) if report.names.len() < 2 => (
             Some(false),
-            "SingleZone",
+            Reason::SingleZone,
             format!("all brokers are in zone {}", report.names.concat()),
         ),
         Some(report) => (
             Some(true),
-            "Spread",
+            Reason::Spread,
             format!(
                 "the meta group and all streams with three or more replicas survive the loss of any one of the zones {}",
                 report.names.join(", ")
@@ -108,7 +110,7 @@ mod tests {
             (true, json!({"names": ["a"]}), Some(false), "SingleZone"),
         ] {
             let claim = condition(&reports(leads, zones));
-            assert_eq!((claim.holds, claim.reason), (holds, reason));
+            assert_eq!((claim.holds, claim.reason.as_str()), (holds, reason));
         }
     }
 

@@ -15,8 +15,8 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Bridge;
 use api::bridge::LABEL;
+use api::{Bridge, Reason};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -66,7 +66,7 @@ impl From<kube::Error> for Halt {
         match &error {
             // The pod of an earlier spec must not outlive a refusal of the new one.
             kube::Error::Api(status) if matches!(status.code, 400 | 403 | 413 | 422) => {
-                Halt::Stop(Health::stalled("ApplyFailed", chain(&error)))
+                Halt::Stop(Health::stalled(Reason::ApplyFailed, chain(&error)))
             }
             _ => Halt::Failed(error),
         }
@@ -207,7 +207,7 @@ impl Reconciliation<'_> {
         Ok(look_again)
     }
 
-    async fn event(&self, type_: EventType, reason: &str, note: &str) {
+    async fn event(&self, type_: EventType, reason: Reason, note: &str) {
         let (context, about) = (&self.topology.context, self.bridge.object_ref(&()));
         context.event(&about, type_, reason, note).await;
     }
@@ -227,7 +227,7 @@ impl Reconciliation<'_> {
     }
 
     async fn site(&self, cluster: &ClusterView) -> Result<Arc<ClusterSite>, Health> {
-        let not_ready = |message: String| Health::waiting("ClusterNotReady", message);
+        let not_ready = |message: String| Health::waiting(Reason::ClusterNotReady, message);
         let owner = self.topology.owner().await;
         let owner = owner.map_err(|error| not_ready(chain(&error)))?;
         let site = self.topology.sites.cluster(cluster, owner).await;

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::Reason;
 use futures::{Stream, StreamExt, stream};
 use kube::runtime::events::EventType;
 use tokio::time::{sleep, timeout};
@@ -75,7 +76,7 @@ async fn enforce(topology: &Topology, cluster: ClusterView) -> bool {
             tracing::warn!(cluster = cluster.id(), "{note}");
             let (context, about) = (&topology.context, &cluster.reference);
             context
-                .event(about, EventType::Warning, "EnforcementPending", &note)
+                .event(about, EventType::Warning, Reason::EnforcementPending, &note)
                 .await;
         }
         Err(error) => tracing::debug!(

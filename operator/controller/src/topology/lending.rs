@@ -1,5 +1,6 @@
 //! Which Secrets a resource may send to a server of its author's choice.
 
+use api::Reason;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 
@@ -9,7 +10,7 @@ use crate::secrets::MANAGED_BY;
 const TOKEN_TYPE: &str = "kubernetes.io/service-account-token";
 
 /// The reason of a condition, and its message, unless the Secret is the author's own.
-pub(super) fn refusal(secret: &Secret) -> Option<(&'static str, String)> {
+pub(super) fn refusal(secret: &Secret) -> Option<(Reason, String)> {
     let is_managed = secret
         .labels()
         .get(MANAGED_BY)
@@ -19,7 +20,7 @@ pub(super) fn refusal(secret: &Secret) -> Option<(&'static str, String)> {
         let message = format!(
             "Secret {name} belongs to the operator or to a ServiceAccount; use a Secret of your own"
         );
-        ("SecretNotAllowed", message)
+        (Reason::SecretNotAllowed, message)
     })
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{DeletionPolicy, Kind, Resource, ResourceId};
+use api::{DeletionPolicy, Kind, Reason, Resource, ResourceId};
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
@@ -211,13 +211,13 @@ impl<K: Topological> Reconciliation<'_, K> {
             }
             Err(error @ (NoCluster::NotFound { .. } | NoCluster::None { .. })) => {
                 return Err(Obstacle::Waiting {
-                    reason: "ReferenceNotUsable",
+                    reason: Reason::ReferenceNotUsable,
                     message: error.to_string(),
                 });
             }
             Err(error) => {
                 return Err(Obstacle::Stalled {
-                    reason: "ReferenceNotUsable",
+                    reason: Reason::ReferenceNotUsable,
                     message: error.to_string(),
                 });
             }
@@ -227,7 +227,7 @@ impl<K: Topological> Reconciliation<'_, K> {
             if leaving > 0 {
                 let message =
                     format!("waiting for {leaving} resources of the account to be deleted first");
-                return Err(retrying("StillUsed", message));
+                return Err(retrying(Reason::StillUsed, message));
             }
         }
         // Credentials are made and removed without brokers; these are told who lost them.
@@ -255,12 +255,12 @@ impl<K: Topological> Reconciliation<'_, K> {
                  spec.bootstrap",
                 cluster.id()
             );
-            let reason = "AwaitingRestore";
+            let reason = Reason::AwaitingRestore;
             return Err(Obstacle::Waiting { reason, message });
         }
         if self.resource.kind() > Kind::User && !is_deleted && !is_known(&account) {
             let message = "the account has not been created on the brokers yet".to_owned();
-            return Err(retrying("AccountNotReady", message));
+            return Err(retrying(Reason::AccountNotReady, message));
         }
         let site = topology.sites.cluster(&cluster, owner).await;
         site.map(|site| Site::Cluster(Box::new(cluster), site))
@@ -278,14 +278,14 @@ impl<K: Topological> Reconciliation<'_, K> {
             _ if self.resource.is_deleted() => return Obstacle::Gone,
             Some(id) => {
                 return Obstacle::Waiting {
-                    reason: "ReferenceNotUsable",
+                    reason: Reason::ReferenceNotUsable,
                     message: format!("{id} does not exist; create it or correct the reference"),
                 };
             }
             None => "neither accountRef nor connection is set; set one of them".to_owned(),
         };
         Obstacle::Stalled {
-            reason: "ReferenceNotUsable",
+            reason: Reason::ReferenceNotUsable,
             message,
         }
     }
@@ -332,12 +332,11 @@ impl<K: Topological> Reconciliation<'_, K> {
                 moved = writing::moved(&old["status"], &new);
             }
         }
-        let moved = moved.map(|(type_, reason, note)| (type_, reason.to_owned(), note));
         for (type_, reason, note) in event.into_iter().chain(moved) {
             let about = self.object.object_ref(&());
             self.topology
                 .context
-                .event(&about, type_, &reason, &note)
+                .event(&about, type_, reason, &note)
                 .await;
         }
         Ok(())
@@ -391,6 +390,6 @@ impl<K: Topological> Reconciliation<'_, K> {
     }
 }
 
-fn retrying(reason: &'static str, message: String) -> Obstacle {
+fn retrying(reason: Reason, message: String) -> Obstacle {
     Obstacle::Retrying { reason, message }
 }

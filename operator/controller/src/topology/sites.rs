@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{Connection, Resource, SecretKeyRef};
+use api::{Connection, Reason, Resource, SecretKeyRef};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
@@ -162,7 +162,7 @@ impl Sites {
         let mut seeds = Vec::new();
         for entry in [Entry::OperatorSeed, Entry::SystemAccountSeed] {
             let found = secrets.load(&entry).await;
-            let found = found.map_err(|error| not_yet("KeyStoreNotReady", &error))?;
+            let found = found.map_err(|error| not_yet(Reason::KeyStoreNotReady, &error))?;
             seeds.push(found.ok_or_else(|| no_keys(cluster))?);
         }
         let mut shown = match cluster.encrypts || cluster.encrypts_mqtt() {
@@ -203,13 +203,13 @@ impl Sites {
         made_of: Materials,
     ) -> Result<ClusterSite, Obstacle> {
         let roots = Roots::find(&*secrets).await;
-        let roots = roots.map_err(|error| not_yet("KeyStoreNotReady", &error))?;
+        let roots = roots.map_err(|error| not_yet(Reason::KeyStoreNotReady, &error))?;
         let roots = roots.ok_or_else(|| no_keys(cluster))?;
         let mut servers = Servers::new(vec![cluster.url()], self.environment.clone());
         if let Some(tls) = &made_of.tls {
             servers = servers
                 .with_tls(tls)
-                .map_err(|error| not_yet("CertificatesNotUsable", &error))?;
+                .map_err(|error| not_yet(Reason::CertificatesNotUsable, &error))?;
         }
         let reconciler = Reconciler::new(
             Arc::new(servers),
@@ -241,7 +241,7 @@ impl Sites {
         if let Some(tls) = &tls {
             servers = servers
                 .with_tls(tls)
-                .map_err(|error| not_yet("CertificatesNotUsable", &error))?;
+                .map_err(|error| not_yet(Reason::CertificatesNotUsable, &error))?;
         }
         Ok(ExternalSite {
             external: External::new(
@@ -264,11 +264,11 @@ impl Sites {
         let line = |text: reconcile::Secret| reconcile::Secret::new(text.line());
         if let Some(points) = &connection.creds_secret_ref {
             let caller = Caller::from_creds(read(points).await?.expose());
-            return caller.map_err(|error| not_yet("CredentialsNotUsable", &error));
+            return caller.map_err(|error| not_yet(Reason::CredentialsNotUsable, &error));
         }
         if let Some(points) = &connection.nkey_secret_ref {
             let caller = Caller::from_seed(read(points).await?.expose());
-            return caller.map_err(|error| not_yet("CredentialsNotUsable", &error));
+            return caller.map_err(|error| not_yet(Reason::CredentialsNotUsable, &error));
         }
         if let Some(points) = &connection.token_secret_ref {
             return Ok(Caller::Token(line(read(points).await?)));
@@ -291,7 +291,7 @@ impl Sites {
         let name = names::certificates_secret(&cluster.name);
         let api: Api<Secret> = Api::namespaced(self.client.clone(), &cluster.namespace);
         let found = api.get_opt(&name).await;
-        let found = found.map_err(|error| not_yet("SecretNotReadable", &chain(&error)))?;
+        let found = found.map_err(|error| not_yet(Reason::SecretNotReadable, &chain(&error)))?;
         Ok(found.as_ref().map(Certificates::kept).unwrap_or_default())
     }
 
@@ -329,9 +329,9 @@ impl Sites {
     async fn secret(&self, namespace: &str, name: &str) -> Result<Secret, Obstacle> {
         let api: Api<Secret> = Api::namespaced(self.client.clone(), namespace);
         let found = api.get_opt(name).await;
-        let found = found.map_err(|error| not_yet("SecretNotReadable", &chain(&error)))?;
+        let found = found.map_err(|error| not_yet(Reason::SecretNotReadable, &chain(&error)))?;
         let message = format!("Secret {name} does not exist; create it or correct the reference");
-        found.ok_or_else(|| not_yet("SecretNotFound", &message))
+        found.ok_or_else(|| not_yet(Reason::SecretNotFound, &message))
     }
 }
 
@@ -349,7 +349,7 @@ fn no_certificates(cluster: &ClusterView) -> Obstacle {
         "brokers of Cluster {} have no certificates yet",
         cluster.id()
     );
-    not_yet("ClusterNotReady", &message)
+    not_yet(Reason::ClusterNotReady, &message)
 }
 
 fn no_keys(cluster: &ClusterView) -> Obstacle {
@@ -357,16 +357,16 @@ fn no_keys(cluster: &ClusterView) -> Obstacle {
         "the keys Secret of Cluster {}/{} is missing or incomplete",
         cluster.namespace, cluster.name
     );
-    not_yet("ClusterNotReady", &message)
+    not_yet(Reason::ClusterNotReady, &message)
 }
 
 fn no_entry(secret: &str, key: &str) -> Obstacle {
     let message =
         format!("Secret {secret} has no UTF-8 entry {key}; add it or correct the reference");
-    not_yet("SecretIncomplete", &message)
+    not_yet(Reason::SecretIncomplete, &message)
 }
 
-fn not_yet(reason: &'static str, message: &impl ToString) -> Obstacle {
+fn not_yet(reason: Reason, message: &impl ToString) -> Obstacle {
     Obstacle::Retrying {
         reason,
         message: message.to_string(),

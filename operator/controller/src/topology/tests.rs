@@ -439,7 +439,7 @@ fn people_are_told_once() {
     let resource = stream.into_resource();
     let environment = reconcile::Environment::system();
     let obstacle = reconcile::Obstacle::Stalled {
-        reason: "Invalid",
+        reason: api::Reason::Invalid,
         message: "wrong".to_owned(),
     };
     let outcome = reconcile::held_up(&resource, obstacle, &environment);
@@ -454,7 +454,7 @@ fn a_move_is_told_when_it_begins_waits_and_ends() {
     let status = |servers: &[&str]| json!({"moving": {"servers": servers, "reason": "no room"}});
     let (still, moving) = (json!({}), status(&["a-3"]));
     let blocked = json!({"moving": {"reason": "no room"}});
-    let reason = |old: &Value, new: &Value| writing::moved(old, new).map(|told| told.1);
+    let reason = |old: &Value, new: &Value| writing::moved(old, new).map(|told| told.1.as_str());
     assert_eq!(reason(&still, &still), None);
     assert_eq!(reason(&still, &moving), Some("Moving"));
     assert_eq!(reason(&moving, &moving), None);

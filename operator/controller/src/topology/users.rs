@@ -1,6 +1,6 @@
 //! Users: their Secrets, and revoking their credentials when the Account no longer leads to a Cluster.
 
-use api::{DeletionPolicy, User};
+use api::{DeletionPolicy, Reason, User};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::SignedDuration;
 use kube::api::PostParams;
@@ -33,7 +33,7 @@ pub async fn reconcile(
     if secret.is_shared() && !resource.is_deleted() {
         let note = "the User's Secret also holds the keys of an Account or a Cluster; set secretTemplate.name to move \
          the credentials, and do not delete that Secret";
-        warn(topology, user, "SecretShared", note).await;
+        warn(topology, user, Reason::SecretShared, note).await;
     }
     let world = &topology.world;
     let tenancy = Tenancy { world, cluster };
@@ -47,7 +47,7 @@ pub async fn reconcile(
         status.cluster = Some(cluster.id());
     }
     if let (Err(message), None) = (tidied, &outcome.error) {
-        let reason = "SecretNotWritten";
+        let reason = Reason::SecretNotWritten;
         let obstacle = Obstacle::Retrying { reason, message };
         return Ok(held_up(&resource, obstacle, &topology.context.environment));
     }
@@ -70,7 +70,7 @@ pub async fn revoke_despite(
     let is_revoked = user.spec.deletion_policy == DeletionPolicy::Delete;
     if clusters.is_empty() && *obstacle == Obstacle::Gone && is_revoked {
         let note = "the Cluster no longer exists; the credentials will be revoked if it is recreated with its Secrets";
-        warn(topology, user, "RevocationDeferred", note).await;
+        warn(topology, user, Reason::RevocationDeferred, note).await;
     }
     for cluster in &clusters {
         let site = match topology
@@ -87,7 +87,7 @@ pub async fn revoke_despite(
                 "Cluster {} is hibernated; old credentials are revoked when its brokers run again",
                 cluster.id()
             );
-            let reason = "Hibernated";
+            let reason = Reason::Hibernated;
             return Ok(held(Obstacle::Retrying { reason, message }));
         }
         if outcome.retry || resource.is_deleted() && !outcome.is_gone {
@@ -147,7 +147,7 @@ pub async fn defers_revocation(topology: &Topology, user: &User) -> bool {
     for cluster in accepting(topology, user) {
         let (context, about) = (&topology.context, &cluster.reference);
         context
-            .event(about, EventType::Warning, "RevocationDeferred", &note)
+            .event(about, EventType::Warning, Reason::RevocationDeferred, &note)
             .await;
     }
     true
@@ -170,7 +170,7 @@ async fn is_terminating(topology: &Topology, namespace: &str) -> bool {
     causes.any(|cause| cause.reason == "NamespaceTerminating")
 }
 
-async fn warn(topology: &Topology, user: &User, reason: &str, note: &str) {
+async fn warn(topology: &Topology, user: &User, reason: Reason, note: &str) {
     let (context, about) = (&topology.context, user.object_ref(&()));
     context
         .event(&about, EventType::Warning, reason, note)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::status::READY;
-use api::{DeletionPolicy, Kind, ManagementPolicy, Resource, SyncStatus};
+use api::{DeletionPolicy, Kind, ManagementPolicy, Reason, Resource, SyncStatus};
 use kube::runtime::events::EventType;
 use reconcile::Outcome;
 use serde_json::{Map, Value};
@@ -33,7 +33,13 @@ const STATISTICS: [&str; 16] = [
     "lastSyncTime",
 ];
 /// Reasons that tell of a change that was made.
-const CHANGES: [&str; 5] = ["Created", "Updated", "Corrected", "Adopted", "Renewed"];
+const CHANGES: [Reason; 5] = [
+    Reason::Created,
+    Reason::Updated,
+    Reason::Corrected,
+    Reason::Adopted,
+    Reason::Renewed,
+];
 
 /// Whether the deletion of a resource needs a visit to the servers or the key store. What stays as it
 /// is needs none, so that it can always be deleted.
@@ -88,8 +94,8 @@ fn is_afterwards(old: &Value, new: &Value) -> bool {
         ready.map(|found| found[field].clone()).unwrap_or_default()
     };
     let reason = ready(old, "reason");
-    CHANGES.iter().any(|change| reason == *change)
-        && ready(new, "reason") == "Synced"
+    CHANGES.iter().any(|change| reason == change.as_str())
+        && ready(new, "reason") == Reason::Synced.as_str()
         && old["observedGeneration"] == new["observedGeneration"]
 }
 
@@ -98,10 +104,10 @@ fn is_afterwards(old: &Value, new: &Value) -> bool {
 pub fn event(
     before: Option<&SyncStatus>,
     outcome: &Outcome,
-) -> Option<(EventType, String, String)> {
+) -> Option<(EventType, Reason, String)> {
     let ready = |status: &SyncStatus| {
         let found = status.conditions.iter().find(|found| found.type_ == READY);
-        found.map(|found| (found.reason.clone(), found.message.clone()))
+        found.and_then(|found| Some((Reason::parse(&found.reason)?, found.message.clone())))
     };
     let (reason, message) = ready(outcome.sync())?;
     if outcome.action.is_some() {
@@ -122,17 +128,17 @@ pub fn event(
     }
     outcome.error.as_ref()?;
     let told = before.and_then(ready);
-    let is_known = told == Some((reason.clone(), message.clone()));
+    let is_known = told == Some((reason, message.clone()));
     (!is_known).then_some((EventType::Warning, reason, message))
 }
 
 /// What people should be told of a stream that changes servers, out of two statuses: that it begins, has to wait, or is
 /// over.
-pub fn moved(old: &Value, new: &Value) -> Option<(EventType, &'static str, String)> {
+pub fn moved(old: &Value, new: &Value) -> Option<(EventType, Reason, String)> {
     let (before, now) = (&old["moving"], &new["moving"]);
     if now.is_null() {
         let note = "replicas finished moving to the target servers".to_owned();
-        return (!before.is_null()).then_some((EventType::Normal, "Moved", note));
+        return (!before.is_null()).then_some((EventType::Normal, Reason::Moved, note));
     }
     // Each step of one move is in the status.
     if !before.is_null() && before["servers"] == now["servers"] {
@@ -142,10 +148,10 @@ pub fn moved(old: &Value, new: &Value) -> Option<(EventType, &'static str, Strin
     let servers = now["servers"].as_array().into_iter().flatten();
     let servers: Vec<&str> = servers.filter_map(Value::as_str).collect();
     Some(match servers.as_slice() {
-        [] => (EventType::Warning, "MoveBlocked", reason.to_owned()),
+        [] => (EventType::Warning, Reason::MoveBlocked, reason.to_string()),
         some => {
             let note = format!("moving replicas to servers {}", some.join(", "));
-            (EventType::Normal, "Moving", note)
+            (EventType::Normal, Reason::Moving, note)
         }
     })
 }

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use api::Reason;
 use api::bridge::{BridgeError, BridgeGap};
 use bridge_spec::{MAX_GAPS, Phase, Report};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -12,14 +13,14 @@ use crate::pages;
 const REPORT_BYTES_MAX: usize = 256 << 10;
 const TEXT_CHARACTERS_MAX: usize = 1024;
 /// The reasons that a bridge may report. Any other becomes [`OTHER_REASON`].
-const REASONS: [&str; 5] = [
-    "SourceUnavailable",
-    "SinkUnavailable",
-    "DeadLetterUnavailable",
-    "StateUnavailable",
-    "MessageRefused",
+const REASONS: [Reason; 5] = [
+    Reason::SourceUnavailable,
+    Reason::SinkUnavailable,
+    Reason::DeadLetterUnavailable,
+    Reason::StateUnavailable,
+    Reason::MessageRefused,
 ];
-const OTHER_REASON: &str = "BridgeError";
+const OTHER_REASON: Reason = Reason::BridgeError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
@@ -35,12 +36,12 @@ pub enum State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
     pub state: State,
-    pub reason: &'static str,
+    pub reason: Reason,
     pub message: String,
 }
 
 impl Health {
-    pub fn new(state: State, reason: &'static str, message: impl ToString) -> Health {
+    pub fn new(state: State, reason: Reason, message: impl ToString) -> Health {
         Health {
             state,
             reason,
@@ -49,20 +50,20 @@ impl Health {
     }
 
     pub fn running() -> Health {
-        Health::new(State::Running, "Running", "both sides are connected")
+        Health::new(State::Running, Reason::Running, "both sides are connected")
     }
 
-    pub fn waiting(reason: &'static str, message: impl ToString) -> Health {
+    pub fn waiting(reason: Reason, message: impl ToString) -> Health {
         Health::new(State::Waiting, reason, message)
     }
 
-    pub fn stalled(reason: &'static str, message: impl ToString) -> Health {
+    pub fn stalled(reason: Reason, message: impl ToString) -> Health {
         Health::new(State::Stalled, reason, message)
     }
 
     pub fn paused() -> Health {
         let message = "spec.paused is set; the position is kept";
-        Health::new(State::Paused, "Paused", message)
+        Health::new(State::Paused, Reason::Paused, message)
     }
 
     pub fn is_running(&self) -> bool {
@@ -95,15 +96,15 @@ pub async fn read(monitor: SocketAddr) -> Result<Reading, pages::Error> {
 impl From<Report> for Reading {
     fn from(report: Report) -> Reading {
         let error = report.last_error.as_ref();
-        let known = error.and_then(|error| REASONS.into_iter().find(|it| *it == error.reason));
+        let known = error.and_then(|error| REASONS.into_iter().find(|it| error.reason == *it));
         let reason = known.unwrap_or(OTHER_REASON);
         let cause = error.map_or("no cause reported", |error| &error.message);
         let health = match report.phase {
             Phase::Running => Health::running(),
-            Phase::Starting if error.is_none() => Health::waiting("Starting", "connecting"),
+            Phase::Starting if error.is_none() => Health::waiting(Reason::Starting, "connecting"),
             Phase::Starting | Phase::Retrying => Health::waiting(reason, cause),
             Phase::Blocked => Health::stalled(reason, cause),
-            Phase::Standby => Health::waiting("Standby", "another instance holds the lease"),
+            Phase::Standby => Health::waiting(Reason::Standby, "another instance holds the lease"),
             Phase::Paused => Health::paused(),
         };
         // Integers of the Kubernetes API are signed.
@@ -120,7 +121,7 @@ impl From<Report> for Reading {
             delivered: signed(report.delivered),
             dead_letters: signed(report.dead_letters),
             last_error: error.map(|error| BridgeError {
-                reason: reason.to_owned(),
+                reason: reason.to_string(),
                 message: line(&error.message),
                 time: whole_seconds(&error.time),
             }),

@@ -1,6 +1,6 @@
 //! What a bridge has on the brokers and is not permitted to manage itself.
 
-use api::{Account, Bridge};
+use api::{Account, Bridge, Reason};
 use bridge_spec::{STATE_BUCKET, state_stream, state_stream_config};
 use client::codes::NOT_ENABLED_FOR_ACCOUNT;
 use serde_json::{Value, json};
@@ -21,14 +21,16 @@ impl Reconciler {
             return Ok(());
         };
         let caller = self.caller(account).await;
-        let caller = caller.map_err(|error| Health::waiting("KeyStoreNotReady", error))?;
-        let caller = caller
-            .ok_or_else(|| Health::waiting("AccountNotReady", "the account has no key yet"))?;
+        let caller = caller.map_err(|error| Health::waiting(Reason::KeyStoreNotReady, error))?;
+        let caller = caller.ok_or_else(|| {
+            Health::waiting(Reason::AccountNotReady, "the account has no key yet")
+        })?;
         let config = self.stream_config(&caller, stream).await;
-        let config = config.map_err(|error| Health::waiting("JetStreamUnavailable", error))?;
+        let config =
+            config.map_err(|error| Health::waiting(Reason::JetStreamUnavailable, error))?;
         let Some(config) = config else {
             let message = format!("the account has no stream {stream}; create it");
-            return Err(Health::waiting("StreamNotFound", message));
+            return Err(Health::waiting(Reason::StreamNotFound, message));
         };
         if !pipeline.has_state() {
             return Ok(());
@@ -36,7 +38,7 @@ impl Reconciler {
         let kept = self.keep_bucket(&caller, replicas(&config)).await;
         kept.map_err(|error| {
             let message = format!("cannot create or update KV bucket {STATE_BUCKET}: {error}");
-            Health::waiting("StateUnavailable", message)
+            Health::waiting(Reason::StateUnavailable, message)
         })
     }
 

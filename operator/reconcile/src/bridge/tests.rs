@@ -23,9 +23,12 @@ fn an_account_must_exist_and_allow_the_namespace() {
     let reason = |set: &ResourceSet, namespace| admit(set, &bridge(namespace, "")).err();
     let reason = |set, namespace| reason(set, namespace).map(|health| health.reason);
     assert_eq!(reason(&set, "default"), None);
-    assert_eq!(reason(&set, "other"), Some("ReferenceNotUsable"));
+    assert_eq!(reason(&set, "other"), Some(api::Reason::ReferenceNotUsable));
     let empty = ResourceSet::default();
-    assert_eq!(reason(&empty, "default"), Some("AccountNotFound"));
+    assert_eq!(
+        reason(&empty, "default"),
+        Some(api::Reason::AccountNotFound)
+    );
 }
 
 #[test]
@@ -40,9 +43,15 @@ fn every_destination_must_be_allowed_and_the_image_must_enforce_that() {
     let argument = "--allow-destination=*.kafka.svc".to_owned();
     assert_eq!(restricted("", &["*.kafka.svc"]), Ok(vec![argument]));
     for patterns in [&["*.kafka.svc:9092"][..], &["a.kafka.svc"], &[]] {
-        assert_eq!(restricted("", patterns), Err("DestinationNotAllowed"));
+        assert_eq!(
+            restricted("", patterns),
+            Err(api::Reason::DestinationNotAllowed)
+        );
     }
-    assert_eq!(restricted("image: mine", &["*"]), Err("ImageNotAllowed"));
+    assert_eq!(
+        restricted("image: mine", &["*"]),
+        Err(api::Reason::ImageNotAllowed)
+    );
     let open = restrict(&bridge("default", "image: mine"), &BridgePolicy::default());
     assert_eq!(open, Ok(Vec::new()));
 }
@@ -66,6 +75,9 @@ fn a_report_is_bounded_and_keeps_no_control_characters() {
     for text in [position, error.message, reading.health.message] {
         assert!(text.starts_with("a  [2J") && text.chars().count() == 1024);
     }
-    assert_eq!((reading.health.reason, error.time), ("BridgeError", None));
+    assert_eq!(
+        (reading.health.reason, error.time),
+        (api::Reason::BridgeError, None)
+    );
     assert_eq!(reading.lag, u64::try_from(i64::MAX).ok());
 }

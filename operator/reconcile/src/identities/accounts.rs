@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::account::ExchangeType;
 use api::cluster::NamespaceQuota;
-use api::{AccountStatus, DeletionPolicy, FieldDiff, ResourceId};
+use api::{AccountStatus, DeletionPolicy, FieldDiff, Reason, ResourceId};
 use identity::jwt::{AccountClaims, Generic, GenericClaims, Import, OperatorLimits};
 use identity::nkey::{KeyPair, Kind};
 use serde_json::json;
@@ -78,7 +78,7 @@ async fn try_reconcile(
     };
     let Some(key) = key_for(registry, wanted).await? else {
         let message = "not found on the server, and managementPolicy Observe does not create it";
-        let verdict = Verdict::stalled("NotFound", &message);
+        let verdict = Verdict::stalled(Reason::NotFound, &message);
         return Ok(Reconciled::not_begun(verdict));
     };
     let mut open = registry.open_ledger(&key.public_key()).await?;
@@ -87,7 +87,7 @@ async fn try_reconcile(
         Imports::Known(imports) => imports,
         Imports::Awaiting(exporter) => {
             let message = format!("cannot import from {exporter}: it has no key yet");
-            let verdict = Verdict::retrying("ExporterNotReady", &message);
+            let verdict = Verdict::retrying(Reason::ExporterNotReady, &message);
             return Ok(Reconciled::not_begun(verdict));
         }
     };
@@ -192,9 +192,9 @@ async fn add_imports(
             if is_service { "Service" } else { "Stream" },
             import.subject
         );
-        unexported = Some(Verdict::waiting("ExportNotFound", &message));
+        unexported = Some(Verdict::waiting(Reason::ExportNotFound, &message));
     }
-    let refusal = refusal.map(|why| Verdict::stalled("ReferenceNotUsable", &why));
+    let refusal = refusal.map(|why| Verdict::stalled(Reason::ReferenceNotUsable, &why));
     Ok((refusal, unexported))
 }
 
@@ -215,7 +215,7 @@ async fn apply_quota(
         let info = usage::jetstream(registry, key.clone()).await;
         ledger.overuse = quota::overuse(info.as_ref(), ledger.overuse, &served.body.limits, limits);
     }
-    Ok(excess.map(|why| Verdict::stalled("QuotaExceeded", &why)))
+    Ok(excess.map(|why| Verdict::stalled(Reason::QuotaExceeded, &why)))
 }
 
 /// The keys that sign the account's users, renewed if it is their time.
@@ -271,7 +271,7 @@ fn judged_by_authorization(verdict: Verdict, without_key: Option<ResourceId>) ->
     match (without_key, verdict) {
         (Some(id), Verdict::Synced | Verdict::Changed(_)) => {
             let message = format!("{id}, referenced in authorization, has no key yet");
-            Verdict::retrying("AuthorizationNotReady", &message)
+            Verdict::retrying(Reason::AuthorizationNotReady, &message)
         }
         (_, verdict) => verdict,
     }

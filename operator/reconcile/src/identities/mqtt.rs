@@ -1,5 +1,6 @@
 //! Whether an account's JetStream limits allow the stream in which brokers keep its MQTT sessions.
 
+use api::Reason;
 use api::cluster::MQTT_STREAM;
 use identity::jwt::{JetStreamLimits, OperatorLimits};
 use serde_json::Value;
@@ -70,7 +71,7 @@ fn judge(limits: &OperatorLimits, replicas: u16, found: Found) -> Result<(), Mqt
     };
     if !has_jetstream(limits) {
         return refuse(
-            "JetStreamDisabled",
+            Reason::JetStreamDisabled,
             "the account has no JetStream; set jetstreamLimits.fileStore",
         );
     }
@@ -80,7 +81,7 @@ fn judge(limits: &OperatorLimits, replicas: u16, found: Found) -> Result<(), Mqt
         None if limits.tiered_limits.is_empty() => &limits.jetstream,
         None => {
             return refuse(
-                "TierMissing",
+                Reason::TierMissing,
                 &format!("jetstreamTiers has no tier {name}; add it"),
             );
         }
@@ -90,24 +91,24 @@ fn judge(limits: &OperatorLimits, replicas: u16, found: Found) -> Result<(), Mqt
     };
     if tier.disk_storage == 0 {
         refuse(
-            "NoFileStorage",
+            Reason::NoFileStorage,
             "the account has no file storage; set fileStore",
         )
     } else if reaches(|counts| counts.storage, tier.disk_storage) {
         refuse(
-            "StorageFull",
+            Reason::StorageFull,
             "the account's file storage is full; raise fileStore",
         )
     } else if found.replicas.is_some() {
         Ok(())
     } else if tier.max_bytes_required {
         refuse(
-            "MaxBytesRequired",
+            Reason::MaxBytesRequired,
             "it has no size limit; turn maxBytesRequired off",
         )
     } else if reaches(|counts| counts.streams, tier.streams) {
         refuse(
-            "StreamLimitReached",
+            Reason::StreamLimitReached,
             "the account may have no more streams; raise streams",
         )
     } else {
@@ -130,7 +131,9 @@ mod tests {
                 storage: 50,
             });
             let judged = judge(&limits, 3, Found { replicas, info });
-            judged.err().map_or("", |unavailable| unavailable.reason)
+            judged
+                .err()
+                .map_or("", |unavailable| unavailable.reason.as_str())
         };
         let tiers = json!({"tiered_limits": {"R1": {"disk_storage": 99}}});
         let required = json!({"disk_storage": 99, "max_bytes_required": true});

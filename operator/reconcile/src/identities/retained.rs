@@ -1,6 +1,6 @@
 //! Deleting an account takes its streams along. Those that their own resource said to retain need an approval.
 
-use api::{APPROVE_ANNOTATION, DeletionPolicy};
+use api::{APPROVE_ANNOTATION, DeletionPolicy, Reason};
 use data_encoding::HEXLOWER;
 use identity::jwt::OperatorLimits;
 use serde_json::{Value, json};
@@ -48,7 +48,7 @@ pub(super) async fn hold_deletion(
                  approve that, set the annotation {APPROVE_ANNOTATION}: {change}",
                 stream?
             );
-            Some(Verdict::stalled("ApprovalNeeded", &message))
+            Some(Verdict::stalled(Reason::ApprovalNeeded, &message))
         }
         Err(error @ RequestError::Refused { .. }) if !error.is_transient() => None,
         Err(error) => Some(Verdict::of_request(&error)),

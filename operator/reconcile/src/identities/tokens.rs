@@ -3,7 +3,7 @@
 //! Such a user has a JWT whose seed is thrown away. The account's JWT lists its claims beside the password users, with the selector
 //! of its tokens, so it is revoked like any other user. A tag in its JWT identifies that selector.
 
-use api::ResourceId;
+use api::{Reason, ResourceId};
 use identity::jwt::UserClaims;
 use identity::token::Selector;
 use sha2::{Digest, Sha256};
@@ -56,7 +56,7 @@ pub(super) fn obstacle(
     tokens: &UserTokens,
 ) -> Option<Verdict> {
     if let Err(why) = &tokens.audience {
-        return Some(Verdict::stalled("IssuerNotTrusted", why));
+        return Some(Verdict::stalled(Reason::IssuerNotTrusted, why));
     }
     // The User that is listed keeps its logins, which a second entry would make ambiguous.
     let is_own = |key: &str| ledger.grants(id).iter().any(|grant| grant.key == key);
@@ -67,5 +67,5 @@ pub(super) fn obstacle(
     let message = format!(
         "User {rival} already accepts the same tokens; delete one of the two, or give it another ServiceAccount or other claims"
     );
-    Some(Verdict::retrying("TokenAmbiguous", &message))
+    Some(Verdict::retrying(Reason::TokenAmbiguous, &message))
 }

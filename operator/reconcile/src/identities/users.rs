@@ -4,7 +4,7 @@
 mod tests;
 
 use api::user::AuthMethod;
-use api::{DeletionPolicy, Resource, ResourceId, User, UserStatus};
+use api::{DeletionPolicy, Reason, Resource, ResourceId, User, UserStatus};
 use identity::Creds;
 use identity::jwt::{UserClaims, UserLimits};
 use identity::nkey::{KeyPair, Kind};
@@ -70,7 +70,7 @@ async fn try_reconcile(
         let message = format!(
             "the credentials ledger of {account} is full; delete Users or use another Account"
         );
-        return Ok(plain(Verdict::stalled("TooManyUsers", &message)));
+        return Ok(plain(Verdict::stalled(Reason::TooManyUsers, &message)));
     }
     let kept = kept(registry, id, user).await;
     let issuers = registry.resources.issuers();
@@ -93,7 +93,7 @@ async fn try_reconcile(
         }
         _ => {
             let message = format!("{account} does not allow this User on this cluster");
-            plain(Verdict::stalled("ReferenceNotUsable", &message))
+            plain(Verdict::stalled(Reason::ReferenceNotUsable, &message))
         }
     };
     if open.ledger.is_pending(id)
@@ -103,7 +103,10 @@ async fn try_reconcile(
     {
         let message =
             format!("the brokers have not confirmed that the old credentials are revoked: {error}");
-        return Ok((Verdict::retrying("RevocationPending", &message), status));
+        return Ok((
+            Verdict::retrying(Reason::RevocationPending, &message),
+            status,
+        ));
     }
     if can_issue
         && (user.spec.auth_method == AuthMethod::Password || tokens.is_some())
@@ -111,8 +114,8 @@ async fn try_reconcile(
         && let Err(error) = enforce::deliver(registry, &mut open).await
     {
         let (reason, what) = match tokens {
-            Some(_) => ("BrokerNotReady", "login"),
-            None => ("PasswordPending", "password"),
+            Some(_) => (Reason::BrokerNotReady, "login"),
+            None => (Reason::PasswordPending, "password"),
         };
         let message = format!("the brokers have not confirmed the {what}: {error}");
         return Ok((Verdict::retrying(reason, &message), status));
@@ -282,7 +285,7 @@ fn too_many_passwords(wanted: &ValidatedUser) -> (Verdict, UserStatus) {
         "the list of password and token users of {} is full; delete Users, or use authMethod: Bearer or another Account",
         wanted.account.id
     );
-    plain(Verdict::stalled("TooManyUsers", &message))
+    plain(Verdict::stalled(Reason::TooManyUsers, &message))
 }
 
 /// Records stored credentials in the ledger of the account that they name, if that ledger is new.
@@ -319,7 +322,7 @@ pub(super) fn account_of(token: &UserClaims) -> &str {
 
 fn not_ready(account: &ResourceId) -> Verdict {
     let message = format!("{account} is not ready: the brokers do not have its signing key yet");
-    Verdict::retrying("AccountNotReady", &message)
+    Verdict::retrying(Reason::AccountNotReady, &message)
 }
 
 fn plain(verdict: Verdict) -> (Verdict, UserStatus) {

@@ -1,14 +1,13 @@
 //! The conditions of a Stream or KVBucket that has a mirror or sources. Pure.
 
-use api::SyncStatus;
 use api::status::{READY, REPLICATING};
 use api::stream::SourceStatus;
+use api::{Reason, SyncStatus};
 use k8s_openapi::jiff::Timestamp;
 
 use super::Say;
 use crate::report::Status;
 
-const FAILING: &str = "ReplicationFailing";
 const ORIGINS_SHOWN_MAX: usize = 5;
 
 /// Adds `Replicating`, and passes a failure on to `Ready`. That stays true while any source works, because some of a hub's
@@ -22,16 +21,16 @@ pub(crate) fn report(status: &mut Status, before: Option<&SyncStatus>, now: Time
     let gaps = Vec::from_iter(status.origins().filter_map(describe_gap));
     let shown = |all: &[String]| all[..all.len().min(ORIGINS_SHOWN_MAX)].join("; ");
     let (reason, message) = match (errors.len(), gaps.len()) {
-        (0, 0) => ("NoErrors", "no origin reports an error".to_owned()),
+        (0, 0) => (Reason::NoErrors, "no origin reports an error".to_owned()),
         (0, _) => {
             let shown = shown(&gaps);
             let message = format!("the copy may lack messages that an origin removed: {shown}");
-            ("ReplicationGap", message)
+            (Reason::ReplicationGap, message)
         }
         (count, _) => {
             let shown = shown(&errors);
             let message = format!("replication from {count} of {total} origins fails: {shown}");
-            (FAILING, message)
+            (Reason::ReplicationFailing, message)
         }
     };
     let generation = status.sync().observed_generation;

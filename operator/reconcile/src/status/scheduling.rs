@@ -2,7 +2,7 @@
 
 use api::consumer::{BlockedKey, Scheduling, SchedulingStatus};
 use api::status::DELIVERY_BLOCKED;
-use api::{ConsumerStatus, SyncStatus};
+use api::{ConsumerStatus, Reason, SyncStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
@@ -10,7 +10,6 @@ use serde_json::Value;
 use super::{Say, Verdict};
 use crate::config::Config;
 
-const NOT_ACTIVE: &str = "SchedulingNotActive";
 const IGNORED: &str = "the server ignores spec.scheduling and delivers without order, fairness or priorities; it needs \
                        Weir 0.2.0 or later at feature level 3";
 const RATE_IGNORED: &str =
@@ -55,15 +54,15 @@ pub(crate) fn require_active(wanted: &Config, info: &Value, verdict: Verdict) ->
         Verdict::Synced | Verdict::Changed(_) | Verdict::Reported(_)
     );
     if is_ready && !rates.is_empty() && !info["delivery_rate"].is_object() {
-        return Verdict::retrying(NOT_ACTIVE, &RATE_IGNORED);
+        return Verdict::retrying(Reason::SchedulingNotActive, &RATE_IGNORED);
     }
     if others.is_empty() || !is_ready {
         return verdict;
     }
     match status(info).map(|status| status.error) {
-        None => Verdict::stalled(NOT_ACTIVE, &IGNORED),
+        None => Verdict::stalled(Reason::SchedulingNotActive, &IGNORED),
         Some(Some(error)) if error.contains("feature level") => {
-            Verdict::retrying(NOT_ACTIVE, &error)
+            Verdict::retrying(Reason::SchedulingNotActive, &error)
         }
         Some(_) => verdict,
     }
@@ -75,15 +74,15 @@ pub(crate) fn report(consumer: &mut ConsumerStatus, before: Option<&SyncStatus>,
         return;
     };
     let (status, reason, message) = match (&scheduling.error, scheduling.oldest_blocked.first()) {
-        (Some(error), _) => ("True", "HeldBack", error.clone()),
+        (Some(error), _) => ("True", Reason::HeldBack, error.clone()),
         (None, Some(oldest)) => {
             let message = format!(
                 "blocked keys: {}; the oldest is {:?}, at sequence {}; see weir release",
                 scheduling.blocked_keys, oldest.key, oldest.sequence
             );
-            ("True", "KeysBlocked", message)
+            ("True", Reason::KeysBlocked, message)
         }
-        (None, None) => ("False", "NothingBlocked", String::new()),
+        (None, None) => ("False", Reason::NothingBlocked, String::new()),
     };
     let say = Say {
         type_: DELIVERY_BLOCKED,

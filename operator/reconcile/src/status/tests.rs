@@ -41,8 +41,14 @@ fn each_verdict_has_its_conditions() {
         Verdict::Conflict("taken".to_owned()),
         &["Stalled", "Conflict"],
     );
-    check(Verdict::stalled("Invalid", &"wrong"), &["Stalled"]);
-    check(Verdict::retrying("NoLeader", &"wait"), &["Reconciling"]);
+    check(
+        Verdict::stalled(api::Reason::Invalid, &"wrong"),
+        &["Stalled"],
+    );
+    check(
+        Verdict::retrying(api::Reason::NoLeader, &"wait"),
+        &["Reconciling"],
+    );
     check(Verdict::Asleep("all sleep".to_owned()), &[]);
 }
 
@@ -76,7 +82,7 @@ fn every_condition_is_always_there_and_about_the_generation() {
 #[test]
 fn times_tell_when_a_condition_changed() {
     let first = sync_status(&Verdict::Synced, Vec::new(), GENERATION, None, at(1));
-    let trouble = Verdict::retrying("NoLeader", &"wait");
+    let trouble = Verdict::retrying(api::Reason::NoLeader, &"wait");
     let second = sync_status(&trouble, Vec::new(), GENERATION, Some(&first), at(2));
     let time = |status: &SyncStatus, type_: &str| {
         let condition = status.conditions.iter().find(|found| found.type_ == type_);
@@ -110,12 +116,12 @@ fn errors_of_requests_are_tried_again_if_that_may_help() {
     let subject = "a".to_owned();
     assert_eq!(
         reason(RequestError::NotReachable("x".to_owned())),
-        (true, "BrokerNotReachable")
+        (true, api::Reason::BrokerNotReachable)
     );
     assert_eq!(
         reason(RequestError::NoAnswer { subject }),
-        (true, "NoLeader")
+        (true, api::Reason::NoLeader)
     );
-    assert_eq!(reason(refused(503)), (true, "BrokerNotReady"));
-    assert_eq!(reason(refused(400)), (false, "RefusedByBroker"));
+    assert_eq!(reason(refused(503)), (true, api::Reason::BrokerNotReady));
+    assert_eq!(reason(refused(400)), (false, api::Reason::RefusedByBroker));
 }

@@ -9,13 +9,12 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use api::Reason;
 use reconcile::bridge::{self, Health};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
 use crate::manifests::Entries;
-
-pub const STARTING: &str = "Starting";
 
 const PROGRAM: &str = "weir-bridge";
 const NOT_INSTALLED: &str = "weir-bridge is neither beside weir nor on PATH; take it from a release, or run \
@@ -77,8 +76,10 @@ impl Process {
         };
         match bridge::read(monitor).await {
             Ok(reading) => reading.health,
-            Err(error) if self.started.elapsed() < STARTUP => Health::waiting(STARTING, error),
-            Err(error) => Health::waiting("StatusUnavailable", error),
+            Err(error) if self.started.elapsed() < STARTUP => {
+                Health::waiting(Reason::Starting, error)
+            }
+            Err(error) => Health::waiting(Reason::StatusUnavailable, error),
         }
     }
 
@@ -112,11 +113,12 @@ impl Process {
 
 impl Launch {
     fn start(&self) -> Result<(Child, SocketAddr), Health> {
-        let program = program().ok_or_else(|| Health::waiting("NotInstalled", NOT_INSTALLED))?;
+        let program =
+            program().ok_or_else(|| Health::waiting(Reason::NotInstalled, NOT_INSTALLED))?;
         self.spawn(program).map_err(|error| {
             let directory = self.directory.display();
             let message = format!("cannot start {PROGRAM} in {directory}: {error}");
-            Health::waiting("StartFailed", message)
+            Health::waiting(Reason::StartFailed, message)
         })
     }
 
@@ -167,7 +169,7 @@ impl Launch {
         let path = self.directory.join(LOG);
         let log = fs::read_to_string(&path).unwrap_or_default();
         let last = log.lines().last().unwrap_or("its log is empty");
-        Health::waiting("Exited", format!("{status}, restarting: {last}"))
+        Health::waiting(Reason::Exited, format!("{status}, restarting: {last}"))
     }
 }
 

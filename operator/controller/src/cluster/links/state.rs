@@ -1,5 +1,6 @@
 //! The state of links, from what each broker reports. Pure.
 
+use api::Reason;
 use api::cluster::{LINKS_CONNECTED, LinkStatus, LinkType};
 
 use super::super::observe::{Answers, Observed, RemoteReport};
@@ -52,17 +53,20 @@ fn link(
             Some(Some(report)) if !report.error.is_empty() => {
                 let error: String = report.error.chars().take(MAX_ERROR_CHARS).collect();
                 let what = format!("is not connected: {error}{}", advice(type_, &error));
-                ("Disconnected", what)
+                (Reason::Disconnected, what)
             }
-            Some(Some(_)) => ("Connecting", "is connecting".to_owned()),
-            Some(None) => ("Connecting", "has not loaded this remote yet".to_owned()),
-            None => ("NoAnswer", "does not respond".to_owned()),
+            Some(Some(_)) => (Reason::Connecting, "is connecting".to_owned()),
+            Some(None) => (
+                Reason::Connecting,
+                "has not loaded this remote yet".to_owned(),
+            ),
+            None => (Reason::NoAnswer, "does not respond".to_owned()),
         };
         Some(Problem::new(reason, format!("broker {broker} {what}")))
     });
     let problems: Vec<Problem> = problems.collect();
     let connected = brokers.len() - problems.len();
-    let stopped = || Problem::new("Hibernated", "no broker is running".to_owned());
+    let stopped = || Problem::new(Reason::Hibernated, "no broker is running".to_owned());
     let problem = problems.into_iter().min_by_key(is_transient);
     Link {
         type_,
@@ -93,8 +97,14 @@ fn is_transient(problem: &Problem) -> bool {
 }
 
 /// Whether a reason passes without anybody's help, or is another condition's to explain.
-pub fn is_transient_reason(reason: &str) -> bool {
-    ["Connecting", "AccountNotReady", "NoAnswer", "Hibernated"].contains(&reason)
+pub fn is_transient_reason(reason: Reason) -> bool {
+    [
+        Reason::Connecting,
+        Reason::AccountNotReady,
+        Reason::NoAnswer,
+        Reason::Hibernated,
+    ]
+    .contains(&reason)
 }
 
 /// `None` if there are no links.
@@ -105,7 +115,7 @@ pub fn condition(links: &[Link]) -> Option<Claim> {
     let Some((link, problem)) = failing.min_by_key(|(_, problem)| is_transient(problem)) else {
         let message = "every broker is connected to every remote";
         return (!links.is_empty())
-            .then(|| Claim::new(LINKS_CONNECTED, true, "Connected", message));
+            .then(|| Claim::new(LINKS_CONNECTED, true, Reason::Connected, message));
     };
     let kind = match link.type_ {
         LinkType::Leafnode => "leafnode remote",
@@ -122,7 +132,7 @@ impl Link {
             type_: self.type_,
             name: self.name.clone(),
             connected: format!("{}/{}", self.connected, self.brokers),
-            reason: problem.map(|problem| problem.reason.to_owned()),
+            reason: problem.map(|problem| problem.reason.to_string()),
             message: problem.map(|problem| problem.message.clone()),
         }
     }

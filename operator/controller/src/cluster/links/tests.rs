@@ -232,13 +232,16 @@ fn the_condition_names_the_link_the_broker_and_the_cause() {
     let (connected, refused) = assess("shop-1", "Authorization Violation");
     assert_eq!(
         (connected.as_str(), refused.reason),
-        ("0/2", "Disconnected")
+        ("0/2", api::Reason::Disconnected)
     );
     let start =
         "leafnode remote hub: broker shop-1 is not connected: Authorization Violation; check";
     assert!(refused.message.starts_with(start), "{refused:?}");
     let (connected, silent) = assess("shop-1", "");
-    assert_eq!((connected.as_str(), silent.reason), ("1/2", "NoAnswer"));
+    assert_eq!(
+        (connected.as_str(), silent.reason),
+        ("1/2", api::Reason::NoAnswer)
+    );
     assert_eq!(assess("shop-0", "").1.holds, Some(true));
     assert_eq!(state::condition(&[]), None);
 }

@@ -1,16 +1,14 @@
 //! What the conditions say during a recovery. Pure.
 
-use api::APPROVE_ANNOTATION;
 use api::cluster::{
     AVAILABLE, QUORUM_HEALTHY, RecoveryPhase, RecoveryStatus, RecoveryStream, SAFE_TO_RESTART,
 };
 use api::status::{READY, RECONCILING, STALLED};
+use api::{APPROVE_ANNOTATION, Reason};
 
 use super::State;
 use crate::conditions::Claim;
 
-const QUORUM_LOST: &str = "QuorumLost";
-const RECOVERING: &str = "Recovering";
 /// Lost streams that a message names.
 const NAMED_MAX: usize = 5;
 
@@ -22,20 +20,20 @@ impl State {
         };
         let survivor = &recovery.survivor;
         let (reason, message) = match recovery.phase {
-            RecoveryPhase::AwaitingApproval => (QUORUM_LOST, offer(recovery)),
+            RecoveryPhase::AwaitingApproval => (Reason::QuorumLost, offer(recovery)),
             RecoveryPhase::Fencing => (
-                RECOVERING,
+                Reason::Recovering,
                 format!("forced recovery: fencing all brokers except {survivor}"),
             ),
             RecoveryPhase::Rebuilding => (
-                RECOVERING,
+                Reason::Recovering,
                 format!(
                     "forced recovery: rebuilding the cluster from the volume of broker {survivor}, and waiting \
                      for the other brokers to join"
                 ),
             ),
             RecoveryPhase::Replicating => (
-                RECOVERING,
+                Reason::Recovering,
                 format!(
                     "forced recovery: copying streams from broker {survivor} until all brokers have joined and \
                      every stream has all its replicas"

@@ -2,17 +2,15 @@
 //!
 //! The brokers do the work once the lost stores are fenced, so there is no progress to keep.
 
-use api::APPROVE_ANNOTATION;
 use api::cluster::{QUORUM_HEALTHY, StreamRecoveryStatus};
 use api::status::{READY, RECONCILING, STALLED};
+use api::{APPROVE_ANNOTATION, Reason};
 use serde::Deserialize;
 
 use super::conditions::names;
 use super::{APPROVAL_DIGITS, Reports, Stream, listed};
 use crate::conditions::Claim;
 use crate::difference::hash;
-
-const STREAM_QUORUM_LOST: &str = "StreamQuorumLost";
 
 /// A part of the meta leader's page `quorumz`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -76,7 +74,12 @@ pub fn correct(offer: &StreamRecoveryStatus, claims: &mut [Claim]) {
             STALLED => true,
             _ => continue,
         };
-        *claim = Claim::new(claim.type_, holds, STREAM_QUORUM_LOST, message.clone());
+        *claim = Claim::new(
+            claim.type_,
+            holds,
+            Reason::StreamQuorumLost,
+            message.clone(),
+        );
     }
 }
 
@@ -110,8 +113,8 @@ mod tests {
     #[test]
     fn the_conditions_say_what_may_be_lost() {
         let offer = offered(true, &["a", "b"]).unwrap();
-        let mut claims =
-            [STALLED, READY, AVAILABLE].map(|it| Claim::new(it, it != STALLED, "", ""));
+        let mut claims = [STALLED, READY, AVAILABLE]
+            .map(|it| Claim::new(it, it != STALLED, Reason::Working, ""));
         correct(&offer, &mut claims);
         assert_eq!(
             claims.each_ref().map(|it| it.holds),

@@ -125,14 +125,15 @@ fn the_conditions_say_what_is_lost_and_how_to_go_on() {
     }];
     world.pass();
     let types = ["QuorumHealthy", "Stalled", "Reconciling"];
-    let mut claims = types.map(|type_| Claim::new(type_, type_ != "Stalled", "Before", ""));
+    let mut claims =
+        types.map(|type_| Claim::new(type_, type_ != "Stalled", api::Reason::Working, ""));
     world.state.correct(&mut claims);
     let said = claims
         .each_ref()
         .map(|claim| (claim.holds == Some(true), claim.reason));
     assert_eq!(
         said,
-        [false, true, false].map(|holds| (holds, "QuorumLost"))
+        [false, true, false].map(|holds| (holds, api::Reason::QuorumLost))
     );
     let message = &claims[1].message;
     assert!(message.contains("(SINGLE)") && message.ends_with(&world.offer().approval));

@@ -151,7 +151,7 @@ impl Model {
     fn reasons(&mut self) -> Vec<&'static str> {
         let mut reasons = Vec::new();
         while reasons.last() != Some(&"MutualTLS") && reasons.len() < 10 {
-            reasons.push(self.pass().condition().reason);
+            reasons.push(self.pass().condition().reason.as_str());
             self.load_all();
         }
         reasons
@@ -192,7 +192,8 @@ impl Model {
             (CONFIG_APPLIED, true),
             (QUORUM_HEALTHY, true),
         ];
-        let claims = claims.map(|(type_, holds)| Claim::new(type_, holds, "Any", ""));
+        let claims =
+            claims.map(|(type_, holds)| Claim::new(type_, holds, api::Reason::Working, ""));
         self.cluster.status = Some(ClusterStatus {
             image: image.to_owned(),
             conditions: conditions::merge(&[], claims.into(), None, self.now),

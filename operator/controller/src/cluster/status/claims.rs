@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::Reason;
 use api::cluster::{
     AVAILABLE, CERTIFICATE_EXPIRING, CONFIG_APPLIED, QUORUM_HEALTHY, RESIZING, SAFE_TO_RESTART,
     SERVERS_APART, UPGRADING, UpdateStatus, UpdateStrategy,
@@ -20,10 +21,6 @@ use crate::conditions::Claim;
 #[cfg(test)]
 mod tests;
 
-/// The reason why a cluster is not ready when a server is away.
-pub const SERVERS_NOT_READY: &str = "ServersNotReady";
-/// The reason why no server should be stopped when one has missed something for long.
-pub const NOT_CATCHING_UP: &str = "NotCatchingUp";
 /// How long a server may take to catch up before people are told.
 const CATCHING_UP_MAX: SignedDuration = SignedDuration::from_hours(1);
 const HIBERNATED: &str = "the cluster is hibernated; set hibernated: false to start the brokers";
@@ -46,7 +43,7 @@ pub fn claims(
     let goes_on = ready.holds != Some(true) && stalled.holds != Some(true) && !sleeps;
     let reconciling = match goes_on {
         true => Claim::new(RECONCILING, true, ready.reason, ready.message.clone()),
-        false => Claim::new(RECONCILING, false, "Done", "no changes in progress"),
+        false => Claim::new(RECONCILING, false, Reason::Done, "no changes in progress"),
     };
     vec![
         ready,
@@ -72,7 +69,7 @@ fn ready(
     config: &Claim,
 ) -> Claim {
     if situation.valid.spec.hibernated {
-        return Claim::new(READY, false, "Hibernated", HIBERNATED);
+        return Claim::new(READY, false, Reason::Hibernated, HIBERNATED);
     }
     let mut away = situation
         .servers
@@ -80,7 +77,7 @@ fn ready(
         .filter(|server| server.pod != PodState::Ready);
     if let Some(server) = away.next() {
         let message = format!("broker {} is not ready{}", server.name, server.because());
-        return Claim::new(READY, false, SERVERS_NOT_READY, message);
+        return Claim::new(READY, false, Reason::ServersNotReady, message);
     }
     if let Some(full) = full_volume(situation.servers, READY, false) {
         return full;
@@ -106,7 +103,12 @@ fn ready(
         let routes = situation.route_tls.condition();
         return Claim::new(READY, false, routes.reason, routes.message);
     }
-    Claim::new(READY, true, "Ready", "all brokers are ready and up to date")
+    Claim::new(
+        READY,
+        true,
+        Reason::Ready,
+        "all brokers are ready and up to date",
+    )
 }
 
 /// Clients, and other servers, refuse servers whose certificate has ended.
@@ -119,7 +121,12 @@ fn certificate(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
     let (listener, secret, end) = ended?;
     let message =
         format!("the {listener} certificate in Secret {secret} expired at {end}; renew it");
-    Some(Claim::new(READY, false, "CertificateExpired", message))
+    Some(Claim::new(
+        READY,
+        false,
+        Reason::CertificateExpired,
+        message,
+    ))
 }
 
 /// What people should renew, before clients and other servers refuse it.
@@ -131,11 +138,16 @@ fn expiring(situation: &Situation<'_>, now: Timestamp) -> Claim {
     });
     let Some((listener, secret, end)) = due else {
         let message = "no certificate expires soon";
-        return Claim::new(CERTIFICATE_EXPIRING, false, "NoneSoon", message);
+        return Claim::new(CERTIFICATE_EXPIRING, false, Reason::NoneSoon, message);
     };
     let message =
         format!("the {listener} certificate in Secret {secret} expires at {end}; renew it");
-    Claim::new(CERTIFICATE_EXPIRING, true, "CertificateExpiring", message)
+    Claim::new(
+        CERTIFICATE_EXPIRING,
+        true,
+        Reason::CertificateExpiring,
+        message,
+    )
 }
 
 /// A server that has no room confirms nothing.
@@ -147,7 +159,7 @@ fn full_volume(servers: &[Server], type_: &'static str, holds: bool) -> Option<C
          messages; writes resume automatically",
         server.name
     );
-    Some(Claim::new(type_, holds, "VolumeFull", message))
+    Some(Claim::new(type_, holds, Reason::VolumeFull, message))
 }
 
 /// What people named can not be used.
@@ -162,20 +174,20 @@ fn quorum(situation: &Situation<'_>) -> Claim {
         return Claim {
             type_: QUORUM_HEALTHY,
             holds: None,
-            reason: "NoAnswer",
+            reason: Reason::NoAnswer,
             message: "no broker responds on its monitoring port".to_owned(),
         };
     }
     match &situation.observed.meta_leader {
         Some(leader) => {
             let message = format!("broker {leader} is the meta leader");
-            Claim::new(QUORUM_HEALTHY, true, "Leader", message)
+            Claim::new(QUORUM_HEALTHY, true, Reason::Leader, message)
         }
         None => {
             let message = "no meta leader: quorum requires a majority of the brokers to reach each other; if the \
                  volumes of the missing brokers are gone for good, delete their PVCs and pods to be offered a \
                  forced recovery";
-            Claim::new(QUORUM_HEALTHY, false, "NoLeader", message)
+            Claim::new(QUORUM_HEALTHY, false, Reason::NoLeader, message)
         }
     }
 }
@@ -183,7 +195,7 @@ fn quorum(situation: &Situation<'_>) -> Claim {
 /// Whether clients can use it, also while a server is away.
 fn available(situation: &Situation<'_>, quorum: &Claim) -> Claim {
     if situation.valid.spec.hibernated {
-        return Claim::new(AVAILABLE, false, "Hibernated", HIBERNATED);
+        return Claim::new(AVAILABLE, false, Reason::Hibernated, HIBERNATED);
     }
     let servers = situation.servers;
     let ready = servers
@@ -192,12 +204,12 @@ fn available(situation: &Situation<'_>, quorum: &Claim) -> Claim {
     let ready = ready.count();
     let message = format!("{ready} of {} brokers are ready", servers.len());
     if ready * 2 <= servers.len() {
-        return Claim::new(AVAILABLE, false, "TooFewServers", message);
+        return Claim::new(AVAILABLE, false, Reason::TooFewServers, message);
     }
     if quorum.holds != Some(true) {
         return Claim::new(AVAILABLE, false, quorum.reason, quorum.message.clone());
     }
-    Claim::new(AVAILABLE, true, "Serving", message)
+    Claim::new(AVAILABLE, true, Reason::Serving, message)
 }
 
 /// Kubernetes lets servers share a node if there is no other way, and says nothing about it.
@@ -214,11 +226,11 @@ fn apart(situation: &Situation<'_>) -> Claim {
                  podTemplate.onePerNode forbids sharing",
                 server.name
             );
-            return Claim::new(SERVERS_APART, false, "NodeShared", message);
+            return Claim::new(SERVERS_APART, false, Reason::NodeShared, message);
         }
     }
     let message = "each broker runs on a separate node";
-    Claim::new(SERVERS_APART, true, "Apart", message)
+    Claim::new(SERVERS_APART, true, Reason::Apart, message)
 }
 
 /// Why nodes are not drained, if a server has yet to catch up.
@@ -227,11 +239,11 @@ fn catching_up(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
     let (server, since) = still.min_by_key(|(_, since)| *since)?;
     let (reason, message) = match now.duration_since(*since) <= CATCHING_UP_MAX {
         true => (
-            "CatchingUp",
+            Reason::CatchingUp,
             format!("broker {server} is catching up; node drains are blocked until it is current"),
         ),
         false => (
-            NOT_CATCHING_UP,
+            Reason::NotCatchingUp,
             format!(
                 "broker {server} has been catching up since {since} and blocks node drains: check its log and \
                  /healthz; to proceed anyway, delete the pods on the node being drained"
@@ -251,17 +263,17 @@ fn safe(situation: &Situation<'_>) -> Claim {
             return Claim {
                 type_: SAFE_TO_RESTART,
                 holds: None,
-                reason: "NoAnswer",
+                reason: Reason::NoAnswer,
                 message,
             };
         };
         if !stop_safety.safe {
             let message = format!("broker {}: {}", server.name, roll::blockers(stop_safety));
-            return Claim::new(SAFE_TO_RESTART, false, "InUse", message);
+            return Claim::new(SAFE_TO_RESTART, false, Reason::InUse, message);
         }
     }
     let message = "any one broker can be stopped safely";
-    Claim::new(SAFE_TO_RESTART, true, "Safe", message)
+    Claim::new(SAFE_TO_RESTART, true, Reason::Safe, message)
 }
 
 fn upgrading(situation: &Situation<'_>) -> Claim {
@@ -269,31 +281,36 @@ fn upgrading(situation: &Situation<'_>) -> Claim {
     if situation.valid.spec.update.strategy == UpdateStrategy::Manual && !waiting.is_empty() {
         let message =
             format!("update.strategy is Manual; delete these pods to update them: {waiting}");
-        return Claim::new(UPGRADING, true, "WaitingForPerson", message);
+        return Claim::new(UPGRADING, true, Reason::WaitingForPerson, message);
     }
     match situation.roll {
         // Nobody knows yet whether it is one for servers.
         Decision::Done if !is_seen(situation) => Claim {
             type_: UPGRADING,
             holds: None,
-            reason: "ChangeNotSeen",
+            reason: Reason::ChangeNotSeen,
             message: "waiting for the StatefulSet controller to observe the latest change"
                 .to_owned(),
         },
-        Decision::Done => Claim::new(UPGRADING, false, "UpToDate", "all brokers are up to date"),
+        Decision::Done => Claim::new(
+            UPGRADING,
+            false,
+            Reason::UpToDate,
+            "all brokers are up to date",
+        ),
         Decision::Restart { server } => {
             let message = format!("restarting broker {server}; pending restart: {waiting}");
-            Claim::new(UPGRADING, true, "Restarting", message)
+            Claim::new(UPGRADING, true, Reason::Restarting, message)
         }
         Decision::Later { server } => {
             let message = format!(
                 "broker {server} restarts in the next maintenance window; pending restart: {waiting}"
             );
-            Claim::new(UPGRADING, true, "WaitingForWindow", message)
+            Claim::new(UPGRADING, true, Reason::WaitingForWindow, message)
         }
         Decision::Wait { server, why } => {
             let message = format!("waiting for broker {server}: {why}; pending restart: {waiting}");
-            Claim::new(UPGRADING, true, "Restarting", message)
+            Claim::new(UPGRADING, true, Reason::Restarting, message)
         }
     }
 }
@@ -313,7 +330,7 @@ fn no_image(situation: &Situation<'_>) -> Option<Claim> {
         server.name,
         server.because()
     );
-    is_seen(situation).then(|| Claim::new(STALLED, true, "ImageNotFetched", message))
+    is_seen(situation).then(|| Claim::new(STALLED, true, Reason::ImageNotFetched, message))
 }
 
 /// Brokers whose nodes are down. Only a person can tell whether a node will return.
@@ -327,7 +344,7 @@ fn node_down(servers: &[Server], now: Timestamp) -> Option<Claim> {
     if !others.is_empty() {
         message += &format!("; also affected: {}", others.join(", "));
     }
-    Some(Claim::new(STALLED, true, "NodeNotReady", message))
+    Some(Claim::new(STALLED, true, Reason::NodeNotReady, message))
 }
 
 /// A pod that is rejected, or a broker that keeps running out of memory.
@@ -346,7 +363,7 @@ fn resizing(situation: &Situation<'_>) -> Claim {
             return Claim::new(
                 RESIZING,
                 true,
-                "AddingServers",
+                Reason::AddingServers,
                 "scaling up: adding brokers",
             );
         }
@@ -354,37 +371,37 @@ fn resizing(situation: &Situation<'_>) -> Claim {
             let message = format!(
                 "scaling down broker {server}: its stream replicas are moving to other brokers"
             );
-            return Claim::new(RESIZING, true, "Evacuating", message);
+            return Claim::new(RESIZING, true, Reason::Evacuating, message);
         }
         Next::Remove { server } => {
             let message = format!(
                 "scaling down broker {server}: evacuation is complete, removing it from the cluster"
             );
-            return Claim::new(RESIZING, true, "Removing", message);
+            return Claim::new(RESIZING, true, Reason::Removing, message);
         }
         Next::Wait { server, why } => {
             let message = format!("scaling down broker {server}: {why}");
-            return Claim::new(RESIZING, true, "Evacuating", message);
+            return Claim::new(RESIZING, true, Reason::Evacuating, message);
         }
         Next::Refused { server, why } => {
             let message = format!("cannot scale down broker {server}: {why}");
-            return Claim::new(RESIZING, false, "ScaleDownRefused", message);
+            return Claim::new(RESIZING, false, Reason::ScaleDownRefused, message);
         }
         Next::Nothing => {}
     }
     if let Some(why) = &situation.not_growing {
-        return Claim::new(RESIZING, false, "VolumesNotGrown", why.clone());
+        return Claim::new(RESIZING, false, Reason::VolumesNotGrown, why.clone());
     }
     match situation.growing.is_empty() {
         true => Claim::new(
             RESIZING,
             false,
-            "Settled",
+            Reason::Settled,
             "broker count and volume sizes match the spec",
         ),
         false => {
             let message = format!("expanding PVCs: {}", situation.growing.join(", "));
-            Claim::new(RESIZING, true, "GrowingVolumes", message)
+            Claim::new(RESIZING, true, Reason::GrowingVolumes, message)
         }
     }
 }
@@ -401,7 +418,7 @@ fn config(situation: &Situation<'_>) -> Claim {
             "broker {} has not loaded the current configuration yet",
             server.name
         );
-        return Claim::new(CONFIG_APPLIED, false, "Reloading", message);
+        return Claim::new(CONFIG_APPLIED, false, Reason::Reloading, message);
     }
     let unknown = situation
         .servers
@@ -411,7 +428,7 @@ fn config(situation: &Situation<'_>) -> Claim {
         Some(server) => Claim {
             type_: CONFIG_APPLIED,
             holds: None,
-            reason: "NoAnswer",
+            reason: Reason::NoAnswer,
             message: format!(
                 "broker {} has not reported its configuration hash",
                 server.name
@@ -419,7 +436,7 @@ fn config(situation: &Situation<'_>) -> Claim {
         },
         None => {
             let message = "all brokers have loaded the current configuration";
-            Claim::new(CONFIG_APPLIED, true, "Applied", message)
+            Claim::new(CONFIG_APPLIED, true, Reason::Applied, message)
         }
     }
 }
@@ -457,12 +474,12 @@ fn stalled(
         return missing;
     }
     if let Some(why) = &situation.not_growing {
-        return Claim::new(STALLED, true, "VolumesNotGrown", why.clone());
+        return Claim::new(STALLED, true, Reason::VolumesNotGrown, why.clone());
     }
     if let Some(late) = late(situation, update, now) {
         return late;
     }
-    Claim::new(STALLED, false, "Working", "no manual action required")
+    Claim::new(STALLED, false, Reason::Working, "no manual action required")
 }
 
 /// What takes longer than it may.
@@ -471,14 +488,14 @@ fn late(situation: &Situation<'_>, update: Option<&UpdateStatus>, now: Timestamp
     let (deadline, reason, what) = match (&situation.plan.next, situation.roll) {
         (Next::Wait { server, why }, _) => {
             let what = format!("evacuation of broker {server} exceeded scaleDown.timeout: {why}");
-            (spec.scale_down.timeout, "EvacuationStalled", what)
+            (spec.scale_down.timeout, Reason::EvacuationStalled, what)
         }
         // A person who restarts servers himself takes the time that he needs.
         (_, Decision::Wait { server, why }) if spec.update.strategy == UpdateStrategy::Rolling => {
             let what = format!(
                 "rolling update exceeded update.progressDeadline waiting for broker {server}: {why}"
             );
-            (spec.update.progress_deadline, "RollStalled", what)
+            (spec.update.progress_deadline, Reason::RollStalled, what)
         }
         _ => return None,
     };

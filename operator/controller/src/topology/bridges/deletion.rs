@@ -1,6 +1,6 @@
 //! Deletes a Bridge's consumer and checkpoint. Kubernetes deletes the objects that it owns.
 
-use api::User;
+use api::{Reason, User};
 use kube::ResourceExt as _;
 use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
@@ -23,7 +23,7 @@ impl Reconciliation<'_> {
         let pods = self.owned.pods().await?;
         let mut deadlines = pods.iter().map(|pod| &pod.metadata.deletion_timestamp);
         if deadlines.any(|deadline| deadline.as_ref().is_none_or(|deadline| deadline.0 > now)) {
-            let health = Health::waiting("Deleting", "waiting for the pod to stop");
+            let health = Health::waiting(Reason::Deleting, "waiting for the pod to stop");
             return self.report(&health, None).await;
         }
         self.owned.remove::<User>().await?;
@@ -31,7 +31,7 @@ impl Reconciliation<'_> {
             let message = format!(
                 "cannot delete the consumer and checkpoint: {cause}; to abandon them, remove the finalizer {FINALIZER}"
             );
-            let health = Health::waiting("CleanupFailed", message);
+            let health = Health::waiting(Reason::CleanupFailed, message);
             return self.report(&health, None).await;
         }
         self.set_finalizer(false).await?;
@@ -51,7 +51,7 @@ impl Reconciliation<'_> {
                     "the Account or its Cluster is gone; if the stream was retained, delete its consumer {}",
                     bridge.id().consumer()
                 );
-                self.event(EventType::Warning, "CleanupSkipped", &note)
+                self.event(EventType::Warning, Reason::CleanupSkipped, &note)
                     .await;
             }
             return Ok(());

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use api::Bridge;
 use api::bridge::MONITOR_PORT;
+use api::{Bridge, Reason};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use kube::ResourceExt as _;
@@ -42,20 +42,20 @@ pub async fn observe(
     let is_ready = container(status).is_some_and(|container| container.ready);
     if !is_ready && matches!(error, pages::Error::Request(_)) {
         let message = format!("the pod does not serve its status yet: {error}");
-        return (Health::waiting("Starting", message), None);
+        return (Health::waiting(Reason::Starting, message), None);
     }
     let message = format!(
         "cannot read the pod's status: {error}; NetworkPolicies must admit the operator to port {MONITOR_PORT}"
     );
     // The kubelet's probe passes NetworkPolicies, and for these sources it tells whether messages move.
     if is_ready && bridge.spec.pipeline.source.http.is_none() {
-        return (Health::new(State::Running, "Running", message), None);
+        return (Health::new(State::Running, Reason::Running, message), None);
     }
-    (Health::waiting("StatusUnavailable", message), None)
+    (Health::waiting(Reason::StatusUnavailable, message), None)
 }
 
 fn starting() -> Health {
-    Health::waiting("Starting", "waiting for the pod to start")
+    Health::waiting(Reason::Starting, "waiting for the pod to start")
 }
 
 fn without_pod(deployment: &Deployment) -> Health {
@@ -63,7 +63,7 @@ fn without_pod(deployment: &Deployment) -> Health {
     let mut conditions = status.flat_map(|status| status.conditions.iter().flatten());
     let failure = conditions.find(|it| it.type_ == "ReplicaFailure" && it.status == "True");
     match failure.and_then(|failure| failure.message.as_ref()) {
-        Some(message) => Health::waiting("PodNotCreated", message),
+        Some(message) => Health::waiting(Reason::PodNotCreated, message),
         None => starting(),
     }
 }
@@ -79,7 +79,7 @@ pub fn address(status: &PodStatus) -> Result<IpAddr, Health> {
     if let Some(refused) = conditions.find(|it| it.type_ == "PodScheduled" && it.status == "False")
     {
         let message = refused.message.as_deref().unwrap_or_default();
-        return Err(Health::waiting("Unschedulable", message));
+        return Err(Health::waiting(Reason::Unschedulable, message));
     }
     let container = container(status).ok_or_else(starting)?;
     let state = container.state.clone().unwrap_or_default();
@@ -92,7 +92,7 @@ pub fn address(status: &PodStatus) -> Result<IpAddr, Health> {
     let last = container.last_state.clone().and_then(|it| it.terminated);
     Err(match (reason.as_deref(), state.terminated.or(last)) {
         (Some(reason), _) if reason.contains("Image") => {
-            Health::waiting("ImagePullFailed", message)
+            Health::waiting(Reason::ImagePullFailed, message)
         }
         (_, Some(ended)) => {
             let log = ended.message.unwrap_or_default();
@@ -104,9 +104,11 @@ pub fn address(status: &PodStatus) -> Result<IpAddr, Health> {
                     .last()
                     .unwrap_or("see `kubectl logs --previous`")
             );
-            Health::waiting("PodCrashing", message)
+            Health::waiting(Reason::PodCrashing, message)
         }
-        (Some(reason), _) if reason.ends_with("Error") => Health::waiting("PodCrashing", message),
+        (Some(reason), _) if reason.ends_with("Error") => {
+            Health::waiting(Reason::PodCrashing, message)
+        }
         _ => starting(),
     })
 }

@@ -2,8 +2,8 @@
 
 use std::fmt::Debug;
 
-use api::Bridge;
 use api::bridge::LABEL;
+use api::{Bridge, Reason};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
@@ -142,7 +142,7 @@ impl<'a> Owned<'a> {
             K::kind(&()),
             self.name
         );
-        Health::stalled("Conflict", message)
+        Health::stalled(Reason::Conflict, message)
     }
 
     /// An orphan with the operator's labels for this Bridge is adopted, as after a restore from a backup.

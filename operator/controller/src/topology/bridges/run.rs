@@ -1,7 +1,7 @@
 //! Runs the pod of a Bridge that may run.
 
 use api::status::READY;
-use api::{Account, User};
+use api::{Account, Reason, User};
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use reconcile::bridge::{Health, Reading, State, admit, restrict};
@@ -56,20 +56,20 @@ impl Reconciliation<'_> {
         let cluster = self.topology.world.cluster_of(account);
         let cluster = cluster.map_err(|error| match error {
             NoCluster::NotFound { .. } | NoCluster::None { .. } => {
-                Health::waiting("ClusterNotFound", error)
+                Health::waiting(Reason::ClusterNotFound, error)
             }
-            _ => Health::stalled("ReferenceNotUsable", error),
+            _ => Health::stalled(Reason::ReferenceNotUsable, error),
         })?;
         let id = cluster.id();
         if cluster.is_hibernated {
             let message = format!("Cluster {id} is hibernated");
-            return Err(Health::new(State::Paused, "Hibernated", message));
+            return Err(Health::new(State::Paused, Reason::Hibernated, message));
         }
         if cluster.verifies && self.bridge.spec.client_certificate_secret_name.is_none() {
             let message = format!(
                 "Cluster {id} requires client certificates; set clientCertificateSecretName"
             );
-            return Err(Health::stalled("ClientCertificateRequired", message));
+            return Err(Health::stalled(Reason::ClientCertificateRequired, message));
         }
         Ok(cluster)
     }
@@ -84,7 +84,7 @@ impl Reconciliation<'_> {
             let Some(secret) = self.owned.api::<Secret>().get_opt(name).await? else {
                 let message =
                     format!("Secret {name} does not exist; create it or correct the reference");
-                return Err(Health::waiting("SecretNotFound", message).into());
+                return Err(Health::waiting(Reason::SecretNotFound, message).into());
             };
             if let Some((reason, message)) = crate::topology::lending::refusal(&secret) {
                 return Err(Health::stalled(reason, message).into());
@@ -111,7 +111,9 @@ impl Reconciliation<'_> {
             Some(secret) if !is_users(&secret) => Err(self.owned.taken::<Secret>().into()),
             Some(secret) if observed == user.metadata.generation => Ok(secret),
             _ => Err(user_trouble(user)
-                .unwrap_or_else(|| Health::waiting("Starting", format!("waiting for User {name}")))
+                .unwrap_or_else(|| {
+                    Health::waiting(Reason::Starting, format!("waiting for User {name}"))
+                })
                 .into()),
         }
     }
@@ -132,5 +134,5 @@ fn user_trouble(user: &User) -> Option<Health> {
     let mut conditions = user.status.as_ref()?.sync.conditions.iter();
     let ready = conditions.find(|it| it.type_ == READY && it.status != "True")?;
     let message = format!("User {}: {}", user.name_any(), ready.message);
-    Some(Health::waiting("UserNotReady", message))
+    Some(Health::waiting(Reason::UserNotReady, message))
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::status::{READY, RECONCILING, STALLED};
-use api::{Bridge, BridgeStatus};
+use api::{Bridge, BridgeStatus, Reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::runtime::events::EventType;
@@ -14,7 +14,7 @@ use crate::conditions::{self, Claim};
 /// Between two writes for one generation. Each write causes a reconciliation, and a pod may say something new each time.
 pub const MIN_GAP: Duration = Duration::from_secs(2);
 /// Reasons that need no Event.
-const ROUTINE: [&str; 3] = ["Starting", "Standby", "Deleting"];
+const ROUTINE: [Reason; 3] = [Reason::Starting, Reason::Standby, Reason::Deleting];
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Due {

@@ -96,7 +96,7 @@ fn numbers_are_written_once_a_period_and_reasons_at_once() {
     let due = |health, delivered, second| {
         status::due(&old, &at(&bridge, health, delivered, second), SETTLED)
     };
-    let down = || Health::waiting("SinkUnavailable", "refused");
+    let down = || Health::waiting(api::Reason::SinkUnavailable, "refused");
     assert_eq!(due(Health::running(), 1, 1000), Due::No);
     assert_eq!(due(Health::running(), 2, 110), Due::No);
     assert_eq!(due(Health::running(), 2, 130), Due::Now);

@@ -66,7 +66,7 @@ fn servers_keep_the_certificate_they_have_when_what_is_named_can_not_be_used() {
     found.tls.remove("shop-client");
     let valid = validate(&cluster, &found, IMAGE).expect("servers have one");
     let reason = valid.certificates.problem.as_ref().map(Invalid::reason);
-    assert_eq!(reason, Some("SecretNotFound"));
+    assert_eq!(reason, Some(api::Reason::SecretNotFound));
     let kept = valid.certificates.of(Listener::Client).expect("it is kept");
     assert_eq!(kept.name, "shop-client");
 }

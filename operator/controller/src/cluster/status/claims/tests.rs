@@ -141,7 +141,7 @@ impl World {
         let found = claims(&situation, Some(&update), now);
         let found = found.into_iter().find(|claim| claim.type_ == type_);
         let found = found.expect("every condition is there");
-        (found.holds, found.reason)
+        (found.holds, found.reason.as_str())
     }
 }
 
@@ -192,14 +192,14 @@ const TABLE: &[Row] = &[
         |world| world.servers[1].pod = PodState::Missing,
         READY,
         NO,
-        SERVERS_NOT_READY,
+        "ServersNotReady",
     ),
     (
         "a server is away",
         |world| world.servers[1].pod = PodState::Missing,
         RECONCILING,
         YES,
-        SERVERS_NOT_READY,
+        "ServersNotReady",
     ),
     (
         "a server is away",
@@ -292,7 +292,7 @@ const TABLE: &[Row] = &[
         |world| world.misses_something(3601),
         SAFE_TO_RESTART,
         NO,
-        NOT_CATCHING_UP,
+        "NotCatchingUp",
     ),
     (
         "a full volume",
