@@ -527,12 +527,11 @@ impl Consumers {
 }
 
 impl Consumer {
-    /// How long its progress may wait, if it is ordered. Such a reader detects what a new leader repeats.
+    /// How long its progress may wait, if it is an ordered consumer, push or pull. Such a reader detects what a new leader repeats.
     fn progress_delay_ns(&self) -> Option<i64> {
         let config = self.delivery.config();
         let is_ordered = config.ack_policy == AckPolicy::None
             && (config.mem_storage || config.direct)
-            && config.flow_control
             && config.durable_name.is_empty();
         is_ordered.then_some(match config.direct {
             true => DIRECT_PROGRESS_DELAY_NS,
