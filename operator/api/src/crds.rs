@@ -1,10 +1,10 @@
 //! The custom resource definitions that a Kubernetes cluster needs, generated from the types.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
+    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 use kube::CustomResourceExt;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     Account, Backup, Bridge, Cluster, Consumer, KVBucket, Kind, ObjectStore, Restore,
@@ -69,10 +69,22 @@ fn adapted(mut definition: CustomResourceDefinition) -> CustomResourceDefinition
         let schema = version.schema.as_mut();
         if let Some(schema) = schema.and_then(|schema| schema.open_api_v3_schema.as_mut()) {
             adapt(schema);
+            default_status(schema);
             crate::spelling::add_limit_aliases(&definition.spec.names.kind, schema);
         }
     }
     definition
+}
+
+/// kstatus, which Flux and Helm use, takes a resource without a status for current. With this default it waits for the operator.
+fn default_status(schema: &mut JSONSchemaProps) {
+    if let Some(status) = schema
+        .properties
+        .as_mut()
+        .and_then(|it| it.get_mut("status"))
+    {
+        status.default = Some(JSON(json!({"observedGeneration": -1})));
+    }
 }
 
 /// Brings a generated schema closer to what API servers do best with.

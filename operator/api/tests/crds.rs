@@ -144,3 +144,17 @@ fn the_policy_covers_every_field_that_names_a_secret_an_image_or_a_destination()
     }
     assert!(uncovered.is_empty(), "{uncovered:#?}");
 }
+
+#[test]
+fn no_resource_is_current_before_the_operator_has_seen_it() {
+    for definition in api::crds::definitions() {
+        let version = serde_json::to_value(&definition.spec.versions[0]).unwrap();
+        let status = &version["schema"]["openAPIV3Schema"]["properties"]["status"];
+        assert_eq!(status["default"]["observedGeneration"], -1);
+        assert!(
+            status["required"].is_null(),
+            "{}",
+            definition.spec.names.kind
+        );
+    }
+}

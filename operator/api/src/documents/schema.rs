@@ -54,11 +54,11 @@ pub(super) fn of(kind: &str) -> &'static Value {
 /// Does to a document what the API server does before it evaluates rules: drops the status and null fields, applies
 /// defaults and checks the schema.
 pub(super) fn admit(schema: &Value, mut document: Value) -> Result<Value, Vec<Complaint>> {
+    prune_nulls(&mut document);
+    let mut document = kube::core::cel::apply_defaults(schema, &document);
     if let Some(fields) = document.as_object_mut() {
         fields.remove("status");
     }
-    prune_nulls(&mut document);
-    let document = kube::core::cel::apply_defaults(schema, &document);
     let complaints = check(schema, &document);
     if complaints.is_empty() {
         Ok(document)
