@@ -30,12 +30,13 @@ pub async fn maintenance_window(world: &mut World) -> anyhow::Result<Outcome> {
     }))
     .await?;
     let said = lab.says("Upgrading", "WaitingForWindow").await;
+    lab.ready().await;
     let waiting = lab.brokers().await?;
     ensure!(waiting == before, "{before:?} became {waiting:?}");
     lab.change(json!({"update": {"maintenanceWindows": [window(now - Duration::minutes(1))]}}))
         .await?;
     lab.replaced(&before).await;
-    lab.ready().await;
+    lab.says("Ready", "Ready").await;
     lab.change(json!({"update": null})).await?;
     lab.ready().await;
     Ok(Outcome::Passed(format!(

@@ -82,13 +82,15 @@ fn ready(
     if let Some(full) = full_volume(situation.servers, READY, false) {
         return full;
     }
-    for (claim, wanted) in [
-        (quorum, true),
-        (upgrading, false),
-        (resizing, false),
-        (config, true),
+    // A window can be days away, and the brokers serve meanwhile as the spec asks.
+    let awaits_window = upgrading.reason == Reason::WaitingForWindow;
+    for (claim, expected, needs_restart) in [
+        (quorum, true, false),
+        (upgrading, false, true),
+        (resizing, false, false),
+        (config, true, config.holds == Some(false)),
     ] {
-        if claim.holds != Some(wanted) {
+        if claim.holds != Some(expected) && !(awaits_window && needs_restart) {
             return Claim::new(READY, false, claim.reason, claim.message.clone());
         }
     }
@@ -99,9 +101,13 @@ fn ready(
     if let Some(kept) = kept_certificate(situation, READY, false) {
         return kept;
     }
-    if !situation.route_tls.is_settled() {
-        let routes = situation.route_tls.condition();
+    let routes = situation.route_tls.condition();
+    let is_postponed = awaits_window && routes.reason == Reason::MigrationPending;
+    if !situation.route_tls.is_settled() && !is_postponed {
         return Claim::new(READY, false, routes.reason, routes.message);
+    }
+    if awaits_window {
+        return Claim::new(READY, true, upgrading.reason, upgrading.message.clone());
     }
     Claim::new(
         READY,

@@ -61,6 +61,14 @@ impl World {
         }
     }
 
+    /// With a change that cannot be reloaded.
+    fn awaits_window(&mut self) {
+        self.servers[0].config = ConfigState::Refused;
+        self.roll = Decision::Later {
+            server: "shop-0".to_owned(),
+        };
+    }
+
     fn stop_safety(&mut self, server: usize) -> &mut StopSafety {
         let stop_safety = self.servers[server].stop_safety.as_mut();
         stop_safety.expect("it is known")
@@ -164,6 +172,37 @@ const NO: Option<bool> = Some(false);
 const TABLE: &[Row] = &[
     ("in order", |_| {}, READY, YES, "Ready"),
     ("in order", |_| {}, RECONCILING, NO, "Done"),
+    (
+        "outside its window",
+        World::awaits_window,
+        READY,
+        YES,
+        "WaitingForWindow",
+    ),
+    (
+        "outside its window",
+        World::awaits_window,
+        RECONCILING,
+        NO,
+        "Done",
+    ),
+    (
+        "outside its window",
+        World::awaits_window,
+        UPGRADING,
+        YES,
+        "WaitingForWindow",
+    ),
+    (
+        "outside its window, with a broker down",
+        |world| {
+            world.awaits_window();
+            world.servers[1].pod = PodState::Down;
+        },
+        READY,
+        NO,
+        "ServersNotReady",
+    ),
     ("in order", |_| {}, STALLED, NO, "Working"),
     ("in order", |_| {}, SAFE_TO_RESTART, YES, "Safe"),
     (
