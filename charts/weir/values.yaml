@@ -40,7 +40,7 @@ watchNamespaces: []
 # set it to the original ID.
 installation: ""
 
-# Maximum concurrent reconciliations per kind.
+# Maximum concurrent reconciliations per kind, for each namespace and Cluster. All namespaces of a Cluster get four times as many.
 concurrency: 8
 # Log filter of the operator, such as `debug` or `info,kube=debug`.
 logLevel: info

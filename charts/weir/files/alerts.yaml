@@ -292,6 +292,15 @@ groups:
           summary: ScheduledBackup {{ $labels.backup_namespace }}/{{ $labels.scheduled_backup }} has no recent backup that is known to restore
           description: Restoring its backups fails or does not finish. Check the conditions of its latest Backup.
           runbook_url: docs/on-call/troubleshooting.md#weirbackupunverified
+      # A failed Backup stays as a record; WeirBackupOverdue covers it.
+      - alert: WeirResourceStalled
+        expr: max by (kind, resource_namespace, reason) (weir_operator_stalled_resources{kind!="Backup"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.kind }} resources in {{ $labels.resource_namespace }} are Stalled: {{ $labels.reason }}'
+          description: They wait for a manual action, such as an approval. kubectl weir status names them.
+          runbook_url: docs/on-call/troubleshooting.md#weirresourcestalled
       - alert: WeirReconciliationsFail
         expr: |
           sum by (kind) (increase(weir_operator_reconciliations_total{result="error"}[15m])) > 10

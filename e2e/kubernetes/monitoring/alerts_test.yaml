@@ -155,6 +155,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="WeirOperatorAbsent"}', value: 1}
           - {labels: '{alertname="WeirReconciliationsFail", kind="Stream"}', value: 1}
+  - name: resources that stay Stalled
+    interval: 1m
+    input_series:
+      - {series: 'weir_operator_stalled_resources{kind="Stream", resource_namespace="shop", reason="ApprovalNeeded"}', values: "1x20"}
+      - {series: 'weir_operator_stalled_resources{kind="Consumer", resource_namespace="shop", reason="Conflict"}', values: "1x2 stale"}
+      - {series: 'weir_operator_stalled_resources{kind="Backup", resource_namespace="shop", reason="JobFailed"}', values: "1x20"}
+    promql_expr_test:
+      - expr: 'count by (kind) (ALERTS{alertstate="firing", alertname="WeirResourceStalled"})'
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{kind="Stream"}', value: 1}
   - name: dead letters that wait for a blocked target, and those that were dropped
     interval: 1m
     input_series:

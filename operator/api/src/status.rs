@@ -118,3 +118,40 @@ impl SyncStatus {
             .any(|found| found.type_ == condition && found.status == "True")
     }
 }
+
+/// The part of the status that all eleven kinds have.
+pub trait Reported {
+    fn observed_generation(&self) -> Option<i64>;
+
+    fn conditions(&self) -> &[Condition];
+
+    fn true_condition(&self, type_: &str) -> Option<&Condition> {
+        self.conditions()
+            .iter()
+            .find(|it| it.type_ == type_ && it.status == "True")
+    }
+}
+
+macro_rules! reported {
+    ($($kind:ident $(.$part:ident)?),+) => {
+        $(impl Reported for crate::$kind {
+            fn observed_generation(&self) -> Option<i64> {
+                self.status.as_ref()?$(.$part)?.observed_generation
+            }
+
+            fn conditions(&self) -> &[Condition] {
+                self.status.as_ref().map_or(&[], |status| &status$(.$part)?.conditions)
+            }
+        })+
+    };
+}
+
+reported!(
+    Account.sync,
+    User.sync,
+    Stream.sync,
+    KVBucket.sync,
+    ObjectStore.sync,
+    Consumer.sync
+);
+reported!(Cluster, Bridge, Backup, ScheduledBackup, Restore);

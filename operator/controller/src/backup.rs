@@ -27,15 +27,15 @@ use futures::future::BoxFuture;
 use k8s_openapi::api::batch::v1::Job;
 use kube::Resource;
 use kube::core::{DeserializeGuard, NamespaceResourceScope, PartialObjectMeta};
-use kube::runtime::controller::Action;
 use kube::runtime::{Controller, watcher};
 use serde::de::DeserializeOwned;
 
 use crate::context::{Context, MANAGER, Scope};
-use crate::drive::drive;
+use crate::drive::{Driven, by_namespace, drive};
 use crate::misread;
 use crate::secrets::MANAGED_BY;
 use crate::stop::Stop;
+use crate::workers::Action;
 
 pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
     let mut all = Vec::new();
@@ -90,7 +90,7 @@ fn controller<K: Kind, Child: Kind>(scope: &Scope) -> Controller<DeserializeGuar
         .owns(scope.api::<PartialObjectMeta<Child>>(), ours)
 }
 
-fn start<K: Kind, F: Future<Output = kube::Result<Action>> + Send + 'static>(
+fn start<K: Kind + Driven, F: Future<Output = kube::Result<Action>> + Send + 'static>(
     controller: Controller<DeserializeGuard<K>>,
     context: &Arc<Context>,
     stop: &Stop,
@@ -105,5 +105,12 @@ fn start<K: Kind, F: Future<Output = kube::Result<Action>> + Send + 'static>(
         }
         Ok(Action::await_change())
     };
-    drive(controller, Arc::clone(context), stop.clone(), guarded).boxed()
+    drive(
+        controller,
+        Arc::clone(context),
+        stop.clone(),
+        by_namespace,
+        guarded,
+    )
+    .boxed()
 }

@@ -65,16 +65,16 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::core::{DeserializeGuard, PartialObjectMeta};
-use kube::runtime::controller::Action;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::{Controller, watcher};
 use reconcile::pages;
 
 use crate::context::{Context, Scope};
-use crate::drive::drive;
+use crate::drive::{by_namespace, drive};
 use crate::explain::chain;
 use crate::misread;
 use crate::stop::Stop;
+use crate::workers::Action;
 use crate::{conditions, difference, names};
 
 use act::Acts;
@@ -125,6 +125,7 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
             controller(scope),
             Arc::clone(context),
             stop.clone(),
+            |cluster| format!("{}/{}", by_namespace(cluster), cluster.name_any()),
             reconcile,
         );
         Box::pin(driven) as BoxFuture<'static, ()>

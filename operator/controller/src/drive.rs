@@ -1,86 +1,158 @@
-//! Runs one controller: what all kinds have in common.
+//! Runs the controller of one kind, with what all kinds have in common: workers, deadline, backoff and metrics.
 
+use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::fmt::Debug;
-use std::future::Future;
+use std::future::ready;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use api::Reason;
+use api::status::{Reported, STALLED};
 use futures::StreamExt;
-use kube::Resource;
-use kube::runtime::Controller;
-use kube::runtime::controller::{self, Action};
-use kube::runtime::reflector::ObjectRef;
+use kube::core::DeserializeGuard;
+use kube::runtime::reflector::{ObjectRef, Store};
+use kube::runtime::{Controller, controller};
+use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 
 use crate::backoff::Backoff;
 use crate::context::Context;
 use crate::explain::chain;
 use crate::stop::Stop;
+use crate::workers::{self, Action, Lane};
 
-/// Changes of one object that come together are looked at once.
+/// Changes of one object within this time cause one reconciliation.
 const DEBOUNCE: Duration = Duration::from_millis(100);
+/// A reconciliation that takes longer is cancelled and retried. Each of its requests has a much shorter timeout.
+const DEADLINE: Duration = Duration::from_secs(300);
+const STALLED_COUNT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Reconciles the objects of a controller until told to stop; those that are being reconciled then
-/// are finished. An object that fails is tried again after a wait that doubles.
-pub async fn drive<K, E, F>(
-    controller: Controller<K>,
+/// One of Weir's kinds.
+pub trait Driven:
+    Resource<DynamicType = ()> + Reported + Clone + DeserializeOwned + Debug + Send + Sync + 'static
+{
+}
+
+impl<K> Driven for K where
+    K: Resource<DynamicType = ()>
+        + Reported
+        + Clone
+        + DeserializeOwned
+        + Debug
+        + Send
+        + Sync
+        + 'static
+{
+}
+
+/// The [group](Lane::group) of a kind whose namespaces share nothing.
+pub fn by_namespace(object: &impl Resource) -> String {
+    object.namespace().unwrap_or_default()
+}
+
+/// Reconciles objects until `stop`, and then finishes those in progress. kube's controller only watches: its own workers
+/// are shared by all objects, so a few unreachable servers would occupy them.
+pub async fn drive<K: Driven, E, F>(
+    controller: Controller<DeserializeGuard<K>>,
     context: Arc<Context>,
     stop: Stop,
-    reconcile: impl Fn(Arc<K>, Arc<Context>) -> F + Clone + Send + Sync + 'static,
+    group: impl Fn(&K) -> String,
+    reconcile: impl Fn(Arc<DeserializeGuard<K>>, Arc<Context>) -> F,
 ) where
-    K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug + Send + Sync + 'static,
-    E: std::error::Error + Send + Sync + 'static,
+    E: std::error::Error + Send + 'static,
     F: Future<Output = Result<Action, E>> + Send + 'static,
 {
-    let kind = K::kind(&()).into_owned();
-    let backoff: Arc<Backoff<ObjectRef<K>>> = Arc::new(Backoff::default());
-    let config = controller::Config::default()
-        .debounce(DEBOUNCE)
-        .concurrency(context.concurrency);
-    let measured = {
-        let (kind, backoff) = (kind.clone(), Arc::clone(&backoff));
-        move |object: Arc<K>, context: Arc<Context>| {
-            let (kind, backoff) = (kind.clone(), Arc::clone(&backoff));
-            let reconcile = reconcile.clone();
-            async move {
-                let started = Instant::now();
-                let reference = ObjectRef::from_obj(object.as_ref());
-                let outcome = reconcile(object, Arc::clone(&context)).await;
-                let result = if outcome.is_ok() { "ok" } else { "error" };
-                context.metrics.reconciled(&kind, result, started.elapsed());
-                if outcome.is_ok() {
-                    backoff.forget(&reference);
-                }
-                outcome
-            }
-        }
-    };
-    let on_error = {
-        let backoff = Arc::clone(&backoff);
-        move |object: Arc<K>, error: &E, _: Arc<Context>| {
-            let reference = ObjectRef::from_obj(object.as_ref());
-            let wait = backoff.failed(reference.clone());
-            tracing::warn!(object = %reference, error = %chain(error), wait_s = wait.as_secs(), "reconciliation failed");
-            Action::requeue(wait)
-        }
-    };
-    controller
-        .with_config(config)
+    let (kind, store) = (K::kind(&()), controller.store());
+    let backoff = Arc::new(Backoff::default());
+    let requests = controller
+        .with_config(controller::Config::default().debounce(DEBOUNCE))
         .graceful_shutdown_on(stop.wait())
-        .run(measured, on_error, Arc::clone(&context))
-        .for_each(|outcome| {
-            match outcome {
-                Ok(_) | Err(controller::Error::ReconcilerFailed(..)) => {}
-                // It was deleted while it waited for its turn.
-                Err(controller::Error::ObjectNotFound(reference)) => {
-                    backoff.forget(&reference.into_kind_unchecked(()));
-                }
+        .run(
+            |_, _| ready(Ok::<_, Infallible>(controller::Action::await_change())),
+            |_, _, _| controller::Action::await_change(),
+            Arc::new(()),
+        )
+        .filter_map(|outcome| {
+            ready(match outcome {
+                Ok((reference, _)) => Some(reference),
+                Err(controller::Error::ObjectNotFound(_)) => None,
                 Err(error) => {
                     context.metrics.watch_failed(&kind);
-                    tracing::warn!(kind, error = %chain(&error), "watch failed; retrying");
+                    tracing::warn!(%kind, error = %chain(&error), "watch failed; retrying");
+                    None
                 }
+            })
+        });
+    let classify = |reference: &ObjectRef<DeserializeGuard<K>>| {
+        let found = store.get(reference);
+        let object = found.as_ref().and_then(|it| it.0.as_ref().ok());
+        let lane = Lane {
+            group: object.map(&group).unwrap_or_default(),
+            namespace: reference.namespace.clone().unwrap_or_default(),
+        };
+        // A deletion is a new generation too.
+        (
+            lane,
+            object.is_some_and(|it| it.observed_generation() != it.meta().generation),
+        )
+    };
+    let work = |reference: ObjectRef<DeserializeGuard<K>>| {
+        let reconciliation = store
+            .get(&reference)
+            .map(|it| Box::pin(reconcile(it, Arc::clone(&context))));
+        let (context, backoff) = (Arc::clone(&context), Arc::clone(&backoff));
+        async move {
+            let outcome = match reconciliation {
+                Some(reconciliation) => measured(&context, &K::kind(&()), reconciliation).await,
+                None => Ok(Action::await_change()),
+            };
+            outcome.inspect(|_| backoff.forget(&reference)).unwrap_or_else(|error| {
+                let wait = backoff.failed(reference.clone());
+                tracing::warn!(object = %reference, error, wait_s = wait.as_secs(), "reconciliation failed");
+                Action::requeue(wait)
+            })
+        }
+    };
+    tokio::select! {
+        () = workers::run(requests, context.concurrency, classify, work) => {}
+        () = count_stalled(&store, &context) => {}
+    }
+}
+
+async fn measured<E: std::error::Error + 'static>(
+    context: &Context,
+    kind: &str,
+    reconciliation: impl Future<Output = Result<Action, E>>,
+) -> Result<Action, String> {
+    let running = context.metrics.reconciling(kind);
+    let outcome = match tokio::time::timeout(DEADLINE, reconciliation).await {
+        Ok(outcome) => outcome.map_err(|error| chain(&error)),
+        Err(_) => Err(format!("not finished after {DEADLINE:?}")),
+    };
+    running.finish(if outcome.is_ok() { "ok" } else { "error" });
+    outcome
+}
+
+/// Keeps the metric of Stalled resources current, and never returns.
+async fn count_stalled<K: Driven>(store: &Store<DeserializeGuard<K>>, context: &Context) {
+    let mut counts: BTreeMap<(String, String), i64> = BTreeMap::new();
+    loop {
+        counts.retain(|_, count| std::mem::take(count) > 0);
+        for object in store.state() {
+            let reason = match &object.0 {
+                Ok(object) => object.true_condition(STALLED).map(|it| it.reason.clone()),
+                Err(_) => Some(Reason::NotUnderstood.to_string()),
+            };
+            if let Some(reason) = reason {
+                *counts.entry((by_namespace(&*object), reason)).or_default() += 1;
             }
-            std::future::ready(())
-        })
-        .await;
+        }
+        for ((namespace, reason), count) in &counts {
+            context
+                .metrics
+                .set_stalled([&K::kind(&()), namespace, reason], *count);
+        }
+        tokio::time::sleep(STALLED_COUNT_INTERVAL).await;
+    }
 }

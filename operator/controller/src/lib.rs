@@ -4,7 +4,8 @@
 //! - [`options`]: the command line.
 //! - [`manager`]: the life of the program: pages, leadership, one controller for each kind, the end.
 //! - [`election`]: one of several replicas works, by a Lease.
-//! - [`drive`]: what the controllers of all kinds have in common: backoff, limits, metrics, logs.
+//! - `drive`: what the controllers of all kinds have in common: backoff, deadline, metrics, logs. Its `workers` keep
+//!   Clusters and namespaces from delaying each other.
 //! - [`context`]: what every controller is given.
 //! - [`cluster`]: brokers: their pods, configuration, volumes, and how they change.
 //! - [`backup`]: Backups, ScheduledBackups and Restores, and the program of their Jobs.
@@ -22,7 +23,7 @@ pub mod cluster;
 mod conditions;
 pub mod context;
 mod difference;
-pub mod drive;
+mod drive;
 pub mod election;
 pub mod explain;
 mod finalizer;
@@ -40,3 +41,4 @@ mod quantity;
 pub mod secrets;
 pub mod stop;
 pub mod topology;
+mod workers;

@@ -1,21 +1,28 @@
 //! What the operator tells Prometheus about itself.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::Instant;
 
+use parking_lot::Mutex;
 use prometheus::{
-    Encoder, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
-    TextEncoder,
+    Encoder, Gauge, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts,
+    Registry, TextEncoder,
 };
 
 /// Seconds. A reconciliation asks brokers and the API server a few things.
 const DURATIONS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0];
 
-/// All metrics. Each Bridge has one series and each ScheduledBackup four; the number of the others is fixed.
+/// All metrics. Each Bridge has one series and each ScheduledBackup four. Stalled resources have one for each kind,
+/// namespace and reason. The number of the others is fixed.
 pub struct Metrics {
     registry: Registry,
     leader: IntGauge,
     reconciliations: IntCounterVec,
     durations: HistogramVec,
+    longest: Gauge,
+    /// How many reconciliations in progress have started at each time.
+    running: Mutex<BTreeMap<Instant, usize>>,
+    stalled: IntGaugeVec,
     watch_errors: IntCounterVec,
     bridges: IntGaugeVec,
     /// In the order of the fields of [`BackupTimes`].
@@ -29,6 +36,35 @@ pub struct BackupTimes {
     pub overdue_s: Option<i64>,
     pub verified_s: Option<i64>,
     pub verification_overdue_s: Option<i64>,
+}
+
+/// A reconciliation in progress.
+pub struct Running<'a> {
+    metrics: &'a Metrics,
+    kind: &'a str,
+    started: Instant,
+}
+
+impl Running<'_> {
+    pub fn finish(self, result: &str) {
+        let Running {
+            metrics,
+            kind,
+            started,
+        } = self;
+        metrics
+            .reconciliations
+            .with_label_values(&[kind, result])
+            .inc();
+        metrics
+            .durations
+            .with_label_values(&[kind])
+            .observe(started.elapsed().as_secs_f64());
+        let mut running = metrics.running.lock();
+        if let Some(count) = running.remove(&started).filter(|count| *count > 1) {
+            running.insert(started, count - 1);
+        }
+    }
 }
 
 impl Metrics {
@@ -55,6 +91,19 @@ impl Metrics {
             .buckets(DURATIONS.to_vec()),
             &["kind"],
         )?;
+        let longest = Gauge::new(
+            "weir_operator_longest_running_reconciliation_seconds",
+            "Age of the oldest reconciliation in progress, or 0",
+        )?;
+        registry.register(Box::new(longest.clone()))?;
+        let stalled = IntGaugeVec::new(
+            Opts::new(
+                "weir_operator_stalled_resources",
+                "Resources that wait for a manual action",
+            ),
+            &["kind", "resource_namespace", "reason"],
+        )?;
+        registry.register(Box::new(stalled.clone()))?;
         let watch_errors = IntCounterVec::new(
             Opts::new(
                 "weir_operator_watch_errors_total",
@@ -111,6 +160,9 @@ impl Metrics {
             leader,
             reconciliations,
             durations,
+            longest,
+            running: Mutex::default(),
+            stalled,
             watch_errors,
             bridges,
             backups,
@@ -121,14 +173,22 @@ impl Metrics {
         self.leader.set(i64::from(leads));
     }
 
-    /// A reconciliation ended.
-    pub fn reconciled(&self, kind: &str, result: &str, took: Duration) {
-        self.reconciliations
-            .with_label_values(&[kind, result])
-            .inc();
-        self.durations
-            .with_label_values(&[kind])
-            .observe(took.as_secs_f64());
+    pub fn reconciling<'a>(&'a self, kind: &'a str) -> Running<'a> {
+        let started = Instant::now();
+        *self.running.lock().entry(started).or_default() += 1;
+        Running {
+            metrics: self,
+            kind,
+            started,
+        }
+    }
+
+    /// A count of 0 removes the series.
+    pub fn set_stalled(&self, labels: [&str; 3], count: i64) {
+        match count {
+            0 => drop(self.stalled.remove_label_values(&labels)),
+            _ => self.stalled.with_label_values(&labels).set(count),
+        }
     }
 
     /// `None` for a Bridge that is not expected to run.
@@ -164,6 +224,8 @@ impl Metrics {
     /// # Errors
     /// Those of the encoder.
     pub fn render(&self) -> prometheus::Result<Vec<u8>> {
+        let oldest = self.running.lock().keys().next().map(Instant::elapsed);
+        self.longest.set(oldest.unwrap_or_default().as_secs_f64());
         let mut text = Vec::new();
         TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
         Ok(text)
@@ -178,13 +240,16 @@ mod tests {
     fn what_happened_is_rendered() {
         let metrics = Metrics::new().expect("names differ");
         metrics.set_leader(true);
-        metrics.reconciled("Cluster", "ok", Duration::from_millis(20));
+        metrics.reconciling("Cluster").finish("ok");
+        metrics.set_stalled(["Stream", "shop", "Conflict"], 2);
         metrics.watch_failed("Cluster");
         let text = String::from_utf8(metrics.render().expect("it encodes")).expect("it is text");
         for line in [
             "weir_operator_leader 1",
             "weir_operator_reconciliations_total{kind=\"Cluster\",result=\"ok\"} 1",
-            "weir_operator_reconciliation_duration_seconds_bucket{kind=\"Cluster\",le=\"0.025\"} 1",
+            "weir_operator_reconciliation_duration_seconds_bucket{kind=\"Cluster\",le=\"+Inf\"} 1",
+            "weir_operator_longest_running_reconciliation_seconds 0",
+            "weir_operator_stalled_resources{kind=\"Stream\",reason=\"Conflict\",resource_namespace=\"shop\"} 2",
             "weir_operator_watch_errors_total{kind=\"Cluster\"} 1",
         ] {
             assert!(text.lines().any(|found| found == line), "{line} in\n{text}");

@@ -263,10 +263,12 @@ impl Run<'_> {
             let reconcile = move |object: Arc<DeserializeGuard<K>>, _: Arc<Context>| {
                 object::reconcile(Arc::clone(&topology), object)
             };
+            let topology = Arc::clone(self.topology);
             let driven = drive(
                 controller,
                 Arc::clone(self.context),
                 self.stop.clone(),
+                move |object| topology.world.group_of(object).unwrap_or_default(),
                 reconcile,
             );
             self.topology.world.unread.count(store, driven.boxed())

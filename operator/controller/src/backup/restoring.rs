@@ -8,7 +8,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
-use kube::runtime::controller::Action;
 use serde_json::json;
 
 use super::job::{self, Files, Stage};
@@ -18,6 +17,7 @@ use super::run::{self, Halt};
 use super::target::{Target, clusters, not_found};
 use crate::context::Context;
 use crate::topology::clusters::ClusterView;
+use crate::workers::Action;
 
 pub async fn reconcile(restore: Restore, context: Arc<Context>) -> kube::Result<Action> {
     let mut status = restore.status.clone().unwrap_or_default();

@@ -8,7 +8,6 @@ use api::status::{READY, RECONCILING, STALLED};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
-use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Api, ResourceExt as _};
 use serde::Serialize;
@@ -18,6 +17,7 @@ use super::Kind;
 use super::plan::Report;
 use crate::conditions::{self, Claim};
 use crate::context::{Context, MANAGER};
+use crate::workers::Action;
 
 /// Pods, Accounts, Users and Secrets are not watched.
 const POLL: Duration = Duration::from_secs(5);

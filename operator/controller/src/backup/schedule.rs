@@ -12,7 +12,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::core::DeserializeGuard;
-use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::runtime::reflector::Store;
 use kube::{Resource as _, ResourceExt as _};
@@ -26,6 +25,7 @@ use crate::explain::chain;
 use crate::metrics::BackupTimes;
 use crate::secrets::{MANAGED_BY, is_missing};
 use crate::stop::Stop;
+use crate::workers::Action;
 
 /// On Backups: the UID of their ScheduledBackup.
 const SCHEDULE_LABEL: &str = "weir.dev/schedule";

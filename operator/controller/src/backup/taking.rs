@@ -6,7 +6,6 @@ use api::backup::{JobSettings, Phase, RunStatus};
 use api::{Backup, Reason};
 use kube::Resource as _;
 use kube::ResourceExt as _;
-use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 
 use super::job::{self, Stage};
@@ -15,6 +14,7 @@ use super::plan::Work;
 use super::run::{self, Halt};
 use super::target::Target;
 use crate::context::Context;
+use crate::workers::Action;
 
 const EXCLUDED_ACCOUNTS_MAX: usize = 100;
 

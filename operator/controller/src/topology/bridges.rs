@@ -23,7 +23,6 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::{Patch, PatchParams};
 use kube::core::DeserializeGuard;
-use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::{Controller, watcher};
@@ -41,6 +40,7 @@ use crate::explain::chain;
 use crate::finalizer::FINALIZER;
 use crate::misread;
 use crate::secrets::is_missing;
+use crate::workers::Action;
 use owned::Owned;
 
 /// How often a Bridge is looked at although nothing happened: pods and Secrets do not announce everything.
@@ -108,7 +108,12 @@ fn controller(run: &Run<'_>, scope: &Scope) -> BoxFuture<'static, ()> {
         reconcile(Arc::clone(&topology), object, counted.len())
     };
     let context = Arc::clone(run.context);
-    drive(controller, context, run.stop.clone(), reconcile).boxed()
+    let topology = Arc::clone(run.topology);
+    let group = move |bridge: &Bridge| {
+        let account = account_id(bridge.namespace_or_default(), &bridge.spec.account_ref);
+        topology.world.host_of(&account).unwrap_or_default()
+    };
+    drive(controller, context, run.stop.clone(), group, reconcile).boxed()
 }
 
 async fn reconcile(

@@ -1,19 +1,19 @@
 //! Runs [`reconcile::Reconciler::enforce`] on every Cluster. It covers what no object's reconciliation can: Users that
 //! disappeared without their finalizer, namespaces that are no longer allowed, and accounts that outlived their resource.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::Reason;
 use futures::{Stream, StreamExt, stream};
 use kube::runtime::events::EventType;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::Topology;
 use super::clusters::ClusterView;
 use super::tenancy::Tenancy;
 use crate::stop::Stop;
+use crate::workers::{self, Action, Lane};
 
 /// Time between passes when nothing changes, and after a pass that failed.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -21,31 +21,40 @@ const RETRY: Duration = Duration::from_secs(5);
 /// Lets the stores see a change, and changes that come together share a pass.
 const DEBOUNCE: Duration = Duration::from_secs(1);
 const MAX_CHANGES_PER_PASS: usize = 4096;
-const MAX_CONCURRENT_CLUSTERS: usize = 16;
 
-/// Runs a pass at the start, after changes, and periodically.
+/// Runs a pass on each Cluster at the start, after changes, and periodically.
 pub async fn run(topology: Arc<Topology>, changes: impl Stream<Item = ()>, stop: Stop) {
-    let passes = async {
-        let mut changes = pin!(changes.ready_chunks(MAX_CHANGES_PER_PASS));
-        topology.world.ready().await;
-        loop {
-            let clusters: Vec<ClusterView> = topology.world.clusters().collect();
-            let passes = stream::iter(clusters).map(|cluster| enforce(&topology, cluster));
-            let done: Vec<bool> = passes
-                .buffer_unordered(MAX_CONCURRENT_CLUSTERS)
-                .collect()
-                .await;
-            let pause = if done.contains(&false) {
-                RETRY
-            } else {
-                INTERVAL
+    let requests = stream::once(topology.world.ready())
+        .chain(changes)
+        .ready_chunks(MAX_CHANGES_PER_PASS)
+        .then(|_| sleep(DEBOUNCE))
+        .flat_map(|()| {
+            stream::iter(Vec::from_iter(
+                topology.world.clusters().map(|it| (it.namespace, it.name)),
+            ))
+        });
+    let classify = |(namespace, name): &(String, String)| {
+        let lane = Lane {
+            group: format!("{namespace}/{name}"),
+            namespace: namespace.clone(),
+        };
+        (lane, false)
+    };
+    let pass = |(namespace, name): (String, String)| {
+        let topology = Arc::clone(&topology);
+        async move {
+            let Some(cluster) = topology.world.cluster(&namespace, &name) else {
+                return Action::await_change();
             };
-            timeout(pause, changes.next()).await.ok();
-            sleep(DEBOUNCE).await;
+            Action::requeue(if enforce(&topology, cluster).await {
+                INTERVAL
+            } else {
+                RETRY
+            })
         }
     };
     tokio::select! {
-        () = passes => {}
+        () = workers::run(requests, 1, classify, pass) => {}
         () = stop.wait() => {}
     }
 }

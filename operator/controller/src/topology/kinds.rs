@@ -1,38 +1,83 @@
 //! What the controllers of all six kinds need to know about each.
 
-use std::fmt::Debug;
-
-use api::{Account, Consumer, KVBucket, Kind, ObjectStore, Resource, Stream, User};
+use api::{
+    Account, AccountRef, Consumer, KVBucket, Kind, ObjectStore, Resource, ResourceId, Stream, User,
+};
+use kube::ResourceExt;
 use kube::core::NamespaceResourceScope;
+use reconcile::account_id;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+
+use crate::drive::Driven;
+
+/// What an object belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Parent {
+    /// An Account, which is its own parent; or the Stream of a Consumer that names no account.
+    Resource(ResourceId),
+    /// Servers that no Cluster describes.
+    Connection,
+}
 
 /// A kind whose objects are brought to brokers.
-pub trait Topological:
-    kube::Resource<DynamicType = (), Scope = NamespaceResourceScope>
-    + Clone
-    + Debug
-    + DeserializeOwned
-    + Serialize
-    + Send
-    + Sync
-    + 'static
-{
+pub trait Topological: Driven + kube::Resource<Scope = NamespaceResourceScope> + Serialize {
     const KIND: Kind;
 
     fn into_resource(self) -> Resource;
+
+    /// Does not copy the object, so it can be asked of all of them.
+    fn parent(&self) -> Parent;
+
+    fn resource_id(&self) -> ResourceId {
+        ResourceId {
+            kind: Self::KIND,
+            namespace: self.namespace().unwrap_or_default(),
+            name: self.name_any(),
+        }
+    }
+}
+
+fn of_account(object: &impl ResourceExt, account: Option<&AccountRef>) -> Parent {
+    let namespace = object.namespace().unwrap_or_default();
+    account.map_or(Parent::Connection, |it| {
+        Parent::Resource(account_id(&namespace, it))
+    })
+}
+
+fn of_consumer(consumer: &Consumer) -> Parent {
+    let spec = &consumer.spec;
+    match (&spec.account_ref, &spec.connection, &spec.stream_ref) {
+        (None, None, Some(stream)) => Parent::Resource(ResourceId {
+            kind: Kind::Stream,
+            namespace: consumer.namespace().unwrap_or_default(),
+            name: stream.name.clone(),
+        }),
+        (account, ..) => of_account(consumer, account.as_ref()),
+    }
 }
 
 macro_rules! topological {
-    ($($kind:ident),+) => {
+    ($($kind:ident: |$it:ident| $parent:expr;)+) => {
         $(impl Topological for $kind {
             const KIND: Kind = Kind::$kind;
 
             fn into_resource(self) -> Resource {
                 Resource::$kind(Box::new(self))
             }
+
+            fn parent(&self) -> Parent {
+                let $it = self;
+                $parent
+            }
         })+
     };
 }
 
-topological!(Account, User, Stream, KVBucket, ObjectStore, Consumer);
+topological! {
+    Account: |it| Parent::Resource(it.resource_id());
+    User: |it| of_account(it, Some(&it.spec.account_ref));
+    Stream: |it| of_account(it, it.spec.account_ref.as_ref());
+    KVBucket: |it| of_account(it, it.spec.account_ref.as_ref());
+    ObjectStore: |it| of_account(it, it.spec.account_ref.as_ref());
+    Consumer: |it| of_consumer(it);
+}

@@ -8,7 +8,6 @@ use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use kube::core::DeserializeGuard;
-use kube::runtime::controller::Action;
 use reconcile::{Entry, KeyStore, Obstacle, Outcome, OwnerId, Status, held_up};
 use serde_json::{Value, json};
 
@@ -23,6 +22,7 @@ use crate::context::MANAGER;
 use crate::finalizer::FINALIZER;
 use crate::misread;
 use crate::secrets::{Secrets, Surroundings, is_missing};
+use crate::workers::Action;
 
 /// How often servers are compared with resources although nothing happened.
 const RESYNC: Duration = Duration::from_secs(60);

@@ -80,7 +80,7 @@ async fn reconcile<K: Topological>(
     topology: &Arc<Topology>,
     kubernetes: &Kubernetes,
     path: &str,
-) -> Result<kube::runtime::controller::Action, Error> {
+) -> Result<crate::workers::Action, Error> {
     let object = kubernetes.get(path).expect("it exists");
     let object = serde_json::from_value(object).expect("an object");
     object::reconcile::<K>(Arc::clone(topology), Arc::new(object)).await

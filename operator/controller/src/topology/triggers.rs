@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api::{Account, AccountRef, Consumer, ResourceId, Stream, status};
+use api::{Account, Consumer, ResourceId, Stream, status};
 use futures::StreamExt;
 use futures::stream::{self, Stream as FutureStream};
 use kube::core::DeserializeGuard;
@@ -14,7 +14,7 @@ use reconcile::account_id;
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
-use super::kinds::Topological;
+use super::kinds::{Parent, Topological};
 use super::world::Guarded;
 
 /// What was of interest about objects when they were seen last. As large as the number of objects.
@@ -62,9 +62,7 @@ pub fn concerned<K: Topological>(
 
 /// Whether an object belongs to an account.
 pub fn is_of_account<K: Topological>(object: &K, account: &ResourceId) -> bool {
-    let resource = object.clone().into_resource();
-    let belongs = |points: &AccountRef| account_id(&resource.id().namespace, points) == *account;
-    resource.target().0.is_some_and(belongs)
+    matches!(object.parent(), Parent::Resource(parent) if parent == *account)
 }
 
 /// Whether an Account may import from another one, or wait for its share of their quota.

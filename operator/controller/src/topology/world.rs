@@ -1,5 +1,7 @@
 //! What is known of the Kubernetes cluster without asking: the objects that are watched.
 
+use std::sync::Arc;
+
 use api::{
     Account, AccountRef, ClusterRef, Consumer, KVBucket, Kind, ObjectStore, Resource, ResourceId,
     Stream, User,
@@ -9,7 +11,7 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use reconcile::{Lookup, account_id};
 
 use super::clusters::ClusterView;
-use super::kinds::Topological;
+use super::kinds::{Parent, Topological};
 use super::reading::Unread;
 
 /// A store of objects, those that are not understood included.
@@ -100,6 +102,31 @@ impl World {
         }
     }
 
+    /// The Account or connection behind a parent. `None` if it is a Stream that is missing.
+    pub fn resolve(&self, parent: Parent) -> Option<Parent> {
+        match parent {
+            Parent::Resource(id) if id.kind == Kind::Stream => {
+                Some(get(&self.streams, &id)?.0.as_ref().ok()?.parent())
+            }
+            parent => Some(parent),
+        }
+    }
+
+    /// The Cluster that an Account names or has been on, as `namespace/name`.
+    pub fn host_of(&self, account: &ResourceId) -> Option<String> {
+        let (namespace, name) =
+            crate::account::host_of(get(&self.accounts, account)?.0.as_ref().ok()?)?;
+        Some(format!("{namespace}/{name}"))
+    }
+
+    /// The servers that an object waits for: its Cluster, or its namespace for all connections there. `None` until that is known.
+    pub fn group_of<K: Topological>(&self, object: &K) -> Option<String> {
+        match self.resolve(object.parent())? {
+            Parent::Resource(account) => self.host_of(&account),
+            Parent::Connection => object.meta().namespace.clone(),
+        }
+    }
+
     /// How many objects of a kind there are.
     pub fn count(&self, kind: Kind) -> usize {
         fn count<K: Topological>(stores: &[Guarded<K>]) -> usize {
@@ -123,17 +150,13 @@ impl World {
 
     /// Whether there is such an object, understood or not.
     pub fn has(&self, id: &ResourceId) -> bool {
-        fn has<K: Topological>(stores: &[Guarded<K>], id: &ResourceId) -> bool {
-            let wanted = ObjectRef::new(&id.name).within(&id.namespace);
-            stores.iter().any(|store| store.get(&wanted).is_some())
-        }
         match id.kind {
-            Kind::Account => has(&self.accounts, id),
-            Kind::User => has(&self.users, id),
-            Kind::Stream => has(&self.streams, id),
-            Kind::KVBucket => has(&self.kv_buckets, id),
-            Kind::ObjectStore => has(&self.object_stores, id),
-            Kind::Consumer => has(&self.consumers, id),
+            Kind::Account => get(&self.accounts, id).is_some(),
+            Kind::User => get(&self.users, id).is_some(),
+            Kind::Stream => get(&self.streams, id).is_some(),
+            Kind::KVBucket => get(&self.kv_buckets, id).is_some(),
+            Kind::ObjectStore => get(&self.object_stores, id).is_some(),
+            Kind::Consumer => get(&self.consumers, id).is_some(),
         }
     }
 
@@ -189,6 +212,11 @@ impl World {
     }
 }
 
+fn get<K: Topological>(stores: &[Guarded<K>], id: &ResourceId) -> Option<Arc<DeserializeGuard<K>>> {
+    let reference = ObjectRef::new(&id.name).within(&id.namespace);
+    stores.iter().find_map(|store| store.get(&reference))
+}
+
 /// Whether the brokers have heard of an account: until then they let nobody of it in.
 pub fn is_known(account: &Account) -> bool {
     let status = account.status.as_ref();
@@ -198,9 +226,7 @@ pub fn is_known(account: &Account) -> bool {
 impl Lookup for World {
     fn find(&self, id: &ResourceId) -> Option<Resource> {
         fn find<K: Topological>(stores: &[Guarded<K>], id: &ResourceId) -> Option<Resource> {
-            let wanted = ObjectRef::new(&id.name).within(&id.namespace);
-            let found = stores.iter().find_map(|store| store.get(&wanted))?;
-            Some(found.0.as_ref().ok()?.clone().into_resource())
+            Some(get(stores, id)?.0.as_ref().ok()?.clone().into_resource())
         }
         match id.kind {
             Kind::Account => find(&self.accounts, id),

@@ -2,13 +2,13 @@
 
 use api::{Reason, User};
 use kube::ResourceExt as _;
-use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use reconcile::bridge::{Health, account_of};
 
 use super::Reconciliation;
 use crate::finalizer::FINALIZER;
 use crate::topology::world::is_known;
+use crate::workers::Action;
 
 impl Reconciliation<'_> {
     pub(super) async fn delete(&self) -> kube::Result<Action> {
