@@ -6,6 +6,7 @@
 //! - [`election`]: one of several replicas works, by a Lease.
 //! - `drive`: what the controllers of all kinds have in common: backoff, deadline, metrics, logs. Its `workers` keep
 //!   Clusters and namespaces from delaying each other.
+//! - `api_client`: deadlines for Kubernetes requests, and the cache of Secrets.
 //! - [`context`]: what every controller is given.
 //! - [`cluster`]: brokers: their pods, configuration, volumes, and how they change.
 //! - [`backup`]: Backups, ScheduledBackups and Restores, and the program of their Jobs.
@@ -17,6 +18,7 @@
 //! Start at [`manager::run`].
 
 mod account;
+mod api_client;
 pub mod backoff;
 pub mod backup;
 pub mod cluster;

@@ -8,6 +8,7 @@ use futures::future::{BoxFuture, join_all};
 use kube::Client;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::api_client::{self, SecretCache};
 use crate::cluster;
 use crate::context::Context;
 use crate::election::Election;
@@ -25,12 +26,14 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     let client = Client::try_default()
         .await
         .context("cannot load Kubernetes client configuration; set KUBECONFIG or run in a pod")?;
+    let (metrics, secrets) = (Metrics::new()?, Arc::new(SecretCache::default()));
+    let client = api_client::wrap(client, Arc::clone(&secrets), metrics.kubernetes_requests());
     let version = client
         .apiserver_version()
         .await
         .context("cannot reach the Kubernetes API server")?;
     tracing::info!(version = version.git_version, "connected to Kubernetes");
-    let context = Arc::new(Context::new(client.clone(), Metrics::new()?, &options));
+    let context = Arc::new(Context::new(client.clone(), metrics, &options));
     let (stopper, stop) = stop::channel();
     stop_on_signals(stopper)?;
     let pages = Pages::new(Arc::clone(&context));
@@ -41,7 +44,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     pages.set_ready(true);
 
     if !options.leader_election {
-        return work(&context, &stop).await;
+        return work(&context, &secrets, &stop).await;
     }
     let namespace = options.lease_namespace(&client);
     let mut election = Election::new(client, &namespace, &options.lease_name, options.identity());
@@ -50,7 +53,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         () = stop.clone().wait() => return Ok(()),
     }
     let ended = tokio::select! {
-        ended = work(&context, &stop) => ended,
+        ended = work(&context, &secrets, &stop) => ended,
         // Another replica may work already: nothing may be finished first.
         () = election.lose() => bail!("leader election lost"),
     };
@@ -59,7 +62,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
 }
 
 /// Runs all controllers until told to stop, and lets them finish what they began.
-async fn work(context: &Arc<Context>, stop: &Stop) -> anyhow::Result<()> {
+async fn work(context: &Arc<Context>, secrets: &SecretCache, stop: &Stop) -> anyhow::Result<()> {
     context.metrics.set_leader(true);
     let all = join_all(controllers(context, stop));
     let stopping = stop.clone();
@@ -70,6 +73,7 @@ async fn work(context: &Arc<Context>, stop: &Stop) -> anyhow::Result<()> {
     };
     tokio::select! {
         _ = all => Ok(()),
+        _ = join_all(context.watched().into_iter().map(|api| secrets.watch(api))) => bail!("the watch of Secrets has ended"),
         () = too_late => bail!("reconciliations did not finish within {STOP_TIMEOUT:?} of shutdown"),
     }
 }

@@ -23,6 +23,7 @@ pub struct Metrics {
     /// How many reconciliations in progress have started at each time.
     running: Mutex<BTreeMap<Instant, usize>>,
     stalled: IntGaugeVec,
+    requests: IntCounterVec,
     watch_errors: IntCounterVec,
     bridges: IntGaugeVec,
     /// In the order of the fields of [`BackupTimes`].
@@ -104,6 +105,14 @@ impl Metrics {
             &["kind", "resource_namespace", "reason"],
         )?;
         registry.register(Box::new(stalled.clone()))?;
+        let requests = IntCounterVec::new(
+            Opts::new(
+                "weir_operator_kubernetes_requests_total",
+                "Requests sent to the Kubernetes API server",
+            ),
+            &["method"],
+        )?;
+        registry.register(Box::new(requests.clone()))?;
         let watch_errors = IntCounterVec::new(
             Opts::new(
                 "weir_operator_watch_errors_total",
@@ -163,10 +172,15 @@ impl Metrics {
             longest,
             running: Mutex::default(),
             stalled,
+            requests,
             watch_errors,
             bridges,
             backups,
         })
+    }
+
+    pub fn kubernetes_requests(&self) -> IntCounterVec {
+        self.requests.clone()
     }
 
     pub fn set_leader(&self, leads: bool) {

@@ -3,8 +3,7 @@
 mod ownership;
 mod user;
 
-use std::collections::{BTreeMap, HashMap};
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -13,7 +12,6 @@ use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
-use parking_lot::Mutex;
 use reconcile::{Entry, KeyStore, KeyStoreError, Secret};
 use serde_json::{Value, json};
 
@@ -26,17 +24,12 @@ use ownership::{SIGNING_KEYS, TOKEN_KEY, entries, is_key_entry, is_key_store};
 pub use ownership::{ACCOUNT_KEY, LEDGER_KEY, MANAGED_BY, OPERATOR_KEY, SYSTEM_KEY};
 pub use user::{SHARED_WITH, Surroundings, UserSecret};
 
-/// Thousands of streams of an account need its seed, one after the other.
-const SEEDS_HELD: Duration = Duration::from_secs(15);
-
 /// Keeps keys in Secrets: those of a cluster of brokers beside it, those of accounts beside them. [`UserSecret`] does
 /// it for users.
 pub struct Secrets {
     client: Client,
     cluster_namespace: String,
     cluster_name: String,
-    /// Seeds that were read lately. As large as the number of accounts.
-    seeds: Mutex<HashMap<Entry, (Instant, Secret)>>,
 }
 
 /// One entry of one Secret.
@@ -53,7 +46,6 @@ impl Secrets {
             client,
             cluster_namespace: cluster_namespace.to_owned(),
             cluster_name: cluster_name.to_owned(),
-            seeds: Mutex::new(HashMap::new()),
         }
     }
 
@@ -130,13 +122,6 @@ impl Secrets {
     }
 
     async fn read(&self, entry: &Entry) -> Result<Option<Secret>, String> {
-        let is_seed = matches!(entry, Entry::AccountSeed { .. } | Entry::Given { .. });
-        if is_seed
-            && let Some((read, seed)) = self.seeds.lock().get(entry)
-            && read.elapsed() < SEEDS_HELD
-        {
-            return Ok(Some(seed.clone()));
-        }
         let mut places = self.locate(entry).await?.into_iter();
         let data = places.find_map(|(place, found)| found?.data?.remove(&place.key));
         let Some(ByteString(bytes)) = data else {
@@ -144,13 +129,7 @@ impl Secrets {
         };
         let text =
             String::from_utf8(bytes).map_err(|_| "the value is not valid UTF-8".to_owned())?;
-        let secret = Secret::new(text.trim_end());
-        if is_seed {
-            let mut seeds = self.seeds.lock();
-            seeds.retain(|_, (read, _)| read.elapsed() < SEEDS_HELD);
-            seeds.insert(entry.clone(), (Instant::now(), secret.clone()));
-        }
-        Ok(Some(secret))
+        Ok(Some(Secret::new(text.trim_end())))
     }
 
     /// Creates the Secret, or changes the one that was read just before: nobody's seed is overwritten by one
@@ -186,7 +165,6 @@ impl Secrets {
     }
 
     async fn delete(&self, entry: &Entry) -> Result<(), String> {
-        self.seeds.lock().remove(entry);
         for (place, found) in self.locate(entry).await? {
             // An account's other entries are of no use without its seed.
             let goes = |name: &str| match entry {
