@@ -110,6 +110,11 @@ pub trait Broker: Send + Sync {
         payload: Vec<u8>,
     ) -> BoxFuture<'a, Result<Vec<Vec<u8>>, RequestError>>;
 
+    /// Whether the servers have stopped responding to new connections.
+    fn is_silent(&self) -> bool {
+        false
+    }
+
     /// Gives up what is kept for an account, when it is deleted.
     fn forget<'a>(&'a self, caller: &'a Caller) -> BoxFuture<'a, ()>;
 }

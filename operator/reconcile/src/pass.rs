@@ -155,7 +155,7 @@ impl Reconciler {
         &self.environment
     }
 
-    pub(crate) fn broker(&self) -> &dyn Broker {
+    pub fn broker(&self) -> &dyn Broker {
         &*self.broker
     }
 

@@ -10,7 +10,7 @@ use async_nats::connection::State;
 use async_nats::rustls::pki_types::pem::PemObject;
 use async_nats::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use async_nats::rustls::{self, ClientConfig, RootCertStore};
-use async_nats::{Auth, Client, ConnectOptions};
+use async_nats::{Auth, Client, ConnectErrorKind, ConnectOptions};
 use client::Login;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
@@ -21,7 +21,7 @@ use identity::nkey::KeyPair;
 use super::{Broker, Caller, RequestError, own_user};
 use crate::environment::Environment;
 use known::KnownServers;
-use pool::Pool;
+use pool::{Failure, Pool};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A server whose node is lost says nothing. It is left after three of these.
@@ -99,15 +99,10 @@ impl Servers {
     }
 
     async fn client(&self, caller: &Caller) -> Result<Client, RequestError> {
-        let client = self.pool.get(&caller.id(), self.connect(caller)).await?;
-        // Requests would wait for their whole time although nobody hears them.
-        match client.connection_state() {
-            State::Connected => Ok(client),
-            State::Pending | State::Disconnected => {
-                let message = "connection lost; reconnecting";
-                Err(RequestError::NotReachable(message.to_owned()))
-            }
-        }
+        let is_open = |client: &Client| client.connection_state() == State::Connected;
+        self.pool
+            .get(&caller.id(), is_open, self.connect(caller))
+            .await
     }
 
     pub fn urls(&self) -> &[String] {
@@ -145,12 +140,15 @@ impl Servers {
             })
     }
 
-    async fn connect(&self, caller: &Caller) -> Result<Client, RequestError> {
+    async fn connect(&self, caller: &Caller) -> Result<Client, Failure> {
         self.options(caller)
             .name(self.login.name.as_deref().unwrap_or("weir reconcile"))
             .connect(self.urls())
             .await
-            .map_err(|error| RequestError::NotReachable(error.to_string()))
+            .map_err(|error| Failure {
+                is_timeout: error.kind() == ConnectErrorKind::TimedOut,
+                error: RequestError::NotReachable(error.to_string()),
+            })
     }
 
     fn signing(&self, account: &KeyPair) -> ConnectOptions {
@@ -227,6 +225,10 @@ impl Broker for Servers {
             }
         }
         .boxed()
+    }
+
+    fn is_silent(&self) -> bool {
+        self.pool.is_silent()
     }
 
     fn forget<'a>(&'a self, caller: &'a Caller) -> BoxFuture<'a, ()> {

@@ -1,7 +1,6 @@
-//! Connections that are kept for as long as they are used.
+//! One connection for each caller, kept while it is used.
 
 use std::collections::HashMap;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,25 +9,37 @@ use tokio::time::Instant;
 
 use crate::broker::RequestError;
 
-/// Connections of one cluster, beyond which the one that was not used for longest is closed.
-const MAX_CONNECTIONS: usize = 64;
-/// Longer than the time between two comparisons of servers with resources.
+/// Beyond this many connections to one cluster, the least recently used one is closed. Each account needs one.
+const MAX_CONNECTIONS: usize = 512;
+/// Longer than the time between two comparisons of an account with its resource.
 const IDLE_AFTER: Duration = Duration::from_secs(300);
-/// How long everybody hears of a failure before the next attempt: many ask at the same time.
+/// For this long after a failed attempt, callers get its error without another.
 const FAILURE_HOLDS: Duration = Duration::from_secs(2);
 
-/// Connections by the id of their caller.
+/// Why a connection was not established.
+#[derive(Clone)]
+pub(super) struct Failure {
+    pub(super) error: RequestError,
+    /// The servers did not respond, which would cost every other caller the same wait.
+    pub(super) is_timeout: bool,
+}
+
+/// Connections by the ID of their caller.
 pub(super) struct Pool<Client> {
     slots: Mutex<HashMap<String, Slot<Client>>>,
+    /// The last timeout, and its time.
+    timeout: Mutex<Option<(RequestError, Instant)>>,
+    /// While the servers are silent, only the holder of this tries to connect.
+    probe: tokio::sync::Mutex<()>,
 }
 
 struct Slot<Client> {
-    /// Held while connecting: the others wait for the outcome instead of connecting too.
-    place: Arc<tokio::sync::Mutex<Place<Client>>>,
+    /// Held while connecting, so that other requests of the caller wait for the outcome.
+    state: Arc<tokio::sync::Mutex<State<Client>>>,
     used: Instant,
 }
 
-enum Place<Client> {
+enum State<Client> {
     Empty,
     Connected(Client),
     Failed { error: RequestError, at: Instant },
@@ -37,43 +48,60 @@ enum Place<Client> {
 impl<Client> Default for Pool<Client> {
     fn default() -> Pool<Client> {
         Pool {
-            slots: Mutex::new(HashMap::new()),
+            slots: Mutex::default(),
+            timeout: Mutex::default(),
+            probe: tokio::sync::Mutex::default(),
         }
     }
 }
 
 impl<Client: Clone> Pool<Client> {
-    /// The connection of a caller, made if there is none.
+    /// The caller's connection. One that is missing or no longer `is_open` is replaced.
     pub(super) async fn get(
         &self,
         id: &str,
-        connect: impl Future<Output = Result<Client, RequestError>>,
+        is_open: impl Fn(&Client) -> bool,
+        connect: impl Future<Output = Result<Client, Failure>>,
     ) -> Result<Client, RequestError> {
-        let place = self.place(id);
-        let mut place = place.lock().await;
-        match &*place {
-            Place::Connected(client) => return Ok(client.clone()),
-            Place::Failed { error, at } if at.elapsed() < FAILURE_HOLDS => {
+        let state = self.state(id);
+        let mut state = state.lock().await;
+        match &*state {
+            State::Connected(client) if is_open(client) => return Ok(client.clone()),
+            State::Failed { error, at } if at.elapsed() < FAILURE_HOLDS => {
                 return Err(error.clone());
             }
-            Place::Empty | Place::Failed { .. } => {}
+            _ => *state = State::Empty,
         }
-        let connected = connect.await;
-        *place = match &connected {
-            Ok(client) => Place::Connected(client.clone()),
-            Err(error) => Place::Failed {
+        let timeout = self.timeout.lock().clone();
+        let _probe = match timeout {
+            Some((error, at)) if at.elapsed() < FAILURE_HOLDS => return Err(error),
+            Some((error, _)) => Some(self.probe.try_lock().map_err(|_| error)?),
+            None => None,
+        };
+        let outcome = connect.await;
+        let timeout = outcome.as_ref().err().filter(|failure| failure.is_timeout);
+        *self.timeout.lock() = timeout.map(|failure| (failure.error.clone(), Instant::now()));
+        let outcome = outcome.map_err(|failure| failure.error);
+        *state = match &outcome {
+            Ok(client) => State::Connected(client.clone()),
+            Err(error) => State::Failed {
                 error: error.clone(),
                 at: Instant::now(),
             },
         };
-        connected
+        outcome
+    }
+
+    /// Whether the last attempt to connect timed out.
+    pub(super) fn is_silent(&self) -> bool {
+        self.timeout.lock().is_some()
     }
 
     pub(super) fn remove(&self, id: &str) {
         self.slots.lock().remove(id);
     }
 
-    fn place(&self, id: &str) -> Arc<tokio::sync::Mutex<Place<Client>>> {
+    fn state(&self, id: &str) -> Arc<tokio::sync::Mutex<State<Client>>> {
         let now = Instant::now();
         let mut slots = self.slots.lock();
         slots.retain(|_, slot| now.duration_since(slot.used) < IDLE_AFTER);
@@ -83,11 +111,11 @@ impl<Client: Clone> Pool<Client> {
             oldest.and_then(|oldest| slots.remove(&oldest));
         }
         let slot = slots.entry(id.to_owned()).or_insert_with(|| Slot {
-            place: Arc::new(tokio::sync::Mutex::new(Place::Empty)),
+            state: Arc::new(tokio::sync::Mutex::new(State::Empty)),
             used: now,
         });
         slot.used = now;
-        Arc::clone(&slot.place)
+        Arc::clone(&slot.state)
     }
 }
 
@@ -96,6 +124,35 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
+
+    fn failure(is_timeout: bool) -> Failure {
+        Failure {
+            error: RequestError::NotReachable(String::new()),
+            is_timeout,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_servers_cost_one_caller_its_timeout_and_a_refusal_concerns_only_its_caller() {
+        let pool: Pool<()> = Pool::default();
+        let attempts = AtomicUsize::new(0);
+        let get = async |id: usize, outcome: Result<(), Failure>| {
+            let connect = async {
+                attempts.fetch_add(1, Ordering::Relaxed);
+                tokio::time::sleep(Duration::from_secs(5)).await;
+                outcome
+            };
+            pool.get(&id.to_string(), |_| true, connect).await.is_ok()
+        };
+        assert!(!get(0, Err(failure(false))).await && get(1, Ok(())).await);
+        assert!(!get(2, Err(failure(true))).await && !get(3, Ok(())).await && pool.is_silent());
+        assert!(get(1, Ok(())).await, "an open connection stays in use");
+        tokio::time::advance(FAILURE_HOLDS).await;
+        futures::future::join_all((4..100).map(|id| get(id, Err(failure(true))))).await;
+        assert_eq!(attempts.load(Ordering::Relaxed), 4);
+        tokio::time::advance(FAILURE_HOLDS).await;
+        assert!(get(3, Ok(())).await && !pool.is_silent());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn connections_are_shared_bounded_and_closed_when_unused() {
@@ -106,7 +163,7 @@ mod tests {
                 made.fetch_add(1, Ordering::Relaxed);
                 Ok(Arc::new(()))
             };
-            pool.get(&id, connect).await.expect("it connects")
+            pool.get(&id, |_| true, connect).await.expect("it connects")
         };
         let first = get("a".to_owned()).await;
         get("a".to_owned()).await;
@@ -129,9 +186,11 @@ mod tests {
         let get = async || {
             let connect = async {
                 made.fetch_add(1, Ordering::Relaxed);
-                Err(RequestError::NotReachable("refused".to_owned()))
+                Err(failure(false))
             };
-            pool.get("a", connect).await.expect_err("it fails")
+            pool.get("a", |_| true, connect)
+                .await
+                .expect_err("it fails")
         };
         get().await;
         get().await;
