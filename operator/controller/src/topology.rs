@@ -1,9 +1,9 @@
 //! Accounts, users, streams, buckets, object stores and consumers: the kinds that end up on brokers.
 //!
-//! Each kind has a controller. All go through the same steps, those of `reconcile`, one object at a time:
-//! `object` finds the servers (`world`, `clusters`, `sites`), takes the steps, and writes what came of
-//! it (`writing`). Beside them, `enforcement` withdraws access that no resource justifies any more, and
-//! `bridges` runs the pods of Bridges.
+//! Each kind has a controller, and all take the steps of `reconcile` for one object at a time. `watches` fill the `world`
+//! and publish the changes that `triggers` map to dependent objects. `object` finds the servers (`clusters`, `sites`),
+//! reconciles, and reports the result (`writing`). Beside them, `enforcement` withdraws access that no resource justifies
+//! any more, and `bridges` runs the pods of Bridges.
 
 mod bridges;
 pub(crate) mod clusters;
@@ -18,6 +18,7 @@ mod tenancy;
 mod tests;
 mod triggers;
 mod users;
+mod watches;
 mod world;
 mod writing;
 
@@ -26,43 +27,35 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use api::{Account, Consumer, KVBucket, ObjectStore, ResourceId, Stream, User};
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Secret;
-use kube::Api;
-use kube::api::DynamicObject;
-use kube::core::DeserializeGuard;
-use kube::runtime::reflector;
-use kube::runtime::{Controller, WatchStreamExt, watcher};
+use kube::core::PartialObjectMeta;
+use kube::runtime::{Controller, watcher};
 use parking_lot::Mutex;
 use reconcile::OwnerId;
-use serde_json::Value;
-use tokio::sync::{OnceCell, broadcast};
+use tokio::sync::OnceCell;
 
 use crate::context::{Context, MANAGER};
 use crate::drive::drive;
 use crate::secrets::MANAGED_BY;
 use crate::stop::Stop;
-use clusters::ClusterView;
 use kinds::Topological;
 use reading::Unread;
 use sites::Sites;
-use triggers::Interest;
+use triggers::{Dependent, Feed};
+use watches::Controllers;
 use world::{Guarded, World};
-
-/// Changes of Clusters that wait to be noticed. Who misses some looks at everything anyway.
-const CLUSTER_CHANGES: usize = 16;
-/// The same of Accounts, and of Streams: many come at once when the operator starts.
-const OBJECT_CHANGES: usize = 1024;
 
 /// What the controllers of all kinds share.
 pub struct Topology {
     context: Arc<Context>,
     world: World,
+    feed: Feed,
     sites: Sites,
-    /// The mark of this installation, once it is known.
+    /// The ID of this installation, once it is known.
     owner: OnceCell<OwnerId>,
-    /// When statuses were written last. As large as the number of objects.
+    /// When each object's status was last written.
     written: Mutex<HashMap<ResourceId, Instant>>,
 }
 
@@ -72,29 +65,28 @@ impl Topology {
             sites: Sites::new(context.client.clone(), context.environment.clone()),
             context,
             world,
+            feed: Feed::default(),
             owner: OnceCell::new(),
             written: Mutex::new(HashMap::new()),
         }
     }
 
-    /// The mark that tells what belongs to this installation.
     async fn owner(&self) -> kube::Result<&OwnerId> {
         let found = async || Ok(OwnerId::new(&self.context.installation_id().await?));
         self.owner.get_or_try_init(found).await
     }
 }
 
-/// The controllers of all kinds. Each runs until told to stop.
+/// The controllers of all kinds. Each runs until `stop`.
 pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
-    let accounts = controllers_of::<Account>(context);
-    let users = with_secrets(context, controllers_of::<User>(context));
-    let streams = controllers_of::<Stream>(context);
-    let kv_buckets = controllers_of::<KVBucket>(context);
-    let object_stores = controllers_of::<ObjectStore>(context);
-    let consumers = controllers_of::<Consumer>(context);
-    let (changes, _) = broadcast::channel(CLUSTER_CHANGES);
-    let unread = Unread::default();
-    let (clusters, watching) = watch_clusters(context, stop, &changes, &unread);
+    let (feed, unread) = (Feed::default(), Unread::default());
+    let accounts = watches::controllers::<Account>(context, &feed);
+    let users = with_secrets(context, watches::controllers::<User>(context, &feed));
+    let streams = watches::controllers::<Stream>(context, &feed);
+    let kv_buckets = watches::controllers::<KVBucket>(context, &feed);
+    let object_stores = watches::controllers::<ObjectStore>(context, &feed);
+    let consumers = watches::controllers::<Consumer>(context, &feed);
+    let (clusters, mut all) = watches::clusters(context, stop, &feed, &unread);
     let world = World {
         accounts: stores(&accounts),
         users: stores(&users),
@@ -106,51 +98,25 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
         namespaces: context.namespaces().to_vec(),
         unread,
     };
-    let topology = Arc::new(Topology::new(Arc::clone(context), world));
-    let run = Run {
-        context,
-        topology: &topology,
-        stop,
-        changes: &changes,
-        accounts: broadcast::channel(OBJECT_CHANGES).0,
-        streams: broadcast::channel(OBJECT_CHANGES).0,
-    };
-    let mut all = watching;
-    all.extend(run.tell(&run.accounts, triggers::interest_in_account));
-    all.extend(run.tell(&run.streams, triggers::interest_in_stream));
-    let access_changes = futures::stream::select(
-        triggers::changes(changes.subscribe()).map(drop),
-        triggers::changes(run.accounts.subscribe()).map(drop),
-    );
-    all.push(enforcement::run(Arc::clone(&topology), access_changes, stop.clone()).boxed());
-    all.extend(bridges::controllers(&run));
-    all.extend(run.all(accounts, |controller, run| {
-        let (accounts, store) = (run.accounts.subscribe(), controller.store());
-        controller.reconcile_on(triggers::concerned(accounts, store, triggers::depends_on))
-    }));
-    all.extend(run.all(users, |controller, run| run.on_accounts(controller)));
-    all.extend(run.all(streams, |controller, run| run.on_accounts(controller)));
-    all.extend(run.all(kv_buckets, |controller, run| run.on_accounts(controller)));
-    all.extend(run.all(object_stores, |controller, run| run.on_accounts(controller)));
-    all.extend(run.all(consumers, |controller, run| {
-        run.on_streams(run.on_accounts(controller))
-    }));
+    let topology = &Arc::new(Topology {
+        feed,
+        ..Topology::new(Arc::clone(context), world)
+    });
+    all.push(enforcement::run(Arc::clone(topology), stop.clone()).boxed());
+    all.extend(bridges::controllers(topology, stop));
+    all.extend(start(topology, stop, accounts));
+    all.extend(start(topology, stop, users));
+    all.extend(start(topology, stop, streams));
+    all.extend(start(topology, stop, kv_buckets));
+    all.extend(start(topology, stop, object_stores));
+    all.extend(start(topology, stop, consumers));
     all
 }
 
-type Controllers<K> = Vec<Controller<DeserializeGuard<K>>>;
-
-fn controllers_of<K: Topological>(context: &Context) -> Controllers<K> {
-    let apis = context.watched::<DeserializeGuard<K>>();
-    apis.into_iter()
-        .map(|api| Controller::new(api, watcher::Config::default()))
-        .collect()
-}
-
-/// Users are looked at when somebody changes or deletes their Secrets.
+/// A User is reconciled when its Secret is changed or deleted.
 fn with_secrets(context: &Context, users: Controllers<User>) -> Controllers<User> {
     let ours = watcher::Config::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
-    let secrets = context.watched::<Secret>();
+    let secrets = context.watched::<PartialObjectMeta<Secret>>();
     let watched = users.into_iter().zip(secrets);
     watched
         .map(|(controller, secrets)| controller.owns(secrets, ours.clone()))
@@ -161,140 +127,27 @@ fn stores<K: Topological>(controllers: &Controllers<K>) -> Vec<Guarded<K>> {
     controllers.iter().map(Controller::store).collect()
 }
 
-/// Keeps the Clusters that are watched, and says when one changes in a way that matters to others.
-fn watch_clusters(
-    context: &Arc<Context>,
+fn start<K: Dependent>(
+    topology: &Arc<Topology>,
     stop: &Stop,
-    changes: &broadcast::Sender<()>,
-    unread: &Unread,
-) -> (
-    Vec<reflector::Store<DynamicObject>>,
-    Vec<BoxFuture<'static, ()>>,
-) {
-    let resource = ClusterView::resource();
-    let watch = |api: Api<DynamicObject>| {
-        let writer = reflector::store::Writer::new(resource.clone());
-        let store = writer.as_reader();
-        let (changes, stop) = (changes.clone(), stop.clone());
-        let (interest, deletions) = (Interest::default(), changes.clone());
-        let watching = watcher(api, watcher::Config::default())
-            .default_backoff()
-            .reflect(writer)
-            .inspect_ok(move |event| {
-                // A Cluster without a finalizer goes without any change to its last state.
-                if matches!(event, watcher::Event::Delete(_)) {
-                    deletions.send(()).ok();
-                }
-            })
-            .touched_objects()
-            .take_until(stop.wait())
-            .for_each(move |found| {
-                match found {
-                    Ok(cluster) if interest.is_new(&cluster, clusters::interest(&cluster)) => {
-                        // Without controllers nobody needs to know.
-                        changes.send(()).ok();
-                    }
-                    Ok(_) => {}
-                    Err(error) => {
-                        tracing::warn!(%error, "watch of Clusters failed; retrying")
-                    }
-                }
-                std::future::ready(())
-            });
-        (store.clone(), unread.count(store, watching.boxed()))
+    controllers: Controllers<K>,
+) -> Vec<BoxFuture<'static, ()>> {
+    let start = |controller: Controller<_>| {
+        let store = controller.store();
+        let [for_triggers, for_groups, for_work] = [(); 3].map(|()| Arc::clone(topology));
+        let dependents = triggers::matching(
+            topology.feed.subscribe(),
+            store.clone(),
+            move |object, changes| triggers::is_affected(&for_triggers.world, object, changes),
+        );
+        let driven = drive(
+            controller.reconcile_on(dependents),
+            Arc::clone(&topology.context),
+            stop.clone(),
+            move |object: &K| for_groups.world.group_of(object).unwrap_or_default(),
+            move |object, _| object::reconcile(Arc::clone(&for_work), object),
+        );
+        topology.world.unread.count(store, driven.boxed())
     };
-    context.watched_as(&resource).into_iter().map(watch).unzip()
-}
-
-/// What starting controllers needs.
-struct Run<'a> {
-    context: &'a Arc<Context>,
-    topology: &'a Arc<Topology>,
-    stop: &'a Stop,
-    changes: &'a broadcast::Sender<()>,
-    accounts: broadcast::Sender<ResourceId>,
-    streams: broadcast::Sender<ResourceId>,
-}
-
-impl Run<'_> {
-    /// Says which objects of a kind change in a way that matters to others. One watch for all who want to know: with one
-    /// for each their number would grow with the square of that of the namespaces.
-    fn tell<K: Topological>(
-        &self,
-        changed: &broadcast::Sender<ResourceId>,
-        interest: fn(&K) -> Value,
-    ) -> Vec<BoxFuture<'static, ()>> {
-        let tell = |api: Api<DeserializeGuard<K>>| {
-            let (changed, seen) = (changed.clone(), Interest::default());
-            watcher(api, watcher::Config::default())
-                .default_backoff()
-                .touched_objects()
-                .take_until(self.stop.clone().wait())
-                .for_each(move |found| {
-                    match found {
-                        Ok(DeserializeGuard(Ok(object))) => {
-                            if seen.is_new(&object, interest(&object)) {
-                                // Without controllers nobody needs to know.
-                                changed.send(object.into_resource().id()).ok();
-                            }
-                        }
-                        Ok(_) => {}
-                        Err(error) => {
-                            tracing::warn!(kind = %K::KIND, %error, "watch failed; retrying");
-                        }
-                    }
-                    std::future::ready(())
-                })
-                .boxed()
-        };
-        self.context.watched().into_iter().map(tell).collect()
-    }
-
-    fn all<K: Topological>(
-        &self,
-        controllers: Controllers<K>,
-        extend: impl Fn(Controller<DeserializeGuard<K>>, &Self) -> Controller<DeserializeGuard<K>>,
-    ) -> Vec<BoxFuture<'static, ()>> {
-        let run = |controller: Controller<DeserializeGuard<K>>| {
-            let store = controller.store();
-            let controller = extend(controller, self)
-                .reconcile_all_on(triggers::changes(self.changes.subscribe()).map(drop));
-            let topology = Arc::clone(self.topology);
-            let reconcile = move |object: Arc<DeserializeGuard<K>>, _: Arc<Context>| {
-                object::reconcile(Arc::clone(&topology), object)
-            };
-            let topology = Arc::clone(self.topology);
-            let driven = drive(
-                controller,
-                Arc::clone(self.context),
-                self.stop.clone(),
-                move |object| topology.world.group_of(object).unwrap_or_default(),
-                reconcile,
-            );
-            self.topology.world.unread.count(store, driven.boxed())
-        };
-        controllers.into_iter().map(run).collect()
-    }
-
-    /// Objects are looked at when their account changes.
-    fn on_accounts<K: Topological>(
-        &self,
-        controller: Controller<DeserializeGuard<K>>,
-    ) -> Controller<DeserializeGuard<K>> {
-        let (accounts, store) = (self.accounts.subscribe(), controller.store());
-        controller.reconcile_on(triggers::concerned(
-            accounts,
-            store,
-            triggers::is_of_account,
-        ))
-    }
-
-    /// Consumers are looked at when their stream changes.
-    fn on_streams(
-        &self,
-        controller: Controller<DeserializeGuard<Consumer>>,
-    ) -> Controller<DeserializeGuard<Consumer>> {
-        let (streams, store) = (self.streams.subscribe(), controller.store());
-        controller.reconcile_on(triggers::concerned(streams, store, triggers::is_of_stream))
-    }
+    controllers.into_iter().map(start).collect()
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use api::bridge::LABEL;
 use api::{Bridge, Reason};
 use futures::future::BoxFuture;
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::FutureExt as _;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::{Patch, PatchParams};
@@ -33,13 +33,14 @@ use serde_json::json;
 
 use super::clusters::ClusterView;
 use super::sites::ClusterSite;
-use super::{Run, Topology, triggers};
-use crate::context::{Context, MANAGER, Scope};
+use super::{Topology, triggers};
+use crate::context::{MANAGER, Scope};
 use crate::drive::drive;
 use crate::explain::chain;
 use crate::finalizer::FINALIZER;
 use crate::misread;
 use crate::secrets::is_missing;
+use crate::stop::Stop;
 use crate::workers::Action;
 use owned::Owned;
 
@@ -74,26 +75,25 @@ impl From<kube::Error> for Halt {
 }
 
 /// The controllers of Bridges, one for each scope. Nothing else waits for them, since their CRD may be missing.
-pub(super) fn controllers(run: &Run<'_>) -> Vec<BoxFuture<'static, ()>> {
-    let scopes = run.context.scopes();
-    scopes.iter().map(|scope| controller(run, scope)).collect()
+pub(super) fn controllers(topology: &Arc<Topology>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
+    let scopes = topology.context.scopes();
+    scopes
+        .iter()
+        .map(|scope| controller(topology, stop, scope))
+        .collect()
 }
 
-fn controller(run: &Run<'_>, scope: &Scope) -> BoxFuture<'static, ()> {
+fn controller(topology: &Arc<Topology>, stop: &Stop, scope: &Scope) -> BoxFuture<'static, ()> {
     let ours = || watcher::Config::default().labels(LABEL);
     let bridges = scope.api::<DeserializeGuard<Bridge>>();
     let controller = Controller::new(bridges, watcher::Config::default());
     let (known, counted) = (controller.store(), controller.store());
-    let of_account = triggers::changes(run.accounts.subscribe()).flat_map(move |changed| {
-        let is_concerned = |bridge: &Bridge| {
-            let account = account_id(bridge.namespace_or_default(), &bridge.spec.account_ref);
-            changed.as_ref().is_none_or(|changed| *changed == account)
-        };
-        let mut bridges = known.state();
-        bridges.retain(|bridge| bridge.0.as_ref().is_ok_and(is_concerned));
-        let references = bridges.into_iter();
-        stream::iter(references.map(|bridge| ObjectRef::from_obj(&*bridge)))
-    });
+    let account =
+        |bridge: &Bridge| account_id(bridge.namespace_or_default(), &bridge.spec.account_ref);
+    let dependents =
+        triggers::matching(topology.feed.subscribe(), known, move |bridge, changes| {
+            !changes.clusters.is_empty() || changes.accounts.contains(&account(bridge))
+        });
     let controller = controller
         .owns(scope.api::<DeserializeGuard<api::User>>(), ours())
         .owns(scope.api::<Deployment>(), ours())
@@ -101,19 +101,21 @@ fn controller(run: &Run<'_>, scope: &Scope) -> BoxFuture<'static, ()> {
         .watches(scope.api::<Pod>(), ours(), |pod| {
             Some(ObjectRef::new(pod.labels().get(LABEL)?).within(&pod.namespace()?))
         })
-        .reconcile_on(of_account)
-        .reconcile_all_on(triggers::changes(run.changes.subscribe()).map(drop));
-    let topology = Arc::clone(run.topology);
-    let reconcile = move |object: Arc<DeserializeGuard<Bridge>>, _: Arc<Context>| {
-        reconcile(Arc::clone(&topology), object, counted.len())
-    };
-    let context = Arc::clone(run.context);
-    let topology = Arc::clone(run.topology);
-    let group = move |bridge: &Bridge| {
-        let account = account_id(bridge.namespace_or_default(), &bridge.spec.account_ref);
-        topology.world.host_of(&account).unwrap_or_default()
-    };
-    drive(controller, context, run.stop.clone(), group, reconcile).boxed()
+        .reconcile_on(dependents);
+    let [for_groups, for_work] = [(); 2].map(|()| Arc::clone(topology));
+    drive(
+        controller,
+        Arc::clone(&topology.context),
+        stop.clone(),
+        move |bridge| {
+            for_groups
+                .world
+                .host_of(&account(bridge))
+                .unwrap_or_default()
+        },
+        move |bridge, _| reconcile(Arc::clone(&for_work), bridge, counted.len()),
+    )
+    .boxed()
 }
 
 async fn reconcile(

@@ -1,17 +1,19 @@
 //! Runs [`reconcile::Reconciler::enforce`] on every Cluster. It covers what no object's reconciliation can: Users that
 //! disappeared without their finalizer, namespaces that are no longer allowed, and accounts that outlived their resource.
 
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::Reason;
-use futures::{Stream, StreamExt, stream};
+use futures::{StreamExt, stream};
 use kube::runtime::events::EventType;
 use tokio::time::sleep;
 
 use super::Topology;
 use super::clusters::ClusterView;
 use super::tenancy::Tenancy;
+use super::triggers::Change;
 use crate::stop::Stop;
 use crate::workers::{self, Action, Lane};
 
@@ -23,9 +25,13 @@ const DEBOUNCE: Duration = Duration::from_secs(1);
 const MAX_CHANGES_PER_PASS: usize = 4096;
 
 /// Runs a pass on each Cluster at the start, after changes, and periodically.
-pub async fn run(topology: Arc<Topology>, changes: impl Stream<Item = ()>, stop: Stop) {
+pub async fn run(topology: Arc<Topology>, stop: Stop) {
+    let changes = topology
+        .feed
+        .subscribe()
+        .filter(|it| ready(it.is_everything || !it.clusters.is_empty() || !it.accounts.is_empty()));
     let requests = stream::once(topology.world.ready())
-        .chain(changes)
+        .chain(changes.map(drop))
         .ready_chunks(MAX_CHANGES_PER_PASS)
         .then(|_| sleep(DEBOUNCE))
         .flat_map(|()| {
@@ -75,7 +81,11 @@ async fn enforce(topology: &Topology, cluster: ClusterView) -> bool {
         world: &topology.world,
         cluster: &cluster,
     };
-    match site.reconciler.enforce(&tenancy).await {
+    let outcome = site.reconciler.enforce(&tenancy).await;
+    if site.has_reachability_changed() {
+        topology.feed.publish(Change::Cluster(cluster.id()));
+    }
+    match outcome {
         Ok(failures) if failures.is_empty() => return true,
         Ok(failures) => {
             let note = format!(

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use api::{Connection, Reason, Resource, SecretKeyRef};
@@ -26,7 +27,7 @@ const LISTS_AGE: Duration = Duration::from_secs(15);
 /// How long keys and certificates are used before they are looked at again.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
 /// Servers that resources name themselves; beyond it those that were not used for longest are forgotten.
-const MAX_EXTERNALS: usize = 64;
+const MAX_EXTERNALS: usize = 256;
 
 /// The sites that are in use.
 pub struct Sites {
@@ -46,6 +47,15 @@ pub struct ClusterSite {
     /// What the site was made of; another one is made when it differs.
     made_of: Materials,
     looked: Mutex<Instant>,
+    was_silent: AtomicBool,
+}
+
+impl ClusterSite {
+    /// Whether the brokers have stopped or resumed responding since the last call.
+    pub fn has_reachability_changed(&self) -> bool {
+        let is_silent = self.reconciler.broker().is_silent();
+        self.was_silent.swap(is_silent, Ordering::Relaxed) != is_silent
+    }
 }
 
 /// Servers that a resource names itself.
@@ -225,6 +235,7 @@ impl Sites {
             secrets,
             surroundings: made_of.surroundings.clone(),
             made_of,
+            was_silent: AtomicBool::new(false),
             looked: Mutex::new(Instant::now()),
         })
     }

@@ -5,10 +5,13 @@ mod revocation;
 mod secret;
 
 use api::{Resource, SyncStatus};
-use kube::runtime::reflector::store::Writer;
+use kube::api::DynamicObject;
+use kube::core::DeserializeGuard;
+use kube::runtime::reflector::{self, store::Writer};
 use kube::runtime::watcher::Event;
 use serde_json::{Value, json};
 
+use super::clusters::ClusterView;
 use super::object::{self, Error};
 use super::writing;
 use super::*;
@@ -22,7 +25,7 @@ const USER: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/users/web";
 /// Nobody listens there.
 const NOWHERE: &str = "connection: {servers: ['nats://127.0.0.1:1']}";
 
-fn document(kind: &str, name: &str, spec: &str) -> Value {
+pub(super) fn document(kind: &str, name: &str, spec: &str) -> Value {
     let spec = spec.trim_end().replace('\n', "\n  ");
     let yaml = format!(
         "apiVersion: weir.dev/v1alpha1\nkind: {kind}\n\
@@ -45,7 +48,7 @@ fn deleted(mut object: Value) -> Value {
     object
 }
 
-fn stored<K: Topological>(objects: &[Value]) -> Vec<Guarded<K>> {
+pub(super) fn stored<K: Topological>(objects: &[Value]) -> Vec<Guarded<K>> {
     let mut writer: Writer<DeserializeGuard<K>> = Writer::default();
     writer.apply_watcher_event(&Event::Init);
     for object in objects {

@@ -1,164 +1,250 @@
-//! When objects are looked at because of others.
+//! Which objects are reconciled because others have changed.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::collections::HashSet;
+use std::time::Duration;
 
-use api::{Account, Consumer, ResourceId, Stream, status};
-use futures::StreamExt;
-use futures::stream::{self, Stream as FutureStream};
+use api::status::{Reported, STALLED, SYNCED};
+use api::{Account, Consumer, KVBucket, Kind, ObjectStore, ResourceId, Stream, User};
+use futures::{StreamExt, stream};
+use kube::ResourceExt;
 use kube::core::DeserializeGuard;
-use kube::runtime::reflector::ObjectRef;
-use kube::{Resource, ResourceExt};
-use parking_lot::Mutex;
+use kube::runtime::reflector::{ObjectRef, Store};
 use reconcile::account_id;
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
+use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 
 use super::kinds::{Parent, Topological};
-use super::world::Guarded;
+use super::world::World;
+use crate::drive::Driven;
 
-/// What was of interest about objects when they were seen last. As large as the number of objects.
-#[derive(Clone, Default)]
-pub struct Interest(Arc<Mutex<HashMap<(String, String), Value>>>);
+/// A subscriber that falls further behind treats everything as changed.
+const CHANGES_MAX: usize = 4096;
+/// Each batch of changes costs a scan of all objects, so they are collected for this long.
+const BATCH_DELAY: Duration = Duration::from_millis(200);
 
-impl Interest {
-    /// Whether an object differs from how it was seen last in what is of interest.
-    pub fn is_new<K: Resource>(&self, object: &K, interest: Value) -> bool {
-        let id = (object.namespace().unwrap_or_default(), object.name_any());
-        let mut seen = self.0.lock();
-        let is_new = seen.get(&id) != Some(&interest);
-        seen.insert(id, interest);
-        is_new
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// Of a Cluster or of whether its brokers can be reached, by `namespace/name`.
+    Cluster(String),
+    Object {
+        id: ResourceId,
+        is_removed: bool,
+    },
+}
+
+impl Change {
+    pub fn of(object: &impl Topological, is_removed: bool) -> Change {
+        Change::Object {
+            id: object.resource_id(),
+            is_removed,
+        }
     }
 }
 
-/// What changed, as long as there can be more. Nothing stands for changes that were missed.
-pub fn changes<T: Clone + Send + 'static>(
-    receiver: broadcast::Receiver<T>,
-) -> impl FutureStream<Item = Option<T>> + Send + 'static {
-    stream::unfold(receiver, |mut receiver| async move {
-        match receiver.recv().await {
-            Ok(changed) => Some((Some(changed), receiver)),
-            Err(broadcast::error::RecvError::Lagged(_)) => Some((None, receiver)),
-            Err(broadcast::error::RecvError::Closed) => None,
+/// Changes that came together.
+#[derive(Debug, Default)]
+pub struct Changes {
+    /// Some were missed.
+    pub is_everything: bool,
+    pub clusters: HashSet<String>,
+    pub accounts: HashSet<ResourceId>,
+    streams: HashSet<ResourceId>,
+    /// The resource of a stream, bucket or consumer is gone.
+    has_removed_asset: bool,
+}
+
+impl Changes {
+    fn add(&mut self, change: Change) {
+        match change {
+            Change::Cluster(id) => drop(self.clusters.insert(id)),
+            Change::Object { id, is_removed } => {
+                self.has_removed_asset |= is_removed && id.kind > Kind::User;
+                match id.kind {
+                    Kind::Account => drop(self.accounts.insert(id)),
+                    Kind::Stream => drop(self.streams.insert(id)),
+                    _ => {}
+                }
+            }
         }
+    }
+}
+
+#[derive(Clone)]
+pub struct Feed(broadcast::Sender<Change>);
+
+impl Default for Feed {
+    fn default() -> Feed {
+        Feed(broadcast::Sender::new(CHANGES_MAX))
+    }
+}
+
+impl Feed {
+    pub fn publish(&self, change: Change) {
+        // It fails only without subscribers.
+        self.0.send(change).ok();
+    }
+
+    pub fn subscribe(&self) -> impl stream::Stream<Item = Changes> + Send + use<> {
+        stream::unfold(self.0.subscribe(), |mut receiver| async move {
+            let mut changes = Changes::default();
+            match receiver.recv().await {
+                Ok(change) => changes.add(change),
+                Err(RecvError::Lagged(_)) => changes.is_everything = true,
+                Err(RecvError::Closed) => return None,
+            }
+            tokio::time::sleep(BATCH_DELAY).await;
+            loop {
+                match receiver.try_recv() {
+                    Ok(change) => changes.add(change),
+                    Err(TryRecvError::Lagged(_)) => changes.is_everything = true,
+                    Err(_) => return Some((changes, receiver)),
+                }
+            }
+        })
+    }
+}
+
+/// The objects of a store that each batch of changes affects.
+pub fn matching<K: Driven>(
+    batches: impl stream::Stream<Item = Changes>,
+    store: Store<DeserializeGuard<K>>,
+    is_affected: impl Fn(&K, &Changes) -> bool,
+) -> impl stream::Stream<Item = ObjectRef<DeserializeGuard<K>>> {
+    batches.flat_map(move |changes| {
+        let mut objects = store.state();
+        objects.retain(|it| {
+            it.0.as_ref()
+                .is_ok_and(|it| changes.is_everything || is_affected(it, &changes))
+        });
+        stream::iter(objects).map(|object| ObjectRef::from_obj(&*object))
     })
 }
 
-/// The objects that have to do with what changes.
-pub fn concerned<K: Topological>(
-    changed: broadcast::Receiver<ResourceId>,
-    store: Guarded<K>,
-    concerns: impl Fn(&K, &ResourceId) -> bool + Send + 'static,
-) -> impl FutureStream<Item = ObjectRef<DeserializeGuard<K>>> + Send + 'static {
-    changes(changed).flat_map(move |changed| {
-        let is_concerned = |object: &K| {
-            let changed = changed.as_ref();
-            changed.is_none_or(|changed| concerns(object, changed))
-        };
-        stream::iter(fitting(&store, is_concerned))
-    })
+pub fn is_affected<K: Dependent>(world: &World, object: &K, changes: &Changes) -> bool {
+    let is_of_cluster = || {
+        world
+            .group_of(object)
+            .is_none_or(|group| changes.clusters.contains(&group))
+    };
+    let is_of_account = || matches!(world.resolve(object.parent()), Some(Parent::Resource(id)) if changes.accounts.contains(&id));
+    !changes.clusters.is_empty() && is_of_cluster()
+        || !changes.accounts.is_empty() && K::KIND != Kind::Account && is_of_account()
+        // What was in its way may be free now.
+        || changes.has_removed_asset && object.true_condition(STALLED).is_some()
+        || object.depends_on(changes)
 }
 
-/// Whether an object belongs to an account.
-pub fn is_of_account<K: Topological>(object: &K, account: &ResourceId) -> bool {
-    matches!(object.parent(), Parent::Resource(parent) if parent == *account)
+/// The dependencies of a kind, beyond those that all have.
+pub trait Dependent: Topological {
+    /// The part of an object that matters to others.
+    fn interest(&self) -> Value {
+        json!([
+            self.meta().generation,
+            self.meta().deletion_timestamp.is_some()
+        ])
+    }
+
+    fn depends_on(&self, _changes: &Changes) -> bool {
+        false
+    }
 }
 
-/// Whether an Account may import from another one, or wait for its share of their quota.
-pub fn depends_on(account: &Account, other: &ResourceId) -> bool {
-    let namespace = account.namespace().unwrap_or_default();
-    let imports = account.spec.imports.iter().any(|import| {
-        let named = import.account_ref.as_ref();
-        named.is_none_or(|named| account_id(&namespace, named) == *other)
-    });
-    let reported = account.status.as_ref();
-    let is_stalled = reported.is_some_and(|found| found.sync.is_true(status::STALLED));
-    imports || is_stalled && namespace == other.namespace
+impl Dependent for Account {
+    fn interest(&self) -> Value {
+        let keys = self
+            .status
+            .as_ref()
+            .map(|it| (&it.public_key, &it.signing_key));
+        json!([
+            self.metadata.generation,
+            self.metadata.deletion_timestamp.is_some(),
+            keys,
+            self.observed_generation()
+        ])
+    }
+
+    /// It may import from another Account, or wait for its share of their quota.
+    fn depends_on(&self, changes: &Changes) -> bool {
+        if changes.accounts.is_empty() {
+            return false;
+        }
+        let namespace = self.namespace().unwrap_or_default();
+        let imports = self.spec.imports.iter().any(|import| {
+            let exporter = import.account_ref.as_ref();
+            exporter.is_none_or(|it| changes.accounts.contains(&account_id(&namespace, it)))
+        });
+        imports
+            || self.true_condition(STALLED).is_some()
+                && changes.accounts.iter().any(|it| it.namespace == namespace)
+    }
 }
 
-/// Whether a consumer reads from a stream.
-pub fn is_of_stream(consumer: &Consumer, stream: &ResourceId) -> bool {
-    let points = consumer.spec.stream_ref.as_ref();
-    consumer.namespace().as_deref() == Some(&stream.namespace)
-        && points.is_some_and(|points| points.name == stream.name)
+impl Dependent for Stream {
+    fn interest(&self) -> Value {
+        json!([
+            self.metadata.generation,
+            self.metadata.deletion_timestamp.is_some(),
+            self.true_condition(SYNCED).is_some()
+        ])
+    }
 }
 
-/// What of an Account is of interest to those who belong to it.
-pub fn interest_in_account(account: &Account) -> Value {
-    let status = account.status.as_ref();
-    let key = status.map(|status| (&status.public_key, &status.signing_key));
-    json!({
-        "generation": account.metadata.generation,
-        "deleted": account.metadata.deletion_timestamp.is_some(),
-        "key": key,
-        "observed": status.map(|status| status.sync.observed_generation),
-    })
+impl Dependent for Consumer {
+    fn depends_on(&self, changes: &Changes) -> bool {
+        let stream = self
+            .spec
+            .stream_ref
+            .as_ref()
+            .filter(|_| !changes.streams.is_empty());
+        stream.is_some_and(|stream| {
+            changes.streams.contains(&ResourceId {
+                kind: Kind::Stream,
+                namespace: self.namespace().unwrap_or_default(),
+                name: stream.name.clone(),
+            })
+        })
+    }
 }
 
-/// What of a Stream is of interest to its consumers.
-pub fn interest_in_stream(stream: &Stream) -> Value {
-    let status = stream.status.as_ref();
-    json!({
-        "generation": stream.metadata.generation,
-        "deleted": stream.metadata.deletion_timestamp.is_some(),
-        "synced": status.is_some_and(|found| found.sync.is_true(status::SYNCED)),
-    })
-}
-
-fn fitting<K: Topological>(
-    store: &Guarded<K>,
-    fits: impl Fn(&K) -> bool,
-) -> Vec<ObjectRef<DeserializeGuard<K>>> {
-    let objects = store.state();
-    let fitting = objects
-        .iter()
-        .filter(|object| object.0.as_ref().is_ok_and(&fits));
-    fitting
-        .map(|object| ObjectRef::from_obj(object.as_ref()))
-        .collect()
-}
+impl Dependent for User {}
+impl Dependent for KVBucket {}
+impl Dependent for ObjectStore {}
 
 #[cfg(test)]
 mod tests {
-    use api::Kind;
-    use kube::runtime::reflector::store::Writer;
-    use kube::runtime::watcher::Event;
-
+    use super::super::tests::{document, stored};
     use super::*;
 
-    #[tokio::test]
-    async fn those_of_an_account_are_looked_at_and_all_if_changes_were_missed() {
-        let mut writer: Writer<DeserializeGuard<Stream>> = Writer::default();
-        writer.apply_watcher_event(&Event::Init);
-        for (name, account) in [("orders", "shop"), ("news", "press")] {
-            let object = json!({
-                "apiVersion": "weir.dev/v1alpha1", "kind": "Stream",
-                "metadata": {"name": name, "namespace": "a"}, "spec": {"accountRef": {"name": account}},
-            });
-            let object = serde_json::from_value(object).expect("a stream");
-            writer.apply_watcher_event(&Event::InitApply(object));
-        }
-        writer.apply_watcher_event(&Event::InitDone);
-        let (sender, receiver) = broadcast::channel(1);
-        let concerned = concerned(receiver, writer.as_reader(), is_of_account::<Stream>);
-        let mut concerned = concerned.boxed();
-        let changed = |name: &str| {
-            let account = ResourceId {
-                kind: Kind::Account,
-                namespace: "a".to_owned(),
-                name: name.to_owned(),
-            };
-            sender.send(account).expect("somebody listens");
+    #[tokio::test(start_paused = true)]
+    async fn a_change_affects_the_objects_of_its_cluster_or_account() {
+        let account =
+            |name: &str| document("Account", name, &format!("clusterRef: {{name: {name}}}"));
+        let stream =
+            |name: &str| document("Stream", name, &format!("accountRef: {{name: {name}}}"));
+        let world = World {
+            accounts: stored(&[account("a"), account("b")]),
+            ..World::default()
         };
-        changed("shop");
-        let found = concerned.next().await.expect("a stream");
-        assert_eq!(found.name, "orders");
-        changed("other");
-        changed("other");
-        let missed = [concerned.next().await, concerned.next().await];
-        let mut missed = missed.map(|found| found.expect("a stream").name);
-        missed.sort();
-        assert_eq!(missed, ["news", "orders"]);
+        let streams = stored::<Stream>(&[stream("a"), stream("b")]).remove(0);
+        let affected = async |change: Change, count: usize| {
+            let feed = Feed::default();
+            let batches = feed.subscribe();
+            (0..count).for_each(|_| feed.publish(change.clone()));
+            drop(feed);
+            let found = matching(batches, streams.clone(), |it, changes| {
+                is_affected(&world, it, changes)
+            });
+            let mut names: Vec<String> = found.map(|it| it.name).collect().await;
+            names.sort();
+            names.join(" ")
+        };
+        let changed: Account = serde_json::from_value(account("b")).unwrap();
+        assert_eq!(affected(Change::Cluster("shop/a".to_owned()), 2).await, "a");
+        assert_eq!(affected(Change::of(&changed, true), 1).await, "b");
+        assert_eq!(
+            affected(Change::of(&changed, false), CHANGES_MAX + 1).await,
+            "a b"
+        );
     }
 }
