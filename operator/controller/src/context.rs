@@ -35,6 +35,8 @@ pub struct Context {
     /// What is watched; all if empty.
     namespaces: Vec<String>,
     pub concurrency: u16,
+    /// Status writes per second that only update counters.
+    pub counter_writes: u16,
     /// What this installation is called in marks; the id of the Kubernetes cluster if there is none.
     pub installation: Option<String>,
 }
@@ -82,6 +84,7 @@ impl Context {
                 .clone(),
             namespaces: options.watch_namespace.clone(),
             concurrency: options.concurrency,
+            counter_writes: options.counter_writes_per_second,
             installation: options.installation.clone(),
         }
     }

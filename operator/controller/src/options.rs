@@ -85,6 +85,10 @@ pub struct Options {
     /// Maximum concurrent reconciliations per kind, for each namespace and Cluster. All namespaces of a Cluster get four times as many.
     #[arg(long, value_name = "NUMBER", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..))]
     pub concurrency: u16,
+    /// Maximum rate of status writes that only update counters such as `status.messages`, for all resources together.
+    /// With 0, counters are updated only along with other changes.
+    #[arg(long, value_name = "NUMBER", default_value_t = 5)]
+    pub counter_writes_per_second: u16,
     /// Log filter, such as `debug` or `info,kube=debug`.
     #[arg(long, value_name = "FILTER", default_value = "info")]
     pub log_level: String,

@@ -24,7 +24,7 @@ mod writing;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api::{Account, Consumer, KVBucket, ObjectStore, ResourceId, Stream, User};
 use futures::FutureExt;
@@ -55,8 +55,8 @@ pub struct Topology {
     sites: Sites,
     /// The ID of this installation, once it is known.
     owner: OnceCell<OwnerId>,
-    /// When each object's status was last written.
-    written: Mutex<HashMap<ResourceId, Instant>>,
+    /// For each object, a time and the age of its status then.
+    written: Mutex<HashMap<ResourceId, (Instant, Duration)>>,
 }
 
 impl Topology {

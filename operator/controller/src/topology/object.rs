@@ -321,12 +321,24 @@ impl<K: Topological> Reconciliation<'_, K> {
         if !outcome.is_gone {
             let old = serde_json::to_value(&self.object).unwrap_or_default();
             let new = serde_json::to_value(&outcome.status).unwrap_or_default();
-            let written = self.topology.written.lock().get(&id).map(Instant::elapsed);
-            if !writing::is_news(&old["status"], &new, written) {
+            let objects = Kind::ALL
+                .map(|kind| self.topology.world.count(kind))
+                .iter()
+                .sum();
+            let interval = writing::counter_interval(objects, self.topology.context.counter_writes);
+            if !writing::is_due(
+                &old["status"],
+                &new,
+                self.status_age(&id, interval),
+                interval,
+            ) {
                 return Ok(());
             }
             self.write_status(&id, &new).await?;
-            self.topology.written.lock().insert(id, Instant::now());
+            self.topology
+                .written
+                .lock()
+                .insert(id, (Instant::now(), Duration::ZERO));
             // What could not be asked says nothing about it.
             if outcome.error.is_none() {
                 moved = writing::moved(&old["status"], &new);
@@ -340,6 +352,16 @@ impl<K: Topological> Reconciliation<'_, K> {
                 .await;
         }
         Ok(())
+    }
+
+    /// The time since the status was written. After a start it is random, so that the next writes are spread.
+    fn status_age(&self, id: &ResourceId, interval: Duration) -> Duration {
+        let mut written = self.topology.written.lock();
+        let (known_at, age) = written.entry(id.clone()).or_insert_with(|| {
+            let age_s = rand::random_range(writing::QUIET_MIN.as_secs()..=interval.as_secs());
+            (Instant::now(), Duration::from_secs(age_s))
+        });
+        age.saturating_add(known_at.elapsed())
     }
 
     async fn write_status(&self, id: &ResourceId, status: &Value) -> kube::Result<()> {
@@ -381,7 +403,9 @@ impl<K: Topological> Reconciliation<'_, K> {
         let Some(expires) = expires else {
             let objects = self.topology.world.count(K::KIND);
             let turn = Duration::from_secs(1) / RESYNCS_A_SECOND;
-            return RESYNC.max(turn.saturating_mul(u32::try_from(objects).unwrap_or(u32::MAX)));
+            let round = turn.saturating_mul(u32::try_from(objects).unwrap_or(u32::MAX));
+            // Objects that were reconciled together drift apart.
+            return RESYNC.max(round.mul_f64(rand::random_range(0.5..1.5)));
         };
         let now: Timestamp = self.topology.context.environment.now();
         let left_s = expires.0.as_second().saturating_sub(now.as_second());

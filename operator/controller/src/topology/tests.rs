@@ -411,28 +411,60 @@ fn only_what_would_be_seen_is_known_to_be_gone() {
 }
 
 #[test]
-fn numbers_and_afterthoughts_are_written_rarely() {
+fn counters_and_confirmations_are_written_at_a_bounded_rate() {
     let status = |reason: &str, messages: u64| {
         json!({
             "observedGeneration": 1, "messages": messages,
             "conditions": [{"type": "Ready", "reason": reason, "status": "True"}],
         })
     };
-    let soon = Some(std::time::Duration::from_secs(5));
-    let later = Some(std::time::Duration::from_secs(60));
-    let check = |old: &Value, new: &Value, ago, is_news: bool| {
-        assert_eq!(writing::is_news(old, new, ago), is_news, "{old} {new}");
+    let (few, many) = (
+        writing::counter_interval(250, 5),
+        writing::counter_interval(10_000, 5),
+    );
+    assert_eq!((few.as_secs(), many.as_secs()), (50, 2000));
+    let never = writing::counter_interval(1, 0);
+    let with = |mut status: Value, field: &str| {
+        status[field] = json!(["x"]);
+        status
     };
     let synced = status("Synced", 1);
-    check(&synced, &synced, None, false);
-    check(&synced, &status("Synced", 2), soon, false);
-    check(&synced, &status("Synced", 2), later, true);
-    check(&synced, &status("Synced", 2), None, true);
-    check(&status("Corrected", 1), &synced, soon, false);
-    check(&status("Corrected", 1), &synced, later, true);
-    check(&synced, &status("Conflict", 1), soon, true);
-    check(&status("NoLeader", 1), &synced, soon, true);
-    check(&Value::Null, &synced, None, true);
+    for (old, new, age_s, interval, is_due) in [
+        (&synced, &synced, 9000, few, false),
+        (&synced, &status("Synced", 2), 5, few, false),
+        (&synced, &status("Synced", 2), 60, few, true),
+        (&synced, &status("Synced", 2), 60, many, false),
+        (&synced, &status("Synced", 2), 2000, many, true),
+        (&synced, &status("Synced", 2), 9000, never, false),
+        (&status("Created", 1), &synced, 5, few, false),
+        (&status("Created", 1), &synced, 60, few, true),
+        (&status("Created", 1), &synced, 9000, many, false),
+        (&status("Created", 0), &synced, 9000, many, true),
+        (
+            &status("Created", 1),
+            &with(synced.clone(), "leader"),
+            0,
+            many,
+            true,
+        ),
+        (
+            &with(status("Corrected", 1), "diff"),
+            &synced,
+            60,
+            many,
+            true,
+        ),
+        (&synced, &status("Conflict", 1), 0, never, true),
+        (&status("NoLeader", 1), &synced, 0, never, true),
+        (&Value::Null, &synced, 0, never, true),
+    ] {
+        let age = std::time::Duration::from_secs(age_s);
+        assert_eq!(
+            writing::is_due(old, new, age, interval),
+            is_due,
+            "{old} {new} {age_s}"
+        );
+    }
 }
 
 #[test]

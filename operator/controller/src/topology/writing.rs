@@ -2,19 +2,21 @@
 
 use std::time::Duration;
 
-use api::status::READY;
+use api::status::{CONFLICT, DRIFTED, READY, RECONCILING, STALLED, SYNCED};
 use api::{DeletionPolicy, Kind, ManagementPolicy, Reason, Resource, SyncStatus};
 use kube::runtime::events::EventType;
 use reconcile::Outcome;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::finalizer::FINALIZER;
 
-/// Numbers that change all the time, and the news of a change, are written this rarely.
-const QUIET_FOR: Duration = Duration::from_secs(50);
+/// The least time between a status write and one that only updates counters, or replaces the report of a change.
+pub const QUIET_MIN: Duration = Duration::from_secs(50);
 
-/// Numbers that say how much servers hold, not how well a resource is.
-const STATISTICS: [&str; 16] = [
+/// Counters. Whatever they say about a resource's health is in its conditions too.
+const STATISTICS: [&str; 18] = [
+    "deadLetter",
+    "scheduling",
     "messages",
     "bytes",
     "firstSequence",
@@ -66,37 +68,57 @@ pub fn finalizers(resource: &Resource, is_wanted: bool) -> Option<Vec<String>> {
     Some(others.chain(ours).collect())
 }
 
-/// Whether a status is to be written. `written` is how long ago the last one was.
-pub fn is_news(old: &Value, new: &Value, written: Option<Duration>) -> bool {
+/// How often the counters of each of so many objects are written, at a rate for all together.
+pub fn counter_interval(objects: usize, writes_per_second: u16) -> Duration {
+    let all = Duration::from_secs(objects as u64).checked_div(writes_per_second.into());
+    all.unwrap_or(Duration::MAX).max(QUIET_MIN)
+}
+
+/// Whether a status is to be written, `age` after the last one.
+pub fn is_due(old: &Value, new: &Value, age: Duration, counter_interval: Duration) -> bool {
+    let without = |status: &Value, ignored: &[&str]| {
+        let mut fields = status.as_object().cloned().unwrap_or_default();
+        fields.retain(|name, _| !ignored.contains(&name.as_str()));
+        Value::Object(fields)
+    };
     if old == new {
         return false;
     }
-    let is_quiet = written.is_some_and(|ago| ago < QUIET_FOR);
-    let is_small = essence(old) == essence(new) || is_afterwards(old, new);
-    !(is_quiet && is_small)
+    if without(old, &STATISTICS) == without(new, &STATISTICS) {
+        return age >= counter_interval;
+    }
+    let (was, is) = (without_outcome(old), without_outcome(new));
+    if !is_confirmation(old, new) || without(&was, &STATISTICS) != without(&is, &STATISTICS) {
+        return true;
+    }
+    // `Created` stays true, so among many objects it is not worth a write of its own. A diff must go.
+    match old["diff"].is_null() && counter_interval > QUIET_MIN {
+        true => was != is && age >= counter_interval,
+        false => age >= QUIET_MIN,
+    }
 }
 
-/// A status without what changes all the time.
-fn essence(status: &Value) -> Map<String, Value> {
-    let fields = status.as_object().into_iter().flatten();
-    let essential = fields.filter(|(name, _)| !STATISTICS.contains(&name.as_str()));
-    essential
-        .map(|(name, value)| (name.clone(), value.clone()))
-        .collect()
+/// A status without the diff and the conditions that report the last reconciliation.
+fn without_outcome(status: &Value) -> Value {
+    let mut fields = status.as_object().cloned().unwrap_or_default();
+    fields.remove("diff");
+    if let Some(Value::Array(conditions)) = fields.get_mut("conditions") {
+        let outcome = [READY, RECONCILING, STALLED, SYNCED, DRIFTED, CONFLICT];
+        conditions.retain(|it| !outcome.iter().any(|type_| it["type"] == *type_));
+    }
+    Value::Object(fields)
 }
 
-/// Whether all is well after a change that people should have time to see.
-fn is_afterwards(old: &Value, new: &Value) -> bool {
-    let ready = |status: &Value, field: &str| {
-        let conditions = status["conditions"].as_array();
-        let mut ready = conditions.into_iter().flatten();
-        let ready = ready.find(|found| found["type"] == READY);
-        ready.map(|found| found[field].clone()).unwrap_or_default()
+/// Whether the new status only confirms a change that the old one reports.
+fn is_confirmation(old: &Value, new: &Value) -> bool {
+    let reason = |status: &Value| {
+        let ready = status["conditions"]
+            .as_array()?
+            .iter()
+            .find(|it| it["type"] == READY)?;
+        Reason::parse(ready["reason"].as_str()?)
     };
-    let reason = ready(old, "reason");
-    CHANGES.iter().any(|change| reason == change.as_str())
-        && ready(new, "reason") == Reason::Synced.as_str()
-        && old["observedGeneration"] == new["observedGeneration"]
+    reason(old).is_some_and(|it| CHANGES.contains(&it)) && reason(new) == Some(Reason::Synced)
 }
 
 /// What people who look at the resource should be told: a reason and a sentence. Nothing if it was told
