@@ -44,3 +44,10 @@ pub struct Policies {
     pub deletion: DeletionPolicy,
     pub adoption: AdoptionPolicy,
 }
+
+impl Policies {
+    /// Whether deleting the resource deletes what it stands for.
+    pub fn deletes(self) -> bool {
+        self.deletion == DeletionPolicy::Delete && self.management != ManagementPolicy::Observe
+    }
+}

@@ -289,6 +289,8 @@ reasons! {
             => "Correct the Secret.";
         ChangeNotPossible: "The server cannot change this field."
             => "Revert it, or recreate the stream or consumer.";
+        DeletionSkipped: "The resource is gone, but what it stood for was not deleted, although its policy asked for that."
+            => "The message says why. If the data should go, delete it on the server." in "develop/resources.md#deleting-and-renaming";
         ExporterNotReady: "The exporting Account has no key yet."
             => "Check that Account.";
         ExportNotFound: "No export covers an import."

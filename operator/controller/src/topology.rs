@@ -1,7 +1,7 @@
 //! Accounts, users, streams, buckets, object stores and consumers: the kinds that end up on brokers.
 //!
 //! Each kind has a controller, and all take the steps of `reconcile` for one object at a time. `watches` fill the `world`
-//! and publish the changes that `triggers` map to dependent objects. `object` finds the servers (`clusters`, `sites`),
+//! and publish the changes that `triggers` map to dependent objects. `object` finds the servers (`placement`, `sites`),
 //! reconciles, and reports the result (`writing`). Beside them, `enforcement` withdraws access that no resource justifies
 //! any more, and `bridges` runs the pods of Bridges.
 
@@ -11,6 +11,7 @@ mod enforcement;
 mod kinds;
 mod lending;
 mod object;
+mod placement;
 mod reading;
 mod sites;
 mod tenancy;

@@ -4,22 +4,25 @@ use api::consumer::DeadLetterStatus;
 use api::status::{Moving, ReplicaStatus};
 use api::stream::{SourceGap, SourceStatus};
 use api::{
-    ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus, Reason, StreamStatus,
+    ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus, Reason, ResourceId,
+    StreamStatus,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, json};
 
 use crate::broker::{RequestError, call};
 use crate::config::{Config, compare};
 use crate::observe::{Freshness, Observer};
 use crate::owner::{DEAD_LETTER_STREAM_KEY, Mark, OwnerId};
-use crate::plan::{Contents, History, Observed, Plan, Why, plan, plan_deletion};
+use crate::plan::{Blocked, Contents, History, Observed, Plan, Why, plan, plan_deletion};
 use crate::report::{Action, Status};
 use crate::set::Lookup;
 use crate::status::{Verdict, scheduling};
 use crate::validate::{Address, ValidatedAsset, complete_consumer, follow_stream_replicas};
 
+/// A new resource whose asset has another owner waits this long for that one to be pruned, before it is Stalled.
+const RENAME_GRACE: SignedDuration = SignedDuration::from_secs(10);
 /// The field of consumers that has a request of its own.
 const PAUSE_UNTIL: &str = "pauseUntil";
 
@@ -31,6 +34,8 @@ pub(crate) struct Session<'a> {
     pub(crate) owner: &'a OwnerId,
     pub(crate) lookup: &'a dyn Lookup,
     pub(crate) history: &'a History,
+    /// When the resource was created, on Kubernetes.
+    pub(crate) created: Option<Timestamp>,
 }
 
 /// How it went, with what is known about the asset.
@@ -82,13 +87,16 @@ async fn is_origin_missing(session: Session<'_>, mirror: &Value, status: &Status
 }
 
 /// Does to the server what the deletion of a resource asks for.
-pub(crate) async fn delete(session: Session<'_>, wanted: ValidatedAsset) -> Reconciled {
-    let kind = wanted.id.kind;
-    let verdict = match try_delete(session, &wanted).await {
-        Ok(action) => Verdict::Gone(action),
-        Err(error) => Verdict::of_request(&error),
-    };
-    Reconciled::new(kind, verdict)
+pub(crate) async fn delete(
+    session: Session<'_>,
+    wanted: &ValidatedAsset,
+    heir: impl FnOnce() -> Option<ResourceId>,
+) -> Reconciled {
+    let verdict = try_delete(session, wanted, heir).await;
+    Reconciled::new(
+        wanted.id.kind,
+        verdict.unwrap_or_else(|error| Verdict::of_request(&error)),
+    )
 }
 
 async fn try_reconcile(
@@ -162,6 +170,10 @@ async fn act(
     let over = info.as_ref().map(|info| observed(info).config);
     let (info, verdict, diff) = match plan {
         Plan::Nothing | Plan::Delete => (info, Verdict::Synced, Vec::new()),
+        Plan::Blocked {
+            reason: Blocked::Conflict(message),
+            diff,
+        } if session.may_be_renamed(over.as_ref()) => (info, Verdict::Contested(message), diff),
         Plan::Blocked { reason, diff } => (info, Verdict::of_blocked(reason), diff),
         Plan::Create if let Some(objection) = session.history.objection(wanted) => (
             None,
@@ -201,7 +213,7 @@ fn settled(
         None => verdict,
     };
     // A stream that is somebody else's is not this resource's to lose.
-    if !matches!(verdict, Verdict::Conflict(_)) {
+    if !matches!(verdict, Verdict::Conflict(_) | Verdict::Contested(_)) {
         status.sync_mut().last_seen = session.history.record(info.as_ref());
     }
     Reconciled {
@@ -237,28 +249,51 @@ fn confirm(
 async fn try_delete(
     session: Session<'_>,
     wanted: &ValidatedAsset,
-) -> Result<Option<Action>, RequestError> {
-    // What stays needs no server, so that a broker that is gone holds nothing up.
-    if wanted.policies.deletion == api::DeletionPolicy::Retain {
-        return Ok(None);
-    }
+    heir: impl FnOnce() -> Option<ResourceId>,
+) -> Result<Verdict, RequestError> {
     let info = session
         .observer
         .info(&wanted.address, Freshness::Now)
         .await?;
-    let found = info.as_ref().map(observed);
-    match plan_deletion(wanted, found.as_ref(), session.mark) {
-        Plan::Delete => session.delete(&wanted.address).await.map(Some),
-        _ => Ok(None),
-    }
+    let Some(found) = info.as_ref().map(observed) else {
+        return Ok(Verdict::Gone(None));
+    };
+    let cause = if plan_deletion(wanted, Some(&found), session.mark) != Plan::Delete {
+        let owner = found
+            .config
+            .mark()
+            .map_or("no resource".to_owned(), |mark| mark.to_string());
+        format!("it is owned by {owner}")
+    } else if let Some(heir) = heir() {
+        format!("{heir} names it too, and takes it over")
+    } else {
+        return Ok(Verdict::Gone(Some(session.delete(&wanted.address).await?)));
+    };
+    Ok(Verdict::Skipped(format!(
+        "{} was not deleted: {cause}",
+        wanted.address
+    )))
 }
 
 impl Session<'_> {
-    /// Whether what it belonged to was deleted without it.
+    /// The other resource of this installation that owns an asset.
+    fn other_owner(&self, config: &Config) -> Option<ResourceId> {
+        self.owner
+            .resource_of(&config.mark().filter(|mark| mark != self.mark)?)
+    }
+
+    /// Whether its owner is gone, or about to be.
     fn is_abandoned(&self, found: &Observed) -> bool {
-        let mark = found.config.mark().filter(|mark| mark != self.mark);
-        let former = mark.and_then(|mark| self.owner.resource_of(&mark));
-        former.is_some_and(|former| self.lookup.is_gone(&former))
+        let is_deleted = |id: &ResourceId| self.lookup.find(id).is_some_and(|it| it.is_deleted());
+        self.other_owner(&found.config)
+            .is_some_and(|id| self.lookup.is_gone(&id) || is_deleted(&id))
+    }
+
+    fn may_be_renamed(&self, config: Option<&Config>) -> bool {
+        let is_new = self
+            .created
+            .is_some_and(|at| self.observer.now.duration_since(at) < RENAME_GRACE);
+        is_new && config.and_then(|config| self.other_owner(config)).is_some()
     }
 
     async fn create(&self, wanted: &ValidatedAsset) -> Result<Value, RequestError> {

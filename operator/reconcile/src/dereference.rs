@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use api::{Account, AccountRef, Connection, Consumer, Kind, Resource, ResourceId, SecretKeyRef};
 
 use crate::keys::Entry;
+use crate::location::Location;
 use crate::set::{Lookup, account_id};
 
 /// What a resource points to.
@@ -18,6 +19,18 @@ pub(crate) struct References {
     /// Public keys of the users that an account's `authorization` names, as far as they are reported.
     pub(crate) user_keys: BTreeMap<String, String>,
     pub(crate) max_ack_pending: AckCeilings,
+}
+
+impl References {
+    fn to(place: Place) -> References {
+        References {
+            place,
+            stream: None,
+            exporters: Vec::new(),
+            user_keys: BTreeMap::new(),
+            max_ack_pending: AckCeilings::default(),
+        }
+    }
 }
 
 /// The account's ceilings for unacknowledged messages of one consumer.
@@ -67,6 +80,27 @@ pub(crate) struct AccountPlace {
 }
 
 impl AccountPlace {
+    /// An account that may have outlived its resource.
+    fn of_deleted(id: ResourceId) -> AccountPlace {
+        let key = Entry::AccountSeed {
+            namespace: id.namespace.clone(),
+            name: id.name.clone(),
+        };
+        AccountPlace {
+            id,
+            key,
+            public_key: None,
+        }
+    }
+
+    /// Whether this is the account with that key, or may turn out to be once its given seed is read.
+    pub(crate) fn may_have_key(&self, public_key: &str) -> bool {
+        match &self.public_key {
+            Some(known) => known == public_key,
+            None => matches!(self.key, Entry::Given { .. }),
+        }
+    }
+
     pub(crate) fn of(account: &Account) -> AccountPlace {
         let status = account.status.as_ref();
         AccountPlace {
@@ -100,8 +134,11 @@ pub(crate) enum DereferenceError {
 }
 
 /// A Consumer that names only its Stream, completed with that Stream's account or connection, and its domain. `None` for
-/// any other resource, and while the Stream is missing.
+/// any other resource, and while the Stream is missing. A deleted Consumer whose Stream is gone uses its [`Location`].
 pub fn inherit(lookup: &dyn Lookup, resource: &Resource) -> Option<Resource> {
+    if resource.is_deleted() && lookup.is_gone(&stream_id(resource)?) {
+        return Location::recorded(resource)?.detach(resource);
+    }
     let (Resource::Consumer(consumer), (None, None)) = (resource, resource.target()) else {
         return None;
     };
@@ -137,14 +174,15 @@ pub(crate) fn dereference(
         return exporters(lookup, &namespace, account);
     }
     let mut references = match resource.target() {
-        (Some(points), _) => account(lookup, &namespace, points)?,
-        (None, Some(_)) => References {
-            place: Place::Connection,
-            stream: None,
-            exporters: Vec::new(),
-            user_keys: BTreeMap::new(),
-            max_ack_pending: AckCeilings::default(),
+        (Some(points), _) => match account(lookup, &namespace, points) {
+            Err(DereferenceError::NotFound(id))
+                if resource.is_deleted() && resource.kind() > Kind::User && lookup.is_gone(&id) =>
+            {
+                References::to(Place::Account(AccountPlace::of_deleted(id)))
+            }
+            found => found?,
         },
+        (None, Some(_)) => References::to(Place::Connection),
         (None, None) => {
             return Err(
                 stream_id(resource).map_or(DereferenceError::Nowhere, DereferenceError::NotFound)
@@ -234,10 +272,7 @@ fn account(
     }
     Ok(References {
         max_ack_pending: AckCeilings::of(&account),
-        place: Place::Account(AccountPlace::of(&account)),
-        stream: None,
-        exporters: Vec::new(),
-        user_keys: BTreeMap::new(),
+        ..References::to(Place::Account(AccountPlace::of(&account)))
     })
 }
 

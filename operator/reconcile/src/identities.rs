@@ -4,6 +4,7 @@ mod access;
 pub(crate) mod accounts;
 mod authorization;
 mod claims;
+mod deletion_login;
 pub(crate) mod enforce;
 mod former;
 mod imports;
@@ -32,6 +33,7 @@ use crate::owner::OwnerId;
 use crate::set::Lookup;
 use crate::status::Verdict;
 
+pub(crate) use deletion_login::deletion_login;
 pub(crate) use former::Looked;
 pub use ledgers::Ledgers;
 pub use passwords::Password;
@@ -85,7 +87,7 @@ pub(crate) enum Error {
 }
 
 impl Error {
-    fn verdict(&self) -> Verdict {
+    pub(crate) fn verdict(&self) -> Verdict {
         match self {
             Error::Keys(error) => Verdict::of_keys(error),
             Error::Request(error) => Verdict::of_request(error),

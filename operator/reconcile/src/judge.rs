@@ -3,11 +3,11 @@
 use api::{FieldDiff, Kind, Reason, Resource, SyncStatus, UserStatus};
 
 use crate::assets::{self, Session};
-use crate::bootstrap::RootsError;
 use crate::broker::{Broker, Caller};
-use crate::dereference::{DereferenceError, Place, dereference, inherit};
+use crate::dereference::{AccountPlace, DereferenceError, Place, dereference, inherit};
 use crate::environment::Environment;
-use crate::identities::{Registry, accounts, mqtt, usage, users};
+use crate::heir::heir;
+use crate::identities::{Registry, accounts, deletion_login, mqtt, usage, users};
 use crate::observe::{Listings, Observer};
 use crate::owner::OwnerId;
 use crate::plan::History;
@@ -121,8 +121,11 @@ fn outcome(
         status,
         action: judged.verdict.action(),
         error: judged.verdict.error().map(str::to_owned),
-        retry: matches!(judged.verdict, Verdict::Retrying { .. }),
-        is_gone: matches!(judged.verdict, Verdict::Gone(_)),
+        retry: matches!(
+            judged.verdict,
+            Verdict::Retrying { .. } | Verdict::Contested(_)
+        ),
+        is_gone: matches!(judged.verdict, Verdict::Gone(_) | Verdict::Skipped(_)),
     };
     log(&outcome);
     outcome
@@ -150,7 +153,10 @@ pub fn held_up(resource: &Resource, obstacle: Obstacle, environment: &Environmen
         Obstacle::Retrying { reason, message } => Verdict::Retrying { reason, message },
         Obstacle::Waiting { reason, message } => Verdict::Waiting { reason, message },
         Obstacle::Asleep { message } => Verdict::Asleep(message),
-        Obstacle::Gone => Verdict::Gone(None),
+        Obstacle::Gone => Verdict::abandoned(
+            resource,
+            &"its Cluster or Stream is gone, or the Cluster no longer allows it; retained volumes still hold the data",
+        ),
     };
     let judged = Judged::plain(resource.kind(), verdict);
     outcome(resource, judged, resource.sync_status(), environment)
@@ -162,7 +168,7 @@ impl Judge<'_> {
         let inherited = inherit(self.lookup, resource);
         let resource = inherited.as_ref().unwrap_or(resource);
         let references = dereference(self.lookup, resource);
-        // Without its account nothing of it can be reached, and nothing may be held up.
+        // Such a resource cannot be corrected any more, so it must not block its deletion.
         let may_go = resource.is_deleted()
             && matches!(references, Ok(_) | Err(DereferenceError::NotFound(_)));
         let validated = match references {
@@ -187,7 +193,10 @@ impl Judge<'_> {
             (Err(verdict), Site::Cluster(registry), Resource::User(user)) => {
                 Judged::user(users::reconcile(registry, (&resource.id(), user), Err(verdict)).await)
             }
-            (Err(_), ..) if may_go => Judged::plain(kind, Verdict::Gone(None)),
+            (Err(verdict), ..) if may_go => Judged::plain(
+                kind,
+                Verdict::abandoned(resource, &verdict.error().unwrap_or_default()),
+            ),
             (Err(verdict), ..) => Judged::plain(kind, verdict),
             (Ok(Validated::Account(account)), Site::Cluster(registry), _) => {
                 Self::account(registry, resource, &account).await
@@ -231,6 +240,32 @@ impl Judge<'_> {
         }
     }
 
+    /// The account's public key, and a user in it.
+    async fn login(
+        registry: Registry<'_>,
+        resource: &Resource,
+        account: &AccountPlace,
+    ) -> Result<(String, Caller), Verdict> {
+        if resource.is_deleted() {
+            let login = deletion_login(registry, account)
+                .await
+                .map_err(|error| error.verdict())?;
+            let cause = format!("the brokers have no JetStream account for {}", account.id);
+            let login = login.ok_or_else(|| Verdict::abandoned(resource, &cause))?;
+            return Ok((login.account, login.caller));
+        }
+        let key = accounts::key(registry, account)
+            .await
+            .map_err(|error| Verdict::of_keys(&error))?;
+        let key = key.ok_or_else(|| {
+            Verdict::retrying(
+                Reason::AccountNotReady,
+                &format!("{} has no key yet", account.id),
+            )
+        })?;
+        Ok((key.public_key(), Caller::Account(Box::new(key))))
+    }
+
     async fn asset(
         self,
         resource: &Resource,
@@ -238,24 +273,19 @@ impl Judge<'_> {
         before: Option<&SyncStatus>,
     ) -> Judged {
         let kind = wanted.id.kind;
-        let signed;
-        let (broker, caller) = match (self.site, &wanted.place) {
+        if resource.is_deleted() && !wanted.policies.deletes() {
+            return Judged::plain(kind, Verdict::Gone(None));
+        }
+        let (account_key, signed);
+        let (broker, caller, account) = match (self.site, &wanted.place) {
             (Site::Cluster(registry), Place::Account(account)) => {
-                signed = match accounts::key(registry, account).await {
-                    Ok(Some(key)) => Caller::Account(Box::new(key)),
-                    Ok(None) | Err(RootsError::Lost { .. }) if resource.is_deleted() => {
-                        return Judged::plain(kind, Verdict::Gone(None));
-                    }
-                    Ok(None) => {
-                        let message = format!("{} has no key yet", account.id);
-                        let verdict = Verdict::retrying(Reason::AccountNotReady, &message);
-                        return Judged::plain(kind, verdict);
-                    }
-                    Err(error) => return Judged::plain(kind, Verdict::of_keys(&error)),
+                (account_key, signed) = match Self::login(registry, resource, account).await {
+                    Ok(login) => login,
+                    Err(verdict) => return Judged::plain(kind, verdict),
                 };
-                (registry.broker, &signed)
+                (registry.broker, &signed, Some(&*account_key))
             }
-            (Site::Servers { broker, caller }, Place::Connection) => (broker, caller),
+            (Site::Servers { broker, caller }, Place::Connection) => (broker, caller, None),
             (Site::Cluster(_), Place::Connection) => {
                 let message = "connection is supported only on Kubernetes; use accountRef instead";
                 return Judged::plain(kind, Verdict::stalled(Reason::NotServed, &message));
@@ -280,9 +310,18 @@ impl Judge<'_> {
             owner: self.owner,
             lookup: self.lookup,
             history: &history,
+            created: resource
+                .metadata()
+                .creation_timestamp
+                .as_ref()
+                .map(|time| time.0),
         };
         let reconciled = if resource.is_deleted() {
-            assets::delete(session, wanted).await
+            let deleted = wanted;
+            assets::delete(session, &deleted, || {
+                heir(self.lookup, resource, &deleted, account)
+            })
+            .await
         } else {
             assets::reconcile(session, wanted).await
         };

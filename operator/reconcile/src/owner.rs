@@ -53,6 +53,10 @@ impl OwnerId {
 }
 
 impl Mark {
+    pub(crate) fn installation(&self) -> Option<&str> {
+        Some(self.0.split_once('@')?.1)
+    }
+
     pub(crate) fn read(text: &str) -> Mark {
         Mark(text.to_owned())
     }

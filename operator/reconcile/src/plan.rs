@@ -6,10 +6,10 @@ mod tests;
 mod vanished;
 
 use api::consumer::Scheduling;
-use api::{AdoptionPolicy, DeletionPolicy, FieldDiff, ManagementPolicy};
+use api::{AdoptionPolicy, FieldDiff, ManagementPolicy};
 
 use crate::config::{Change, Config, Difference, compare};
-use crate::owner::Mark;
+use crate::owner::{Mark, OWNER_KEY};
 use crate::validate::ValidatedAsset;
 
 pub(crate) use loss::Contents;
@@ -97,7 +97,12 @@ pub(crate) fn plan(
                 (_, false) => Why::Wanted,
             }
         }
-        Some(owner) => return blocked(Blocked::Conflict(others(wanted, &owner)), &differences),
+        Some(owner) => {
+            return blocked(
+                Blocked::Conflict(others(wanted, &owner, mark)),
+                &differences,
+            );
+        }
         None => match adopt(wanted, &differences) {
             Ok(()) => Why::Adopted,
             Err(reason) => return blocked(reason, &differences),
@@ -132,10 +137,9 @@ pub(crate) fn plan_deletion(
     mark: &Mark,
 ) -> Plan {
     let is_ours = observed.is_some_and(|found| found.config.mark().as_ref() == Some(mark));
-    let may_change = wanted.policies.management != ManagementPolicy::Observe;
-    match wanted.policies.deletion {
-        DeletionPolicy::Delete if is_ours && may_change => Plan::Delete,
-        _ => Plan::Nothing,
+    match is_ours && wanted.policies.deletes() {
+        true => Plan::Delete,
+        false => Plan::Nothing,
     }
 }
 
@@ -156,13 +160,14 @@ fn adopt(wanted: &ValidatedAsset, differences: &[Difference]) -> Result<(), Bloc
     }
 }
 
-fn others(wanted: &ValidatedAsset, owner: &Mark) -> String {
-    format!(
-        "already owned by {owner}, not by {}; choose another name, or delete the other resource with \
-         deletionPolicy: Retain and remove {} from the metadata on the server",
-        wanted.id,
-        crate::owner::OWNER_KEY,
-    )
+fn others(wanted: &ValidatedAsset, owner: &Mark, own: &Mark) -> String {
+    let remedy = match owner.installation() == own.installation() {
+        true => "if this is a rename, delete that resource and this one takes over with all data; otherwise choose another name".to_owned(),
+        false => format!(
+            "choose another name, or delete the other resource with deletionPolicy: Retain and remove {OWNER_KEY} from the metadata on the server"
+        ),
+    };
+    format!("already owned by {owner}, not by {}; {remedy}", wanted.id)
 }
 
 /// What servers refuse to change.

@@ -3,14 +3,26 @@
 use std::collections::BTreeMap;
 
 use api::cluster::NamespaceQuota;
-use api::{Account, AccountRef, Resource, ResourceId};
+use api::{Account, AccountRef, Kind, Resource, ResourceId};
 
 use crate::token_login::Issuers;
+
+/// Resources to find with [`Lookup::select`].
+#[derive(Clone, Copy, Debug)]
+pub enum Selection {
+    Accounts,
+    /// At least those of this kind that are not in sync with their servers.
+    Unsynced(Kind),
+}
 
 /// Where the resources are that others point to, and what their cluster allows. The defaults describe a single cluster
 /// that is open to all.
 pub trait Lookup: Send + Sync {
     fn find(&self, id: &ResourceId) -> Option<Resource>;
+
+    fn select(&self, _selection: Selection) -> Vec<Resource> {
+        Vec::new()
+    }
 
     /// Whether there is certainly no such resource.
     fn is_gone(&self, id: &ResourceId) -> bool {
@@ -107,6 +119,14 @@ impl Lookup for ResourceSet {
         self.get(id).cloned()
     }
 
+    fn select(&self, selection: Selection) -> Vec<Resource> {
+        let kind = match selection {
+            Selection::Accounts => Kind::Account,
+            Selection::Unsynced(kind) => kind,
+        };
+        Vec::from_iter(self.iter().filter(|it| it.kind() == kind).cloned())
+    }
+
     fn mqtt_replicas(&self) -> Option<u16> {
         self.mqtt_replicas
     }
@@ -129,7 +149,7 @@ impl FromIterator<Resource> for ResourceSet {
 /// The id of the account that a resource in a namespace points to.
 pub fn account_id(namespace: &str, points: &AccountRef) -> ResourceId {
     ResourceId {
-        kind: api::Kind::Account,
+        kind: Kind::Account,
         namespace: points
             .namespace
             .clone()

@@ -8,7 +8,7 @@ mod tests;
 use api::status::{
     CONFLICT, DEAD_LETTER_READY, DRIFTED, MQTT_AVAILABLE, READY, RECONCILING, STALLED, SYNCED,
 };
-use api::{FieldDiff, Reason, SyncStatus};
+use api::{FieldDiff, Kind, Reason, Resource, SyncStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
@@ -25,10 +25,14 @@ pub(crate) enum Verdict {
     Changed(Action),
     /// Nothing more is to be done for a resource that is being deleted.
     Gone(Option<Action>),
+    /// The same, although its policy asked for a deletion. With the cause.
+    Skipped(String),
     /// It differs, and the policy wants that only reported.
     Reported(String),
     /// It is somebody else's.
     Conflict(String),
+    /// Another resource of this installation has it, and may be about to be pruned.
+    Contested(String),
     /// A person has to change something first.
     Stalled { reason: Reason, message: String },
     /// Trying again may help.
@@ -58,6 +62,14 @@ impl Verdict {
         Verdict::Waiting {
             reason,
             message: error.to_string(),
+        }
+    }
+
+    /// For a deleted resource whose stream, consumer or account is out of reach for good.
+    pub(crate) fn abandoned(resource: &Resource, cause: &impl ToString) -> Verdict {
+        match resource.kind() != Kind::User && resource.policies().deletes() {
+            true => Verdict::Skipped(format!("nothing was deleted: {}", cause.to_string())),
+            false => Verdict::Gone(None),
         }
     }
 
@@ -104,6 +116,8 @@ impl Verdict {
             Verdict::Synced | Verdict::Changed(_) | Verdict::Gone(_) | Verdict::Asleep(_) => None,
             Verdict::Reported(message)
             | Verdict::Conflict(message)
+            | Verdict::Contested(message)
+            | Verdict::Skipped(message)
             | Verdict::Stalled { message, .. }
             | Verdict::Waiting { message, .. }
             | Verdict::Retrying { message, .. } => Some(message),
@@ -237,7 +251,10 @@ fn conditions(verdict: &Verdict) -> Vec<Say> {
         Verdict::Synced => ("True", "False", "False", "True", "False", "False"),
         Verdict::Changed(Action::Corrected) => ("True", "False", "False", "True", "True", "False"),
         Verdict::Changed(_) => ("True", "False", "False", "True", "False", "False"),
-        Verdict::Gone(_) => ("False", "False", "False", "True", "False", "False"),
+        Verdict::Contested(_) => ("False", "True", "False", "False", "False", "True"),
+        Verdict::Gone(_) | Verdict::Skipped(_) => {
+            ("False", "False", "False", "True", "False", "False")
+        }
         Verdict::Reported(_) => ("True", "False", "False", "False", "True", "False"),
         Verdict::Conflict(_) => ("False", "False", "True", "False", "False", "True"),
         Verdict::Stalled { .. } => ("False", "False", "True", "False", "False", "False"),
@@ -275,7 +292,10 @@ fn reason(verdict: &Verdict) -> (Reason, String) {
         },
         Verdict::Gone(None) => (Reason::Retained, "nothing was deleted from the server"),
         Verdict::Reported(message) => (Reason::ManagementPolicy, message.as_str()),
-        Verdict::Conflict(message) => (Reason::Conflict, message.as_str()),
+        Verdict::Skipped(message) => (Reason::DeletionSkipped, message.as_str()),
+        Verdict::Conflict(message) | Verdict::Contested(message) => {
+            (Reason::Conflict, message.as_str())
+        }
         Verdict::Asleep(message) => (Reason::Hibernated, message.as_str()),
         Verdict::Stalled { reason, message }
         | Verdict::Waiting { reason, message }

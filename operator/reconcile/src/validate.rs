@@ -62,6 +62,15 @@ pub(crate) enum Address {
     Consumer { stream: String, name: String },
 }
 
+impl std::fmt::Display for Address {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Address::Stream(name) => write!(f, "stream {name}"),
+            Address::Consumer { stream, name } => write!(f, "consumer {name} of stream {stream}"),
+        }
+    }
+}
+
 /// What a person has allowed to lose data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Approval {

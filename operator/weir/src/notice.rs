@@ -228,7 +228,16 @@ pub fn changes(report: &Report) -> String {
         let action = format!("{action:?}").to_lowercase();
         format!("  {action:<10} {id}\n")
     });
-    lines.collect()
+    let gone = report.outcomes.iter().filter(|outcome| outcome.is_gone);
+    let skipped = gone.filter_map(|it| {
+        Some(format!(
+            "  {:<10} {}: {}\n",
+            "skipped",
+            it.id,
+            it.error.as_ref()?
+        ))
+    });
+    lines.chain(skipped).collect()
 }
 
 /// What is not as the files say, and why.

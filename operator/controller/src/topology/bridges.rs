@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use api::bridge::LABEL;
 use api::{Bridge, Reason};
-use futures::future::BoxFuture;
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::{Patch, PatchParams};

@@ -3,19 +3,20 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{DeletionPolicy, Kind, Reason, Resource, ResourceId};
+use api::{Kind, Reason, Resource, ResourceId};
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use kube::core::DeserializeGuard;
-use reconcile::{Entry, KeyStore, Obstacle, Outcome, OwnerId, Status, held_up};
+use kube::runtime::events::EventType;
+use reconcile::{
+    Entry, KeyStore, LOCATION_ANNOTATION, Location, Obstacle, Outcome, Status, held_up,
+};
 use serde_json::{Value, json};
 
-use super::clusters::ClusterView;
 use super::kinds::Topological;
-use super::sites::{ClusterSite, ExternalSite};
+use super::placement::{Placement, Site};
 use super::tenancy::Tenancy;
-use super::world::{NoCluster, is_known};
 use super::writing;
 use super::{Topology, users};
 use crate::context::MANAGER;
@@ -39,12 +40,6 @@ pub enum Error {
     NotYet(String),
     #[error("Kubernetes API request failed")]
     Kubernetes(#[from] kube::Error),
-}
-
-/// Where a resource is brought.
-enum Site {
-    Cluster(Box<ClusterView>, Arc<ClusterSite>),
-    External(Arc<ExternalSite>),
 }
 
 /// Brings one object to its servers.
@@ -88,9 +83,13 @@ impl<K: Topological> Reconciliation<'_, K> {
         if self.resource.is_deleted() {
             return self.clean_up().await;
         }
-        let is_wanted = writing::needs_cleanup(&self.resource);
-        if let Some(finalizers) = writing::finalizers(&self.resource, is_wanted) {
-            self.set_finalizers(&finalizers).await?;
+        let needs_cleanup = writing::needs_cleanup(&self.resource);
+        let finalizers = writing::finalizers(&self.resource, needs_cleanup);
+        let location = needs_cleanup.then(|| self.placement().location()).flatten();
+        let location =
+            location.filter(|it| Some(it) != Location::recorded(&self.resource).as_ref());
+        if finalizers.is_some() || location.is_some() {
+            self.patch_metadata(finalizers, location).await?;
         }
         let outcome = self.outcome().await?;
         self.report(&outcome).await?;
@@ -103,6 +102,13 @@ impl<K: Topological> Reconciliation<'_, K> {
                         .min(overlap.unwrap_or(Duration::MAX)),
                 ))
             }
+        }
+    }
+
+    fn placement(&self) -> Placement<'_> {
+        Placement {
+            topology: self.topology,
+            resource: &self.resource,
         }
     }
 
@@ -128,7 +134,7 @@ impl<K: Topological> Reconciliation<'_, K> {
             _ => outcome.is_gone,
         };
         if may_go {
-            self.set_finalizers(&finalizers).await?;
+            self.patch_metadata(Some(finalizers), None).await?;
             self.topology.written.lock().remove(&self.resource.id());
             return Ok(Action::await_change());
         }
@@ -143,7 +149,7 @@ impl<K: Topological> Reconciliation<'_, K> {
 
     async fn outcome(&self) -> Result<Outcome, Error> {
         let owner = self.topology.owner().await?;
-        let outcome = match self.site(owner).await {
+        let outcome = match self.placement().site(owner).await {
             Ok(Site::Cluster(cluster, site)) => match &self.resource {
                 Resource::User(user) => {
                     users::reconcile(self.topology, (&cluster, &site), user).await?
@@ -181,113 +187,6 @@ impl<K: Topological> Reconciliation<'_, K> {
             }
         };
         Ok(outcome)
-    }
-
-    /// The servers a resource belongs to, or why there are none.
-    async fn site(&self, owner: &OwnerId) -> Result<Site, Obstacle> {
-        let topology = self.topology;
-        if let (None, Some(connection)) = self.resource.target() {
-            let site = topology
-                .sites
-                .external(&self.resource, connection, owner)
-                .await;
-            return site.map(Site::External);
-        }
-        topology
-            .sites
-            .keep(|namespace, name| topology.world.cluster(namespace, name).is_some());
-        let is_deleted = self.resource.is_deleted();
-        let Some(account) = topology.world.account_of(&self.resource) else {
-            return Err(self.no_account());
-        };
-        let cluster = match topology.world.cluster_of(&account) {
-            Ok(cluster) if cluster.is_deleted && is_deleted => return Err(Obstacle::Gone),
-            Ok(cluster) => cluster,
-            // Nothing may be held up by brokers that are gone for good, or let nobody in.
-            Err(
-                NoCluster::NotFound { .. } | NoCluster::None { .. } | NoCluster::NotAllowed { .. },
-            ) if is_deleted => {
-                return Err(Obstacle::Gone);
-            }
-            Err(error @ (NoCluster::NotFound { .. } | NoCluster::None { .. })) => {
-                return Err(Obstacle::Waiting {
-                    reason: Reason::ReferenceNotUsable,
-                    message: error.to_string(),
-                });
-            }
-            Err(error) => {
-                return Err(Obstacle::Stalled {
-                    reason: Reason::ReferenceNotUsable,
-                    message: error.to_string(),
-                });
-            }
-        };
-        if is_deleted && self.resource.kind() == Kind::Account {
-            let leaving = topology.world.leaving(&self.resource.id());
-            if leaving > 0 {
-                let message =
-                    format!("waiting for {leaving} resources of the account to be deleted first");
-                return Err(retrying(Reason::StillUsed, message));
-            }
-        }
-        // Credentials are made and removed without brokers; these are told who lost them.
-        let needs_brokers = match &self.resource {
-            Resource::User(user) if is_deleted => {
-                user.spec.deletion_policy == DeletionPolicy::Delete
-            }
-            Resource::User(_) => !is_known(&account),
-            _ => true,
-        };
-        if cluster.is_hibernated && needs_brokers {
-            let message = format!(
-                "Cluster {}/{} is hibernated; reconciliation resumes when its brokers run again",
-                cluster.namespace, cluster.name
-            );
-            return Err(Obstacle::Asleep { message });
-        }
-        // An empty stream would take publishes, and the restore could then not replace it.
-        if let Some(restore) = &cluster.awaited_restore
-            && self.resource.kind() > Kind::User
-            && !is_deleted
-        {
-            let message = format!(
-                "Cluster {} is waiting for Restore {restore} to complete; to go on without it, remove the Cluster's \
-                 spec.bootstrap",
-                cluster.id()
-            );
-            let reason = Reason::AwaitingRestore;
-            return Err(Obstacle::Waiting { reason, message });
-        }
-        if self.resource.kind() > Kind::User && !is_deleted && !is_known(&account) {
-            let message = "the account has not been created on the brokers yet".to_owned();
-            return Err(retrying(Reason::AccountNotReady, message));
-        }
-        let site = topology.sites.cluster(&cluster, owner).await;
-        site.map(|site| Site::Cluster(Box::new(cluster), site))
-    }
-
-    /// What an account that is not known means, or a Stream that a Consumer would take it from.
-    fn no_account(&self) -> Obstacle {
-        let namespace = self.resource.id().namespace;
-        let points = self.resource.target().0;
-        let id = points.map(|points| reconcile::account_id(&namespace, points));
-        let message = match id.or_else(|| reconcile::stream_id(&self.resource)) {
-            Some(id) if self.topology.world.has(&id) => {
-                format!("{id} cannot be parsed; correct it")
-            }
-            _ if self.resource.is_deleted() => return Obstacle::Gone,
-            Some(id) => {
-                return Obstacle::Waiting {
-                    reason: Reason::ReferenceNotUsable,
-                    message: format!("{id} does not exist; create it or correct the reference"),
-                };
-            }
-            None => "neither accountRef nor connection is set; set one of them".to_owned(),
-        };
-        Obstacle::Stalled {
-            reason: Reason::ReferenceNotUsable,
-            message,
-        }
     }
 
     /// Removes keys that nothing accepts any more.
@@ -344,6 +243,11 @@ impl<K: Topological> Reconciliation<'_, K> {
                 moved = writing::moved(&old["status"], &new);
             }
         }
+        if outcome.is_gone
+            && let Some(cause) = &outcome.error
+        {
+            self.report_skipped(cause).await;
+        }
         for (type_, reason, note) in event.into_iter().chain(moved) {
             let about = self.object.object_ref(&());
             self.topology
@@ -352,6 +256,25 @@ impl<K: Topological> Reconciliation<'_, K> {
                 .await;
         }
         Ok(())
+    }
+
+    /// A namespace that is being deleted takes no Events, so the Cluster gets one too.
+    async fn report_skipped(&self, cause: &str) {
+        let id = Location::recorded(&self.resource).and_then(|it| it.cluster);
+        if let Some(cluster) =
+            id.and_then(|id| self.topology.world.clusters().find(|it| it.id() == id))
+        {
+            let note = format!("{}: {cause}", self.resource.id());
+            let context = &self.topology.context;
+            context
+                .event(
+                    &cluster.reference,
+                    EventType::Warning,
+                    Reason::DeletionSkipped,
+                    &note,
+                )
+                .await;
+        }
     }
 
     /// The time since the status was written. After a start it is random, so that the next writes are spread.
@@ -379,14 +302,20 @@ impl<K: Topological> Reconciliation<'_, K> {
     }
 
     /// Fails if somebody else changed the object meanwhile: the next look sees that.
-    async fn set_finalizers(&self, finalizers: &[String]) -> kube::Result<()> {
+    async fn patch_metadata(
+        &self,
+        finalizers: Option<Vec<String>>,
+        location: Option<Location>,
+    ) -> kube::Result<()> {
         let metadata = self.object.meta();
-        let patch = json!({
-            "metadata": {
-                "finalizers": finalizers,
-                "resourceVersion": metadata.resource_version,
-            },
-        });
+        let mut patch = json!({"metadata": {"resourceVersion": metadata.resource_version}});
+        if let Some(finalizers) = finalizers {
+            patch["metadata"]["finalizers"] = finalizers.into();
+        }
+        if let Some(location) = location {
+            patch["metadata"]["annotations"] =
+                json!({LOCATION_ANNOTATION: json!(location).to_string()});
+        }
         let name = metadata.name.as_deref().unwrap_or_default();
         self.api
             .patch(name, &PatchParams::default(), &Patch::Merge(patch))
@@ -412,8 +341,4 @@ impl<K: Topological> Reconciliation<'_, K> {
         let part = Duration::from_secs(u64::try_from(left_s / 10).unwrap_or_default());
         part.clamp(RESYNC_MIN, RESYNC)
     }
-}
-
-fn retrying(reason: Reason, message: String) -> Obstacle {
-    Obstacle::Retrying { reason, message }
 }

@@ -2,8 +2,8 @@
 
 use api::cluster::NamespaceQuota;
 use api::{Account, Resource, ResourceId};
-use reconcile::Lookup;
 use reconcile::token_login::Issuers;
+use reconcile::{Lookup, Selection};
 
 use super::clusters::ClusterView;
 use super::kinds::Topological;
@@ -27,6 +27,10 @@ impl Tenancy<'_> {
 impl Lookup for Tenancy<'_> {
     fn find(&self, id: &ResourceId) -> Option<Resource> {
         self.world.find(id)
+    }
+
+    fn select(&self, selection: Selection) -> Vec<Resource> {
+        self.world.select(selection)
     }
 
     fn is_gone(&self, id: &ResourceId) -> bool {

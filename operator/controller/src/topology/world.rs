@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use api::status::SYNCED;
 use api::{
     Account, AccountRef, ClusterRef, Consumer, KVBucket, Kind, ObjectStore, Resource, ResourceId,
     Stream, User,
 };
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{ObjectRef, Store};
-use reconcile::{Lookup, account_id};
+use reconcile::{Lookup, Selection, account_id};
 
 use super::clusters::ClusterView;
 use super::kinds::{Parent, Topological};
@@ -217,6 +218,22 @@ fn get<K: Topological>(stores: &[Guarded<K>], id: &ResourceId) -> Option<Arc<Des
     stores.iter().find_map(|store| store.get(&reference))
 }
 
+/// Copies of the objects that pass a filter.
+fn select<K: Topological>(stores: &[Guarded<K>], filter: impl Fn(&K) -> bool) -> Vec<Resource> {
+    let objects = stores.iter().flat_map(Store::state);
+    objects
+        .filter_map(|it| {
+            Some(
+                it.0.as_ref()
+                    .ok()
+                    .filter(|it| filter(it))?
+                    .clone()
+                    .into_resource(),
+            )
+        })
+        .collect()
+}
+
 /// Whether the brokers have heard of an account: until then they let nobody of it in.
 pub fn is_known(account: &Account) -> bool {
     let status = account.status.as_ref();
@@ -235,6 +252,25 @@ impl Lookup for World {
             Kind::KVBucket => find(&self.kv_buckets, id),
             Kind::ObjectStore => find(&self.object_stores, id),
             Kind::Consumer => find(&self.consumers, id),
+        }
+    }
+
+    fn select(&self, selection: Selection) -> Vec<Resource> {
+        fn unsynced<K: Topological>(stores: &[Guarded<K>]) -> Vec<Resource> {
+            select(stores, |it| {
+                it.true_condition(SYNCED).is_none()
+                    || it.observed_generation() != it.meta().generation
+            })
+        }
+        match selection {
+            Selection::Accounts | Selection::Unsynced(Kind::Account) => {
+                select(&self.accounts, |_| true)
+            }
+            Selection::Unsynced(Kind::User) => unsynced(&self.users),
+            Selection::Unsynced(Kind::Stream) => unsynced(&self.streams),
+            Selection::Unsynced(Kind::KVBucket) => unsynced(&self.kv_buckets),
+            Selection::Unsynced(Kind::ObjectStore) => unsynced(&self.object_stores),
+            Selection::Unsynced(Kind::Consumer) => unsynced(&self.consumers),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::status::{CONFLICT, DRIFTED, READY, RECONCILING, STALLED, SYNCED};
-use api::{DeletionPolicy, Kind, ManagementPolicy, Reason, Resource, SyncStatus};
+use api::{Kind, Reason, Resource, SyncStatus};
 use kube::runtime::events::EventType;
 use reconcile::Outcome;
 use serde_json::Value;
@@ -43,17 +43,9 @@ const CHANGES: [Reason; 5] = [
     Reason::Renewed,
 ];
 
-/// Whether the deletion of a resource needs a visit to the servers or the key store. What stays as it
-/// is needs none, so that it can always be deleted.
+/// Whether a deletion has work to do on the servers or in the key store. Other resources get no finalizer.
 pub fn needs_cleanup(resource: &Resource) -> bool {
-    let policies = resource.policies();
-    match resource.kind() {
-        Kind::User => true,
-        _ => {
-            policies.deletion == DeletionPolicy::Delete
-                && policies.management != ManagementPolicy::Observe
-        }
-    }
+    resource.kind() == Kind::User || resource.policies().deletes()
 }
 
 /// The finalizers a resource should have; `None` if it has them.

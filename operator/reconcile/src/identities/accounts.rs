@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::account::ExchangeType;
 use api::cluster::NamespaceQuota;
-use api::{AccountStatus, DeletionPolicy, FieldDiff, Reason, ResourceId};
+use api::{AccountStatus, FieldDiff, Reason, Resource, ResourceId};
 use identity::jwt::{AccountClaims, Generic, GenericClaims, Import, OperatorLimits};
 use identity::nkey::{KeyPair, Kind};
 use serde_json::json;
@@ -19,6 +19,7 @@ use crate::broker::{Caller, own_user};
 use crate::dereference::AccountPlace;
 use crate::keys::{Entry, Secret};
 use crate::report::Action;
+use crate::set::Selection;
 use crate::status::Verdict;
 use crate::validate::{Approval, Exporter, ValidatedAccount, export_kind};
 
@@ -301,16 +302,37 @@ pub(crate) async fn delete(
     wanted: &ValidatedAccount,
     approval: &Approval,
 ) -> Verdict {
-    if wanted.policies.deletion == DeletionPolicy::Retain || !wanted.may_change(false) {
+    if !wanted.policies.deletes() {
         return Verdict::Gone(None);
     }
-    if let Some(held) = retained::hold_deletion(registry, &wanted.place, approval).await {
-        return held;
+    if let Some(heir) = heir(registry, &wanted.place) {
+        return Verdict::Skipped(format!(
+            "{heir} has the same key, and takes the account over"
+        ));
     }
-    match try_delete(registry, wanted).await {
-        Ok(action) => Verdict::Gone(action),
-        Err(error) => error.verdict(),
-    }
+    let outcome = match retained::delete_streams(registry, &wanted.place, approval).await {
+        Ok(None) => try_delete(registry, wanted).await.map(Verdict::Gone),
+        Ok(Some(held)) => Ok(held),
+        Err(error) => Err(error),
+    };
+    outcome.unwrap_or_else(|error| error.verdict())
+}
+
+/// Another Account that stands for the same account, as after a rename.
+fn heir(registry: Registry<'_>, place: &AccountPlace) -> Option<ResourceId> {
+    let accounts = registry.resources.select(Selection::Accounts);
+    accounts.iter().find_map(|resource| {
+        let Resource::Account(account) = resource else {
+            return None;
+        };
+        let other = AccountPlace::of(account);
+        let has_key = other.key == place.key
+            || other.public_key.is_some() && other.public_key == place.public_key;
+        let is_live = other.id != place.id
+            && !resource.is_deleted()
+            && !registry.resources.is_elsewhere(account);
+        (has_key && is_live).then_some(other.id)
+    })
 }
 
 async fn try_delete(

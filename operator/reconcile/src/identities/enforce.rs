@@ -110,7 +110,7 @@ pub(super) async fn deliver(registry: Registry<'_>, open: &mut OpenLedger) -> Re
 }
 
 /// Delivers the revocations and a further change, and checks that every broker that answers holds the result.
-async fn amend(
+pub(super) async fn amend(
     registry: Registry<'_>,
     open: &mut OpenLedger,
     change: impl FnOnce(&mut AccountClaims),

@@ -1,13 +1,12 @@
 //! Deleting an account takes its streams along. Those that their own resource said to retain need an approval.
 
-use api::{APPROVE_ANNOTATION, DeletionPolicy, Reason};
+use api::{APPROVE_ANNOTATION, Reason};
 use data_encoding::HEXLOWER;
-use identity::jwt::OperatorLimits;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::{Registry, accounts};
-use crate::bootstrap::RootsError;
+use super::deletion_login::{DeletionLogin, deletion_login, has_jetstream};
+use super::{Error, Registry};
 use crate::broker::{Caller, RequestError, call};
 use crate::config::Config;
 use crate::dereference::AccountPlace;
@@ -17,46 +16,39 @@ use crate::validate::Approval;
 /// A page holds 256 streams.
 const MAX_PAGES: usize = 256;
 
-/// Why the account must not be deleted yet.
-pub(super) async fn hold_deletion(
+/// Deletes the streams of an account that is being deleted, which nothing could reach afterwards. Returns a verdict if
+/// that needs an approval.
+pub(super) async fn delete_streams(
     registry: Registry<'_>,
-    account: &AccountPlace,
+    place: &AccountPlace,
     approval: &Approval,
-) -> Option<Verdict> {
-    let key = match accounts::key(registry, account).await {
-        Ok(key) => key?,
-        // Its streams cannot be listed without the key.
-        Err(RootsError::Lost { .. } | RootsError::Damaged { .. }) => return None,
-        Err(error) => return Some(Verdict::of_keys(&error)),
+) -> Result<Option<Verdict>, Error> {
+    let Some(DeletionLogin { account, caller }) = deletion_login(registry, place).await? else {
+        return Ok(None);
     };
-    let public_key = key.public_key();
-    let hash = Sha256::digest(format!("delete {public_key}"));
+    if !has_jetstream(registry, &account).await? {
+        return Ok(None);
+    }
+    let hash = Sha256::digest(format!("delete {account}"));
     let change = format!("loss-{}", HEXLOWER.encode(&hash[..4]));
-    if approval.covers(&change) {
-        return None;
+    if !approval.covers(&change)
+        && let Some(stream) = first_retained(registry, &caller).await?
+    {
+        let message = format!(
+            "deleting this Account deletes the messages of stream {stream}, which deletionPolicy Retain keeps; to \
+             approve that, set the annotation {APPROVE_ANNOTATION}: {change}"
+        );
+        return Ok(Some(Verdict::stalled(Reason::ApprovalNeeded, &message)));
     }
-    // An account that the brokers do not know, or that has no JetStream, would never answer.
-    match registry.lookup(&public_key).await {
-        Ok(Some(claims)) if has_jetstream(&claims.body.limits) => {}
-        Ok(_) => return None,
-        Err(error) => return Some(Verdict::of_request(&error)),
-    }
-    match first_retained(registry, &Caller::Account(Box::new(key))).await {
-        Ok(stream) => {
-            let message = format!(
-                "deleting this Account deletes the messages of stream {}, which deletionPolicy Retain keeps; to \
-                 approve that, set the annotation {APPROVE_ANNOTATION}: {change}",
-                stream?
-            );
-            Some(Verdict::stalled(Reason::ApprovalNeeded, &message))
-        }
-        Err(error @ RequestError::Refused { .. }) if !error.is_transient() => None,
-        Err(error) => Some(Verdict::of_request(&error)),
-    }
-}
-
-fn has_jetstream(limits: &OperatorLimits) -> bool {
-    limits.jetstream.is_enabled() || !limits.tiered_limits.is_empty()
+    let purge = format!("$JS.API.ACCOUNT.PURGE.{account}");
+    call(
+        registry.broker,
+        &registry.roots.system_caller(),
+        &purge,
+        &Value::Null,
+    )
+    .await?;
+    Ok(None)
 }
 
 async fn first_retained(
@@ -72,7 +64,8 @@ async fn first_retained(
             return Ok(info["config"]["name"].as_str().map(str::to_owned));
         }
     }
-    Ok(None)
+    // A stream whose replicas are down may be a retained one.
+    Ok(pager.missing.pop())
 }
 
 /// A managed stream that outlives its resource had `Retain`: with `Delete` it would be gone too.
@@ -87,5 +80,5 @@ fn is_retained(registry: Registry<'_>, info: &Value) -> bool {
         .owner
         .resource_of(&mark)
         .and_then(|id| registry.resources.find(&id));
-    resource.is_none_or(|resource| resource.policies().deletion == DeletionPolicy::Retain)
+    resource.is_none_or(|resource| !resource.policies().deletes())
 }

@@ -132,6 +132,10 @@ impl FakeBroker {
                 json!({"data": {"code": 200}}).to_string().into_bytes()
             }
             ["$SYS", "REQ", "CLAIMS", "UPDATE"] => self.push(payload).to_string().into_bytes(),
+            ["$JS", "API", "ACCOUNT", "PURGE", _] => {
+                self.configs.lock().clear();
+                json!({"initiated": true}).to_string().into_bytes()
+            }
             ["$JS", "API", "STREAM", "LIST"] => {
                 let body: Value = serde_json::from_slice(payload).expect("an offset");
                 self.list(body["offset"].as_u64().expect("a number"))

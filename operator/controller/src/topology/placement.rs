@@ -1,0 +1,178 @@
+//! Finds the servers that a resource belongs to.
+
+use std::sync::Arc;
+
+use api::{DeletionPolicy, Kind, Reason, Resource};
+use reconcile::{Location, Lookup, Obstacle, OwnerId};
+
+use super::Topology;
+use super::clusters::ClusterView;
+use super::sites::{ClusterSite, ExternalSite};
+use super::world::{NoCluster, is_known};
+
+pub enum Site {
+    Cluster(Box<ClusterView>, Arc<ClusterSite>),
+    External(Arc<ExternalSite>),
+}
+
+pub struct Placement<'a> {
+    pub topology: &'a Topology,
+    pub resource: &'a Resource,
+}
+
+impl Placement<'_> {
+    /// The servers a resource belongs to, or why there are none.
+    pub async fn site(&self, owner: &OwnerId) -> Result<Site, Obstacle> {
+        let topology = self.topology;
+        if let (None, Some(connection)) = self.resource.target() {
+            let site = topology
+                .sites
+                .external(self.resource, connection, owner)
+                .await;
+            return site.map(Site::External);
+        }
+        topology
+            .sites
+            .keep(|namespace, name| topology.world.cluster(namespace, name).is_some());
+        let is_deleted = self.resource.is_deleted();
+        let Some(account) = topology.world.account_of(self.resource) else {
+            let cluster = self.recorded_cluster().ok_or_else(|| self.no_account())?;
+            if cluster.is_hibernated {
+                return Err(asleep(&cluster));
+            }
+            let site = topology.sites.cluster(&cluster, owner).await;
+            return site.map(|site| Site::Cluster(Box::new(cluster), site));
+        };
+        let cluster = match topology.world.cluster_of(&account) {
+            Ok(cluster) if cluster.is_deleted && is_deleted => return Err(Obstacle::Gone),
+            Ok(cluster) => cluster,
+            // Nothing may be held up by brokers that are gone for good, or let nobody in.
+            Err(
+                NoCluster::NotFound { .. } | NoCluster::None { .. } | NoCluster::NotAllowed { .. },
+            ) if is_deleted => {
+                return Err(Obstacle::Gone);
+            }
+            Err(error @ (NoCluster::NotFound { .. } | NoCluster::None { .. })) => {
+                return Err(Obstacle::Waiting {
+                    reason: Reason::ReferenceNotUsable,
+                    message: error.to_string(),
+                });
+            }
+            Err(error) => {
+                return Err(Obstacle::Stalled {
+                    reason: Reason::ReferenceNotUsable,
+                    message: error.to_string(),
+                });
+            }
+        };
+        if is_deleted && self.resource.kind() == Kind::Account {
+            let leaving = topology.world.leaving(&self.resource.id());
+            if leaving > 0 {
+                let message =
+                    format!("waiting for {leaving} resources of the account to be deleted first");
+                return Err(retrying(Reason::StillUsed, message));
+            }
+        }
+        // Credentials are made and removed without brokers; these are told who lost them.
+        let needs_brokers = match self.resource {
+            Resource::User(user) if is_deleted => {
+                user.spec.deletion_policy == DeletionPolicy::Delete
+            }
+            Resource::User(_) => !is_known(&account),
+            _ => true,
+        };
+        if cluster.is_hibernated && needs_brokers {
+            return Err(asleep(&cluster));
+        }
+        // An empty stream would take publishes, and the restore could then not replace it.
+        if let Some(restore) = &cluster.awaited_restore
+            && self.resource.kind() > Kind::User
+            && !is_deleted
+        {
+            let message = format!(
+                "Cluster {} is waiting for Restore {restore} to complete; to go on without it, remove the Cluster's \
+                 spec.bootstrap",
+                cluster.id()
+            );
+            let reason = Reason::AwaitingRestore;
+            return Err(Obstacle::Waiting { reason, message });
+        }
+        if self.resource.kind() > Kind::User && !is_deleted && !is_known(&account) {
+            let message = "the account has not been created on the brokers yet".to_owned();
+            return Err(retrying(Reason::AccountNotReady, message));
+        }
+        let site = topology.sites.cluster(&cluster, owner).await;
+        site.map(|site| Site::Cluster(Box::new(cluster), site))
+    }
+
+    /// Where a stream, bucket or consumer is about to be. `None` while its references lead nowhere.
+    pub fn location(&self) -> Option<Location> {
+        let world = &self.topology.world;
+        let stream = match reconcile::stream_id(self.resource) {
+            Some(id) => Some(world.find(&id)?),
+            None if self.resource.kind() > Kind::User => None,
+            None => return None,
+        };
+        let cluster = match self.resource.target() {
+            (None, Some(_)) => None,
+            _ => Some(
+                world
+                    .cluster_of(&world.account_of(self.resource)?)
+                    .ok()?
+                    .id(),
+            ),
+        };
+        Some(Location::new(cluster, stream.as_ref())).filter(|it| *it != Location::default())
+    }
+
+    /// The Cluster of a deleted stream, bucket or consumer whose Account is gone.
+    fn recorded_cluster(&self) -> Option<ClusterView> {
+        let world = &self.topology.world;
+        let account =
+            reconcile::account_id(&self.resource.id().namespace, self.resource.target().0?);
+        let id = Location::recorded(self.resource)?.cluster?;
+        let (namespace, name) = id.split_once('/')?;
+        let is_orphan = self.resource.is_deleted()
+            && self.resource.kind() > Kind::User
+            && world.is_gone(&account);
+        world
+            .cluster(namespace, name)
+            .filter(|it| is_orphan && !it.is_deleted && it.allows(&account.namespace))
+    }
+
+    /// What an account that is not known means, or a Stream that a Consumer would take it from.
+    fn no_account(&self) -> Obstacle {
+        let namespace = self.resource.id().namespace;
+        let points = self.resource.target().0;
+        let id = points.map(|points| reconcile::account_id(&namespace, points));
+        let message = match id.or_else(|| reconcile::stream_id(self.resource)) {
+            Some(id) if self.topology.world.has(&id) => {
+                format!("{id} cannot be parsed; correct it")
+            }
+            _ if self.resource.is_deleted() => return Obstacle::Gone,
+            Some(id) => {
+                return Obstacle::Waiting {
+                    reason: Reason::ReferenceNotUsable,
+                    message: format!("{id} does not exist; create it or correct the reference"),
+                };
+            }
+            None => "neither accountRef nor connection is set; set one of them".to_owned(),
+        };
+        Obstacle::Stalled {
+            reason: Reason::ReferenceNotUsable,
+            message,
+        }
+    }
+}
+
+fn retrying(reason: Reason, message: String) -> Obstacle {
+    Obstacle::Retrying { reason, message }
+}
+
+fn asleep(cluster: &ClusterView) -> Obstacle {
+    let message = format!(
+        "Cluster {} is hibernated; reconciliation resumes when its brokers run again",
+        cluster.id()
+    );
+    Obstacle::Asleep { message }
+}
