@@ -277,6 +277,9 @@ pub struct AccountStatus {
     /// Approximate usage across all servers. Values are rounded up and updated in steps to limit status writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<AccountUsage>,
+    /// The account's streams and durable consumers that have no resource.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unmanaged: Option<crate::UnmanagedList>,
 }
 
 /// About how much an account uses on all servers: rounded up, and followed in steps, so that what comes and goes is not

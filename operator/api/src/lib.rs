@@ -37,6 +37,7 @@ mod resource;
 mod spelling;
 pub mod status;
 pub mod stream;
+mod unmanaged;
 pub mod user;
 
 pub use account::{Account, AccountSpec, AccountStatus};
@@ -59,6 +60,7 @@ pub use reference::{AccountRef, ClusterRef, Connection, ConnectionTls, SecretKey
 pub use resource::{Kind, Resource, ResourceId};
 pub use status::{FieldDiff, SyncStatus};
 pub use stream::{Stream, StreamSpec, StreamStatus};
+pub use unmanaged::{Unmanaged, UnmanagedList};
 pub use user::{User, UserSpec, UserStatus};
 
 /// The API group of every kind.
@@ -72,3 +74,5 @@ pub const DEFAULT_NAMESPACE: &str = "default";
 /// Approves a change that loses data. Its value is the name that the condition `Ready` gives the change; several are
 /// separated by commas.
 pub const APPROVE_ANNOTATION: &str = "weir.dev/approve";
+/// Holds a resource until what it stands for is cleaned up.
+pub const FINALIZER: &str = "weir.dev/cleanup";

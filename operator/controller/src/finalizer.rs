@@ -6,8 +6,8 @@ use serde_json::json;
 
 use crate::context::MANAGER;
 
-/// Holds a resource until what it stands for is cleaned up.
-pub const FINALIZER: &str = "weir.dev/cleanup";
+pub use api::FINALIZER;
+
 /// How often an object is tried that others change at the same time.
 const ATTEMPTS: u32 = 10;
 

@@ -19,6 +19,7 @@ use crate::plan::{Blocked, Contents, History, Observed, Plan, Why, plan, plan_de
 use crate::report::{Action, Status};
 use crate::set::Lookup;
 use crate::status::{Verdict, scheduling};
+use crate::unmanaged::Survey;
 use crate::validate::{Address, ValidatedAsset, complete_consumer, follow_stream_replicas};
 
 /// A new resource whose asset has another owner waits this long for that one to be pruned, before it is Stalled.
@@ -56,12 +57,32 @@ impl Reconciled {
 }
 
 /// Makes the server hold an asset.
-pub(crate) async fn reconcile(session: Session<'_>, wanted: ValidatedAsset) -> Reconciled {
+pub(crate) async fn reconcile(session: Session<'_>, mut wanted: ValidatedAsset) -> Reconciled {
     let kind = wanted.id.kind;
     let mirror = wanted.config.get("mirror").cloned().unwrap_or_default();
-    let mut reconciled = match try_reconcile(session, wanted).await {
+    let mut reconciled = match try_reconcile(session, &mut wanted).await {
         Ok(reconciled) => reconciled,
-        Err(error) => return Reconciled::new(kind, Verdict::of_request(&error)),
+        Err(mut error) => {
+            let Session {
+                observer,
+                owner,
+                lookup,
+                ..
+            } = session;
+            let blockers = Survey {
+                observer,
+                owner,
+                lookup,
+            }
+            .blockers(&wanted, &error)
+            .await;
+            if let (RequestError::Refused { description, .. }, Some(blockers)) =
+                (&mut error, blockers)
+            {
+                *description = format!("{description}: {blockers}");
+            }
+            return Reconciled::new(kind, Verdict::of_request(&error));
+        }
     };
     if matches!(reconciled.verdict, Verdict::Synced | Verdict::Changed(_))
         && let Some(origin) = mirror["name"].as_str()
@@ -101,19 +122,19 @@ pub(crate) async fn delete(
 
 async fn try_reconcile(
     session: Session<'_>,
-    mut wanted: ValidatedAsset,
+    wanted: &mut ValidatedAsset,
 ) -> Result<Reconciled, RequestError> {
-    match observe(session, &mut wanted, Freshness::Listed).await? {
+    match observe(session, wanted, Freshness::Listed).await? {
         Seen::NoStream(verdict) => return Ok(Reconciled::new(wanted.id.kind, verdict)),
         Seen::Asset(info, Plan::Nothing) => {
-            return Ok(settled(session, &wanted, info, Verdict::Synced));
+            return Ok(settled(session, wanted, info, Verdict::Synced));
         }
         // Only what is true now is acted on.
         Seen::Asset(..) => {}
     }
-    match act(session, &mut wanted).await {
+    match act(session, wanted).await {
         // Who was faster is seen now, and has left a mark.
-        Err(error) if error.is_taken() => act(session, &mut wanted).await,
+        Err(error) if error.is_taken() => act(session, wanted).await,
         outcome => outcome,
     }
 }

@@ -42,6 +42,7 @@ mod set;
 mod status;
 pub mod steps;
 pub mod token_login;
+mod unmanaged;
 mod validate;
 
 pub use bootstrap::{Bootstrap, Roots, RootsError, backup_creds, system_creds};

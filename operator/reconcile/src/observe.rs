@@ -14,7 +14,7 @@ use crate::validate::Address;
 
 /// So many questions about single streams within one age are cheaper than a list.
 const QUESTIONS_BEFORE_LIST: u32 = 16;
-/// Lists longer than this are not kept. A page holds 256 streams.
+/// The most pages of one listing. A page holds 256 streams.
 const PAGES_MAX: usize = 64;
 
 /// Asks as one caller within one JetStream domain.
@@ -124,25 +124,31 @@ impl Observer<'_> {
         }
         listing.questions = listing.questions.saturating_add(1);
         if listing.questions == QUESTIONS_BEFORE_LIST {
-            listing.streams = self.list().await?;
+            let all = self.list("STREAM.LIST", "streams").await?;
+            let named = |info: &Value| {
+                Some((
+                    info["config"]["name"].as_str()?.to_owned(),
+                    info.to_string().into_boxed_str(),
+                ))
+            };
+            listing.streams = Some(all.iter().filter_map(named).collect());
         }
         let streams = listing.streams.as_ref();
         let found = streams.and_then(|streams| streams.get(name));
         Ok(found.and_then(|info| serde_json::from_str(info).ok()))
     }
 
-    /// All streams of the account; nothing if there are too many.
-    async fn list(&self) -> Result<Option<HashMap<String, Box<str>>>, RequestError> {
-        let mut pager = Pager::new(PAGES_MAX);
-        let mut streams = HashMap::new();
+    /// The items in `field` of a paged listing, up to [`PAGES_MAX`].
+    pub(crate) async fn list(
+        &self,
+        request: &str,
+        field: &str,
+    ) -> Result<Vec<Value>, RequestError> {
+        let (mut pager, mut items) = (Pager::new(PAGES_MAX), Vec::new());
         while let Some(offset) = pager.offset() {
-            for info in pager.read(self.page("STREAM.LIST", offset).await?, "streams") {
-                if let Some(name) = info["config"]["name"].as_str() {
-                    streams.insert(name.to_owned(), info.to_string().into_boxed_str());
-                }
-            }
+            items.extend(pager.read(self.page(request, offset).await?, field));
         }
-        Ok(pager.is_complete.then_some(streams))
+        Ok(items)
     }
 
     pub(crate) async fn page(&self, request: &str, offset: usize) -> Result<Value, RequestError> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Account, Kind, Resource, ResourceId, SyncStatus};
+use api::{Account, Kind, Resource, ResourceId, SyncStatus, UnmanagedList};
 use parking_lot::Mutex;
 
 use crate::bootstrap::{Roots, RootsError};
@@ -17,10 +17,11 @@ use crate::environment::Environment;
 use crate::identities::{Ledgers, Looked, Registry, accounts, enforce, users};
 use crate::judge::{self, Judge, Site};
 use crate::keys::KeyStore;
-use crate::observe::Listings;
+use crate::observe::{Listings, Observer};
 use crate::owner::OwnerId;
 use crate::report::{Outcome, Report, Status};
 use crate::set::{Lookup, ResourceSet};
+use crate::unmanaged::{self, Survey};
 
 /// Makes a broker cluster hold what resources say.
 pub struct Reconciler {
@@ -103,6 +104,60 @@ impl Reconciler {
     pub async fn enforce(&self, lookup: &dyn Lookup) -> Result<Vec<String>, String> {
         let swept = enforce::sweep(self.registry(&*self.store, lookup)).await;
         swept.map_err(|error| error.to_string())
+    }
+
+    /// The streams and consumers of an Account that have no resource.
+    ///
+    /// # Errors
+    /// If they cannot be listed.
+    pub async fn unmanaged_assets(
+        &self,
+        lookup: &dyn Lookup,
+        account: &Account,
+    ) -> Result<Option<UnmanagedList>, String> {
+        let caller = self
+            .caller(account)
+            .await
+            .map_err(|error| error.to_string())?;
+        let Some(caller) = caller.filter(|_| unmanaged::has_jetstream(account)) else {
+            return Ok(None);
+        };
+        let observer = Observer {
+            broker: &*self.broker,
+            caller: &caller,
+            domain: None,
+            listings: &self.listings,
+            now: self.environment.now(),
+        };
+        let survey = Survey {
+            observer,
+            owner: &self.owner,
+            lookup,
+        };
+        survey
+            .of_account(&AccountPlace::of(account).id)
+            .await
+            .map_err(|error| error.to_string())
+    }
+
+    /// The accounts whose Account is gone. `cluster` is the namespace and name of their Cluster.
+    ///
+    /// # Errors
+    /// If they cannot be listed.
+    pub async fn unmanaged_accounts(
+        &self,
+        lookup: &dyn Lookup,
+        cluster: (&str, &str),
+    ) -> Result<Option<UnmanagedList>, String> {
+        let found = self
+            .registry(&*self.store, lookup)
+            .without_resource()
+            .await
+            .map_err(|error| error.to_string())?;
+        let listed = found
+            .iter()
+            .map(|(key, former)| unmanaged::account(key, former, cluster));
+        Ok(UnmanagedList::new(listed.collect()))
     }
 
     /// Goes through all resources once. A second pass changes nothing, unless somebody else did.

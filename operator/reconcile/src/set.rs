@@ -9,8 +9,10 @@ use crate::token_login::Issuers;
 
 /// Resources to find with [`Lookup::select`].
 #[derive(Clone, Copy, Debug)]
-pub enum Selection {
+pub enum Selection<'a> {
     Accounts,
+    /// The streams, buckets and consumers of an Account.
+    AssetsOf(&'a ResourceId),
     /// At least those of this kind that are not in sync with their servers.
     Unsynced(Kind),
 }
@@ -20,7 +22,7 @@ pub enum Selection {
 pub trait Lookup: Send + Sync {
     fn find(&self, id: &ResourceId) -> Option<Resource>;
 
-    fn select(&self, _selection: Selection) -> Vec<Resource> {
+    fn select(&self, _selection: Selection<'_>) -> Vec<Resource> {
         Vec::new()
     }
 
@@ -119,10 +121,12 @@ impl Lookup for ResourceSet {
         self.get(id).cloned()
     }
 
-    fn select(&self, selection: Selection) -> Vec<Resource> {
+    fn select(&self, selection: Selection<'_>) -> Vec<Resource> {
         let kind = match selection {
             Selection::Accounts => Kind::Account,
             Selection::Unsynced(kind) => kind,
+            // Only Kubernetes has a status in which to list what is unmanaged.
+            Selection::AssetsOf(_) => return Vec::new(),
         };
         Vec::from_iter(self.iter().filter(|it| it.kind() == kind).cloned())
     }

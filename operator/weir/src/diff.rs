@@ -16,11 +16,13 @@ fn diff(all: &[Found]) -> String {
         let lines: String = fields.iter().map(|field| format!("  {field}\n")).collect();
         (!lines.is_empty()).then(|| format!("{}\n{lines}", found.why()))
     });
-    let differ: String = differ.collect();
-    if differ.is_empty() {
-        return "no drift: the servers match all resources\n".to_owned();
+    let mut text: String = differ.collect();
+    // Clients may create streams and consumers, so only what a resource left behind is drift.
+    let mut unmanaged = all.iter().flat_map(|found| found.unmanaged().items);
+    if text.is_empty() && unmanaged.all(|it| it.former_owner.is_none()) {
+        text += "no drift: the servers match all resources\n";
     }
-    differ
+    text + &crate::unmanaged::describe(all)
 }
 
 #[cfg(test)]
@@ -50,5 +52,16 @@ mod tests {
             format!("Stream/shop/orders: ApprovalNeeded: m\n  {line}\n")
         );
         assert!(diff(&[stream(json!([]))]).starts_with("no drift"));
+
+        let mut account = Found {
+            kind: "Account",
+            ..stream(json!([]))
+        };
+        let left = json!({"name": "stream S", "formerOwner": "Stream/shop/s", "adopt": "a", "remove": "r"});
+        account.status["unmanaged"] = json!({"count": 3, "items": [left]});
+        assert_eq!(
+            diff(&[account]),
+            "without a resource\n  Account/shop/orders: stream S, left by Stream/shop/s\n    adopt:  a\n    remove: r\n  Account/shop/orders: 2 more\n"
+        );
     }
 }

@@ -1,10 +1,12 @@
 //! Resources of a Kubernetes cluster, as they are reported.
 
 use anyhow::Context;
+use api::UnmanagedList;
 use clap::Args;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
 use kube::{Api, Client};
+use serde::Deserialize as _;
 use serde_json::Value;
 
 /// All kinds, brokers first.
@@ -61,6 +63,11 @@ impl Found {
     pub fn is_ready(&self) -> bool {
         let ready = self.condition("Ready");
         self.outdated.is_none() && ready.is_some_and(|(status, ..)| status == "True")
+    }
+
+    /// What an Account or a Cluster holds without a resource.
+    pub fn unmanaged(&self) -> UnmanagedList {
+        UnmanagedList::deserialize(&self.status["unmanaged"]).unwrap_or_default()
     }
 
     /// Why it is not ready, in one line.

@@ -30,6 +30,7 @@ mod release;
 mod status;
 mod system;
 mod table;
+mod unmanaged;
 mod up;
 mod watch;
 

@@ -26,13 +26,23 @@ fn status(all: &[Found]) -> String {
     text += &of_bridges(all);
     text += &counts(all);
     let waiting = all.iter().filter(|found| !found.is_ready());
-    let waiting: String = waiting
-        .map(|found| format!("  {}\n", found.why()))
-        .collect();
+    let waiting: String = waiting.map(not_ready).collect();
     if !waiting.is_empty() {
         text += &format!("not ready\n{waiting}");
     }
-    text
+    text + &crate::unmanaged::describe(all)
+}
+
+fn not_ready(found: &Found) -> String {
+    let stalled = found
+        .condition(api::status::STALLED)
+        .filter(|it| it.0 == "True");
+    let remedy = stalled.and_then(|it| api::Reason::parse(it.1)?.explanation().remedy);
+    format!(
+        "  {}\n{}",
+        found.why(),
+        remedy.map(|it| format!("    {it}\n")).unwrap_or_default()
+    )
 }
 
 fn of_cluster(cluster: &Found) -> String {

@@ -70,6 +70,9 @@ pub struct ClusterStatus {
     /// in fewer than two zones.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub zone_dependent_streams: Vec<ZoneDependentStream>,
+    /// Accounts on the brokers whose Account resource is gone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unmanaged: Option<crate::UnmanagedList>,
     /// Status of each broker.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]

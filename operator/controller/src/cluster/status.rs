@@ -141,6 +141,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         unbound_pools: before.unbound_pools,
         mqtt_waits_by_default: valid.mqtt_waits_by_default,
         rebalance: before.rebalance,
+        unmanaged: before.unmanaged,
     }
 }
 
@@ -236,6 +237,11 @@ pub async fn report(
     if before == status {
         return Ok(());
     }
+    // The enforcement of accounts writes that field.
+    let status = ClusterStatus {
+        unmanaged: None,
+        ..status
+    };
     let namespace = cluster.namespace().unwrap_or_default();
     let api: Api<Cluster> = Api::namespaced(context.client.clone(), &namespace);
     let patch = serde_json::json!({

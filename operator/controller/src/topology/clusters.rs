@@ -43,6 +43,8 @@ pub struct ClusterView {
     quotas: Value,
     bridges: Value,
     token_login: Value,
+    /// Its `status.unmanaged`.
+    pub unmanaged: Value,
     /// For Events.
     pub reference: ObjectReference,
 }
@@ -83,6 +85,7 @@ impl ClusterView {
             bridges: spec["bridges"].clone(),
             token_login: spec["tokenLogin"].clone(),
             quotas: spec["namespaceQuotas"].clone(),
+            unmanaged: object.data["status"]["unmanaged"].clone(),
             reference: object.object_ref(&ClusterView::resource()),
             created: created.map(|time| time.0),
             allowed_namespaces: allowed

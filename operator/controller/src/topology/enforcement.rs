@@ -1,5 +1,6 @@
 //! Runs [`reconcile::Reconciler::enforce`] on every Cluster. It covers what no object's reconciliation can: Users that
 //! disappeared without their finalizer, namespaces that are no longer allowed, and accounts that outlived their resource.
+//! It also lists those accounts in the Cluster's status.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -7,13 +8,19 @@ use std::time::Duration;
 
 use api::Reason;
 use futures::{StreamExt, stream};
+use kube::Api;
+use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::runtime::events::EventType;
+use serde_json::json;
 use tokio::time::sleep;
 
 use super::Topology;
 use super::clusters::ClusterView;
+use super::sites::ClusterSite;
 use super::tenancy::Tenancy;
 use super::triggers::Change;
+use crate::context::MANAGER;
+use crate::explain::chain;
 use crate::stop::Stop;
 use crate::workers::{self, Action, Lane};
 
@@ -85,6 +92,15 @@ async fn enforce(topology: &Topology, cluster: ClusterView) -> bool {
     if site.has_reachability_changed() {
         topology.feed.publish(Change::Cluster(cluster.id()));
     }
+    if outcome.is_ok()
+        && let Err(error) = report_unmanaged(topology, &site, &tenancy).await
+    {
+        tracing::debug!(
+            cluster = cluster.id(),
+            error,
+            "cannot report unmanaged accounts"
+        );
+    }
     match outcome {
         Ok(failures) if failures.is_empty() => return true,
         Ok(failures) => {
@@ -105,4 +121,38 @@ async fn enforce(topology: &Topology, cluster: ClusterView) -> bool {
         ),
     }
     cluster.is_hibernated
+}
+
+async fn report_unmanaged(
+    topology: &Topology,
+    site: &ClusterSite,
+    tenancy: &Tenancy<'_>,
+) -> Result<(), String> {
+    let ClusterView {
+        namespace,
+        name,
+        unmanaged,
+        ..
+    } = tenancy.cluster;
+    let found = json!(
+        site.reconciler
+            .unmanaged_accounts(tenancy, (namespace, name))
+            .await?
+    );
+    if found != *unmanaged {
+        let api: Api<DynamicObject> = Api::namespaced_with(
+            topology.context.client.clone(),
+            namespace,
+            &ClusterView::resource(),
+        );
+        let params = PatchParams {
+            field_manager: Some(MANAGER.to_owned()),
+            ..PatchParams::default()
+        };
+        let patch = Patch::Merge(json!({"status": {"unmanaged": found}}));
+        api.patch_status(name, &params, &patch)
+            .await
+            .map_err(|error| chain(&error))?;
+    }
+    Ok(())
 }

@@ -11,12 +11,18 @@ use serde::Serialize;
 use crate::drive::Driven;
 
 /// What an object belongs to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Parent {
     /// An Account, which is its own parent; or the Stream of a Consumer that names no account.
     Resource(ResourceId),
     /// Servers that no Cluster describes.
     Connection,
+}
+
+impl Parent {
+    pub fn is(&self, resource: &ResourceId) -> bool {
+        matches!(self, Parent::Resource(id) if id == resource)
+    }
 }
 
 /// A kind whose objects are brought to brokers.

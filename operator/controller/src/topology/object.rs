@@ -160,10 +160,20 @@ impl<K: Topological> Reconciliation<'_, K> {
                         cluster: &cluster,
                     };
                     let mut outcome = site.reconciler.reconcile_one(&tenancy, other).await;
-                    if let Status::Account(status) = &mut outcome.status
+                    if let (Resource::Account(account), Status::Account(status)) =
+                        (other, &mut outcome.status)
                         && status.public_key.is_some()
                     {
                         status.cluster = Some(cluster.id());
+                        status.unmanaged =
+                            account.status.as_ref().and_then(|it| it.unmanaged.clone());
+                        if !outcome.retry
+                            && !other.is_deleted()
+                            && let Ok(found) =
+                                site.reconciler.unmanaged_assets(&tenancy, account).await
+                        {
+                            status.unmanaged = found;
+                        }
                     }
                     outcome
                 }

@@ -29,7 +29,7 @@ impl Lookup for Tenancy<'_> {
         self.world.find(id)
     }
 
-    fn select(&self, selection: Selection) -> Vec<Resource> {
+    fn select(&self, selection: Selection<'_>) -> Vec<Resource> {
         self.world.select(selection)
     }
 

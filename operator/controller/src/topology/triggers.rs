@@ -29,6 +29,7 @@ pub enum Change {
     Cluster(String),
     Object {
         id: ResourceId,
+        parent: Parent,
         is_removed: bool,
     },
 }
@@ -37,6 +38,7 @@ impl Change {
     pub fn of(object: &impl Topological, is_removed: bool) -> Change {
         Change::Object {
             id: object.resource_id(),
+            parent: object.parent(),
             is_removed,
         }
     }
@@ -50,16 +52,29 @@ pub struct Changes {
     pub clusters: HashSet<String>,
     pub accounts: HashSet<ResourceId>,
     streams: HashSet<ResourceId>,
-    /// The resource of a stream, bucket or consumer is gone.
-    has_removed_asset: bool,
+    /// The parents of streams, buckets and consumers whose resources are gone.
+    removed_from: HashSet<Parent>,
+    /// The parents of those that are new or changed.
+    changed_in: HashSet<Parent>,
 }
 
 impl Changes {
     fn add(&mut self, change: Change) {
         match change {
             Change::Cluster(id) => drop(self.clusters.insert(id)),
-            Change::Object { id, is_removed } => {
-                self.has_removed_asset |= is_removed && id.kind > Kind::User;
+            Change::Object {
+                id,
+                parent,
+                is_removed,
+            } => {
+                if id.kind > Kind::User {
+                    let parents = if is_removed {
+                        &mut self.removed_from
+                    } else {
+                        &mut self.changed_in
+                    };
+                    parents.insert(parent);
+                }
                 match id.kind {
                     Kind::Account => drop(self.accounts.insert(id)),
                     Kind::Stream => drop(self.streams.insert(id)),
@@ -131,8 +146,8 @@ pub fn is_affected<K: Dependent>(world: &World, object: &K, changes: &Changes) -
     !changes.clusters.is_empty() && is_of_cluster()
         || !changes.accounts.is_empty() && K::KIND != Kind::Account && is_of_account()
         // What was in its way may be free now.
-        || changes.has_removed_asset && object.true_condition(STALLED).is_some()
-        || object.depends_on(changes)
+        || !changes.removed_from.is_empty() && object.true_condition(STALLED).is_some()
+        || object.depends_on(world, changes)
 }
 
 /// The dependencies of a kind, beyond those that all have.
@@ -145,7 +160,7 @@ pub trait Dependent: Topological {
         ])
     }
 
-    fn depends_on(&self, _changes: &Changes) -> bool {
+    fn depends_on(&self, _world: &World, _changes: &Changes) -> bool {
         false
     }
 }
@@ -164,8 +179,22 @@ impl Dependent for Account {
         ])
     }
 
-    /// It may import from another Account, or wait for its share of their quota.
-    fn depends_on(&self, changes: &Changes) -> bool {
+    /// It lists its unmanaged assets. It may also import from another Account, or wait for its share of their quota.
+    fn depends_on(&self, world: &World, changes: &Changes) -> bool {
+        let has_unmanaged = self
+            .status
+            .as_ref()
+            .is_some_and(|it| it.unmanaged.is_some());
+        let parents = changes
+            .removed_from
+            .iter()
+            .chain(changes.changed_in.iter().filter(|_| has_unmanaged));
+        if parents
+            .filter_map(|it| world.resolve(it.clone()))
+            .any(|it| it == self.parent())
+        {
+            return true;
+        }
         if changes.accounts.is_empty() {
             return false;
         }
@@ -191,7 +220,7 @@ impl Dependent for Stream {
 }
 
 impl Dependent for Consumer {
-    fn depends_on(&self, changes: &Changes) -> bool {
+    fn depends_on(&self, _world: &World, changes: &Changes) -> bool {
         let stream = self
             .spec
             .stream_ref

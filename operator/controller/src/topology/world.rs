@@ -1,11 +1,11 @@
 //! What is known of the Kubernetes cluster without asking: the objects that are watched.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::status::SYNCED;
 use api::{
-    Account, AccountRef, ClusterRef, Consumer, KVBucket, Kind, ObjectStore, Resource, ResourceId,
-    Stream, User,
+    Account, ClusterRef, Consumer, KVBucket, Kind, ObjectStore, Resource, ResourceId, Stream, User,
 };
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{ObjectRef, Store};
@@ -176,33 +176,24 @@ impl World {
         }
     }
 
-    /// Resources of an account that are being deleted and have something to clean up still.
+    fn assets_of(&self, account: &ResourceId) -> Vec<Resource> {
+        let mut all = select(&self.streams, |it| it.parent().is(account));
+        let streams = BTreeSet::from_iter(all.iter().map(Resource::id));
+        let is_member = |parent| matches!(parent, Parent::Resource(id) if id == *account || streams.contains(&id));
+        all.extend(select(&self.kv_buckets, |it| it.parent().is(account)));
+        all.extend(select(&self.object_stores, |it| it.parent().is(account)));
+        all.extend(select(&self.consumers, |it| is_member(it.parent())));
+        all
+    }
+
+    /// How many resources of an account are being deleted.
     pub fn leaving(&self, account: &ResourceId) -> usize {
-        fn count<K: Topological>(
-            stores: &[Guarded<K>],
-            belongs: &dyn Fn(&Resource) -> bool,
-        ) -> usize {
-            let objects = stores.iter().flat_map(|store| store.state());
-            let leaving = objects.filter(|object| {
-                object.0.as_ref().is_ok_and(|object| {
-                    object.meta().deletion_timestamp.is_some()
-                        && belongs(&object.clone().into_resource())
-                })
-            });
-            leaving.count()
-        }
-        let belongs = |resource: &Resource| {
-            let inherited = reconcile::inherit(self, resource);
-            let (points, _) = inherited.as_ref().unwrap_or(resource).target();
-            let belongs =
-                |points: &AccountRef| account_id(&resource.id().namespace, points) == *account;
-            points.is_some_and(belongs)
-        };
-        count(&self.users, &belongs)
-            + count(&self.streams, &belongs)
-            + count(&self.kv_buckets, &belongs)
-            + count(&self.object_stores, &belongs)
-            + count(&self.consumers, &belongs)
+        let users = select(&self.users, |it| it.parent().is(account));
+        users
+            .iter()
+            .chain(&self.assets_of(account))
+            .filter(|it| it.is_deleted())
+            .count()
     }
 
     pub fn clusters(&self) -> impl Iterator<Item = ClusterView> {
@@ -255,7 +246,7 @@ impl Lookup for World {
         }
     }
 
-    fn select(&self, selection: Selection) -> Vec<Resource> {
+    fn select(&self, selection: Selection<'_>) -> Vec<Resource> {
         fn unsynced<K: Topological>(stores: &[Guarded<K>]) -> Vec<Resource> {
             select(stores, |it| {
                 it.true_condition(SYNCED).is_none()
@@ -266,6 +257,7 @@ impl Lookup for World {
             Selection::Accounts | Selection::Unsynced(Kind::Account) => {
                 select(&self.accounts, |_| true)
             }
+            Selection::AssetsOf(account) => self.assets_of(account),
             Selection::Unsynced(Kind::User) => unsynced(&self.users),
             Selection::Unsynced(Kind::Stream) => unsynced(&self.streams),
             Selection::Unsynced(Kind::KVBucket) => unsynced(&self.kv_buckets),

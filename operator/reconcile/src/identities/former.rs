@@ -64,6 +64,19 @@ impl Registry<'_> {
         }
     }
 
+    /// The keys of the accounts whose Account is gone, each with that Account.
+    pub(crate) async fn without_resource(&self) -> Result<Vec<(String, ResourceId)>, Error> {
+        let mut found = Vec::new();
+        for key in self.list().await? {
+            let former = self
+                .own_resource_of(&key)
+                .await?
+                .filter(|id| self.resources.is_gone(id));
+            found.extend(former.map(|id| (key, id)));
+        }
+        Ok(found)
+    }
+
     async fn recorded_resource_of(&self, key: &str) -> Result<Option<ResourceId>, Error> {
         let recorded = self.read_ledger(key).await?.account();
         Ok(recorded.or_else(|| self.resources.account_with_key(key)))
