@@ -2663,6 +2663,8 @@ spec:
             - message: keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or have the other Cluster take the keys of this one
               rule: '!has(self.keysFrom) || has(oldSelf.keysFrom)'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the cluster.
             properties:
               certificates:
@@ -3144,6 +3146,37 @@ spec:
                   type: string
                 maxItems: 17
                 type: array
+              unmanaged:
+                description: Accounts on the brokers whose Account resource is gone.
+                properties:
+                  count:
+                    default: 0
+                    description: How many there are.
+                    minimum: 0.0
+                    type: integer
+                  items:
+                    default: []
+                    description: The first 100. Those that a deleted resource left behind come first.
+                    items:
+                      properties:
+                        adopt:
+                          default: ''
+                          description: How to manage it with a resource.
+                          type: string
+                        formerOwner:
+                          description: The resource that left it behind. Unset if a client created it.
+                          type: string
+                        name:
+                          default: ''
+                          description: Such as `consumer mail of stream EVENTS`.
+                          type: string
+                        remove:
+                          default: ''
+                          description: The command that deletes it with its data.
+                          type: string
+                      type: object
+                    type: array
+                type: object
               update:
                 description: The rolling update or evacuation in progress.
                 properties:

@@ -712,6 +712,8 @@ spec:
             - message: 'domain is immutable: a consumer cannot move between domains; create a new Consumer'
               rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the consumer.
             properties:
               ackFloor:

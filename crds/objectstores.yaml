@@ -309,6 +309,8 @@ spec:
             - message: maxBytes and limits.maxBytes are the same limit; set only one
               rule: '!has(self.maxBytes) || !has(self.limits) || !has(self.limits.maxBytes)'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the object store.
             properties:
               bucket:

@@ -418,6 +418,8 @@ spec:
             - message: includeTenants needs clusterRef
               rule: has(self.clusterRef) || !has(self.includeTenants) || !self.includeTenants
           status:
+            default:
+              observedGeneration: -1
             description: The last good backup, and the next one.
             properties:
               conditions:

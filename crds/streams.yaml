@@ -764,6 +764,8 @@ spec:
             - message: 'persistMode: async requires replicas: 1, storage: file and no allow.atomicPublish; change these or remove persistMode'
               rule: self.persistMode.lowerAscii() != 'async' || (self.replicas == 1 && self.storage.lowerAscii() == 'file' && (!has(self.allow) || !self.allow.atomicPublish))
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the stream.
             properties:
               bytes:

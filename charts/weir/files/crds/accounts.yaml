@@ -688,6 +688,8 @@ spec:
             - message: jetstreamTiers and jetstreamLimits are mutually exclusive; remove one of them
               rule: '!has(self.jetstreamLimits) || !has(self.jetstreamTiers)'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the account.
             properties:
               claimsHash:
@@ -783,6 +785,37 @@ spec:
               signingKey:
                 description: Public key of the current signing key. Unset if the identity key signs user JWTs.
                 type: string
+              unmanaged:
+                description: The account's streams and durable consumers that have no resource.
+                properties:
+                  count:
+                    default: 0
+                    description: How many there are.
+                    minimum: 0.0
+                    type: integer
+                  items:
+                    default: []
+                    description: The first 100. Those that a deleted resource left behind come first.
+                    items:
+                      properties:
+                        adopt:
+                          default: ''
+                          description: How to manage it with a resource.
+                          type: string
+                        formerOwner:
+                          description: The resource that left it behind. Unset if a client created it.
+                          type: string
+                        name:
+                          default: ''
+                          description: Such as `consumer mail of stream EVENTS`.
+                          type: string
+                        remove:
+                          default: ''
+                          description: The command that deletes it with its data.
+                          type: string
+                      type: object
+                    type: array
+                type: object
               usage:
                 description: Approximate usage across all servers. Values are rounded up and updated in steps to limit status writes.
                 properties:

@@ -387,6 +387,8 @@ spec:
             - message: includeTenants needs clusterRef
               rule: has(self.clusterRef) || !has(self.includeTenants) || !self.includeTenants
           status:
+            default:
+              observedGeneration: -1
             description: Progress and outcome.
             properties:
               approval:

@@ -1249,6 +1249,8 @@ spec:
             - message: 'the kinds of source and sink, and source.stream.name, are immutable: the bridge''s position belongs to them; create a new Bridge'
               rule: '[has(self.source.nats), has(self.source.kafka), has(self.source.redisStream), has(self.source.redisPubSub), has(self.source.rabbitmq), has(self.source.jms), has(self.source.http), has(self.sink.stream), has(self.sink.nats), has(self.sink.kafka), has(self.sink.redisStream), has(self.sink.redisPubSub), has(self.sink.rabbitmq), has(self.sink.jms)] == [has(oldSelf.source.nats), has(oldSelf.source.kafka), has(oldSelf.source.redisStream), has(oldSelf.source.redisPubSub), has(oldSelf.source.rabbitmq), has(oldSelf.source.jms), has(oldSelf.source.http), has(oldSelf.sink.stream), has(oldSelf.sink.nats), has(oldSelf.sink.kafka), has(oldSelf.sink.redisStream), has(oldSelf.sink.redisPubSub), has(oldSelf.sink.rabbitmq), has(oldSelf.sink.jms)] && (!has(self.source.stream) || self.source.stream.name == oldSelf.source.stream.name)'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the bridge.
             properties:
               conditions:

@@ -404,6 +404,8 @@ spec:
             - message: namespaces needs clusterRef
               rule: has(self.clusterRef) || !has(self.namespaces)
           status:
+            default:
+              observedGeneration: -1
             description: Progress and outcome.
             properties:
               approval:

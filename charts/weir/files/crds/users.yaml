@@ -413,6 +413,8 @@ spec:
             - message: a Secret's type is immutable; also change secretTemplate.name so that a new Secret is created
               rule: '(has(self.secretTemplate) && has(self.secretTemplate.type) ? self.secretTemplate.type : ''Opaque'') == (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.type) ? oldSelf.secretTemplate.type : ''Opaque'') || (has(self.secretTemplate) && has(self.secretTemplate.name) ? self.secretTemplate.name : '''') != (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.name) ? oldSelf.secretTemplate.name : '''')'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the user.
             properties:
               accountKey:
