@@ -128,35 +128,7 @@ impl Metrics {
             &["bridge"],
         )?;
         registry.register(Box::new(bridges.clone()))?;
-        let succeeded = IntGaugeVec::new(
-            Opts::new(
-                "weir_operator_backup_last_success_timestamp_seconds",
-                "Start time of a ScheduledBackup's last good backup, or 0 if it has none",
-            ),
-            &["backup_namespace", "scheduled_backup"],
-        )?;
-        let overdue = IntGaugeVec::new(
-            Opts::new(
-                "weir_operator_backup_overdue_timestamp_seconds",
-                "Time at which a ScheduledBackup's last good backup is too old; absent while it is suspended",
-            ),
-            &["backup_namespace", "scheduled_backup"],
-        )?;
-        let verified = IntGaugeVec::new(
-            Opts::new(
-                "weir_operator_backup_last_verified_timestamp_seconds",
-                "Start time of a ScheduledBackup's last backup that was proved by restoring it, or 0 if it has none",
-            ),
-            &["backup_namespace", "scheduled_backup"],
-        )?;
-        let verification_overdue = IntGaugeVec::new(
-            Opts::new(
-                "weir_operator_backup_verification_overdue_timestamp_seconds",
-                "Time at which a ScheduledBackup's last proved backup is too old; absent unless it proves backups",
-            ),
-            &["backup_namespace", "scheduled_backup"],
-        )?;
-        let backups = [succeeded, overdue, verified, verification_overdue];
+        let backups = backup_gauges()?;
         for gauges in &backups {
             registry.register(Box::new(gauges.clone()))?;
         }
@@ -244,6 +216,38 @@ impl Metrics {
         TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
         Ok(text)
     }
+}
+
+fn backup_gauges() -> prometheus::Result<[IntGaugeVec; 4]> {
+    let succeeded = IntGaugeVec::new(
+        Opts::new(
+            "weir_operator_backup_last_success_timestamp_seconds",
+            "Start time of a ScheduledBackup's last good backup, or 0 if it has none",
+        ),
+        &["backup_namespace", "scheduled_backup"],
+    )?;
+    let overdue = IntGaugeVec::new(
+        Opts::new(
+            "weir_operator_backup_overdue_timestamp_seconds",
+            "Time at which a ScheduledBackup's last good backup is too old; absent while it is suspended",
+        ),
+        &["backup_namespace", "scheduled_backup"],
+    )?;
+    let verified = IntGaugeVec::new(
+        Opts::new(
+            "weir_operator_backup_last_verified_timestamp_seconds",
+            "Start time of a ScheduledBackup's last backup that was proved by restoring it, or 0 if it has none",
+        ),
+        &["backup_namespace", "scheduled_backup"],
+    )?;
+    let verification_overdue = IntGaugeVec::new(
+        Opts::new(
+            "weir_operator_backup_verification_overdue_timestamp_seconds",
+            "Time at which a ScheduledBackup's last proved backup is too old; absent unless it proves backups",
+        ),
+        &["backup_namespace", "scheduled_backup"],
+    )?;
+    Ok([succeeded, overdue, verified, verification_overdue])
 }
 
 #[cfg(test)]
