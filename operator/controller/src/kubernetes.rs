@@ -57,6 +57,16 @@ impl Kubernetes {
         self.0.lock().objects.get(path).cloned()
     }
 
+    /// The objects of a kind, by its plural.
+    pub fn all(&self, plural: &str) -> Vec<Value> {
+        let list = self.0.lock().list(plural).expect("a known kind");
+        list["items"].as_array().cloned().unwrap_or_default()
+    }
+
+    pub fn remove(&self, path: &str) {
+        self.0.lock().objects.remove(path);
+    }
+
     /// Method and path of each write since this was asked last. Events are not counted.
     pub fn writes(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().writes)

@@ -11,8 +11,8 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
 use parking_lot::Mutex;
 use reconcile::{
-    Caller, Entry, Environment, External, KeyStore, Ledgers, Obstacle, OwnerId, Reconciler, Roots,
-    Servers, Tls,
+    Broker, Caller, Entry, Environment, External, KeyStore, Ledgers, Obstacle, OwnerId, Reconciler,
+    Roots, Servers, Tls,
 };
 
 use super::clusters::ClusterView;
@@ -37,6 +37,9 @@ pub struct Sites {
     /// By Cluster. They outlast its sites, of which several can be in use at once.
     ledgers: Mutex<HashMap<(String, String), Arc<Ledgers>>>,
     externals: Mutex<HashMap<(String, Connection), Arc<ExternalSite>>>,
+    /// Replaces the brokers of every Cluster.
+    #[cfg(test)]
+    pub stand_in: Option<Arc<dyn Broker>>,
 }
 
 /// The brokers of a Cluster.
@@ -83,6 +86,8 @@ impl Sites {
             clusters: Mutex::new(HashMap::new()),
             ledgers: Mutex::default(),
             externals: Mutex::new(HashMap::new()),
+            #[cfg(test)]
+            stand_in: None,
         }
     }
 
@@ -221,8 +226,11 @@ impl Sites {
                 .with_tls(tls)
                 .map_err(|error| not_yet(Reason::CertificatesNotUsable, &error))?;
         }
+        let broker: Arc<dyn Broker> = Arc::new(servers);
+        #[cfg(test)]
+        let broker = self.stand_in.clone().unwrap_or(broker);
         let reconciler = Reconciler::new(
-            Arc::new(servers),
+            broker,
             Arc::clone(&secrets) as Arc<dyn KeyStore>,
             self.environment.clone(),
             roots,

@@ -1,5 +1,7 @@
-//! Reconciliations against an API server that exists in memory only. Their servers can not be reached.
+//! Reconciliations against an API server that exists in memory only. Their servers are unreachable, or those of `brokers`.
 
+mod any_order;
+mod brokers;
 mod ownership;
 mod revocation;
 mod secret;
