@@ -8,7 +8,7 @@ use crate::secrets::ACCOUNT_KEY;
 /// The Secret and entry with an account's seed.
 pub fn seed_place(account: &Account) -> (String, String) {
     match &account.spec.key_secret_ref {
-        Some(points) => (points.name.clone(), points.key.clone()),
+        Some(reference) => (reference.name.clone(), reference.key.clone()),
         None => (
             format!("{}-account", account.name_any()),
             ACCOUNT_KEY.to_owned(),
@@ -18,9 +18,9 @@ pub fn seed_place(account: &Account) -> (String, String) {
 
 /// The namespace and name of the Cluster that an Account names, or that it has been on since it was created.
 pub fn host_of(account: &Account) -> Option<(String, String)> {
-    if let Some(points) = &account.spec.cluster_ref {
-        let namespace = points.namespace.clone().or(account.namespace())?;
-        return Some((namespace, points.name.clone()));
+    if let Some(reference) = &account.spec.cluster_ref {
+        let namespace = reference.namespace.clone().or(account.namespace())?;
+        return Some((namespace, reference.name.clone()));
     }
     let (namespace, name) = account.status.as_ref()?.cluster.as_ref()?.split_once('/')?;
     Some((namespace.to_owned(), name.to_owned()))

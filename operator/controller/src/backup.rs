@@ -32,9 +32,9 @@ use serde::de::DeserializeOwned;
 
 use crate::context::{Context, MANAGER, Scope};
 use crate::drive::{Driven, by_namespace, drive};
-use crate::misread;
 use crate::secrets::MANAGED_BY;
 use crate::stop::Stop;
+use crate::unparsable;
 use crate::workers::Action;
 
 pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
@@ -101,7 +101,7 @@ fn start<K: Kind + Driven, F: Future<Output = kube::Result<Action>> + Send + 'st
             Ok(object) if object.meta().deletion_timestamp.is_some() => {}
             Ok(object) => return reconcile(object.clone(), context).await,
             // These kinds have no finalizer.
-            Err(invalid) => misread::tell::<K>(&context, invalid, "").await?,
+            Err(invalid) => unparsable::report::<K>(&context, invalid, "").await?,
         }
         Ok(Action::await_change())
     };

@@ -72,12 +72,12 @@ use reconcile::pages;
 use crate::context::{Context, Scope};
 use crate::drive::{by_namespace, drive};
 use crate::explain::chain;
-use crate::misread;
 use crate::stop::Stop;
+use crate::unparsable;
 use crate::workers::Action;
 use crate::{conditions, difference, names};
 
-use act::Acts;
+use act::Actions;
 use catching_up::CatchingUp;
 use config_sync::Sync;
 use dereference::Found;
@@ -114,7 +114,7 @@ pub enum Error {
     #[error("updating status")]
     Status(#[source] kube::Error),
     #[error("reporting an invalid resource")]
-    Misread(#[source] kube::Error),
+    Unparsable(#[source] kube::Error),
 }
 
 /// The controllers of Clusters, one for each scope.
@@ -182,14 +182,14 @@ async fn reconcile(
     let cluster = match &cluster.0 {
         Ok(cluster) => cluster,
         Err(invalid) => {
-            let told = misread::tell::<Cluster>(&context, invalid, guard::FINALIZER).await;
-            return told
+            let reported = unparsable::report::<Cluster>(&context, invalid, guard::FINALIZER).await;
+            return reported
                 .map(|()| Action::await_change())
-                .map_err(Error::Misread);
+                .map_err(Error::Unparsable);
         }
     };
     let now = conditions::whole_seconds(context.environment.now());
-    let outcome = look_after(cluster, &context, now).await;
+    let outcome = reconcile_cluster(cluster, &context, now).await;
     if let Err(error) = &outcome {
         let error = chain(error);
         let failing = match guard::explain_termination(cluster, &error) {
@@ -202,7 +202,11 @@ async fn reconcile(
     outcome
 }
 
-async fn look_after(cluster: &Cluster, context: &Context, now: Timestamp) -> Result<Action, Error> {
+async fn reconcile_cluster(
+    cluster: &Cluster,
+    context: &Context,
+    now: Timestamp,
+) -> Result<Action, Error> {
     let stays = guard::guard(cluster, context).await;
     if !stays.map_err(Error::Guard)? {
         // What it owns is deleted by Kubernetes.
@@ -220,13 +224,13 @@ async fn look_after(cluster: &Cluster, context: &Context, now: Timestamp) -> Res
     }
     let found = match dereference::dereference(cluster, context).await {
         Err(error @ dereference::Error::KeysLost(_)) => {
-            return await_person(cluster, context, Reason::KeysLost, &error, now).await;
+            return await_user_action(cluster, context, Reason::KeysLost, &error, now).await;
         }
         Err(error @ dereference::Error::NoKeysToCopy(_)) => {
-            return await_person(cluster, context, Reason::SecretNotFound, &error, now).await;
+            return await_user_action(cluster, context, Reason::SecretNotFound, &error, now).await;
         }
         Err(error @ dereference::Error::KeysDiffer(_)) => {
-            return await_person(cluster, context, Reason::KeysDiffer, &error, now).await;
+            return await_user_action(cluster, context, Reason::KeysDiffer, &error, now).await;
         }
         outcome => outcome?,
     };
@@ -261,11 +265,11 @@ async fn await_certificates(
     valid: &ValidCluster,
     now: Timestamp,
 ) -> Result<Option<Action>, Error> {
-    let wanted = build::issued(valid);
-    match apply::issue(&context.client, valid, &found.issuance, wanted).await {
+    let desired = build::issued(valid);
+    match apply::issue(&context.client, valid, &found.issuance, desired).await {
         Err(error @ apply::Error::Taken { .. }) => {
-            let told = await_person(cluster, context, Reason::NameTaken, &error, now);
-            return told.await.map(Some);
+            let reported = await_user_action(cluster, context, Reason::NameTaken, &error, now);
+            return reported.await.map(Some);
         }
         outcome => outcome?,
     }
@@ -273,7 +277,7 @@ async fn await_certificates(
         return Ok(None);
     };
     let (reason, message) = (awaited.reason(), awaited.to_string());
-    let (status, wait) = match awaited.heals() {
+    let (status, wait) = match awaited.is_transient() {
         true => (status::waiting(cluster, reason, &message, now), WORKING),
         false => (status::stalled(cluster, reason, &message, now), SETTLED),
     };
@@ -282,7 +286,7 @@ async fn await_certificates(
 }
 
 /// Nothing is changed until a person has done what the error says.
-async fn await_person(
+async fn await_user_action(
     cluster: &Cluster,
     context: &Context,
     reason: Reason,
@@ -306,9 +310,9 @@ struct Pass<'a> {
 impl Pass<'_> {
     async fn run(&self) -> Result<Action, Error> {
         let valid = &self.valid;
-        let acts = Acts::new(self.context, self.cluster, valid, &self.found.roots);
+        let actions = Actions::new(self.context, self.cluster, valid, &self.found.roots);
         if let Some(obsolete) = claim_settings::obsolete(&valid.pools, &self.found) {
-            acts.delete_obsolete(&obsolete).await?;
+            actions.delete_obsolete(&obsolete).await?;
             let message = "replacing unbound PVCs that have another StorageClass";
             let status = status::waiting(self.cluster, Reason::ReplacingClaims, message, self.now);
             report(self.cluster, self.context, status).await?;
@@ -336,7 +340,7 @@ impl Pass<'_> {
         let applied = match apply::apply(client, valid, built.objects, was_settled).await {
             Ok(applied) => applied,
             Err(error @ apply::Error::Taken { .. }) => {
-                return await_person(
+                return await_user_action(
                     self.cluster,
                     self.context,
                     Reason::NameTaken,
@@ -358,18 +362,18 @@ impl Pass<'_> {
                 &built.config_hashes,
             ),
         };
-        acts.tell_of_repairs(&applied.repaired).await;
-        acts.note_caught_up(&catching_up.done).await?;
-        acts.resize(&mut plan).await?;
+        actions.report_repairs(&applied.repaired).await;
+        actions.note_caught_up(&catching_up.done).await?;
+        actions.resize(&mut plan).await?;
         if let Some(offer) = recovery::streams::offer(&observed.quorum)
             && recovery::is_approved(self.cluster, &offer.approval)
         {
-            acts.recover_streams(&offer).await;
+            actions.recover_streams(&offer).await;
         }
-        let rebalance = self.upkeep(&acts, &mut servers, &plan).await?;
+        let rebalance = self.upkeep(&actions, &mut servers, &plan).await?;
         let unreloaded = self
             .sync_configs(
-                &acts,
+                &actions,
                 &servers,
                 &built.config_hashes,
                 route_tls.is_cutover() || valid.recovery.is_rebuilding(),
@@ -381,11 +385,11 @@ impl Pass<'_> {
                 .recovery
                 .needs_restart(server, is_unreloaded, &observed.quorum)
             {
-                acts.restart(server).await?;
+                actions.restart(server).await?;
             }
         }
-        let roll = self.roll(&acts, &servers, &unreloaded, &plan).await?;
-        let (growing, not_growing) = self.tend_volumes(&acts, &plan, &observed).await?;
+        let roll = self.roll(&actions, &servers, &unreloaded, &plan).await?;
+        let (growing, not_growing) = self.reconcile_volumes(&actions, &plan, &observed).await?;
         let situation = Situation {
             valid,
             servers: &servers,
@@ -425,38 +429,38 @@ impl Pass<'_> {
         let recovery = &self.valid.recovery;
         let mut pods = self.found.pods.values();
         let is_leaderless = observed.meta_leader.is_none() && !observed.quorum.is_empty();
-        let is_unserved = match recovery.cluster_id {
+        let is_unavailable = match recovery.cluster_id {
             Some(_) if is_leaderless => {
                 recovery.is_offered() || !pods.any(|pod| fleet::state(pod) == PodState::Ready)
             }
             _ => false,
         };
-        is_unserved || recovery.is_rebuilding()
+        is_unavailable || recovery.is_rebuilding()
     }
 
     /// Deletes and grows volumes, and says whom they belong to. Which ones grow, and why others do not.
-    async fn tend_volumes(
+    async fn reconcile_volumes(
         &self,
-        acts: &Acts<'_>,
+        actions: &Actions<'_>,
         plan: &Plan,
         observed: &Observed,
     ) -> Result<(Vec<String>, Option<String>), Error> {
         let counted = |server: &str| is_counted(server, observed, &self.found);
         let changes = volumes::changes(&self.valid, &plan.sizes, &self.found.claims, counted);
-        acts.delete_claims(&plan.clear).await?;
-        acts.own_claims(&changes.owners).await?;
-        acts.delete_claims(&changes.delete).await?;
+        actions.delete_claims(&plan.clear).await?;
+        actions.own_claims(&changes.owners).await?;
+        actions.delete_claims(&changes.delete).await?;
         for (claim, patch) in claim_settings::annotation_patches(&self.valid.pools, &self.found) {
-            acts.annotate_claim(&claim, &patch).await?;
+            actions.annotate_claim(&claim, &patch).await?;
         }
-        let not_growing = acts.grow_claims(&changes.grow).await?;
+        let not_growing = actions.grow_claims(&changes.grow).await?;
         Ok((changes.growing, not_growing))
     }
 
     /// Has servers read their configuration; those that can not without a restart.
     async fn sync_configs(
         &self,
-        acts: &Acts<'_>,
+        actions: &Actions<'_>,
         servers: &[Server],
         hashes: &BTreeMap<String, String>,
         all_at_once: bool,
@@ -468,10 +472,10 @@ impl Pass<'_> {
             match step {
                 Sync::Nothing => {}
                 Sync::UpdateFiles => {
-                    acts.update_files(server, hash, self.now).await?;
+                    actions.update_files(server, hash, self.now).await?;
                 }
                 Sync::Reload { id } => {
-                    if !acts.reload(server, &id, hash).await? {
+                    if !actions.reload(server, &id, hash).await? {
                         unreloaded.insert(server.name.clone());
                     }
                 }
@@ -485,7 +489,7 @@ impl Pass<'_> {
 
     async fn roll(
         &self,
-        acts: &Acts<'_>,
+        actions: &Actions<'_>,
         servers: &[Server],
         unreloaded: &BTreeSet<String>,
         plan: &Plan,
@@ -508,7 +512,7 @@ impl Pass<'_> {
         if let Some(first) = roll::postponed(server, &plan.next, is_time) {
             return Ok(first);
         }
-        if acts.restart(server).await? {
+        if actions.restart(server).await? {
             return Ok(decision);
         }
         Ok(Decision::Wait {

@@ -6,7 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 
 /// One condition, as it should be now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claim {
+pub struct ConditionState {
     pub type_: &'static str,
     /// `None` if nobody knows.
     pub holds: Option<bool>,
@@ -14,14 +14,14 @@ pub struct Claim {
     pub message: String,
 }
 
-impl Claim {
+impl ConditionState {
     pub fn new(
         type_: &'static str,
         holds: bool,
         reason: Reason,
         message: impl Into<String>,
-    ) -> Claim {
-        Claim {
+    ) -> ConditionState {
+        ConditionState {
             type_,
             holds: Some(holds),
             reason,
@@ -33,26 +33,26 @@ impl Claim {
 /// The conditions to report, with the times of those that hold since before.
 pub fn merge(
     before: &[Condition],
-    claims: Vec<Claim>,
+    states: Vec<ConditionState>,
     generation: Option<i64>,
     now: Timestamp,
 ) -> Vec<Condition> {
-    let conditions = claims.into_iter().map(|claim| {
-        let status = match claim.holds {
+    let conditions = states.into_iter().map(|state| {
+        let status = match state.holds {
             Some(true) => "True",
             Some(false) => "False",
             None => "Unknown",
         };
-        let former = before.iter().find(|former| former.type_ == claim.type_);
+        let former = before.iter().find(|former| former.type_ == state.type_);
         let since = former.filter(|former| former.status == status);
         Condition {
             last_transition_time: since
                 .map_or(Time(now), |former| former.last_transition_time.clone()),
-            message: claim.message,
+            message: state.message,
             observed_generation: generation,
-            reason: claim.reason.to_string(),
+            reason: state.reason.to_string(),
             status: status.to_owned(),
-            type_: claim.type_.to_owned(),
+            type_: state.type_.to_owned(),
         }
     });
     conditions.collect()
@@ -61,13 +61,17 @@ pub fn merge(
 /// The same, with those of before that nothing is claimed of.
 pub fn update(
     before: &[Condition],
-    claims: Vec<Claim>,
+    states: Vec<ConditionState>,
     generation: Option<i64>,
     now: Timestamp,
 ) -> Vec<Condition> {
-    let mut new = merge(before, claims, generation, now);
-    let told = |old: &Condition| new.iter().any(|condition| condition.type_ == old.type_);
-    let others: Vec<Condition> = before.iter().filter(|old| !told(old)).cloned().collect();
+    let mut new = merge(before, states, generation, now);
+    let is_replaced = |old: &Condition| new.iter().any(|condition| condition.type_ == old.type_);
+    let others: Vec<Condition> = before
+        .iter()
+        .filter(|old| !is_replaced(old))
+        .cloned()
+        .collect();
     new.extend(others);
     new
 }
@@ -82,14 +86,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_tell_since_when_a_condition_holds() {
+    fn transition_times_change_only_with_the_status() {
         let at = |second| Timestamp::from_second(second).expect("a time");
-        let claim = |holds| vec![Claim::new("Ready", holds, api::Reason::Working, "b")];
-        let first = merge(&[], claim(true), Some(1), at(1));
-        let second = merge(&first, claim(true), Some(2), at(2));
+        let state = |holds| {
+            vec![ConditionState::new(
+                "Ready",
+                holds,
+                api::Reason::Working,
+                "b",
+            )]
+        };
+        let first = merge(&[], state(true), Some(1), at(1));
+        let second = merge(&first, state(true), Some(2), at(2));
         assert_eq!(second[0].last_transition_time.0, at(1));
         assert_eq!(second[0].observed_generation, Some(2));
-        let third = merge(&second, claim(false), Some(2), at(3));
+        let third = merge(&second, state(false), Some(2), at(3));
         assert_eq!(third[0].last_transition_time.0, at(3));
         assert_eq!(third[0].status, "False");
     }

@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notes_fit_and_stay_text() {
+    fn notes_are_truncated_at_a_character_boundary() {
         assert_eq!(shortened("short"), "short");
         let long = "ä".repeat(MAX_NOTE_BYTES);
         assert_eq!(shortened(&long).len(), MAX_NOTE_BYTES);

@@ -15,46 +15,46 @@ const HASH_BYTES: usize = 8;
 const SELECTOR: &str = "selector";
 
 /// Tells versions of what is wanted apart.
-pub fn hash(wanted: &impl Serialize) -> String {
+pub fn hash(desired: &impl Serialize) -> String {
     // Objects are plain data; one that did not become JSON could not be sent either.
-    let text = serde_json::to_vec(wanted).unwrap_or_default();
+    let text = serde_json::to_vec(desired).unwrap_or_default();
     let digest = Sha256::digest(text);
     let bytes = digest.iter().take(HASH_BYTES);
     bytes.map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Whether `found` lacks something of `wanted`.
-pub fn is_missing_something(wanted: &impl Serialize, found: &impl Serialize) -> bool {
-    let wanted = serde_json::to_value(wanted).unwrap_or_default();
+/// Whether `found` lacks something of `desired`.
+pub fn needs_update(desired: &impl Serialize, found: &impl Serialize) -> bool {
+    let desired = serde_json::to_value(desired).unwrap_or_default();
     let found = serde_json::to_value(found).unwrap_or_default();
-    !contains(&found, &wanted)
+    !contains(&found, &desired)
 }
 
-fn contains(found: &Value, wanted: &Value) -> bool {
-    match (found, wanted) {
+fn contains(found: &Value, desired: &Value) -> bool {
+    match (found, desired) {
         (_, Value::Null) => true,
-        (Value::Object(found), Value::Object(wanted)) => wanted.iter().all(|(key, wanted)| {
+        (Value::Object(found), Value::Object(desired)) => desired.iter().all(|(key, desired)| {
             let found = found.get(key).unwrap_or(&Value::Null);
             // With one label more it selects others, or nothing.
             let is_there = match key.as_str() {
-                SELECTOR => found == wanted,
-                _ => contains(found, wanted),
+                SELECTOR => found == desired,
+                _ => contains(found, desired),
             };
-            is_there || is_empty(found) && is_empty(wanted)
+            is_there || is_empty(found) && is_empty(desired)
         }),
-        (Value::Array(found), Value::Array(wanted)) => {
-            found.len() == wanted.len()
+        (Value::Array(found), Value::Array(desired)) => {
+            found.len() == desired.len()
                 && found
                     .iter()
-                    .zip(wanted)
-                    .all(|(found, wanted)| contains(found, wanted))
+                    .zip(desired)
+                    .all(|(found, desired)| contains(found, desired))
         }
         // The API server writes amounts in its own way.
-        (Value::String(found), Value::String(wanted)) if found != wanted => {
-            let amounts = quantity::parse(found).zip(quantity::parse(wanted));
-            amounts.is_some_and(|(found, wanted)| found == wanted)
+        (Value::String(found), Value::String(desired)) if found != desired => {
+            let amounts = quantity::parse(found).zip(quantity::parse(desired));
+            amounts.is_some_and(|(found, desired)| found == desired)
         }
-        (found, wanted) => found == wanted,
+        (found, desired) => found == desired,
     }
 }
 
@@ -74,39 +74,39 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_the_api_server_adds_is_no_difference() {
-        let wanted = json!({"spec": {"ports": [{"port": 1}], "size": "1024Mi", "none": null}});
+    fn fields_added_by_the_api_server_are_ignored() {
+        let desired = json!({"spec": {"ports": [{"port": 1}], "size": "1024Mi", "none": null}});
         let found = json!({
             "spec": {"ports": [{"port": 1, "protocol": "TCP"}], "size": "1Gi", "more": 1},
             "status": {}
         });
-        assert!(!is_missing_something(&wanted, &found));
+        assert!(!needs_update(&desired, &found));
     }
 
     #[test]
-    fn what_somebody_changed_is_a_difference() {
-        let wanted = json!({"spec": {"ports": [{"port": 1}], "flag": true, "size": "1Gi"}});
+    fn a_changed_field_is_a_difference() {
+        let desired = json!({"spec": {"ports": [{"port": 1}], "flag": true, "size": "1Gi"}});
         for found in [
             json!({"spec": {"ports": [{"port": 2}], "flag": true, "size": "1Gi"}}),
             json!({"spec": {"ports": [{"port": 1}, {"port": 2}], "flag": true, "size": "1Gi"}}),
             json!({"spec": {"ports": [{"port": 1}], "size": "1Gi"}}),
             json!({"spec": {"ports": [{"port": 1}], "flag": true, "size": "2Gi"}}),
         ] {
-            assert!(is_missing_something(&wanted, &found), "{found}");
+            assert!(needs_update(&desired, &found), "{found}");
         }
     }
 
     #[test]
-    fn a_selector_is_wanted_as_it_is() {
-        let wanted = json!({"selector": {"cluster": "shop"}});
+    fn a_selector_must_match_exactly() {
+        let desired = json!({"selector": {"cluster": "shop"}});
         let narrower = json!({"selector": {"cluster": "shop", "test": "yes"}});
-        assert!(!is_missing_something(&wanted, &wanted));
-        assert!(is_missing_something(&wanted, &narrower));
+        assert!(!needs_update(&desired, &desired));
+        assert!(needs_update(&desired, &narrower));
     }
 
     #[test]
-    fn empty_things_that_are_left_out_are_no_difference() {
-        let wanted = json!({"resources": {}, "podSelector": {"labels": {}}, "off": false});
-        assert!(!is_missing_something(&wanted, &json!({})));
+    fn omitted_empty_values_are_ignored() {
+        let desired = json!({"resources": {}, "podSelector": {"labels": {}}, "off": false});
+        assert!(!needs_update(&desired, &json!({})));
     }
 }

@@ -26,7 +26,7 @@ const FORCED_LEASE: Duration = Duration::from_secs(30);
 /// A leader that could not renew for this long stops, well before another may begin.
 pub const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 /// Between two looks at the Lease.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// How long one request to the API server may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -73,7 +73,7 @@ impl Election {
                     tracing::warn!(%error, lease = self.name, "cannot acquire leader election Lease")
                 }
             }
-            sleep(LOOK_EVERY).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -82,7 +82,7 @@ impl Election {
         loop {
             let deadline = self.granted + self.renew_deadline;
             let renewing = async {
-                sleep(LOOK_EVERY).await;
+                sleep(RETRY_INTERVAL).await;
                 self.attempt().await
             };
             match timeout_at(deadline, renewing).await {
@@ -105,10 +105,10 @@ impl Election {
 
     /// One look at the Lease; whether this replica holds it afterwards.
     async fn attempt(&mut self) -> kube::Result<bool> {
-        let asked = Instant::now();
-        match timeout(REQUEST_TIMEOUT, self.look()).await {
+        let started_at = Instant::now();
+        match timeout(REQUEST_TIMEOUT, self.try_acquire()).await {
             Ok(Ok(true)) => {
-                self.granted = asked;
+                self.granted = started_at;
                 Ok(true)
             }
             Ok(outcome) => outcome,
@@ -116,7 +116,7 @@ impl Election {
         }
     }
 
-    async fn look(&mut self) -> kube::Result<bool> {
+    async fn try_acquire(&mut self) -> kube::Result<bool> {
         let found = self.leases.get_opt(&self.name).await?;
         let spec = found.as_ref().and_then(|lease| lease.spec.as_ref());
         let step = self.candidate.step(spec, self.started.elapsed());

@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn causes_are_told_once_and_answers_in_their_own_words() {
+    fn causes_appear_once_and_api_errors_as_their_message() {
         let status = kube::core::Status::failure("port 1 is taken", "Invalid").with_code(422);
         let refused = Outer::Apply(kube::Error::Api(status.boxed()));
         assert_eq!(chain(&refused), "applying: port 1 is taken");

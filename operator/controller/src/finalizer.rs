@@ -15,7 +15,7 @@ const ATTEMPTS: u32 = 10;
 ///
 /// # Errors
 /// Those of the API server.
-pub async fn let_go(
+pub async fn remove_finalizer(
     api: &Api<DynamicObject>,
     mut object: DynamicObject,
     finalizer: &str,

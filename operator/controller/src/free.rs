@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::context::Context;
 use crate::election::{Election, RENEW_DEADLINE};
-use crate::finalizer::{FINALIZER, let_go};
+use crate::finalizer::{FINALIZER, remove_finalizer};
 use crate::metrics::Metrics;
 use crate::options::FreeOptions;
 
@@ -114,7 +114,7 @@ async fn free(context: &Context) -> anyhow::Result<()> {
             let namespace = object.namespace().unwrap_or_default();
             let api = Api::namespaced_with(context.client.clone(), &namespace, &resource);
             let what = || format!("{kind}/{namespace}/{}", object.name_any());
-            let freed = let_go(&api, object.clone(), FINALIZER).await;
+            let freed = remove_finalizer(&api, object.clone(), FINALIZER).await;
             freed.with_context(what)?;
         }
     }

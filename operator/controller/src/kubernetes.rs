@@ -34,7 +34,7 @@ impl Kubernetes {
         let state = self.clone();
         let service = tower::service_fn(move |request: Request<Body>| {
             let state = state.clone();
-            async move { Ok::<_, Infallible>(state.answer(request).await) }
+            async move { Ok::<_, Infallible>(state.response(request).await) }
         });
         Client::new(service, "default")
     }
@@ -72,7 +72,7 @@ impl Kubernetes {
         std::mem::take(&mut self.0.lock().writes)
     }
 
-    async fn answer(&self, request: Request<Body>) -> Response<Body> {
+    async fn response(&self, request: Request<Body>) -> Response<Body> {
         let (parts, body) = request.into_parts();
         let body = body.collect_bytes().await.expect("a body");
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
@@ -190,8 +190,8 @@ fn forget(found: &mut Value, former: &Value, new: &Value) {
 }
 
 fn is_outdated(found: &Value, patch: &Value) -> bool {
-    let wanted = &patch["metadata"]["resourceVersion"];
-    !wanted.is_null() && *wanted != found["metadata"]["resourceVersion"]
+    let desired = &patch["metadata"]["resourceVersion"];
+    !desired.is_null() && *desired != found["metadata"]["resourceVersion"]
 }
 
 fn merge(into: &mut Value, patch: &Value) {

@@ -10,7 +10,7 @@
 //! - [`context`]: what every controller is given.
 //! - [`cluster`]: brokers: their pods, configuration, volumes, and how they change.
 //! - [`backup`]: Backups, ScheduledBackups and Restores, and the program of their Jobs.
-//! - [`misread`]: objects that are not understood: people are told, and they can be deleted.
+//! - [`unparsable`]: objects that are not understood: people are told, and they can be deleted.
 //! - [`free`]: lets go of all resources, before the operator is uninstalled.
 //! - [`secrets`]: Secrets as the place where keys are kept.
 //! - [`topology`]: accounts, users, streams, buckets, object stores and consumers.
@@ -35,7 +35,6 @@ pub mod http;
 mod kubernetes;
 pub mod manager;
 pub mod metrics;
-pub mod misread;
 mod names;
 pub mod options;
 pub mod pod;
@@ -43,4 +42,5 @@ mod quantity;
 pub mod secrets;
 pub mod stop;
 pub mod topology;
+pub mod unparsable;
 mod workers;

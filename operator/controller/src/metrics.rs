@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_happened_is_rendered() {
+    fn recorded_metrics_are_rendered() {
         let metrics = Metrics::new().expect("names differ");
         metrics.set_leader(true);
         metrics.reconciling("Cluster").finish("ok");

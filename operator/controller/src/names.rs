@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_are_told_from_those_of_pools() {
+    fn server_names_of_different_pools_are_distinguished() {
         assert_eq!(ordinal("shop", "shop-2"), Some(2));
         assert_eq!(ordinal("shop", "shop-fast-2"), None);
         assert_eq!(ordinal("shop-fast", "shop-fast-2"), Some(2));

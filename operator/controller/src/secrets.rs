@@ -22,7 +22,7 @@ use crate::names;
 use ownership::{SIGNING_KEYS, TOKEN_KEY, entries, is_key_entry, is_key_store};
 
 pub use ownership::{ACCOUNT_KEY, LEDGER_KEY, MANAGED_BY, OPERATOR_KEY, SYSTEM_KEY};
-pub use user::{SHARED_WITH, Surroundings, UserSecret};
+pub use user::{ConnectionDetails, SHARED_WITH, UserSecret};
 
 /// Keeps keys in Secrets: those of a cluster of brokers beside it, those of accounts beside them. [`UserSecret`] does
 /// it for users.

@@ -57,10 +57,10 @@ impl Reconciled {
 }
 
 /// Makes the server hold an asset.
-pub(crate) async fn reconcile(session: Session<'_>, mut wanted: ValidatedAsset) -> Reconciled {
-    let kind = wanted.id.kind;
-    let mirror = wanted.config.get("mirror").cloned().unwrap_or_default();
-    let mut reconciled = match try_reconcile(session, &mut wanted).await {
+pub(crate) async fn reconcile(session: Session<'_>, mut desired: ValidatedAsset) -> Reconciled {
+    let kind = desired.id.kind;
+    let mirror = desired.config.get("mirror").cloned().unwrap_or_default();
+    let mut reconciled = match try_reconcile(session, &mut desired).await {
         Ok(reconciled) => reconciled,
         Err(mut error) => {
             let Session {
@@ -74,7 +74,7 @@ pub(crate) async fn reconcile(session: Session<'_>, mut wanted: ValidatedAsset) 
                 owner,
                 lookup,
             }
-            .blockers(&wanted, &error)
+            .blockers(&desired, &error)
             .await;
             if let (RequestError::Refused { description, .. }, Some(blockers)) =
                 (&mut error, blockers)
@@ -110,31 +110,31 @@ async fn is_origin_missing(session: Session<'_>, mirror: &Value, status: &Status
 /// Does to the server what the deletion of a resource asks for.
 pub(crate) async fn delete(
     session: Session<'_>,
-    wanted: &ValidatedAsset,
+    desired: &ValidatedAsset,
     heir: impl FnOnce() -> Option<ResourceId>,
 ) -> Reconciled {
-    let verdict = try_delete(session, wanted, heir).await;
+    let verdict = try_delete(session, desired, heir).await;
     Reconciled::new(
-        wanted.id.kind,
+        desired.id.kind,
         verdict.unwrap_or_else(|error| Verdict::of_request(&error)),
     )
 }
 
 async fn try_reconcile(
     session: Session<'_>,
-    wanted: &mut ValidatedAsset,
+    desired: &mut ValidatedAsset,
 ) -> Result<Reconciled, RequestError> {
-    match observe(session, wanted, Freshness::Listed).await? {
-        Seen::NoStream(verdict) => return Ok(Reconciled::new(wanted.id.kind, verdict)),
+    match observe(session, desired, Freshness::Listed).await? {
+        Seen::NoStream(verdict) => return Ok(Reconciled::new(desired.id.kind, verdict)),
         Seen::Asset(info, Plan::Nothing) => {
-            return Ok(settled(session, wanted, info, Verdict::Synced));
+            return Ok(settled(session, desired, info, Verdict::Synced));
         }
         // Only what is true now is acted on.
         Seen::Asset(..) => {}
     }
-    match act(session, wanted).await {
+    match act(session, desired).await {
         // Who was faster is seen now, and has left a mark.
-        Err(error) if error.is_taken() => act(session, wanted).await,
+        Err(error) if error.is_taken() => act(session, desired).await,
         outcome => outcome,
     }
 }
@@ -148,12 +148,12 @@ enum Seen {
 
 async fn observe(
     session: Session<'_>,
-    wanted: &mut ValidatedAsset,
+    desired: &mut ValidatedAsset,
     freshness: Freshness,
 ) -> Result<Seen, RequestError> {
     let observer = session.observer;
     let mut stream_config = None;
-    if let Address::Consumer { stream, .. } = &wanted.address {
+    if let Address::Consumer { stream, .. } = &desired.address {
         let address = Address::Stream(stream.clone());
         let Some(info) = observer.info(&address, freshness).await? else {
             let message = format!("stream {stream} does not exist yet");
@@ -162,12 +162,12 @@ async fn observe(
                 &message,
             )));
         };
-        complete_consumer(wanted, stream_config.insert(observed(&info).config));
+        complete_consumer(desired, stream_config.insert(observed(&info).config));
     }
-    let info = observer.info(&wanted.address, freshness).await?;
+    let info = observer.info(&desired.address, freshness).await?;
     let mut found = info.as_ref().map(observed);
     if let (Some(found), Some(stream)) = (&found, &stream_config) {
-        follow_stream_replicas(&mut wanted.config, &found.config, stream);
+        follow_stream_replicas(&mut desired.config, &found.config, stream);
     }
     if let Some(found) = &mut found
         && session.is_abandoned(found)
@@ -175,19 +175,19 @@ async fn observe(
         found.config.forget_mark();
     }
     let now_ns = observer.now.as_nanosecond();
-    let plan = plan(wanted, found.as_ref(), session.mark, now_ns);
+    let plan = plan(desired, found.as_ref(), session.mark, now_ns);
     Ok(Seen::Asset(info, plan))
 }
 
 async fn act(
     session: Session<'_>,
-    wanted: &mut ValidatedAsset,
+    desired: &mut ValidatedAsset,
 ) -> Result<Reconciled, RequestError> {
-    let (info, plan) = match observe(session, wanted, Freshness::Now).await? {
-        Seen::NoStream(verdict) => return Ok(Reconciled::new(wanted.id.kind, verdict)),
+    let (info, plan) = match observe(session, desired, Freshness::Now).await? {
+        Seen::NoStream(verdict) => return Ok(Reconciled::new(desired.id.kind, verdict)),
         Seen::Asset(info, plan) => (info, plan),
     };
-    tracing::debug!(resource = %wanted.id, ?plan, "planned");
+    tracing::debug!(resource = %desired.id, ?plan, "planned");
     let over = info.as_ref().map(|info| observed(info).config);
     let (info, verdict, diff) = match plan {
         Plan::Nothing | Plan::Delete => (info, Verdict::Synced, Vec::new()),
@@ -196,41 +196,41 @@ async fn act(
             diff,
         } if session.may_be_renamed(over.as_ref()) => (info, Verdict::Contested(message), diff),
         Plan::Blocked { reason, diff } => (info, Verdict::of_blocked(reason), diff),
-        Plan::Create if let Some(objection) = session.history.objection(wanted) => (
+        Plan::Create if let Some(objection) = session.history.objection(desired) => (
             None,
             Verdict::stalled(Reason::StreamVanished, &objection),
             Vec::new(),
         ),
         Plan::Create => {
-            let info = session.create(wanted).await?;
+            let info = session.create(desired).await?;
             (Some(info), Verdict::Changed(Action::Created), Vec::new())
         }
         Plan::Update { why, diff } => {
-            let info = session.update(wanted, over.as_ref(), &diff).await?;
+            let info = session.update(desired, over.as_ref(), &diff).await?;
             let action = match why {
-                Why::Wanted => Action::Updated,
+                Why::SpecChanged => Action::Updated,
                 Why::Drift => Action::Corrected,
                 Why::Adopted => Action::Adopted,
             };
             (Some(info), Verdict::Changed(action), diff)
         }
     };
-    let (verdict, diff) = confirm(wanted, info.as_ref(), verdict, diff);
+    let (verdict, diff) = confirm(desired, info.as_ref(), verdict, diff);
     Ok(Reconciled {
         diff,
-        ..settled(session, wanted, info, verdict)
+        ..settled(session, desired, info, verdict)
     })
 }
 
 fn settled(
     session: Session<'_>,
-    wanted: &ValidatedAsset,
+    desired: &ValidatedAsset,
     info: Option<Value>,
     verdict: Verdict,
 ) -> Reconciled {
-    let mut status = status(wanted.id.kind, info.as_ref());
+    let mut status = status(desired.id.kind, info.as_ref());
     let verdict = match &info {
-        Some(info) => scheduling::require_active(&wanted.config, info, verdict),
+        Some(info) => scheduling::require_active(&desired.config, info, verdict),
         None => verdict,
     };
     // A stream that is somebody else's is not this resource's to lose.
@@ -246,7 +246,7 @@ fn settled(
 
 /// A change that the server accepted and did not make would be tried again for ever.
 fn confirm(
-    wanted: &ValidatedAsset,
+    desired: &ValidatedAsset,
     info: Option<&Value>,
     verdict: Verdict,
     diff: Vec<FieldDiff>,
@@ -254,7 +254,7 @@ fn confirm(
     let (Verdict::Changed(_), Some(info)) = (&verdict, info) else {
         return (verdict, diff);
     };
-    let left = compare(&wanted.config, &observed(info).config, wanted.fields);
+    let left = compare(&desired.config, &observed(info).config, desired.fields);
     if left.is_empty() {
         return (verdict, diff);
     }
@@ -269,17 +269,17 @@ fn confirm(
 
 async fn try_delete(
     session: Session<'_>,
-    wanted: &ValidatedAsset,
+    desired: &ValidatedAsset,
     heir: impl FnOnce() -> Option<ResourceId>,
 ) -> Result<Verdict, RequestError> {
     let info = session
         .observer
-        .info(&wanted.address, Freshness::Now)
+        .info(&desired.address, Freshness::Now)
         .await?;
     let Some(found) = info.as_ref().map(observed) else {
         return Ok(Verdict::Gone(None));
     };
-    let cause = if plan_deletion(wanted, Some(&found), session.mark) != Plan::Delete {
+    let cause = if plan_deletion(desired, Some(&found), session.mark) != Plan::Delete {
         let owner = found
             .config
             .mark()
@@ -288,11 +288,11 @@ async fn try_delete(
     } else if let Some(heir) = heir() {
         format!("{heir} names it too, and takes it over")
     } else {
-        return Ok(Verdict::Gone(Some(session.delete(&wanted.address).await?)));
+        return Ok(Verdict::Gone(Some(session.delete(&desired.address).await?)));
     };
     Ok(Verdict::Skipped(format!(
         "{} was not deleted: {cause}",
-        wanted.address
+        desired.address
     )))
 }
 
@@ -317,31 +317,31 @@ impl Session<'_> {
         is_new && config.and_then(|config| self.other_owner(config)).is_some()
     }
 
-    async fn create(&self, wanted: &ValidatedAsset) -> Result<Value, RequestError> {
-        let config = wanted.config.marked(None, self.mark, wanted.fields);
+    async fn create(&self, desired: &ValidatedAsset) -> Result<Value, RequestError> {
+        let config = desired.config.marked(None, self.mark, desired.fields);
         let sealed = config.get("sealed") == Some(&Value::Bool(true));
         let first = if sealed {
             unsealed(config.clone())
         } else {
             config.clone()
         };
-        let info = self.write(&wanted.address, "CREATE", &first).await?;
+        let info = self.write(&desired.address, "CREATE", &first).await?;
         if !sealed {
             return Ok(info);
         }
         // Servers seal only what exists.
-        self.write(&wanted.address, "UPDATE", &config).await
+        self.write(&desired.address, "UPDATE", &config).await
     }
 
     async fn update(
         &self,
-        wanted: &ValidatedAsset,
+        desired: &ValidatedAsset,
         over: Option<&Config>,
         diff: &[FieldDiff],
     ) -> Result<Value, RequestError> {
-        let config = wanted.config.marked(over, self.mark, wanted.fields);
-        let info = self.write(&wanted.address, "UPDATE", &config).await?;
-        if let Address::Consumer { stream, name } = &wanted.address
+        let config = desired.config.marked(over, self.mark, desired.fields);
+        let info = self.write(&desired.address, "UPDATE", &config).await?;
+        if let Address::Consumer { stream, name } = &desired.address
             && diff.iter().any(|found| found.field == PAUSE_UNTIL)
         {
             // Updates leave a pause alone.
@@ -349,7 +349,7 @@ impl Session<'_> {
             let request = format!("CONSUMER.PAUSE.{stream}.{name}");
             self.call(&request, &json!({ "pause_until": until }))
                 .await?;
-            let paused = self.observer.info(&wanted.address, Freshness::Now);
+            let paused = self.observer.info(&desired.address, Freshness::Now);
             return Ok(paused.await?.unwrap_or(info));
         }
         Ok(info)
@@ -372,7 +372,7 @@ impl Session<'_> {
                 }),
             ),
         };
-        self.observer.changes(address).await;
+        self.observer.invalidate(address).await;
         self.call(&request, &body).await
     }
 
@@ -381,7 +381,7 @@ impl Session<'_> {
             Address::Stream(name) => format!("STREAM.DELETE.{name}"),
             Address::Consumer { stream, name } => format!("CONSUMER.DELETE.{stream}.{name}"),
         };
-        self.observer.changes(address).await;
+        self.observer.invalidate(address).await;
         match self.call(&request, &Value::Null).await {
             Err(error) if !error.is_not_found() => Err(error),
             _ => Ok(Action::Deleted),
@@ -511,15 +511,18 @@ fn moving(desired: &Value) -> Option<Moving> {
     let desired = desired.as_object()?;
     let servers = desired.get("replicas").and_then(Value::as_array);
     let status = desired.get("status").unwrap_or(&Value::Null);
-    let said = [text(&status["description"]), text(&status["err"])];
-    let said: Vec<String> = said.into_iter().filter(|text| !text.is_empty()).collect();
+    let reasons = [text(&status["description"]), text(&status["err"])];
+    let reasons: Vec<String> = reasons
+        .into_iter()
+        .filter(|text| !text.is_empty())
+        .collect();
     Some(Moving {
         servers: servers
             .into_iter()
             .flatten()
             .map(|server| text(&server["name"]))
             .collect(),
-        reason: said.join(": "),
+        reason: reasons.join(": "),
     })
 }
 
@@ -553,23 +556,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_of_a_server_that_stands_alone_give_one_status() {
+    fn all_responses_of_a_standalone_server_give_the_same_status() {
         let listed = json!({"state": {"messages": 1}});
-        let mut asked_for = listed.clone();
-        asked_for["cluster"] = json!({"leader": "NALONE"});
+        let mut requested = listed.clone();
+        requested["cluster"] = json!({"leader": "NALONE"});
         assert_eq!(
             status(Kind::Stream, Some(&listed)),
-            status(Kind::Stream, Some(&asked_for))
+            status(Kind::Stream, Some(&requested))
         );
-        asked_for["cluster"]["name"] = "shop".into();
-        let Status::Stream(status) = status(Kind::Stream, Some(&asked_for)) else {
+        requested["cluster"]["name"] = "shop".into();
+        let Status::Stream(status) = status(Kind::Stream, Some(&requested)) else {
             panic!("another status");
         };
         assert_eq!(status.leader.as_deref(), Some("NALONE"));
     }
 
     #[test]
-    fn a_stream_says_where_it_moves_and_what_it_waits_for() {
+    fn a_moving_stream_reports_its_target_and_reason() {
         let moving = |desired: Value| {
             let info = json!({"cluster": {"name": "shop", "desired": desired}});
             match status(Kind::Stream, Some(&info)) {
@@ -593,7 +596,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_say_how_far_they_are() {
+    fn mirrors_and_sources_report_their_lag() {
         let gap = json!({"first_seq": 2, "last_seq": 9, "missing": 5});
         let info = json!({
             "sources": [{"name": "A", "lag": 7, "gap": gap}, {"name": "B", "error": {"description": "away"}}],

@@ -40,7 +40,7 @@ pub enum RootsError {
     #[error(
         "secret {entry} is corrupt: {reason}; restore it from a backup, because no other key can replace it"
     )]
-    Damaged {
+    Corrupt {
         entry: Entry,
         reason: identity::nkey::Error,
     },
@@ -230,7 +230,7 @@ pub(crate) async fn load(
         return Ok(None);
     };
     let key = KeyPair::from_seed(seed.expose().trim());
-    key.map(Some).map_err(|reason| RootsError::Damaged {
+    key.map(Some).map_err(|reason| RootsError::Corrupt {
         entry: entry.clone(),
         reason,
     })

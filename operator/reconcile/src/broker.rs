@@ -129,8 +129,8 @@ pub async fn call(
     subject: &str,
     body: &Value,
 ) -> Result<Value, RequestError> {
-    let answer = broker
+    let response = broker
         .request(caller, subject, client::encode(body), REQUEST_TIMEOUT)
         .await?;
-    client::parse(subject, &answer)
+    client::parse(subject, &response)
 }

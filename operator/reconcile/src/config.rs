@@ -253,7 +253,7 @@ impl Field {
                 blocks.sort_by_cached_key(Value::to_string);
                 blocks.into()
             }
-            Unit::Labels => labels_of_people(value),
+            Unit::Labels => comparable_labels(value),
         }
     }
 
@@ -291,11 +291,11 @@ impl Difference {
 fn without_empty(value: &Value) -> Value {
     let Value::Object(fields) = value else {
         return match value {
-            Value::String(text) => one_form_of_time(text).into(),
+            Value::String(text) => normalize_time(text).into(),
             other => other.clone(),
         };
     };
-    let says_something = |value: &Value| match value {
+    let is_set = |value: &Value| match value {
         Value::Null | Value::Bool(false) => false,
         Value::String(text) => !text.is_empty(),
         Value::Array(items) => !items.is_empty(),
@@ -305,7 +305,7 @@ fn without_empty(value: &Value) -> Value {
     let fields: Map<String, Value> = fields
         .iter()
         .map(|(name, value)| (name.clone(), without_empty(value)))
-        .filter(|(_, value)| says_something(value))
+        .filter(|(_, value)| is_set(value))
         .collect();
     if fields.is_empty() {
         Value::Null
@@ -315,7 +315,7 @@ fn without_empty(value: &Value) -> Value {
 }
 
 /// Servers write times with as many digits as they like.
-fn one_form_of_time(text: &str) -> String {
+fn normalize_time(text: &str) -> String {
     let time = text.parse::<Timestamp>();
     time.map_or_else(|_| text.to_owned(), |time| time.to_string())
 }
@@ -329,7 +329,7 @@ pub(crate) fn dead_letter_origins(metadata: &Value) -> Vec<&str> {
     names
 }
 
-fn labels_of_people(value: &Value) -> Value {
+fn comparable_labels(value: &Value) -> Value {
     let empty = Map::new();
     let labels = value.as_object().unwrap_or(&empty);
     let is_theirs = |key: &str| !key.starts_with(SERVER_PREFIX) && !key.starts_with(WEIR_PREFIX);

@@ -174,7 +174,7 @@ pub(crate) fn dereference(
         return exporters(lookup, &namespace, account);
     }
     let mut references = match resource.target() {
-        (Some(points), _) => match account(lookup, &namespace, points) {
+        (Some(reference), _) => match account(lookup, &namespace, reference) {
             Err(DereferenceError::NotFound(id))
                 if resource.is_deleted() && resource.kind() > Kind::User && lookup.is_gone(&id) =>
             {
@@ -204,9 +204,9 @@ fn exporters(
     // What an account that goes had imported does not matter.
     if importer.metadata.deletion_timestamp.is_none() {
         let imports = importer.spec.imports.iter();
-        for points in imports.filter_map(|import| import.account_ref.as_ref()) {
+        for reference in imports.filter_map(|import| import.account_ref.as_ref()) {
             // Whether the exporter allows it is decided import by import.
-            let id = account_id(namespace, points);
+            let id = account_id(namespace, reference);
             let Some(Resource::Account(exporter)) = lookup.find(&id) else {
                 return Err(DereferenceError::NotFound(id));
             };
@@ -223,8 +223,8 @@ fn exporters(
 }
 
 fn user_keys(lookup: &dyn Lookup, namespace: &str, account: &Account) -> BTreeMap<String, String> {
-    let said = account.spec.authorization.iter();
-    let names = said.flat_map(|said| &said.auth_users);
+    let authorization = account.spec.authorization.iter();
+    let names = authorization.flat_map(|authorization| &authorization.auth_users);
     let keys = names.filter_map(|name| {
         let found = lookup.find(&ResourceId {
             kind: Kind::User,
@@ -258,9 +258,9 @@ fn account_key(account: &Account) -> Entry {
 fn account(
     lookup: &dyn Lookup,
     namespace: &str,
-    points: &AccountRef,
+    reference: &AccountRef,
 ) -> Result<References, DereferenceError> {
-    let id = account_id(namespace, points);
+    let id = account_id(namespace, reference);
     let Some(Resource::Account(account)) = lookup.find(&id) else {
         return Err(DereferenceError::NotFound(id));
     };
@@ -306,6 +306,6 @@ fn place<'a>(
     namespace: &str,
     target: (Option<&AccountRef>, Option<&'a Connection>),
 ) -> (Option<ResourceId>, Option<&'a Connection>) {
-    let account = target.0.map(|points| account_id(namespace, points));
+    let account = target.0.map(|reference| account_id(namespace, reference));
     (account, target.1)
 }

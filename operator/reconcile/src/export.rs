@@ -76,7 +76,7 @@ pub async fn export(
         if name.starts_with(MQTT_STREAM_PREFIX) {
             continue;
         }
-        let stream = worded_stream(export, &info["config"], &mut names);
+        let stream = export_stream(export, &info["config"], &mut names);
         let (kind, name) = (stream.kind, stream.found.clone());
         let resource = stream.document["metadata"]["name"].clone();
         found.push(stream);
@@ -99,7 +99,7 @@ pub async fn export(
                 .await?
                 .map(|info| info["config"].clone());
             let stream = config.unwrap_or_default();
-            found.push(worded_consumer(
+            found.push(export_consumer(
                 export,
                 &of,
                 &stream,
@@ -129,7 +129,7 @@ async fn pages(
     Ok(all)
 }
 
-fn worded_stream(export: &Export, config: &Value, names: &mut Names) -> Exported {
+fn export_stream(export: &Export, config: &Value, names: &mut Names) -> Exported {
     let name = config["name"].as_str().unwrap_or_default();
     for (kind, prefix) in [(Kind::KVBucket, "KV_"), (Kind::ObjectStore, "OBJ_")] {
         let Some(bucket) = name.strip_prefix(prefix) else {
@@ -150,7 +150,7 @@ fn worded_stream(export: &Export, config: &Value, names: &mut Names) -> Exported
     export.named(Kind::Stream, name, document, lost, names)
 }
 
-fn worded_consumer(
+fn export_consumer(
     export: &Export,
     of: &Of<'_>,
     stream: &Value,

@@ -34,7 +34,7 @@ use crate::set::Lookup;
 use crate::status::Verdict;
 
 pub(crate) use deletion_login::deletion_login;
-pub(crate) use former::Looked;
+pub(crate) use former::AccountTagCache;
 pub use ledgers::Ledgers;
 pub use passwords::Password;
 
@@ -48,7 +48,7 @@ pub(crate) struct Registry<'a> {
     pub(crate) ledgers: &'a Ledgers,
     pub(crate) resources: &'a dyn Lookup,
     pub(crate) owner: &'a OwnerId,
-    pub(crate) looked: &'a Looked,
+    pub(crate) account_tags: &'a AccountTagCache,
 }
 
 impl Verdict {
@@ -62,7 +62,7 @@ impl Verdict {
                 Verdict::retrying(Reason::KeyStoreNotReady, error)
             }
             RootsError::NotGiven { .. } => Verdict::retrying(Reason::KeyMissing, error),
-            RootsError::Damaged { .. } => Verdict::stalled(Reason::KeyDamaged, error),
+            RootsError::Corrupt { .. } => Verdict::stalled(Reason::KeyDamaged, error),
             RootsError::Lost { .. } => Verdict::stalled(Reason::KeyLost, error),
             RootsError::Signing(_) => Verdict::stalled(Reason::NotSigned, error),
         }

@@ -8,7 +8,7 @@
 //! 4. apply: requests to the brokers, the only step that changes something;
 //! 5. status: conditions out of all that (`status`), pure.
 //!
-//! `judge` takes one resource through these steps. [`Reconciler::reconcile_one`] does just that, for drivers
+//! `evaluate` takes one resource through these steps. [`Reconciler::reconcile_one`] does just that, for drivers
 //! that know when which resource changes; [`Reconciler::reconcile`] is one pass over all of them; a
 //! second one changes nothing. [`External`] does the same with servers that somebody else runs. Brokers, secrets, time
 //! and randomness come from outside ([`Broker`], [`KeyStore`], [`Environment`]).
@@ -25,10 +25,10 @@ mod broker;
 mod config;
 mod dereference;
 mod environment;
+mod evaluate;
 mod export;
 mod heir;
 mod identities;
-mod judge;
 mod keys;
 mod location;
 pub mod logins;
@@ -49,10 +49,10 @@ pub use bootstrap::{Bootstrap, Roots, RootsError, backup_creds, system_creds};
 pub use broker::{Broker, Caller, RequestError, Servers, Tls, call};
 pub use dereference::{inherit, stream_id};
 pub use environment::Environment;
+pub use evaluate::{Obstacle, blocked_outcome};
 pub use export::{Export, Exported, Target, export};
 pub use identities::users::issued_for;
 pub use identities::{Ledgers, Password};
-pub use judge::{Obstacle, held_up};
 pub use keys::{Directory, Entry, KeyStore, KeyStoreError, Secret};
 pub use location::{LOCATION_ANNOTATION, Location};
 pub use owner::{APPLIED_KEY, OWNER_KEY, OwnerId};

@@ -40,8 +40,8 @@ impl Logins {
                     return Err("repeats an earlier entry; remove one of them".to_owned());
                 }
                 taken.push(entry.clone());
-                if let Some(points) = &login.password_secret_ref {
-                    entry["password"] = usable(points, &secret)?;
+                if let Some(reference) = &login.password_secret_ref {
+                    entry["password"] = usable(reference, &secret)?;
                 }
                 let user = login.user(namespace);
                 let (account, key) = keys(&creds(&user)?)
@@ -70,7 +70,7 @@ fn presented(login: &Login, secret: &impl Fn(&SecretKeyRef) -> Stored) -> Result
             Err("username has a control character".to_owned())
         }
         (Some(name), ..) => Ok(json!({"user": name})),
-        (_, Some(points), _) => Ok(json!({"token": usable(points, secret)?})),
+        (_, Some(reference), _) => Ok(json!({"token": usable(reference, secret)?})),
         (.., Some(key)) if Kind::User.is_public_key(key) => Ok(json!({"nkey": key})),
         (.., Some(_)) => Err("nkey is not a valid user public key".to_owned()),
         _ if login.anonymous => Ok(json!({"anonymous": true})),
@@ -79,13 +79,13 @@ fn presented(login: &Login, secret: &impl Fn(&SecretKeyRef) -> Stored) -> Result
 }
 
 fn usable(
-    points: &SecretKeyRef,
+    reference: &SecretKeyRef,
     secret: &impl Fn(&SecretKeyRef) -> Stored,
 ) -> Result<Value, String> {
-    let stored = secret(points)?;
+    let stored = secret(reference)?;
     let text = stored.line();
     if text.is_empty() || text.len() > SECRET_BYTES_MAX || text.contains(char::is_control) {
-        let SecretKeyRef { name, key } = points;
+        let SecretKeyRef { name, key } = reference;
         return Err(format!(
             "key {key} of Secret {name} must be one line of 1 to {SECRET_BYTES_MAX} bytes"
         ));

@@ -13,7 +13,7 @@ use crate::broker::{Broker, Caller, RequestError, call};
 use crate::validate::Address;
 
 /// So many questions about single streams within one age are cheaper than a list.
-const QUESTIONS_BEFORE_LIST: u32 = 16;
+const REQUESTS_BEFORE_LIST: u32 = 16;
 /// The most pages of one listing. A page holds 256 streams.
 const PAGES_MAX: usize = 64;
 
@@ -48,7 +48,7 @@ type SharedListing = Arc<tokio::sync::Mutex<Listing>>;
 #[derive(Default)]
 struct Listing {
     since: Option<Timestamp>,
-    questions: u32,
+    requests: u32,
     /// By name, as text: a parsed answer takes several times as much memory.
     streams: Option<HashMap<String, Box<str>>>,
 }
@@ -98,7 +98,7 @@ impl Observer<'_> {
     }
 
     /// Something about a stream changes: what a list says about it is out of date.
-    pub(crate) async fn changes(&self, address: &Address) {
+    pub(crate) async fn invalidate(&self, address: &Address) {
         let (Address::Stream(stream) | Address::Consumer { stream, .. }) = address;
         let listing = self.listing();
         if let Some(streams) = &mut listing.lock().await.streams {
@@ -122,8 +122,8 @@ impl Observer<'_> {
                 ..Listing::default()
             };
         }
-        listing.questions = listing.questions.saturating_add(1);
-        if listing.questions == QUESTIONS_BEFORE_LIST {
+        listing.requests = listing.requests.saturating_add(1);
+        if listing.requests == REQUESTS_BEFORE_LIST {
             let all = self.list("STREAM.LIST", "streams").await?;
             let named = |info: &Value| {
                 Some((

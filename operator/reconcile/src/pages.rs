@@ -13,14 +13,14 @@ use tokio::time::timeout;
 /// How long one answer may take. A broker asks others before it says whether it can be stopped.
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// Longer answers are not read: the longest, for a rebalance, lists a broker's streams.
-const MAX_ANSWER_BYTES: usize = 32 * 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 32 * 1024 * 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("request failed: {0}")]
     Request(String),
     #[error("request timed out after {TIMEOUT:?}")]
-    Late,
+    Timeout,
     #[error("HTTP status {0}")]
     Status(u16),
     #[error("invalid response: {0}")]
@@ -37,7 +37,13 @@ pub async fn read<T: DeserializeOwned>(
     path: &str,
     also: u16,
 ) -> Result<T, Error> {
-    read_at_most(SocketAddr::new(address, port), path, also, MAX_ANSWER_BYTES).await
+    read_at_most(
+        SocketAddr::new(address, port),
+        path,
+        also,
+        MAX_RESPONSE_BYTES,
+    )
+    .await
 }
 
 pub(crate) async fn read_at_most<T: DeserializeOwned>(
@@ -48,7 +54,7 @@ pub(crate) async fn read_at_most<T: DeserializeOwned>(
 ) -> Result<T, Error> {
     let (status, body) = timeout(TIMEOUT, fetch(address, path, bytes))
         .await
-        .map_err(|_| Error::Late)??;
+        .map_err(|_| Error::Timeout)??;
     if status != 200 && status != also {
         return Err(Error::Status(status));
     }
@@ -86,7 +92,7 @@ mod tests {
     use super::*;
 
     /// The request line, and what `read` makes of an answer.
-    async fn exchange(answer: &'static str) -> (String, Result<Value, Error>) {
+    async fn exchange(response: &'static str) -> (String, Result<Value, Error>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let serve = async {
@@ -95,7 +101,7 @@ mod tests {
             let mut reader = BufReader::new(&mut stream);
             while reader.read_line(&mut request).await.expect("a request") > 2 {}
             stream
-                .write_all(answer.as_bytes())
+                .write_all(response.as_bytes())
                 .await
                 .expect("it is sent");
             request.lines().next().unwrap_or_default().to_owned()
@@ -105,15 +111,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_chunked_page_is_read_over_http_1_1() {
-        let answer = "HTTP/1.1 503 Service Unavailable\r\nTransfer-Encoding: chunked\r\n\r\n\
+        let response = "HTTP/1.1 503 Service Unavailable\r\nTransfer-Encoding: chunked\r\n\r\n\
                       8\r\n{\"safe\":\r\n6\r\nfalse}\r\n0\r\n\r\n";
-        let (request, page) = exchange(answer).await;
+        let (request, page) = exchange(response).await;
         assert_eq!(request, "GET /safez HTTP/1.1");
         assert_eq!(page.expect("a page")["safe"], false);
     }
 
     #[tokio::test]
-    async fn other_answers_are_errors() {
+    async fn other_responses_are_errors() {
         let (_, missing) = exchange("HTTP/1.1 404 Not Found\r\n\r\n").await;
         assert!(matches!(missing, Err(Error::Status(404))));
         let (_, not_http) = exchange("INFO {}\r\n\r\n").await;

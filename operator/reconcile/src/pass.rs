@@ -14,8 +14,8 @@ use crate::bootstrap::{Roots, RootsError};
 use crate::broker::{Broker, Caller};
 use crate::dereference::AccountPlace;
 use crate::environment::Environment;
-use crate::identities::{Ledgers, Looked, Registry, accounts, enforce, users};
-use crate::judge::{self, Judge, Site};
+use crate::evaluate::{self, Evaluator, Site};
+use crate::identities::{AccountTagCache, Ledgers, Registry, accounts, enforce, users};
 use crate::keys::KeyStore;
 use crate::observe::{Listings, Observer};
 use crate::owner::OwnerId;
@@ -31,7 +31,7 @@ pub struct Reconciler {
     roots: Roots,
     owner: OwnerId,
     ledgers: Arc<Ledgers>,
-    looked: Looked,
+    account_tags: AccountTagCache,
     listings: Listings,
     /// What passes reported before, for the times in conditions.
     reported: Mutex<BTreeMap<ResourceId, SyncStatus>>,
@@ -63,7 +63,7 @@ impl Reconciler {
             roots,
             owner,
             ledgers: Arc::default(),
-            looked: Looked::default(),
+            account_tags: AccountTagCache::default(),
             listings: Listings::new(Duration::ZERO),
             reported: Mutex::new(BTreeMap::new()),
         }
@@ -167,14 +167,14 @@ impl Reconciler {
     pub async fn reconcile(&self, set: &ResourceSet) -> Report {
         let mut report = Report::default();
         // What depends on others goes first and comes last.
-        let (deleted, wanted): (Vec<&Resource>, Vec<&Resource>) =
+        let (deleted, desired): (Vec<&Resource>, Vec<&Resource>) =
             set.iter().partition(|resource| resource.is_deleted());
         let is_asset = |resource: &&&Resource| resource.kind() > Kind::User;
         let first = deleted.iter().rev().filter(is_asset);
         let last = deleted.iter().rev().filter(|resource| !is_asset(resource));
-        for resource in first.chain(&wanted).chain(last) {
+        for resource in first.chain(&desired).chain(last) {
             let mut outcome = self.reconcile_one(set, resource).await;
-            outcome.retry &= !waits_in_vain(&report, resource);
+            outcome.retry &= !has_failed_stream(&report, resource);
             report.outcomes.push(outcome);
         }
         let enforced = self.enforce(&after(set, &report)).await;
@@ -195,7 +195,7 @@ impl Reconciler {
         lookup: &dyn Lookup,
         resource: &Resource,
     ) -> Outcome {
-        let judge = Judge {
+        let evaluator = Evaluator {
             lookup,
             owner: &self.owner,
             environment: &self.environment,
@@ -203,7 +203,7 @@ impl Reconciler {
             site: Site::Cluster(self.registry(store, lookup)),
         };
         let before = self.before(resource);
-        judge::reconcile(judge, resource, before.as_ref()).await
+        evaluate::reconcile(evaluator, resource, before.as_ref()).await
     }
 
     pub fn environment(&self) -> &Environment {
@@ -230,7 +230,7 @@ impl Reconciler {
             ledgers: &self.ledgers,
             resources,
             owner: &self.owner,
-            looked: &self.looked,
+            account_tags: &self.account_tags,
         }
     }
 
@@ -262,15 +262,15 @@ fn after(set: &ResourceSet, report: &Report) -> ResourceSet {
 }
 
 /// A consumer whose stream was refused does not come by trying again.
-fn waits_in_vain(report: &Report, resource: &Resource) -> bool {
+fn has_failed_stream(report: &Report, resource: &Resource) -> bool {
     let Resource::Consumer(consumer) = resource else {
         return false;
     };
-    let stream = consumer.spec.stream_ref.as_ref().and_then(|points| {
+    let stream = consumer.spec.stream_ref.as_ref().and_then(|reference| {
         report.get(&ResourceId {
             kind: Kind::Stream,
             namespace: resource.id().namespace,
-            name: points.name.clone(),
+            name: reference.name.clone(),
         })
     });
     stream.is_some_and(|stream| !stream.is_synced() && !stream.retry)
@@ -296,7 +296,7 @@ impl External {
 
     /// Reconciles one resource; `lookup` finds those that it points to.
     pub async fn reconcile_one(&self, lookup: &dyn Lookup, resource: &Resource) -> Outcome {
-        let judge = Judge {
+        let evaluator = Evaluator {
             lookup,
             owner: &self.owner,
             environment: &self.environment,
@@ -306,6 +306,6 @@ impl External {
                 caller: &self.caller,
             },
         };
-        judge::reconcile(judge, resource, resource.sync_status()).await
+        evaluate::reconcile(evaluator, resource, resource.sync_status()).await
     }
 }

@@ -45,7 +45,7 @@ pub(crate) enum Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Why {
     /// The resource changed.
-    Wanted,
+    SpecChanged,
     /// Somebody changed the server.
     Drift,
     /// Nobody managed it until now.
@@ -69,19 +69,19 @@ pub(crate) enum Blocked {
 
 /// Decides what to do for an asset that is wanted.
 pub(crate) fn plan(
-    wanted: &ValidatedAsset,
+    desired: &ValidatedAsset,
     observed: Option<&Observed>,
     mark: &Mark,
     now_ns: i128,
 ) -> Plan {
     let Some(observed) = observed else {
-        return match wanted.policies.management {
+        return match desired.policies.management {
             ManagementPolicy::Observe => blocked(Blocked::Missing, &[]),
             ManagementPolicy::Full | ManagementPolicy::CreateOnly => Plan::Create,
         };
     };
-    let differences = compare(&wanted.config, &observed.config, wanted.fields);
-    if wanted.policies.management == ManagementPolicy::Observe {
+    let differences = compare(&desired.config, &observed.config, desired.fields);
+    if desired.policies.management == ManagementPolicy::Observe {
         return match differences.as_slice() {
             [] => Plan::Nothing,
             some => blocked(Blocked::Policy(ManagementPolicy::Observe), some),
@@ -90,25 +90,25 @@ pub(crate) fn plan(
     let why = match observed.config.mark() {
         Some(owner) if owner == *mark => {
             let applied = observed.config.applied();
-            let same_wish = applied == Some(wanted.config.hash(wanted.fields).as_str());
-            match (differences.is_empty(), same_wish) {
+            let is_same_spec = applied == Some(desired.config.hash(desired.fields).as_str());
+            match (differences.is_empty(), is_same_spec) {
                 (true, true) => return Plan::Nothing,
                 (_, true) => Why::Drift,
-                (_, false) => Why::Wanted,
+                (_, false) => Why::SpecChanged,
             }
         }
         Some(owner) => {
             return blocked(
-                Blocked::Conflict(others(wanted, &owner, mark)),
+                Blocked::Conflict(others(desired, &owner, mark)),
                 &differences,
             );
         }
-        None => match adopt(wanted, &differences) {
+        None => match adopt(desired, &differences) {
             Ok(()) => Why::Adopted,
             Err(reason) => return blocked(reason, &differences),
         },
     };
-    if wanted.policies.management == ManagementPolicy::CreateOnly {
+    if desired.policies.management == ManagementPolicy::CreateOnly {
         return match differences.as_slice() {
             [] => Plan::Nothing,
             some => blocked(Blocked::Policy(ManagementPolicy::CreateOnly), some),
@@ -118,8 +118,8 @@ pub(crate) fn plan(
         return blocked(Blocked::Illegal(reason), &differences);
     }
     if let Some(lost) = loss::find(&differences, &observed.contents, now_ns) {
-        let change = loss::name_of_change(wanted, &differences);
-        if !wanted.approval.covers(&change) {
+        let change = loss::name_of_change(desired, &differences);
+        if !desired.approval.covers(&change) {
             let reason = loss::explain(lost, &change);
             return blocked(Blocked::LosesData(reason), &differences);
         }
@@ -132,19 +132,19 @@ pub(crate) fn plan(
 
 /// Decides what to do for an asset whose resource is being deleted.
 pub(crate) fn plan_deletion(
-    wanted: &ValidatedAsset,
+    desired: &ValidatedAsset,
     observed: Option<&Observed>,
     mark: &Mark,
 ) -> Plan {
     let is_ours = observed.is_some_and(|found| found.config.mark().as_ref() == Some(mark));
-    match is_ours && wanted.policies.deletes() {
+    match is_ours && desired.policies.deletes() {
         true => Plan::Delete,
         false => Plan::Nothing,
     }
 }
 
-fn adopt(wanted: &ValidatedAsset, differences: &[Difference]) -> Result<(), Blocked> {
-    match wanted.policies.adoption {
+fn adopt(desired: &ValidatedAsset, differences: &[Difference]) -> Result<(), Blocked> {
+    match desired.policies.adoption {
         AdoptionPolicy::Always => Ok(()),
         AdoptionPolicy::IfIdentical if differences.is_empty() => Ok(()),
         AdoptionPolicy::IfIdentical => Err(Blocked::Conflict(
@@ -160,14 +160,14 @@ fn adopt(wanted: &ValidatedAsset, differences: &[Difference]) -> Result<(), Bloc
     }
 }
 
-fn others(wanted: &ValidatedAsset, owner: &Mark, own: &Mark) -> String {
+fn others(desired: &ValidatedAsset, owner: &Mark, own: &Mark) -> String {
     let remedy = match owner.installation() == own.installation() {
         true => "if this is a rename, delete that resource and this one takes over with all data; otherwise choose another name".to_owned(),
         false => format!(
             "choose another name, or delete the other resource with deletionPolicy: Retain and remove {OWNER_KEY} from the metadata on the server"
         ),
     };
-    format!("already owned by {owner}, not by {}; {remedy}", wanted.id)
+    format!("already owned by {owner}, not by {}; {remedy}", desired.id)
 }
 
 /// What servers refuse to change.

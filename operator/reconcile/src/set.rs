@@ -151,13 +151,13 @@ impl FromIterator<Resource> for ResourceSet {
 }
 
 /// The id of the account that a resource in a namespace points to.
-pub fn account_id(namespace: &str, points: &AccountRef) -> ResourceId {
+pub fn account_id(namespace: &str, reference: &AccountRef) -> ResourceId {
     ResourceId {
         kind: Kind::Account,
-        namespace: points
+        namespace: reference
             .namespace
             .clone()
             .unwrap_or_else(|| namespace.to_owned()),
-        name: points.name.clone(),
+        name: reference.name.clone(),
     }
 }

@@ -40,7 +40,7 @@ pub(crate) enum Verdict {
     /// Another resource has yet to be created or changed, which triggers a reconciliation.
     Waiting { reason: Reason, message: String },
     /// The servers are stopped because people want it so.
-    Asleep(String),
+    Hibernated(String),
 }
 
 impl Verdict {
@@ -113,7 +113,9 @@ impl Verdict {
     /// What a person should read about it.
     pub(crate) fn error(&self) -> Option<&str> {
         match self {
-            Verdict::Synced | Verdict::Changed(_) | Verdict::Gone(_) | Verdict::Asleep(_) => None,
+            Verdict::Synced | Verdict::Changed(_) | Verdict::Gone(_) | Verdict::Hibernated(_) => {
+                None
+            }
             Verdict::Reported(message)
             | Verdict::Conflict(message)
             | Verdict::Contested(message)
@@ -126,14 +128,14 @@ impl Verdict {
 }
 
 /// What a condition says.
-struct Say {
+struct ConditionState {
     type_: &'static str,
     status: &'static str,
     reason: Reason,
     message: String,
 }
 
-impl Say {
+impl ConditionState {
     fn condition(
         self,
         generation: Option<i64>,
@@ -176,13 +178,13 @@ pub(crate) fn mqtt_condition(
         ),
         Err(MqttUnavailable { reason, message }) => ("False", reason, message),
     };
-    let say = Say {
+    let state = ConditionState {
         type_: MQTT_AVAILABLE,
         status,
         reason,
         message,
     };
-    say.condition(generation, before, now)
+    state.condition(generation, before, now)
 }
 
 /// It does not affect `Ready`: the consumer keeps delivering, and its dead letters wait.
@@ -196,13 +198,13 @@ pub(crate) fn dead_letter_condition(
         None => ("True", Reason::TargetAvailable),
         Some(_) => ("False", Reason::TargetUnavailable),
     };
-    let say = Say {
+    let state = ConditionState {
         type_: DEAD_LETTER_READY,
         status,
         reason,
         message: error.unwrap_or_else(|| "the dead-letter stream accepts dead letters".to_owned()),
     };
-    say.condition(generation, before, now)
+    state.condition(generation, before, now)
 }
 
 /// The common part of the status, after the one that was reported before.
@@ -220,7 +222,7 @@ pub(crate) fn sync_status(
             before.observed_generation == generation && before.is_true(SYNCED)
         });
     let conditions = conditions(verdict).into_iter();
-    let conditions = conditions.map(|say| say.condition(generation, before, now));
+    let conditions = conditions.map(|state| state.condition(generation, before, now));
     SyncStatus {
         observed_generation: generation,
         conditions: conditions.collect(),
@@ -234,10 +236,10 @@ pub(crate) fn sync_status(
     }
 }
 
-fn conditions(verdict: &Verdict) -> Vec<Say> {
+fn conditions(verdict: &Verdict) -> Vec<ConditionState> {
     let (reason, message) = reason(verdict);
     // Only the conditions that matter explain themselves.
-    let say = |type_, status, matters: bool| Say {
+    let state = |type_, status, matters: bool| ConditionState {
         type_,
         status,
         reason,
@@ -261,15 +263,15 @@ fn conditions(verdict: &Verdict) -> Vec<Say> {
         Verdict::Retrying { .. } | Verdict::Waiting { .. } => {
             ("False", "True", "False", "Unknown", "Unknown", "Unknown")
         }
-        Verdict::Asleep(_) => ("False", "False", "False", "Unknown", "Unknown", "Unknown"),
+        Verdict::Hibernated(_) => ("False", "False", "False", "Unknown", "Unknown", "Unknown"),
     };
     vec![
-        say(READY, ready, true),
-        say(RECONCILING, reconciling, reconciling == "True"),
-        say(STALLED, stalled, stalled == "True"),
-        say(SYNCED, synced, true),
-        say(DRIFTED, drifted, drifted == "True"),
-        say(CONFLICT, conflict, conflict == "True"),
+        state(READY, ready, true),
+        state(RECONCILING, reconciling, reconciling == "True"),
+        state(STALLED, stalled, stalled == "True"),
+        state(SYNCED, synced, true),
+        state(DRIFTED, drifted, drifted == "True"),
+        state(CONFLICT, conflict, conflict == "True"),
     ]
 }
 
@@ -296,7 +298,7 @@ fn reason(verdict: &Verdict) -> (Reason, String) {
         Verdict::Conflict(message) | Verdict::Contested(message) => {
             (Reason::Conflict, message.as_str())
         }
-        Verdict::Asleep(message) => (Reason::Hibernated, message.as_str()),
+        Verdict::Hibernated(message) => (Reason::Hibernated, message.as_str()),
         Verdict::Stalled { reason, message }
         | Verdict::Waiting { reason, message }
         | Verdict::Retrying { reason, message } => (*reason, message.as_str()),

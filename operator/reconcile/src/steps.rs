@@ -44,26 +44,26 @@ mod tests {
 
     #[test]
     fn an_amount_of_storage_is_followed_in_steps() {
-        let told = |former, bytes| BYTES.follow(former, bytes);
-        assert_eq!(told(None, 0), 0);
-        assert_eq!(told(None, 1), MI);
-        assert_eq!(told(None, 100 * MI + 1), 102 * MI);
-        assert_eq!(told(None, 1000 * MI), 1008 * MI);
-        assert_eq!(told(None, 1 << 40), 1 << 40);
+        let reported = |former, bytes| BYTES.follow(former, bytes);
+        assert_eq!(reported(None, 0), 0);
+        assert_eq!(reported(None, 1), MI);
+        assert_eq!(reported(None, 100 * MI + 1), 102 * MI);
+        assert_eq!(reported(None, 1000 * MI), 1008 * MI);
+        assert_eq!(reported(None, 1 << 40), 1 << 40);
         let full = i64::MAX as u64;
-        assert!(told(Some(full), full) >= full);
+        assert!(reported(Some(full), full) >= full);
     }
 
     #[test]
-    fn messages_that_come_and_go_change_no_amount() {
+    fn fluctuations_do_not_change_the_reported_amount() {
         for around in [MI, 64 * MI, 1000 * MI, 5000 * MI, (1 << 40) + 7] {
-            let mut told = BYTES.follow(None, around + 1000);
-            let first = told;
+            let mut reported = BYTES.follow(None, around + 1000);
+            let first = reported;
             for moved in [0, 1, 900, 1000, 10, 0, 999] {
-                told = BYTES.follow(Some(told), around + moved);
-                assert_eq!(told, first, "{around} and {moved}");
+                reported = BYTES.follow(Some(reported), around + moved);
+                assert_eq!(reported, first, "{around} and {moved}");
             }
-            let doubled = BYTES.follow(Some(told), 2 * around);
+            let doubled = BYTES.follow(Some(reported), 2 * around);
             assert!(doubled >= 2 * around);
             let emptied = BYTES.follow(Some(doubled), 0);
             assert!(emptied < 2 * MI, "{emptied}");
@@ -71,16 +71,16 @@ mod tests {
     }
 
     #[test]
-    fn few_are_counted_and_many_are_about_as_many() {
+    fn small_counts_are_exact_and_large_ones_rounded() {
         for few in 0..16 {
             assert_eq!(NUMBERS.follow(None, few), few);
         }
-        let mut told = NUMBERS.follow(None, 1000);
-        assert_eq!(told, 1024);
+        let mut reported = NUMBERS.follow(None, 1000);
+        assert_eq!(reported, 1024);
         for clients in [1003, 990, 1001, 950, 1000] {
-            told = NUMBERS.follow(Some(told), clients);
+            reported = NUMBERS.follow(Some(reported), clients);
         }
-        assert_eq!(told, 1024);
+        assert_eq!(reported, 1024);
         assert_eq!(NUMBERS.follow(Some(5), 4), 5);
         assert_eq!(NUMBERS.follow(Some(5), 3), 3);
     }

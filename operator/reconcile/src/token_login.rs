@@ -83,17 +83,17 @@ impl ServiceAccountKeys {
 impl Issuers {
     /// Brokers keep fetched keys in `cache_dir`, if there is one.
     pub fn config(&self, keys: Option<&ServiceAccountKeys>, cache_dir: Option<&str>) -> Config {
-        let mut wanted = Vec::new();
+        let mut desired = Vec::new();
         if let Some((limits, keys)) = self.spec.service_accounts.as_ref().zip(keys) {
             let entry = self.service_account_entry(limits, keys);
-            wanted.push(("tokenLogin.serviceAccounts".to_owned(), entry));
+            desired.push(("tokenLogin.serviceAccounts".to_owned(), entry));
         }
         for (index, oidc) in self.spec.oidc.iter().enumerate() {
             let entry = self.oidc_entry(index, oidc, cache_dir);
-            wanted.push((format!("tokenLogin.oidc[{index}]"), entry));
+            desired.push((format!("tokenLogin.oidc[{index}]"), entry));
         }
         let (mut config, mut entries) = (Config::default(), Vec::<Value>::new());
-        for (field, entry) in wanted {
+        for (field, entry) in desired {
             match entry {
                 Ok(entry) => {
                     let name = entry["name"].as_str().unwrap_or_default();

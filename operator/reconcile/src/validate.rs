@@ -14,7 +14,7 @@ use api::{APPROVE_ANNOTATION, Duration, Policies, Quantity, Resource, ResourceId
 use crate::config::{Config, Field};
 use crate::dereference::{AckCeilings, Place, References};
 
-pub(crate) use account::{Exporter, Signing, Turns, ValidatedAccount, export_kind};
+pub(crate) use account::{Exporter, Rotation, Signing, ValidatedAccount, export_kind};
 pub(crate) use consumer::{complete as complete_consumer, follow_stream_replicas};
 pub(crate) use user::{Life, Proof, ValidatedUser, user_limits};
 
@@ -96,8 +96,8 @@ pub(crate) fn validate(resource: &Resource, to: References) -> Result<Validated,
 
 impl Approval {
     pub(crate) fn of(resource: &Resource) -> Approval {
-        let said = resource.annotation(APPROVE_ANNOTATION).unwrap_or_default();
-        let names = said.split([',', ' ']).filter(|name| !name.is_empty());
+        let annotation = resource.annotation(APPROVE_ANNOTATION).unwrap_or_default();
+        let names = annotation.split([',', ' ']).filter(|name| !name.is_empty());
         Approval {
             generation: resource.metadata().generation,
             changes: names.map(str::to_owned).collect(),

@@ -276,11 +276,11 @@ impl<'a, K: Kind> Stage<'a, K> {
             .map(|number| json!({"secret": {"name": self.plan_secret(number)}}))
             .collect();
         let s3_ca = s3.and_then(|s3| s3.ca_secret_ref.as_ref());
-        for (points, path) in [
+        for (reference, path) in [
             (passphrase_secret_ref.as_ref(), plan::PASSPHRASE_FILE),
             (s3_ca, plan::S3_CA_FILE),
         ] {
-            sources.extend(points.map(|points| entry(&points.name, &points.key, path)));
+            sources.extend(reference.map(|reference| entry(&reference.name, &reference.key, path)));
         }
         if let Some(name) = client_certificate_secret_name {
             sources
@@ -367,7 +367,7 @@ fn named_secrets(settings: &JobSettings) -> Vec<(&str, &str)> {
         .iter()
         .chain(s3.and_then(|s3| s3.ca_secret_ref.as_ref()));
     let mut all: Vec<_> = entries
-        .map(|points| (&*points.name, &*points.key))
+        .map(|reference| (&*reference.name, &*reference.key))
         .collect();
     if let Some(name) = s3.and_then(|s3| s3.secret_name.as_deref()) {
         all.extend(S3_KEYS.map(|(_, key)| (name, key)));

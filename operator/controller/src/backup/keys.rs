@@ -84,12 +84,12 @@ pub async fn collect(
     let ours = secrets.list(&ours).await?.into_iter();
     let ours: BTreeMap<String, Secret> = ours.map(|secret| (secret.name_any(), secret)).collect();
     let mut bundle = Bundle::new();
-    let mut wanted = Vec::new();
+    let mut desired = Vec::new();
     for account in &target.accounts {
         let (name, (secret, entry)) = (account.name_any(), seed_place(account));
         for state in [format!("{name}-account"), format!("{name}-account-state")] {
             if state != secret && ours.contains_key(&state) {
-                wanted.push((
+                desired.push((
                     state,
                     Role::AccountState {
                         account: name.clone(),
@@ -97,7 +97,7 @@ pub async fn collect(
                 ));
             }
         }
-        wanted.push((
+        desired.push((
             secret,
             Role::AccountSeed {
                 account: name,
@@ -113,7 +113,7 @@ pub async fn collect(
             .and_then(|status| status.credentials.clone());
         if let Some(secret) = secret.filter(|secret| ours.contains_key(secret)) {
             let account = user.spec.account_ref.name.clone();
-            wanted.push((
+            desired.push((
                 secret,
                 Role::Credentials {
                     account,
@@ -132,17 +132,17 @@ pub async fn collect(
         let cluster = json!(clusters(context, namespace).get(name).await?);
         add_resource(&mut bundle, &cluster);
         let storage_key = cluster["spec"]["jetstream"]["encryption"]["secretName"].as_str();
-        wanted.extend(storage_key.map(|secret| (secret.to_owned(), Role::StorageKey)));
-        wanted.extend(ours.keys().filter_map(|secret| {
+        desired.extend(storage_key.map(|secret| (secret.to_owned(), Role::StorageKey)));
+        desired.extend(ours.keys().filter_map(|secret| {
             let end = secret
                 .strip_prefix(name.as_str())
                 .filter(|end| end.starts_with("-ledger-"))?;
             Some((secret.clone(), Role::Ledger(end.to_owned())))
         }));
         // Last, because the Cluster starts as soon as this is restored.
-        wanted.push((names::keys_secret(name), Role::ClusterKeys));
+        desired.push((names::keys_secret(name), Role::ClusterKeys));
     }
-    for (name, _) in &wanted {
+    for (name, _) in &desired {
         let secret = match ours.get(name) {
             Some(secret) => Some(secret.clone()),
             None => secrets.get_opt(name).await?,
@@ -164,7 +164,7 @@ pub async fn collect(
     }
     let index = Index {
         namespace: namespace.clone(),
-        secrets: wanted,
+        secrets: desired,
     };
     bundle.insert(INDEX.to_owned(), json!(index).to_string());
     Ok(bundle)
@@ -237,11 +237,11 @@ pub async fn restore(
     bundle: &Bundle,
     is_approved: impl Fn(&str) -> bool,
 ) -> Result<(), Halt> {
-    let mut wanted = secrets_of(bundle, settings)
+    let mut desired = secrets_of(bundle, settings)
         .map_err(|message| Halt::failed(Reason::KeysNotUsable, message))?;
     let secrets = Api::<Secret>::namespaced(context.client.clone(), namespace);
     let mut starts_cluster = false;
-    for (secret, role) in &wanted {
+    for (secret, role) in &desired {
         let Some(entry) = role.identity() else {
             continue;
         };
@@ -263,7 +263,7 @@ pub async fn restore(
         let accounts = list::<Account>(context, namespace).await?;
         let users = list::<User>(context, namespace).await?;
         let mut missing = Vec::new();
-        wanted.retain(|(_, role)| match role {
+        desired.retain(|(_, role)| match role {
             Role::AccountSeed { account, .. }
                 if accounts.iter().all(|found| found.name_any() != *account) =>
             {
@@ -291,7 +291,7 @@ pub async fn restore(
             return Err(Halt::pending(Reason::ResourcesMissing, message));
         }
     }
-    for (secret, _) in wanted {
+    for (secret, _) in desired {
         match secrets.create(&PostParams::default(), &secret).await {
             Err(kube::Error::Api(status)) if status.code == 409 => {}
             created => drop(created?),
@@ -306,8 +306,11 @@ fn secrets_of(bundle: &Bundle, settings: &JobSettings) -> Result<Vec<(Secret, Ro
     let cluster = settings
         .cluster_ref
         .as_ref()
-        .map_or("", |points| &points.name);
-    let account = settings.account_ref.as_ref().map(|points| &*points.name);
+        .map_or("", |reference| &reference.name);
+    let account = settings
+        .account_ref
+        .as_ref()
+        .map(|reference| &*reference.name);
     let mut secrets = Vec::new();
     for (name, role) in index.secrets {
         if account.is_some() && role.account() != account {

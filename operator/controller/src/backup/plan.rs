@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_is_whole_or_says_where_the_rest_is() {
+    fn a_truncated_report_refers_to_the_log() {
         let fitting = "e".repeat(1800);
         assert_eq!(sent(&fitting, "").0, fitting);
         for letter in ["e", "€", "\u{1}"] {

@@ -72,20 +72,20 @@ fn namespaces(restore: &Restore) -> Vec<String> {
 async fn find_target(restore: &Restore, context: &Context) -> Result<Target, Halt> {
     let own = restore.namespace().unwrap_or_default();
     let mut target = Target::find(context, &own, &restore.spec.job).await?;
-    let wanted = &restore.spec.namespaces;
-    if wanted.is_empty() || restore.spec.job.cluster_ref.is_none() {
+    let desired = &restore.spec.namespaces;
+    if desired.is_empty() || restore.spec.job.cluster_ref.is_none() {
         return Ok(target);
     }
     let tenants = target.tenants(context).await?;
     let accounts = &mut target.accounts;
     accounts.extend(tenants);
-    accounts.retain(|account| wanted.contains(&account.namespace().unwrap_or_default()));
+    accounts.retain(|account| desired.contains(&account.namespace().unwrap_or_default()));
     let is_empty = |name: &&String| {
         accounts
             .iter()
             .all(|it| it.namespace().as_ref() != Some(name))
     };
-    match wanted.iter().find(is_empty) {
+    match desired.iter().find(is_empty) {
         Some(name) => Err(not_found(format!(
             "an Account of namespace {name} on this Cluster"
         ))),
@@ -264,17 +264,21 @@ async fn await_brokers(context: &Context, target: &Target) -> Result<(), Halt> {
 
 /// Lets the Streams of a Cluster that was bootstrapped from this Restore be reconciled.
 async fn release_cluster(restore: &Restore, context: &Context) -> kube::Result<()> {
-    let Some(points) = &restore.spec.job.cluster_ref else {
+    let Some(reference) = &restore.spec.job.cluster_ref else {
         return Ok(());
     };
     let clusters = clusters(context, &restore.namespace().unwrap_or_default());
-    let cluster = clusters.get_opt(&points.name).await?;
+    let cluster = clusters.get_opt(&reference.name).await?;
     if cluster
         .is_some_and(|cluster| ClusterView::of(&cluster).awaited_restore == restore.metadata.name)
     {
         let patch = json!({"metadata": {"annotations": {RESTORED_ANNOTATION: restore.name_any()}}});
         clusters
-            .patch(&points.name, &PatchParams::default(), &Patch::Merge(patch))
+            .patch(
+                &reference.name,
+                &PatchParams::default(),
+                &Patch::Merge(patch),
+            )
             .await?;
     }
     Ok(())
@@ -312,9 +316,9 @@ mod tests {
 
     #[test]
     fn tenants_are_restored_only_on_request() {
-        let wanted =
+        let desired =
             |namespaces| pinned(&restore(namespaces, "Pending"), &RunStatus::default()).namespaces;
-        assert_eq!(wanted(&[]), [""]);
-        assert_eq!(wanted(&["shop", "own"]), ["shop", ""]);
+        assert_eq!(desired(&[]), [""]);
+        assert_eq!(desired(&["shop", "own"]), ["shop", ""]);
     }
 }

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::Kind;
 use super::plan::Report;
-use crate::conditions::{self, Claim};
+use crate::conditions::{self, ConditionState};
 use crate::context::{Context, MANAGER};
 use crate::workers::Action;
 
@@ -97,7 +97,7 @@ pub async fn conclude<K: Kind>(
         Err(Halt::Kubernetes(error)) => return Err(error),
     };
     let is_stalled = matches!(phase, Phase::Failed | Phase::AwaitingApproval);
-    let claims = [
+    let states = [
         (READY, phase == Phase::Completed),
         (
             RECONCILING,
@@ -105,12 +105,13 @@ pub async fn conclude<K: Kind>(
         ),
         (STALLED, is_stalled),
     ];
-    let claims = claims.map(|(type_, holds)| Claim::new(type_, holds, reason, message.as_str()));
+    let states =
+        states.map(|(type_, holds)| ConditionState::new(type_, holds, reason, message.as_str()));
     status.phase = phase;
     status.observed_generation = object.meta().generation;
     status.conditions = conditions::merge(
         &status.conditions,
-        claims.into(),
+        states.into(),
         object.meta().generation,
         now(context),
     );

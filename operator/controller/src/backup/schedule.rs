@@ -19,7 +19,7 @@ use kube::{Resource as _, ResourceExt as _};
 use super::job::child_name;
 use super::run::{self, Halt, beside};
 use super::taking;
-use crate::conditions::{self, Claim};
+use crate::conditions::{self, ConditionState};
 use crate::context::{Context, MANAGER};
 use crate::explain::chain;
 use crate::metrics::BackupTimes;
@@ -193,16 +193,16 @@ fn decide(
         }
         _ => (true, Reason::Scheduled, last_good),
     };
-    let claims = [
+    let states = [
         (READY, is_ready),
         (RECONCILING, false),
         (STALLED, schedule.is_err()),
     ];
-    let claims = claims.map(|(type_, holds)| Claim::new(type_, holds, reason, message.as_str()));
+    let states = states.map(|(type_, holds)| ConditionState::new(type_, holds, reason, &message));
     status.observed_generation = scheduled.metadata.generation;
     status.conditions = conditions::merge(
         &status.conditions,
-        claims.into(),
+        states.into(),
         status.observed_generation,
         now,
     );
@@ -437,8 +437,8 @@ mod tests {
 
         let mut stuck = [run(Phase::Pending, "01:00")];
         assert!(ready(&stuck, None, "01:00").starts_with("True"));
-        let claim = Claim::new(READY, false, api::Reason::Working, "the cause");
-        stuck[0].conditions = conditions::merge(&[], vec![claim], None, at("01:00"));
+        let state = ConditionState::new(READY, false, api::Reason::Working, "the cause");
+        stuck[0].conditions = conditions::merge(&[], vec![state], None, at("01:00"));
         assert!(ready(&stuck, None, "01:00").starts_with("False BackupBlocked: the cause"));
         stuck[0].phase = Phase::Running;
         assert!(ready(&stuck, None, "01:30").starts_with("True"));

@@ -82,13 +82,13 @@ impl Target {
         };
         let mut accounts = list::<Account>(context, namespace).await?;
         let id = match (&settings.cluster_ref, &settings.account_ref) {
-            (Some(points), _) => {
-                let id = (namespace.to_owned(), points.name.clone());
+            (Some(reference), _) => {
+                let id = (namespace.to_owned(), reference.name.clone());
                 accounts.retain(|account| cluster_of(account).as_ref() == Some(&id));
                 id
             }
-            (None, points) => {
-                let name = points.as_ref().map_or("", |points| &points.name);
+            (None, reference) => {
+                let name = reference.as_ref().map_or("", |reference| &reference.name);
                 accounts.retain(|account| account.name_any() == name);
                 let account = accounts
                     .first()
@@ -227,19 +227,20 @@ impl Target {
             return Ok(files);
         }
         let secrets = Api::<Secret>::namespaced(context.client.clone(), &cluster.namespace);
-        let shown = secrets
+        let presented = secrets
             .get_opt(&names::certificates_secret(&cluster.name))
             .await?;
-        let shown = shown.and_then(|secret| Certificates::kept(&secret).remove(&Listener::Client));
-        let shown = shown.ok_or_else(|| {
+        let presented =
+            presented.and_then(|secret| Certificates::kept(&secret).remove(&Listener::Client));
+        let presented = presented.ok_or_else(|| {
             Halt::pending(
                 Reason::ClusterNotReady,
                 "the brokers have no certificates yet",
             )
         })?;
         // The CA is public: every User's Secret has it.
-        if !shown.authority.is_empty() {
-            files.insert(plan::CA_FILE, shown.authority.clone());
+        if !presented.authority.is_empty() {
+            files.insert(plan::CA_FILE, presented.authority.clone());
         }
         if cluster.verifies && settings.client_certificate_secret_name.is_none() {
             // The brokers' own key must not leave their namespace.
@@ -250,8 +251,8 @@ impl Target {
                 );
                 return Err(Halt::pending(Reason::SecretNotFound, message));
             }
-            files.insert(plan::CERTIFICATE_FILE, shown.certificate.clone());
-            files.insert(plan::KEY_FILE, shown.key.expose().to_owned());
+            files.insert(plan::CERTIFICATE_FILE, presented.certificate.clone());
+            files.insert(plan::KEY_FILE, presented.key.expose().to_owned());
         }
         Ok(files)
     }

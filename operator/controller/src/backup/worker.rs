@@ -280,13 +280,17 @@ async fn choose(
         series: spec.series.clone(),
         covering_ns: until_ns(spec),
     };
-    let chosen = repository.choose(&selector, &wanted(spec)).await?;
+    let chosen = repository.choose(&selector, &selection(spec)).await?;
     identify(report, &chosen.manifest);
     Ok(chosen)
 }
 
-fn wanted(spec: &RestoreSpec) -> Wanted {
-    let account = spec.job.account_ref.as_ref().map(|points| &points.name);
+fn selection(spec: &RestoreSpec) -> Wanted {
+    let account = spec
+        .job
+        .account_ref
+        .as_ref()
+        .map(|reference| &reference.name);
     Wanted {
         account: spec.from_account.as_ref().or(account).cloned(),
         namespaces: spec.namespaces.clone(),
@@ -297,7 +301,7 @@ fn wanted(spec: &RestoreSpec) -> Wanted {
 
 fn restore_options(spec: &RestoreSpec, is_backup_named: bool, run_id: String) -> RestoreOptions {
     RestoreOptions {
-        wanted: wanted(spec),
+        wanted: selection(spec),
         may_rename: spec.job.account_ref.is_some(),
         existing: Existing::Replace,
         until: until_ns(spec)

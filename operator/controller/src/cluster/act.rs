@@ -38,7 +38,7 @@ const EVACUATE: &str = "$JS.API.SERVER.EVACUATE";
 const FENCE: &str = "$JS.API.SERVER.FENCE";
 const REMOVE: &str = "$JS.API.SERVER.REMOVE";
 
-pub struct Acts<'a> {
+pub struct Actions<'a> {
     context: &'a Context,
     cluster: &'a Cluster,
     valid: &'a ValidCluster,
@@ -58,14 +58,14 @@ pub enum Error {
     },
 }
 
-impl<'a> Acts<'a> {
+impl<'a> Actions<'a> {
     pub fn new(
         context: &'a Context,
         cluster: &'a Cluster,
         valid: &'a ValidCluster,
         roots: &'a Roots,
-    ) -> Acts<'a> {
-        Acts {
+    ) -> Actions<'a> {
+        Actions {
             context,
             cluster,
             valid,
@@ -90,7 +90,7 @@ impl<'a> Acts<'a> {
     }
 
     /// Tells people what was repaired. Events of one reason are counted and keep their first text, so that it is one.
-    pub async fn tell_of_repairs(&self, repaired: &[String]) {
+    pub async fn report_repairs(&self, repaired: &[String]) {
         if !repaired.is_empty() {
             self.event(EventType::Normal, Reason::Repaired, &repaired.join("; "))
                 .await;
@@ -98,7 +98,7 @@ impl<'a> Acts<'a> {
     }
 
     /// Reports a broker's OOM kill once. It may be ready again before any condition shows it.
-    pub async fn tell_of_oom_kill(&self, server: &str, pod: &Pod) -> Result<(), Error> {
+    pub async fn report_oom_kill(&self, server: &str, pod: &Pod) -> Result<(), Error> {
         let at = trouble::oom_killed_at(pod).map(|at| at.to_string());
         if at.is_none() || at.as_ref() == pod.annotations().get(names::OOM_REPORTED_ANNOTATION) {
             return Ok(());
@@ -123,13 +123,13 @@ impl<'a> Acts<'a> {
     /// Asks the meta leader to move a replica to another broker.
     pub async fn move_replica(&self, one: &Move<'_>) -> Result<(), RequestError> {
         let subject = format!("{MOVE}.{}.{}", one.account, one.stream);
-        self.ask(&subject, &json!({ "server": one.from })).await
+        self.request(&subject, &json!({ "server": one.from })).await
     }
 
     /// Fences the lost stores. The Event is the record of what the recovery did.
     pub async fn recover_streams(&self, offer: &StreamRecoveryStatus) {
         let body = json!({ "peer_ids": offer.lost_stores });
-        let (reason, note) = match self.ask(FENCE, &body).await {
+        let (reason, note) = match self.request(FENCE, &body).await {
             Ok(()) => (
                 Reason::RecoveringStreams,
                 format!(
@@ -152,11 +152,11 @@ impl<'a> Acts<'a> {
         hash: &str,
         now: Timestamp,
     ) -> Result<(), Error> {
-        let asked = json!({
+        let request = json!({
             names::CONFIG_ANNOTATION: hash,
             names::CONFIG_SINCE_ANNOTATION: now.to_string(),
         });
-        self.annotate(&server.name, &asked).await
+        self.annotate(&server.name, &request).await
     }
 
     /// Remembers of servers that they have caught up since they started.
@@ -176,7 +176,7 @@ impl<'a> Acts<'a> {
     /// Asks a server to read its configuration; whether that may still help.
     pub async fn reload(&self, server: &Server, id: &str, hash: &str) -> Result<bool, Error> {
         let subject = format!("$SYS.REQ.SERVER.{id}.RELOAD");
-        match self.ask(&subject, &Value::Null).await {
+        match self.request(&subject, &Value::Null).await {
             Ok(()) => Ok(true),
             Err(error @ RequestError::Refused { .. }) => {
                 let refused = json!({ names::CONFIG_REFUSED_ANNOTATION: hash });
@@ -200,19 +200,19 @@ impl<'a> Acts<'a> {
     pub async fn resize(&self, plan: &mut Plan) -> Result<(), Error> {
         for server in &plan.keep {
             let body = json!({ "peer": server, "cancel": true });
-            self.ask_and_tell(EVACUATE, &body, server).await;
+            self.request_or_warn(EVACUATE, &body, server).await;
         }
         for server in &plan.forget {
-            self.ask_and_tell(REMOVE, &json!({ "peer": server }), server)
+            self.request_or_warn(REMOVE, &json!({ "peer": server }), server)
                 .await;
         }
         if let Next::Remove { server } = &plan.next {
-            self.ask_and_tell(REMOVE, &json!({ "peer": server }), server)
+            self.request_or_warn(REMOVE, &json!({ "peer": server }), server)
                 .await;
         }
         if let Next::Evacuate { server } = &plan.next {
-            let asked = self.ask(EVACUATE, &json!({ "peer": server })).await;
-            match asked {
+            let request = self.request(EVACUATE, &json!({ "peer": server })).await;
+            match request {
                 Err(error @ RequestError::Refused { .. }) if !error.is_transient() => {
                     plan.next = Next::Refused {
                         server: server.clone(),
@@ -295,7 +295,7 @@ impl<'a> Acts<'a> {
     pub async fn grow_claims(&self, grow: &[Growth]) -> Result<Option<String>, Error> {
         let classes: BTreeSet<&String> = grow.iter().filter_map(|one| one.class.as_ref()).collect();
         for class in classes {
-            if !self.lets_grow(class).await {
+            if !self.allows_expansion(class).await {
                 return Ok(Some(format!(
                     "StorageClass {class} does not allow volume expansion: revert storage.size, or add a pool \
                      with larger volumes and scale the old one down"
@@ -329,7 +329,7 @@ impl<'a> Acts<'a> {
     }
 
     /// Whether volumes of a class can grow. Where that can not be read, the API server says it when they should.
-    async fn lets_grow(&self, class: &str) -> bool {
+    async fn allows_expansion(&self, class: &str) -> bool {
         let classes: Api<StorageClass> = Api::all(self.context.client.clone());
         match classes.get_opt(class).await {
             Ok(Some(class)) => class.allow_volume_expansion == Some(true),
@@ -337,18 +337,18 @@ impl<'a> Acts<'a> {
         }
     }
 
-    async fn ask_and_tell(&self, subject: &str, body: &Value, server: &str) {
-        if let Err(error) = self.ask(subject, body).await {
+    async fn request_or_warn(&self, subject: &str, body: &Value, server: &str) {
+        if let Err(error) = self.request(subject, body).await {
             tracing::warn!(server, subject, %error, "broker request failed");
         }
     }
 
     /// Makes one request in the system account.
-    async fn ask(&self, subject: &str, body: &Value) -> Result<(), RequestError> {
+    async fn request(&self, subject: &str, body: &Value) -> Result<(), RequestError> {
         let brokers = self.brokers.as_ref().map_err(Clone::clone)?;
         let caller = self.roots.system_caller();
-        let answer = reconcile::call(brokers, &caller, subject, body).await;
-        answer.map(drop)
+        let response = reconcile::call(brokers, &caller, subject, body).await;
+        response.map(drop)
     }
 
     pub async fn event(&self, type_: EventType, reason: Reason, note: &str) {
@@ -411,10 +411,10 @@ async fn evict(pods: &Api<Pod>, server: &Server) -> kube::Result<Eviction> {
         }),
     };
     let params = PostParams::default();
-    let answer: kube::Result<Value> = pods
+    let response: kube::Result<Value> = pods
         .create_subresource("eviction", &server.name, &params, &eviction)
         .await;
-    match answer {
+    match response {
         Ok(_) => Ok(Eviction::Accepted),
         Err(kube::Error::Api(status)) if status.code == TOO_MANY_REQUESTS => Ok(Eviction::NotNow),
         Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {
@@ -429,8 +429,8 @@ fn brokers(context: &Context, valid: &ValidCluster) -> Result<Servers, RequestEr
     let servers = Servers::new(vec![valid.client_url()], context.environment.clone());
     let verifies = valid.spec.listeners.client.tls.as_ref();
     let verifies = verifies.is_some_and(|tls| tls.verify);
-    let shown = valid.certificates.of(Listener::Client);
-    match shown.and_then(|shown| shown.to_connect(verifies)) {
+    let presented = valid.certificates.of(Listener::Client);
+    match presented.and_then(|presented| presented.to_connect(verifies)) {
         Some(tls) => servers.with_tls(&tls).map_err(RequestError::NotReachable),
         None => Ok(servers),
     }
@@ -453,16 +453,16 @@ mod tests {
 
     /// What comes of an eviction that the API server answers so; and what it was asked.
     async fn evicted(code: u16, reason: &str) -> (Eviction, Value) {
-        let answer =
+        let response =
             json!({ "kind": "Status", "apiVersion": "v1", "reason": reason, "code": code });
-        let (asked, mut seen) = tokio::sync::mpsc::unbounded_channel();
+        let (sender, mut seen) = tokio::sync::mpsc::unbounded_channel();
         let service = tower::service_fn(move |request: http::Request<Body>| {
-            let (answer, asked) = (answer.to_string(), asked.clone());
+            let (response, sender) = (response.to_string(), sender.clone());
             async move {
                 assert!(request.uri().path().ends_with("/pods/shop-1/eviction"));
                 let body = request.into_body().collect_bytes().await.expect("a body");
-                asked.send(body).expect("somebody looks");
-                let body = Body::from(answer.into_bytes());
+                sender.send(body).expect("somebody looks");
+                let body = Body::from(response.into_bytes());
                 http::Response::builder().status(code).body(body)
             }
         });
@@ -479,9 +479,9 @@ mod tests {
 
     #[tokio::test]
     async fn pods_stop_only_as_their_budget_allows() {
-        let (accepted, asked) = evicted(201, "").await;
+        let (accepted, request) = evicted(201, "").await;
         assert_eq!(accepted, Eviction::Accepted);
-        assert_eq!(asked["deleteOptions"]["preconditions"]["uid"], "u1");
+        assert_eq!(request["deleteOptions"]["preconditions"]["uid"], "u1");
         assert_eq!(evicted(429, "TooManyRequests").await.0, Eviction::NotNow);
         assert_eq!(evicted(409, "Conflict").await.0, Eviction::Gone);
         assert_eq!(evicted(404, "NotFound").await.0, Eviction::Gone);

@@ -17,7 +17,7 @@ use super::build::Objects;
 use super::issue::{Certificate, Issuance};
 use super::validate::ValidCluster;
 use crate::context::MANAGER;
-use crate::difference::{APPLIED_ANNOTATION, hash, is_missing_something};
+use crate::difference::{APPLIED_ANNOTATION, hash, needs_update};
 use crate::names;
 
 /// What the API server answered about objects that others act on.
@@ -54,15 +54,15 @@ pub async fn issue(
     client: &Client,
     cluster: &ValidCluster,
     issuance: &Issuance,
-    wanted: Vec<Certificate>,
+    desired: Vec<Certificate>,
 ) -> Result<(), Error> {
     let mut to = Target::new(client, cluster, false);
-    for name in issuance.leftover(&wanted) {
+    for name in issuance.leftover(&desired) {
         to.remove::<Certificate>(&name).await?;
     }
     if let Issuance::Served(_) = issuance {
-        for certificate in wanted {
-            to.hold(certificate).await?;
+        for certificate in desired {
+            to.ensure(certificate).await?;
         }
     }
     Ok(())
@@ -96,7 +96,7 @@ pub async fn apply(
     } = objects;
     let mut to = Target::new(client, cluster, is_settled);
     if let Some(account) = service_account {
-        to.hold::<ServiceAccount>(account).await?;
+        to.ensure::<ServiceAccount>(account).await?;
     }
     // A CA is stored before anybody trusts it. Creating it is no repair: an upgraded Cluster has none yet.
     for (ca, name) in [
@@ -104,20 +104,20 @@ pub async fn apply(
         (client_ca, names::client_ca_secret(&cluster.name)),
     ] {
         match ca {
-            Some(ca) => drop(Target::new(client, cluster, false).hold(ca).await?),
+            Some(ca) => drop(Target::new(client, cluster, false).ensure(ca).await?),
             None => to.remove::<Secret>(&name).await?,
         }
     }
     // Before the configuration, whose hash tells servers that there are new ones.
     match certificates {
-        Some(certificates) => drop(to.hold(certificates).await?),
+        Some(certificates) => drop(to.ensure(certificates).await?),
         None => {
             let name = names::certificates_secret(&cluster.name);
             to.remove::<Secret>(&name).await?;
         }
     }
-    to.hold::<Secret>(config).await?;
-    let client_service = to.hold(client_service).await?;
+    to.ensure::<Secret>(config).await?;
+    let client_service = to.ensure(client_service).await?;
     let websocket_service = to
         .service(websocket_service, names::websocket_service)
         .await?;
@@ -126,13 +126,13 @@ pub async fn apply(
         .service(leafnode_service, names::leafnode_service)
         .await?;
     let gateway_service = to.service(gateway_service, names::gateway_service).await?;
-    to.hold::<Service>(servers_service).await?;
+    to.ensure::<Service>(servers_service).await?;
     match disruption_budget {
-        Some(budget) => drop(to.hold(budget).await?),
+        Some(budget) => drop(to.ensure(budget).await?),
         None => to.remove::<PodDisruptionBudget>(&cluster.name).await?,
     }
     match network_policy {
-        Some(policy) => drop(to.hold(policy).await?),
+        Some(policy) => drop(to.ensure(policy).await?),
         None => to.remove::<NetworkPolicy>(&cluster.name).await?,
     }
     for name in &cluster.leftover {
@@ -140,7 +140,7 @@ pub async fn apply(
     }
     let mut applied = Vec::new();
     for stateful_set in stateful_sets {
-        applied.push(to.hold(stateful_set).await?);
+        applied.push(to.ensure(stateful_set).await?);
     }
     Ok(Applied {
         stateful_sets: applied,
@@ -171,27 +171,27 @@ impl<'a> Target<'a> {
     }
 
     /// Creates the object, or corrects what differs.
-    async fn hold<K>(&mut self, mut wanted: K) -> Result<K, Error>
+    async fn ensure<K>(&mut self, mut desired: K) -> Result<K, Error>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + Serialize + DeserializeOwned + std::fmt::Debug,
     {
         let api = self.api::<K>();
-        let name = wanted.name_any();
+        let name = desired.name_any();
         let failed = |source| Error::request::<K>(&name, source);
-        let hash = hash(&wanted);
-        wanted
+        let hash = hash(&desired);
+        desired
             .annotations_mut()
             .insert(APPLIED_ANNOTATION.to_owned(), hash.clone());
         let found = api.get_opt(&name).await.map_err(failed)?;
-        let damage = match &found {
+        let drift = match &found {
             Some(found) if !self.owns(found) => {
                 return Err(Error::Taken {
                     kind: K::kind(&()).into_owned(),
                     name,
                 });
             }
-            Some(found) if !is_missing_something(&wanted, found) => return Ok(found.clone()),
+            Some(found) if !needs_update(&desired, found) => return Ok(found.clone()),
             // It says itself that this was applied.
             Some(found) if found.annotations().get(APPLIED_ANNOTATION) == Some(&hash) => {
                 Some("changed")
@@ -200,7 +200,7 @@ impl<'a> Target<'a> {
             None => self.is_settled.then_some("deleted"),
         };
         let params = PatchParams::apply(MANAGER).force();
-        let held = match api.patch(&name, &params, &Patch::Apply(&wanted)).await {
+        let held = match api.patch(&name, &params, &Patch::Apply(&desired)).await {
             // What somebody added to a list, such as a port, stays with server-side apply and may not go
             // together with what is wanted. A merge replaces whole lists.
             Err(kube::Error::Api(status)) if status.is_invalid() && found.is_some() => {
@@ -208,14 +208,14 @@ impl<'a> Target<'a> {
                     field_manager: Some(MANAGER.to_owned()),
                     ..PatchParams::default()
                 };
-                api.patch(&name, &params, &Patch::Merge(&wanted)).await
+                api.patch(&name, &params, &Patch::Merge(&desired)).await
             }
             outcome => outcome,
         };
         let held = held.map_err(failed)?;
-        self.repaired.extend(damage.map(|damage| {
+        self.repaired.extend(drift.map(|drift| {
             let kind = K::kind(&());
-            format!("{kind} {name} was {damage} outside the operator and has been restored")
+            format!("{kind} {name} was {drift} outside the operator and has been restored")
         }));
         Ok(held)
     }
@@ -223,11 +223,11 @@ impl<'a> Target<'a> {
     /// Holds an optional Service, or removes it.
     async fn service(
         &mut self,
-        wanted: Option<Service>,
+        desired: Option<Service>,
         name: fn(&str) -> String,
     ) -> Result<Option<Service>, Error> {
-        match wanted {
-            Some(service) => self.hold(service).await.map(Some),
+        match desired {
+            Some(service) => self.ensure(service).await.map(Some),
             None => self
                 .remove::<Service>(&name(&self.cluster.name))
                 .await

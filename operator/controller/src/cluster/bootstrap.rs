@@ -82,9 +82,9 @@ async fn progress_for(cluster: &Cluster, name: &str, context: &Context) -> kube:
 }
 
 fn progress(restore: &Restore, cluster: &str) -> Progress {
-    let points = restore.spec.job.cluster_ref.as_ref();
+    let reference = restore.spec.job.cluster_ref.as_ref();
     let status = restore.status.as_ref();
-    let status = status.filter(|_| points.is_some_and(|points| points.name == cluster));
+    let status = status.filter(|_| reference.is_some_and(|reference| reference.name == cluster));
     match status.map(|status| status.phase) {
         Some(Phase::Completed) => Progress::Completed,
         Some(Phase::Failed) => Progress::Failed,

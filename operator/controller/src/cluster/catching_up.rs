@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn a_server_catches_up_once_after_each_start() {
-        let look = |noted: Option<&str>, current: bool| {
+        let observe = |noted: Option<&str>, current: bool| {
             let started = json!({"running": {"startedAt": "2030-01-01T00:00:00Z"}});
             let broker = json!({
                 "name": "broker", "image": "", "imageID": "", "ready": true, "restartCount": 0, "state": started,
@@ -89,12 +89,15 @@ mod tests {
         };
         let before = "2029-01-01T00:00:00Z";
         for noted in [None, Some(before)] {
-            assert!(look(noted, false).is_any());
-            let done = look(noted, true);
+            assert!(observe(noted, false).is_any());
+            let done = observe(noted, true);
             assert!(!done.is_any());
             let (_, started) = &done.done[0];
             // Under load it misses something again and again.
-            assert_eq!(look(Some(started.as_str()), false), CatchingUp::default());
+            assert_eq!(
+                observe(Some(started.as_str()), false),
+                CatchingUp::default()
+            );
         }
     }
 }

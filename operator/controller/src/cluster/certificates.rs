@@ -72,7 +72,7 @@ pub struct Certificates {
 }
 
 /// What a listener asks for.
-struct Wanted {
+struct DesiredCertificate {
     secret: String,
     /// Whether cert-manager makes it.
     is_issued: bool,
@@ -101,23 +101,23 @@ pub fn choose(
 ) -> Result<Certificates, Invalid> {
     let mut chosen = Certificates::default();
     for listener in Listener::ALL {
-        let Some(wanted) = listener.wanted(cluster, spec) else {
+        let Some(desired) = listener.desired(cluster, spec) else {
             continue;
         };
         let field = listener.field();
-        let of_issuer = match wanted.is_issued {
-            true => sources.issuance.problem(&wanted.secret, field),
+        let of_issuer = match desired.is_issued {
+            true => sources.issuance.problem(&desired.secret, field),
             false => None,
         };
-        let (secret, problem) = match usable(sources.secrets, &wanted, field) {
+        let (secret, problem) = match usable(sources.secrets, &desired, field) {
             // One that is being made anew is good until then.
             Ok(secret) => (secret, of_issuer),
             Err(problem) => {
                 let problem = of_issuer.unwrap_or(problem);
                 let kept = sources.kept.get(&listener);
-                match kept.filter(|kept| kept.check(wanted.verifies).is_ok()) {
+                match kept.filter(|kept| kept.check(desired.verifies).is_ok()) {
                     Some(kept) => (kept, Some(problem)),
-                    None if wanted.is_issued => {
+                    None if desired.is_issued => {
                         chosen.awaited.get_or_insert(problem);
                         continue;
                     }
@@ -126,7 +126,7 @@ pub fn choose(
             }
         };
         let secret = TlsSecret {
-            name: wanted.secret,
+            name: desired.secret,
             ..secret.clone()
         };
         chosen.set(listener, secret, sources.kept.get(&listener));
@@ -147,22 +147,22 @@ fn former(kept: Option<&TlsSecret>, next: &TlsSecret) -> String {
 /// Names of the Secrets that hold a Cluster's certificates.
 pub fn named(cluster: &str, spec: &ClusterSpec) -> Vec<String> {
     let listeners = Listener::ALL.iter();
-    let wanted = listeners.filter_map(|one| one.wanted(cluster, spec));
-    wanted.map(|wanted| wanted.secret).collect()
+    let desired = listeners.filter_map(|one| one.desired(cluster, spec));
+    desired.map(|desired| desired.secret).collect()
 }
 
 fn usable<'a>(
     secrets: &'a BTreeMap<String, TlsSecret>,
-    wanted: &Wanted,
+    desired: &DesiredCertificate,
     field: &'static str,
 ) -> Result<&'a TlsSecret, Invalid> {
-    let name = || wanted.secret.clone();
-    let secret = secrets.get(&wanted.secret);
-    let secret = secret.ok_or_else(|| match wanted.is_issued {
+    let name = || desired.secret.clone();
+    let secret = secrets.get(&desired.secret);
+    let secret = secret.ok_or_else(|| match desired.is_issued {
         true => Invalid::NotIssued {
             name: name(),
             why: "its Secret does not exist yet".to_owned(),
-            is_given_up: false,
+            has_failed: false,
         },
         false => Invalid::NoSecret {
             name: name(),
@@ -173,11 +173,11 @@ fn usable<'a>(
     let missing = match secret {
         secret if secret.certificate.is_empty() => Some("tls.crt"),
         secret if secret.key.expose().is_empty() => Some("tls.key"),
-        secret if wanted.verifies && secret.authority.is_empty() => Some("ca.crt"),
+        secret if desired.verifies && secret.authority.is_empty() => Some("ca.crt"),
         _ => None,
     };
     if let Some(key) = missing {
-        return Err(match wanted.is_issued {
+        return Err(match desired.is_issued {
             true => Invalid::NoAuthority { field },
             false => Invalid::NoEntry {
                 name: name(),
@@ -186,7 +186,7 @@ fn usable<'a>(
             },
         });
     }
-    secret.check(wanted.verifies).map_err(|why| {
+    secret.check(desired.verifies).map_err(|why| {
         let name = name();
         Invalid::NoCertificate { name, field, why }
     })?;
@@ -241,7 +241,7 @@ impl Listener {
 
     /// Whether the spec has a `tls` block for it.
     pub fn has_tls(self, spec: &ClusterSpec) -> bool {
-        self.is_managed(spec) || self.wanted("", spec).is_some()
+        self.is_managed(spec) || self.desired("", spec).is_some()
     }
 
     /// Whether its certificate comes from the managed client CA.
@@ -250,7 +250,7 @@ impl Listener {
     }
 
     /// `None` unless its certificate comes from a Secret or an issuer.
-    fn wanted(self, cluster: &str, spec: &ClusterSpec) -> Option<Wanted> {
+    fn desired(self, cluster: &str, spec: &ClusterSpec) -> Option<DesiredCertificate> {
         let verifies = match self.of_clients(spec) {
             Some(tls) if tls.managed => return None,
             Some(tls) => tls.verify,
@@ -263,7 +263,7 @@ impl Listener {
                 self.of_clients(spec)?.secret_name.as_ref()
             }
         };
-        Some(Wanted {
+        Some(DesiredCertificate {
             secret: named.map_or_else(|| names::issued(cluster, self.name()), Clone::clone),
             is_issued: named.is_none(),
             verifies,
@@ -373,7 +373,7 @@ impl TlsSecret {
         (!self.authority.is_empty()).then(|| Tls {
             server_name: None,
             authorities: self.authority.clone(),
-            shown: format!("{}\n{}", self.certificate, self.former),
+            presented: format!("{}\n{}", self.certificate, self.former),
             identity: verifies.then(|| (self.certificate.clone(), self.key.clone())),
         })
     }

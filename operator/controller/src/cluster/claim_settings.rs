@@ -89,15 +89,15 @@ pub fn template_annotations(
 pub fn annotation_patches(pools: &[ValidPool], found: &Found) -> Vec<(String, Value)> {
     let mut patches = Vec::new();
     for pool in pools {
-        let wanted = annotations(&pool.storage);
+        let desired = annotations(&pool.storage);
         for claim in claims(pool, found) {
             let has = claim.annotations();
             let former = has.get(KEYS_ANNOTATION).into_iter();
             let former = former.flat_map(|keys| keys.split(',').chain([KEYS_ANNOTATION]));
-            let keys = former.chain(wanted.keys().map(String::as_str));
+            let keys = former.chain(desired.keys().map(String::as_str));
             let patch: Map<String, Value> = keys
-                .filter(|key| has.get(*key) != wanted.get(*key))
-                .map(|key| (key.to_owned(), wanted.get(key).cloned().into()))
+                .filter(|key| has.get(*key) != desired.get(*key))
+                .map(|key| (key.to_owned(), desired.get(key).cloned().into()))
                 .collect();
             if !patch.is_empty() {
                 patches.push((claim.name_any(), patch.into()));

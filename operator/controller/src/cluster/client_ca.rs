@@ -58,11 +58,11 @@ pub fn issue(
     for listener in managed {
         let kept = found.kept_tls.get(&listener);
         let switch_time = kept.and_then(|it| switch_time(it, &ca, settings.rotation_overlap, now));
-        let shown = kept.filter(|_| switch_time.is_some()).unwrap_or(&ca.leaf);
+        let presented = kept.filter(|_| switch_time.is_some()).unwrap_or(&ca.leaf);
         let mut next = TlsSecret {
             name: ca.leaf.name.clone(),
             authority: ca.leaf.authority.clone(),
-            ..shown.clone()
+            ..presented.clone()
         };
         if let Some(kept) = kept {
             let mut in_use = vec![&kept.certificate];
@@ -99,8 +99,9 @@ fn switch_time(
 /// The current CA, after those of the `earlier` ones that a certificate in use needs.
 fn bundle(earlier: &str, in_use: &[&String], current: &str, now: Timestamp) -> String {
     let earlier = earlier.split_inclusive(PEM_END).map(str::trim);
-    let needed = earlier
-        .filter(|ca| *ca != current.trim() && in_use.iter().any(|shown| signs(ca, shown, now)));
+    let needed = earlier.filter(|ca| {
+        *ca != current.trim() && in_use.iter().any(|presented| signs(ca, presented, now))
+    });
     let needed: String = needed.flat_map(|ca| [ca, "\n"]).collect();
     needed + current
 }

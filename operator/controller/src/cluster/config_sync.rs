@@ -45,19 +45,19 @@ pub fn steps(servers: &[Server], all_at_once: bool, now: Timestamp) -> Vec<(&Ser
 
 /// The ready server whose turn it is. Nobody's while one that has the configuration is not well with it.
 fn turn(servers: &[Server], now: Timestamp) -> Option<&Server> {
-    if servers.iter().any(is_unwell) {
+    if servers.iter().any(is_unhealthy) {
         return None;
     }
     let stale = servers.iter().filter(|server| {
         let step = sync(server, now);
         server.pod == PodState::Ready && matches!(step, Sync::UpdateFiles | Sync::Reload { .. })
     });
-    let is_begun = |server: &Server| server.config != ConfigState::Stale { asked: None };
+    let is_begun = |server: &Server| server.config != ConfigState::Stale { requested_at: None };
     stale.max_by(|a, b| (is_begun(a), order(a)).cmp(&(is_begun(b), order(b))))
 }
 
 /// Whether a server that has, or was given, the configuration is not ready, or has not caught up.
-fn is_unwell(server: &Server) -> bool {
+fn is_unhealthy(server: &Server) -> bool {
     let is_behind = server
         .stop_safety
         .as_ref()
@@ -74,12 +74,20 @@ fn sync(server: &Server, now: Timestamp) -> Sync {
         return Sync::Nothing;
     }
     match (&server.config, &server.id) {
-        (ConfigState::Stale { asked: None }, _) => Sync::UpdateFiles,
-        (ConfigState::Stale { asked: Some(since) }, _) if now.duration_since(*since) > DEADLINE => {
-            Sync::Restart
-        }
+        (ConfigState::Stale { requested_at: None }, _) => Sync::UpdateFiles,
+        (
+            ConfigState::Stale {
+                requested_at: Some(since),
+            },
+            _,
+        ) if now.duration_since(*since) > DEADLINE => Sync::Restart,
         (ConfigState::Refused, _) => Sync::Restart,
-        (ConfigState::Stale { asked: Some(_) }, Some(id)) => Sync::Reload { id: id.clone() },
+        (
+            ConfigState::Stale {
+                requested_at: Some(_),
+            },
+            Some(id),
+        ) => Sync::Reload { id: id.clone() },
         _ => Sync::Nothing,
     }
 }
@@ -98,9 +106,9 @@ mod tests {
     }
 
     #[test]
-    fn files_come_first_then_the_server_is_asked_and_at_last_restarted() {
+    fn files_are_updated_then_reloaded_and_a_restart_comes_last() {
         let now = Timestamp::from_second(1000).expect("a time");
-        let stale = |asked| server(ConfigState::Stale { asked });
+        let stale = |requested_at| server(ConfigState::Stale { requested_at });
         assert_eq!(sync(&server(ConfigState::Current), now), Sync::Nothing);
         assert_eq!(sync(&server(ConfigState::Unknown), now), Sync::Nothing);
         assert_eq!(sync(&stale(None), now), Sync::UpdateFiles);
@@ -117,33 +125,33 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_clients_use_take_turns() {
+    fn ready_servers_are_updated_one_at_a_time() {
         let now = Timestamp::from_second(1000).expect("a time");
         let named = |ordinal: u8, config: ConfigState| Server {
             name: format!("shop-{ordinal}"),
             ..server(config)
         };
-        let stale = |asked| ConfigState::Stale { asked };
-        let asked = |servers: &[Server]| -> Vec<String> {
+        let stale = |requested_at| ConfigState::Stale { requested_at };
+        let requested_at = |servers: &[Server]| -> Vec<String> {
             let steps = steps(servers, false, now).into_iter();
             steps.map(|(server, _)| server.name.clone()).collect()
         };
         let mut servers = [0, 1, 2].map(|ordinal| named(ordinal, stale(None)));
-        assert_eq!(asked(&servers), ["shop-2"]);
+        assert_eq!(requested_at(&servers), ["shop-2"]);
         servers[1].config = stale(Some(now));
-        assert_eq!(asked(&servers), ["shop-1"]);
+        assert_eq!(requested_at(&servers), ["shop-1"]);
         servers[1].config = ConfigState::Current;
-        assert_eq!(asked(&servers), ["shop-2"]);
+        assert_eq!(requested_at(&servers), ["shop-2"]);
         // The others keep what they have until it is seen that the first is well.
         servers[1].pod = PodState::Starting;
-        assert_eq!(asked(&servers), [""; 0]);
+        assert_eq!(requested_at(&servers), [""; 0]);
         servers[1].pod = PodState::Down;
         servers[1].config = ConfigState::Unknown;
-        assert_eq!(asked(&servers), ["shop-2"]);
+        assert_eq!(requested_at(&servers), ["shop-2"]);
         servers[1].was_offered = true;
-        assert_eq!(asked(&servers), [""; 0]);
+        assert_eq!(requested_at(&servers), [""; 0]);
         servers[0].pod = PodState::Starting;
-        assert_eq!(asked(&servers), ["shop-0"]);
+        assert_eq!(requested_at(&servers), ["shop-0"]);
         assert_eq!(steps(&servers, true, now).len(), 2);
     }
 }

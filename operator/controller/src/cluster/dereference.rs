@@ -383,9 +383,9 @@ impl Found {
     }
 
     /// StatefulSets of pools that the resource says nothing of, and whether they still have servers.
-    pub fn leftover<'a>(&'a self, wanted: &'a [&str]) -> impl Iterator<Item = (&'a str, bool)> {
+    pub fn leftover<'a>(&'a self, desired: &'a [&str]) -> impl Iterator<Item = (&'a str, bool)> {
         let others = self.stateful_sets.iter();
-        let others = others.filter(|(name, _)| !wanted.contains(&name.as_str()));
+        let others = others.filter(|(name, _)| !desired.contains(&name.as_str()));
         others.map(|(name, set)| {
             let running = set.spec.as_ref().and_then(|spec| spec.replicas);
             let noted = set.annotations().get(SERVERS_ANNOTATION);
@@ -417,9 +417,9 @@ mod tests {
     use super::*;
 
     /// Of an API server that always answers the same.
-    async fn issuance_where(code: u16, answer: String) -> Result<Issuance, Error> {
+    async fn issuance_where(code: u16, response: String) -> Result<Issuance, Error> {
         let service = tower::service_fn(move |_: http::Request<Body>| {
-            let body = Body::from(answer.clone().into_bytes());
+            let body = Body::from(response.clone().into_bytes());
             async move { http::Response::builder().status(code).body(body) }
         });
         let client = Client::new(service, "default");
@@ -493,7 +493,7 @@ mod tests {
                 "statefulsets" => Some(Vec::new()),
                 _ => None,
             };
-            let (code, answer) = match items {
+            let (code, response) = match items {
                 Some(items) => (
                     200,
                     json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}),
@@ -503,7 +503,7 @@ mod tests {
                     json!({"kind": "Status", "status": "Failure", "message": "", "reason": "NotFound", "code": 404}),
                 ),
             };
-            let body = Body::from(answer.to_string().into_bytes());
+            let body = Body::from(response.to_string().into_bytes());
             async move { http::Response::builder().status(code).body(body) }
         });
         let mut context = crate::kubernetes::Kubernetes::default().context();
@@ -515,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_made_of_its_secrets_and_of_those_that_people_named() {
+    fn a_cluster_depends_on_its_own_and_its_referenced_secrets() {
         let text = include_str!("fixtures/everything.yaml");
         let cluster: Cluster = serde_yaml::from_str(text).expect("a Cluster");
         let secrets = secrets(&cluster);
@@ -526,7 +526,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clusters_without_cert_manager_are_looked_after_too() {
+    async fn clusters_are_reconciled_without_cert_manager() {
         let why = |found: Result<Issuance, Error>| match found {
             Ok(Issuance::Missing(why)) => why,
             other => panic!("{other:?}"),

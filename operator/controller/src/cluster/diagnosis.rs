@@ -92,10 +92,10 @@ async fn events(api: &Api<Event>, uid: &str) -> Vec<Event> {
 fn trouble(subject: Subject, events: &[Event], now: Timestamp) -> Option<Trouble> {
     let is_warning = |event: &&Event| event.type_.as_deref() == Some("Warning");
     // This one is repeated for as long as a claim waits, also between the provisioner's failures.
-    let telling = events
+    let relevant = events
         .iter()
         .filter(|event| event.reason.as_deref() != Some("ExternalProvisioning"));
-    let latest = telling.max_by_key(|event| (event.last_timestamp.clone(), is_warning(event)));
+    let latest = relevant.max_by_key(|event| (event.last_timestamp.clone(), is_warning(event)));
     let latest = latest.filter(is_warning)?;
     let message = latest.message.as_deref();
     match (subject, latest.reason.as_deref()?) {
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_says_why_it_is_not_provisioned() {
+    fn an_unbound_claim_reports_its_provisioning_error() {
         let events = [
             event("Warning", "ProvisioningFailed", "no capacity", 1),
             event("Normal", "ExternalProvisioning", "waiting", 2),

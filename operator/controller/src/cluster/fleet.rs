@@ -59,7 +59,7 @@ pub enum ConfigState {
     Current,
     Stale {
         /// Since when it is asked to read this configuration.
-        asked: Option<Timestamp>,
+        requested_at: Option<Timestamp>,
     },
     /// Stale, and only a restart brings it there.
     Refused,
@@ -89,15 +89,15 @@ pub fn assess(
             let set = stateful_sets
                 .iter()
                 .find(|set| set.name_any() == pool.stateful_set);
-            let answers = observed.servers.get(&name);
+            let report = observed.servers.get(&name);
             let hash = config_hashes.get(&name);
-            let config = match (answers.and_then(|answers| answers.config.as_ref()), hash) {
+            let config = match (report.and_then(|report| report.config.as_ref()), hash) {
                 (Some(config), Some(hash)) if config == hash => ConfigState::Current,
                 (Some(_), Some(hash)) if pod.is_some_and(|pod| has_refused(pod, hash)) => {
                     ConfigState::Refused
                 }
                 (Some(_), Some(hash)) => ConfigState::Stale {
-                    asked: pod.and_then(|pod| asked(pod, hash)),
+                    requested_at: pod.and_then(|pod| requested_at(pod, hash)),
                 },
                 _ => ConfigState::Unknown,
             };
@@ -111,10 +111,10 @@ pub fn assess(
                 config,
                 was_offered: pod
                     .zip(hash)
-                    .is_some_and(|(pod, hash)| asked(pod, hash).is_some()),
+                    .is_some_and(|(pod, hash)| requested_at(pod, hash).is_some()),
                 stop_safety: observed.stop_safety.get(&name).cloned(),
                 leads_meta: observed.meta_leader.as_ref() == Some(&name),
-                id: answers.map(|answers| answers.id.clone()),
+                id: report.map(|report| report.id.clone()),
                 name,
             }
         })
@@ -163,9 +163,9 @@ pub fn state(pod: &Pod) -> PodState {
 
 fn is_outdated(pod: &Pod, set: &StatefulSet) -> bool {
     let status = set.status.as_ref();
-    let wanted = status.and_then(|status| status.update_revision.as_ref());
+    let desired = status.and_then(|status| status.update_revision.as_ref());
     let revision = pod.labels().get(REVISION_LABEL);
-    is_seen(set) && revision.is_some() && wanted.is_some() && revision != wanted
+    is_seen(set) && revision.is_some() && desired.is_some() && revision != desired
 }
 
 /// Whether the controller of StatefulSets has seen the latest change: until then the revision is that of before.
@@ -183,7 +183,7 @@ fn has_refused(pod: &Pod, hash: &str) -> bool {
 }
 
 /// Since when the pod is asked to read the configuration with this hash.
-fn asked(pod: &Pod, hash: &str) -> Option<Timestamp> {
+fn requested_at(pod: &Pod, hash: &str) -> Option<Timestamp> {
     let annotations = pod.annotations();
     if annotations
         .get(names::CONFIG_ANNOTATION)
@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     /// What is said of a broker with this pod, whose last node is `n1`.
-    fn said(pod: &Value, is_node_down: bool) -> String {
+    fn problem(pod: &Value, is_node_down: bool) -> String {
         let mut found = build::tests::found();
         let pod = serde_json::from_value(pod.clone()).unwrap();
         found.pods.insert("shop-0".to_owned(), pod);
@@ -217,17 +217,17 @@ mod tests {
     #[test]
     fn a_dead_node_is_named_with_its_remedy() {
         let mut pod = json!({"spec": {"nodeName": "n1", "containers": []}, "status": {}});
-        assert_eq!(said(&pod, false), "");
+        assert_eq!(problem(&pod, false), "");
         let taint = "kubectl taint node n1 node.kubernetes.io/out-of-service";
-        assert!(said(&pod, true).contains(taint));
+        assert!(problem(&pod, true).contains(taint));
         pod["metadata"] = json!({"deletionTimestamp": "2030-01-01T00:00:00Z"});
-        assert!(said(&pod, true).contains(taint));
+        assert!(problem(&pod, true).contains(taint));
 
         let refusal = json!({"type": "PodScheduled", "status": "False", "message": "affinity"});
         let pending = json!({"status": {"conditions": [refusal]}});
-        assert_eq!(said(&pending, false), "pod is unschedulable: affinity");
+        assert_eq!(problem(&pending, false), "pod is unschedulable: affinity");
         let stranded = "its node n1 is down and its pod fits no other (affinity)";
-        assert!(said(&pending, true).starts_with(stranded));
-        assert_eq!(said(&json!({}), true), "");
+        assert!(problem(&pending, true).starts_with(stranded));
+        assert_eq!(problem(&json!({}), true), "");
     }
 }

@@ -134,19 +134,19 @@ fn is_held(cluster: &Cluster) -> bool {
 /// The finalizers that a cluster should have; `None` if it has them.
 fn finalizers(cluster: &Cluster) -> Option<Vec<String>> {
     let is_deleted = cluster.metadata.deletion_timestamp.is_some();
-    let is_wanted = cluster.spec.deletion_protection;
+    let is_desired = cluster.spec.deletion_protection;
     let found = cluster.finalizers();
     let keeps = |name: &str| match name {
-        FINALIZER => is_wanted,
-        DEPENDENTS_FIRST => !(is_wanted && is_held(cluster)),
+        FINALIZER => is_desired,
+        DEPENDENTS_FIRST => !(is_desired && is_held(cluster)),
         _ => true,
     };
-    let mut wanted: Vec<String> = found.iter().filter(|name| keeps(name)).cloned().collect();
+    let mut desired: Vec<String> = found.iter().filter(|name| keeps(name)).cloned().collect();
     // None can be added any more when it is deleted.
-    if is_wanted && !is_deleted && !is_held(cluster) {
-        wanted.push(FINALIZER.to_owned());
+    if is_desired && !is_deleted && !is_held(cluster) {
+        desired.push(FINALIZER.to_owned());
     }
-    (wanted != found).then_some(wanted)
+    (desired != found).then_some(desired)
 }
 
 #[cfg(test)]
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_protected_keeps_what_belongs_to_it() {
+    fn a_protected_cluster_keeps_its_dependents() {
         let all = |names: &[&str]| Some(names.iter().map(|name| (*name).to_owned()).collect());
         assert_eq!(after(true, false, &["a"]), all(&["a", FINALIZER]));
         assert_eq!(after(true, false, &[FINALIZER]), None);

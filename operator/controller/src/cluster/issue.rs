@@ -90,23 +90,23 @@ impl Issuance {
             return None;
         }
         let failed = find("Issuing").filter(|issuing| issuing.reason == "Failed");
-        let told = failed.or(ready).map(|found| found.message.clone());
+        let message = failed.or(ready).map(|found| found.message.clone());
         Some(Invalid::NotIssued {
             name: name.to_owned(),
-            why: told.unwrap_or_else(|| "cert-manager has not processed it yet".to_owned()),
-            is_given_up: failed.is_some(),
+            why: message.unwrap_or_else(|| "cert-manager has not processed it yet".to_owned()),
+            has_failed: failed.is_some(),
         })
     }
 
     /// Certificates that nothing asks for any more.
-    pub fn leftover(&self, wanted: &[Certificate]) -> Vec<String> {
+    pub fn leftover(&self, desired: &[Certificate]) -> Vec<String> {
         let Issuance::Served(found) = self else {
             return Vec::new();
         };
-        let is_wanted = |name: &String| wanted.iter().any(|one| one.name_any() == *name);
+        let is_desired = |name: &String| desired.iter().any(|one| one.name_any() == *name);
         found
             .keys()
-            .filter(|name| !is_wanted(name))
+            .filter(|name| !is_desired(name))
             .cloned()
             .collect()
     }

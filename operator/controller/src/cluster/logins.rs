@@ -11,7 +11,7 @@ use kube::{Api, Client, ResourceExt};
 use reconcile::logins::{Logins, Stored};
 
 use super::validate::ValidCluster;
-use crate::conditions::Claim;
+use crate::conditions::ConditionState;
 
 const CREDS_KEY: &str = "user.creds";
 /// Problems that the condition spells out.
@@ -27,14 +27,14 @@ pub async fn read(cluster: &Cluster, client: &Client) -> kube::Result<Logins> {
     let id = format!("{namespace}/{}", cluster.name_any());
     let (mut secrets, mut users) = (BTreeMap::new(), BTreeMap::new());
     for login in logins {
-        if let Some(points) = login.secret() {
-            secrets.insert(points, entry(client, &namespace, points).await?);
+        if let Some(reference) = login.secret() {
+            secrets.insert(reference, entry(client, &namespace, reference).await?);
         }
         let user = login.user(&namespace);
         let found = creds(client, &user, &id).await?;
         users.insert(user, found);
     }
-    let secret = |points: &SecretKeyRef| secrets[points].clone();
+    let secret = |reference: &SecretKeyRef| secrets[reference].clone();
     Ok(Logins::resolve(logins, &namespace, secret, |user| {
         users[user].clone()
     }))
@@ -43,7 +43,7 @@ pub async fn read(cluster: &Cluster, client: &Client) -> kube::Result<Logins> {
 /// The names of the Secrets beside the Cluster that hold passwords and tokens.
 pub fn secrets(cluster: &Cluster) -> impl Iterator<Item = String> {
     let named = cluster.spec.logins.iter().filter_map(Login::secret);
-    named.map(|points| points.name.clone())
+    named.map(|reference| reference.name.clone())
 }
 
 async fn creds(client: &Client, id: &ResourceId, cluster: &str) -> kube::Result<Stored> {
@@ -62,16 +62,16 @@ async fn creds(client: &Client, id: &ResourceId, cluster: &str) -> kube::Result<
         )));
     };
     let name = user.spec.secret_template.and_then(|template| template.name);
-    let points = SecretKeyRef {
+    let reference = SecretKeyRef {
         name: name.unwrap_or_else(|| id.name.clone()),
         key: CREDS_KEY.to_owned(),
     };
-    let found = entry(client, &id.namespace, &points).await?;
+    let found = entry(client, &id.namespace, &reference).await?;
     Ok(found.map_err(|_| format!("{id} has no password yet; it needs authMethod: Password")))
 }
 
-async fn entry(client: &Client, namespace: &str, points: &SecretKeyRef) -> kube::Result<Stored> {
-    let SecretKeyRef { name, key } = points;
+async fn entry(client: &Client, namespace: &str, reference: &SecretKeyRef) -> kube::Result<Stored> {
+    let SecretKeyRef { name, key } = reference;
     let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
     let bytes = visible(api.get_opt(name).await)?.and_then(|secret| secret.data?.remove(key));
     let text = bytes.and_then(|bytes| String::from_utf8(bytes.0).ok());
@@ -87,7 +87,7 @@ fn visible<K>(found: kube::Result<Option<K>>) -> kube::Result<Option<K>> {
     }
 }
 
-pub fn condition(cluster: &ValidCluster) -> Option<Claim> {
+pub fn condition(cluster: &ValidCluster) -> Option<ConditionState> {
     let problems = &cluster.logins.problems;
     let named = problems[..problems.len().min(NAMED_MAX)].join("; ");
     let (reason, message) = match problems.len() {
@@ -98,7 +98,7 @@ pub fn condition(cluster: &ValidCluster) -> Option<Claim> {
         ),
         count => (Reason::LoginNotUsable, format!("{count} left out: {named}")),
     };
-    Some(Claim::new(
+    Some(ConditionState::new(
         LOGINS_RESOLVED,
         problems.is_empty(),
         reason,

@@ -29,14 +29,14 @@ pub struct Window {
 
 impl Window {
     /// `None` if it has no such time of day, or lasts longer than a day or not at all.
-    pub fn new(said: &MaintenanceWindow) -> Option<Window> {
-        let (hours, minutes) = said.start.split_once(':')?;
+    pub fn new(spec: &MaintenanceWindow) -> Option<Window> {
+        let (hours, minutes) = spec.start.split_once(':')?;
         let (hours, minutes): (i64, i64) = (hours.parse().ok()?, minutes.parse().ok()?);
-        let duration_s = i64::try_from(said.duration.as_secs()).ok()?;
+        let duration_s = i64::try_from(spec.duration.as_secs()).ok()?;
         let is_time = (0..24).contains(&hours) && (0..60).contains(&minutes);
         let is_duration = (1..=DAY_S).contains(&duration_s);
         (is_time && is_duration).then(|| Window {
-            days: WEEK.map(|day| said.days.is_empty() || said.days.contains(&day)),
+            days: WEEK.map(|day| spec.days.is_empty() || spec.days.contains(&day)),
             start_s: hours * 3600 + minutes * 60,
             duration_s,
         })
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn without_days_it_opens_every_day_and_without_windows_it_is_always_time() {
+    fn no_days_mean_every_day_and_no_windows_mean_any_time() {
         let windows = [window(&[], "00:00", 1).expect("a window")];
         for day in 23..30 {
             let time = |hour: u32| {
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_that_make_no_sense_are_none() {
+    fn invalid_windows_are_rejected() {
         for (start, hours) in [
             ("24:00", 1),
             ("noon", 1),

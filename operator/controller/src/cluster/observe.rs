@@ -19,11 +19,11 @@ use crate::names;
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
     /// By the server's name; servers that did not answer are missing.
-    pub servers: BTreeMap<String, Answers>,
+    pub servers: BTreeMap<String, ServerReport>,
     /// What relies on each server, also on those that did not answer.
     pub stop_safety: BTreeMap<String, StopSafety>,
     /// Servers that have a pod, and that the others say are none of theirs.
-    pub strangers: BTreeSet<String>,
+    pub non_members: BTreeSet<String>,
     pub meta_leader: Option<String>,
     /// Servers that the cluster counts on and that are away.
     pub offline: Vec<String>,
@@ -33,7 +33,7 @@ pub struct Observed {
 
 /// What one server says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Answers {
+pub struct ServerReport {
     /// Its id in the system account.
     pub id: String,
     /// The configuration that it has read.
@@ -165,7 +165,7 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
         .filter_map(|(server, pod)| Some((server, address(pod)?)))
         .collect();
     let mut observed = Observed::default();
-    let asked = addresses.iter().map(|(server, address)| async move {
+    let requests = addresses.iter().map(|(server, address)| async move {
         let (varz, leafnodes, gateways) = futures::join!(
             pages::read::<Varz>(*address, PORT, "/varz", 200),
             remotes(*address, "/leafz", !spec.leafnode_remotes.is_empty()),
@@ -173,12 +173,12 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
         );
         (*server, *address, varz, leafnodes, gateways)
     });
-    let mut answering = Vec::new();
-    for (server, address, varz, leafnode_remotes, gateways) in join_all(asked).await {
+    let mut responding = Vec::new();
+    for (server, address, varz, leafnode_remotes, gateways) in join_all(requests).await {
         match varz {
             Ok(mut varz) => {
-                answering.push(address);
-                let answers = Answers {
+                responding.push(address);
+                let report = ServerReport {
                     certificate_ends: varz.certificate_ends(),
                     id: varz.server_id,
                     config: varz.metadata.remove(names::CONFIG_METADATA),
@@ -188,15 +188,15 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
                     leafnode_remotes,
                     gateways,
                 };
-                observed.servers.insert(server.clone(), answers);
+                observed.servers.insert(server.clone(), report);
             }
             Err(error) => {
                 tracing::debug!(server, %error, "broker monitoring endpoint not responding")
             }
         }
     }
-    for address in &answering {
-        if observed.hear_of_meta_group(*address).await {
+    for address in &responding {
+        if observed.read_meta_group(*address).await {
             break;
         }
     }
@@ -207,15 +207,15 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
     };
     // The leader knows first who is a member; who was removed may never hear of it.
     let leader = observed.meta_leader.as_ref().and_then(address_of);
-    let asked = pods.keys().map(|server| {
+    let requests = pods.keys().map(|server| {
         let first = leader.into_iter().chain(address_of(server));
-        let asked: Vec<IpAddr> = first.chain(answering.iter().copied()).collect();
-        async move { (server, stop_safety(server, &asked).await) }
+        let requests: Vec<IpAddr> = first.chain(responding.iter().copied()).collect();
+        async move { (server, stop_safety(server, &requests).await) }
     });
-    for (server, stop_safety) in join_all(asked).await {
+    for (server, stop_safety) in join_all(requests).await {
         match stop_safety {
             Some(Ok(stop_safety)) => drop(observed.stop_safety.insert(server.clone(), stop_safety)),
-            Some(Err(Stranger)) => drop(observed.strangers.insert(server.clone())),
+            Some(Err(NotMember)) => drop(observed.non_members.insert(server.clone())),
             None => {}
         }
     }
@@ -254,16 +254,16 @@ impl Varz {
 }
 
 /// The cluster has no such server.
-struct Stranger;
+struct NotMember;
 
 /// Asks the first of them, and the next if that one does not answer.
-async fn stop_safety(server: &str, asked: &[IpAddr]) -> Option<Result<StopSafety, Stranger>> {
+async fn stop_safety(server: &str, requests: &[IpAddr]) -> Option<Result<StopSafety, NotMember>> {
     let path = format!("/safez?server={server}");
     // One that knows the server but cannot tell is no reason to ask all others.
-    for address in asked.iter().take(2) {
+    for address in requests.iter().take(2) {
         match pages::read(*address, PORT, &path, UNAVAILABLE).await {
             Ok(stop_safety) => return Some(Ok(stop_safety)),
-            Err(pages::Error::Status(NOT_FOUND)) => return Some(Err(Stranger)),
+            Err(pages::Error::Status(NOT_FOUND)) => return Some(Err(NotMember)),
             Err(error) => tracing::debug!(server, %error, "safe-to-stop check (/safez) failed"),
         }
     }
@@ -274,14 +274,14 @@ impl Observed {
     /// Forgets a leader that hears no majority: it still calls itself the leader on other pages.
     async fn check_quorum(&mut self, addresses: &BTreeMap<&String, IpAddr>) {
         let path = &format!("/quorumz?streams={LISTED_STREAMS_MAX}");
-        let answering = addresses
+        let responding = addresses
             .iter()
             .filter(|(server, _)| self.servers.contains_key(**server));
-        let asked = answering.map(|(server, address)| async move {
+        let requests = responding.map(|(server, address)| async move {
             let report = pages::read(*address, PORT, path, 200).await.ok()?;
             Some(((*server).clone(), report))
         });
-        self.quorum = join_all(asked).await.into_iter().flatten().collect();
+        self.quorum = join_all(requests).await.into_iter().flatten().collect();
         let claimed = self
             .meta_leader
             .as_ref()
@@ -293,7 +293,7 @@ impl Observed {
 
     /// Asks for the meta group's leader, and for all its servers, which only the leader knows. Whether
     /// they are known now.
-    async fn hear_of_meta_group(&mut self, address: IpAddr) -> bool {
+    async fn read_meta_group(&mut self, address: IpAddr) -> bool {
         let page: Result<Jsz, _> = pages::read(address, PORT, "/jsz", 200).await;
         let Some(meta) = page.ok().and_then(|page| page.meta_cluster) else {
             return false;

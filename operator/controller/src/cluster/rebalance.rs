@@ -13,7 +13,7 @@ use reconcile::RequestError;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::act::Acts;
+use super::act::Actions;
 use super::dereference::Found;
 use super::fleet::Server;
 use super::validate::ValidCluster;
@@ -117,20 +117,20 @@ pub fn pending(cluster: &Cluster) -> Option<RebalanceStatus> {
 
 /// Starts the next move, unless one is under way. All brokers must be ready.
 pub async fn advance(
-    acts: &Acts<'_>,
+    actions: &Actions<'_>,
     cluster: &ValidCluster,
     found: &Found,
     servers: &[Server],
     mut progress: RebalanceStatus,
 ) -> RebalanceStatus {
     progress.message = match Layout::read(cluster, found, servers).await {
-        Ok(layout) => step(acts, &layout, &mut progress).await,
+        Ok(layout) => step(actions, &layout, &mut progress).await,
         Err(why) => why,
     };
     progress
 }
 
-async fn step(acts: &Acts<'_>, layout: &Layout, progress: &mut RebalanceStatus) -> String {
+async fn step(actions: &Actions<'_>, layout: &Layout, progress: &mut RebalanceStatus) -> String {
     let is_moving = |stream: &Stream| stream.is_moving || stream.holders.len() != stream.replicas;
     if let Some(((_, name), _)) = layout.streams.iter().find(|(_, stream)| is_moving(stream)) {
         return format!("waiting for the replicas of stream {name} to move");
@@ -143,7 +143,7 @@ async fn step(acts: &Acts<'_>, layout: &Layout, progress: &mut RebalanceStatus) 
         .saturating_sub(progress.steps as usize);
     let mut refusal = String::new();
     for one in layout.moves().iter().take(MAX_REFUSALS.min(moves_left)) {
-        match acts.move_replica(one).await {
+        match actions.move_replica(one).await {
             Ok(()) => {
                 progress.steps += 1;
                 return format!("moving stream {} off broker {}", one.stream, one.from);

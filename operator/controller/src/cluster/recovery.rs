@@ -216,8 +216,8 @@ impl State {
             .filter(|report| report.has_store());
         let is_survivor_lost = survivor
             .is_some_and(|report| report.cluster_id != old && !report.fenced.contains(&old));
-        let answers = |server: &Server| reports.get(&server.name).is_some_and(Report::has_store);
-        if is_survivor_lost && successor.is_none() && servers.iter().all(answers) {
+        let responds = |server: &Server| reports.get(&server.name).is_some_and(Report::has_store);
+        if is_survivor_lost && successor.is_none() && servers.iter().all(responds) {
             // Nothing is left to rebuild from, so the brokers may bootstrap again.
             return self;
         }

@@ -24,7 +24,7 @@ use super::dereference::Found;
 use super::observe::Observed;
 use super::validate::ValidCluster;
 use super::x509;
-use crate::conditions::Claim;
+use crate::conditions::ConditionState;
 use crate::names;
 
 pub use rollout::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, Rollout};
@@ -72,12 +72,12 @@ pub fn plan(inputs: &Inputs<'_>) -> Result<RouteTls, rcgen::Error> {
     let problem = inputs.verify(&desired).err();
     let rollout = inputs.next(&desired, problem.is_none());
     let is_presented = rollout.as_ref().is_some_and(|now| now.presents(&desired));
-    let mut answers = inputs.observed.servers.values();
+    let mut reports = inputs.observed.servers.values();
     Ok(RouteTls {
         rejected: problem.filter(|_| !is_presented),
         pending: rollout.iter().flat_map(|now| inputs.pending(now)).collect(),
         is_enforced: rollout.as_ref().is_some_and(|now| !now.is_migrating())
-            && answers.all(|one| one.route_tls.as_deref().is_some_and(rollout::is_pinned)),
+            && reports.all(|one| one.route_tls.as_deref().is_some_and(rollout::is_pinned)),
         desired,
         authority,
         rollout,
@@ -116,8 +116,8 @@ impl Inputs<'_> {
     fn first(&self, desired: &TlsSecret, is_usable: bool) -> Option<Rollout> {
         let request = self.request();
         if self.found.config.as_ref().is_some_and(is_plaintext) {
-            let mut answers = self.observed.servers.values();
-            let has_begun = answers.any(|one| one.route_tls.is_some());
+            let mut reports = self.observed.servers.values();
+            let has_begun = reports.any(|one| one.route_tls.is_some());
             let migrates = has_begun || is_usable && self.is_stable();
             return migrates.then(|| Rollout::unpinned(desired, request));
         }
@@ -170,8 +170,8 @@ impl Inputs<'_> {
     fn pending(&self, rollout: &Rollout) -> Vec<String> {
         let revision = Some(rollout.revision());
         let is_pending = |broker: &&String| {
-            let answers = self.observed.servers.get(*broker);
-            answers.is_none_or(|answers| answers.route_tls != revision)
+            let reports = self.observed.servers.get(*broker);
+            reports.is_none_or(|reports| reports.route_tls != revision)
         };
         self.brokers().filter(is_pending).cloned().collect()
     }
@@ -214,7 +214,7 @@ impl RouteTls {
     }
 
     /// The `RoutesAuthenticated` condition.
-    pub fn condition(&self) -> Claim {
+    pub fn condition(&self) -> ConditionState {
         let secret = &self.desired.name;
         let pending = self.pending.join(", ");
         let waiting = |step: &str| format!("{step}; waiting for {pending}");
@@ -245,6 +245,6 @@ impl RouteTls {
                 ),
             },
         };
-        Claim::new(ROUTES_AUTHENTICATED, self.is_enforced, reason, message)
+        ConditionState::new(ROUTES_AUTHENTICATED, self.is_enforced, reason, message)
     }
 }

@@ -133,8 +133,8 @@ fn leave(cluster: &ValidCluster, server: &str, sizes: &Sizes, observed: &Observe
     }
     // It never joined, or was removed: nothing is on it that the others know of. Brokers that can not say
     // so would call every server a stranger.
-    let can_tell = observed.meta_leader.is_some() && !observed.stop_safety.is_empty();
-    if can_tell && observed.strangers.contains(&server) {
+    let knows_members = observed.meta_leader.is_some() && !observed.stop_safety.is_empty();
+    if knows_members && observed.non_members.contains(&server) {
         return None;
     }
     if let Some(zone) = lost_zone(cluster, sizes) {

@@ -1,6 +1,6 @@
 //! What is reported about a cluster. [`compute`] is pure; [`report`] writes it.
 
-mod claims;
+mod condition_states;
 mod endpoints;
 mod members;
 
@@ -24,7 +24,7 @@ use super::route_tls::RouteTls;
 use super::scale::{Next, Plan};
 use super::validate::{Invalid, ValidCluster};
 use super::zones;
-use crate::conditions::{self, Claim};
+use crate::conditions::{self, ConditionState};
 use crate::context::{Context, MANAGER};
 use crate::names;
 
@@ -85,43 +85,43 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         .iter()
         .filter(|server| server.pod == PodState::Ready);
     let ready = ready.count();
-    let wanted = match valid.spec.hibernated {
+    let desired = match valid.spec.hibernated {
         true => 0,
         false => situation.servers.len(),
     };
     let own =
         |server: &&Server| server.pool == names::DEFAULT_POOL && server.pod != PodState::Missing;
     let update = update(&before, situation, now);
-    let mut claims = claims::claims(situation, update.as_ref(), now);
+    let mut states = condition_states::all(situation, update.as_ref(), now);
     let brokers = situation.servers.iter().map(|server| server.name.as_str());
     let links = state::assess(valid, &brokers.collect::<Vec<_>>(), situation.observed);
-    claims.extend(state::condition(&links));
+    states.extend(state::condition(&links));
     let reports = &situation.observed.quorum;
     let recovery = valid.recovery.clone();
     let recovery = recovery.next(cluster, situation.servers, reports, now);
     let stream_recovery = streams::offer(reports);
     if !valid.spec.hibernated {
-        recovery.correct(&mut claims);
+        recovery.correct(&mut states);
     }
     if let Some(offer) = &stream_recovery {
-        streams::correct(offer, &mut claims);
+        streams::correct(offer, &mut states);
     }
-    claims.push(zones::condition(reports));
-    claims.extend(super::logins::condition(valid));
-    let answering = situation.servers.iter().filter_map(|server| {
+    states.push(zones::condition(reports));
+    states.extend(super::logins::condition(valid));
+    let responding = situation.servers.iter().filter_map(|server| {
         Some(super::token_login::Broker {
             name: &server.name,
             is_current: server.config == super::fleet::ConfigState::Current,
             issuers: &situation.observed.servers.get(&server.name)?.token_issuers,
         })
     });
-    claims.extend(valid.token_login.condition(answering));
+    states.extend(valid.token_login.condition(responding));
     ClusterStatus {
         observed_generation: cluster.metadata.generation,
-        conditions: conditions::merge(&before.conditions, claims, cluster.metadata.generation, now),
+        conditions: conditions::merge(&before.conditions, states, cluster.metadata.generation, now),
         replicas: count(situation.servers.iter().filter(own).count()),
         ready_replicas: count(ready),
-        servers: format!("{ready}/{wanted}"),
+        servers: format!("{ready}/{desired}"),
         selector: selector(&valid.name),
         image: valid.image.clone(),
         meta_leader: situation.observed.meta_leader.clone(),
@@ -148,12 +148,12 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
 /// The status of a cluster that nothing can be done about.
 pub fn stalled(cluster: &Cluster, reason: Reason, message: &str, now: Timestamp) -> ClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
-    let claims = vec![
-        Claim::new(api::status::READY, false, reason, message),
-        Claim::new(api::status::RECONCILING, false, reason, message),
-        Claim::new(api::status::STALLED, true, reason, message),
+    let states = vec![
+        ConditionState::new(api::status::READY, false, reason, message),
+        ConditionState::new(api::status::RECONCILING, false, reason, message),
+        ConditionState::new(api::status::STALLED, true, reason, message),
     ];
-    keep_others(&mut status, claims, cluster, now);
+    keep_others(&mut status, states, cluster, now);
     status
 }
 
@@ -162,8 +162,8 @@ pub fn invalid(cluster: &Cluster, invalid: &Invalid, now: Timestamp) -> ClusterS
     let (reason, message) = (invalid.reason(), invalid.to_string());
     let mut status = stalled(cluster, reason, &message, now);
     if let Invalid::Settings(_) | Invalid::Config(_) = invalid {
-        let claim = Claim::new(api::cluster::CONFIG_APPLIED, false, reason, message);
-        keep_others(&mut status, vec![claim], cluster, now);
+        let state = ConditionState::new(api::cluster::CONFIG_APPLIED, false, reason, message);
+        keep_others(&mut status, vec![state], cluster, now);
     }
     status
 }
@@ -177,9 +177,9 @@ pub fn failing(cluster: &Cluster, message: &str, now: Timestamp) -> ClusterStatu
 pub fn waiting(cluster: &Cluster, reason: Reason, message: &str, now: Timestamp) -> ClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
     let generation = cluster.metadata.generation;
-    let mut claims = vec![
-        Claim::new(api::status::RECONCILING, true, reason, message),
-        Claim::new(
+    let mut states = vec![
+        ConditionState::new(api::status::RECONCILING, true, reason, message),
+        ConditionState::new(
             api::status::STALLED,
             false,
             Reason::Working,
@@ -188,9 +188,14 @@ pub fn waiting(cluster: &Cluster, reason: Reason, message: &str, now: Timestamp)
     ];
     // What was true of an older generation, or never said, can not be relied on.
     if status.observed_generation != generation {
-        claims.push(Claim::new(api::status::READY, false, reason, message));
+        states.push(ConditionState::new(
+            api::status::READY,
+            false,
+            reason,
+            message,
+        ));
     }
-    keep_others(&mut status, claims, cluster, now);
+    keep_others(&mut status, states, cluster, now);
     status
 }
 
@@ -201,26 +206,31 @@ pub fn paused(cluster: &Cluster, now: Timestamp) -> ClusterStatus {
         Reason::Paused,
         "reconciliation is paused; set paused: false to resume",
     );
-    let mut claims = vec![
-        Claim::new(api::status::RECONCILING, false, reason, message),
-        Claim::new(api::status::STALLED, false, reason, message),
+    let mut states = vec![
+        ConditionState::new(api::status::RECONCILING, false, reason, message),
+        ConditionState::new(api::status::STALLED, false, reason, message),
     ];
     // What was true of an older generation says nothing about this one.
     if status.observed_generation != cluster.metadata.generation {
-        claims.push(Claim {
+        states.push(ConditionState {
             type_: api::status::READY,
             holds: None,
             reason,
             message: message.to_owned(),
         });
     }
-    keep_others(&mut status, claims, cluster, now);
+    keep_others(&mut status, states, cluster, now);
     status
 }
 
-fn keep_others(status: &mut ClusterStatus, claims: Vec<Claim>, cluster: &Cluster, now: Timestamp) {
+fn keep_others(
+    status: &mut ClusterStatus,
+    states: Vec<ConditionState>,
+    cluster: &Cluster,
+    now: Timestamp,
+) {
     let generation = cluster.metadata.generation;
-    status.conditions = conditions::update(&status.conditions, claims, generation, now);
+    status.conditions = conditions::update(&status.conditions, states, generation, now);
     status.observed_generation = generation;
 }
 
@@ -260,7 +270,7 @@ pub async fn report(
         outcome => drop(outcome?),
     }
     let reference = cluster.object_ref(&());
-    for (type_, condition) in news(&before.conditions, &status.conditions) {
+    for (type_, condition) in notable_changes(&before.conditions, &status.conditions) {
         if let Some(reason) = Reason::parse(&condition.reason) {
             context
                 .event(&reference, type_, reason, &condition.message)
@@ -271,7 +281,10 @@ pub async fn report(
 }
 
 /// What people are told: that everything is in order, what is being done, and what is wrong.
-fn news<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<(EventType, &'a Condition)> {
+fn notable_changes<'a>(
+    before: &[Condition],
+    after: &'a [Condition],
+) -> Vec<(EventType, &'a Condition)> {
     let of = |conditions: &'_ [Condition], type_: &str| {
         let mut found = conditions.iter().filter(|found| found.type_ == type_);
         let found = found.next();
@@ -289,7 +302,7 @@ fn news<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<(EventType, &'a
         let now = (condition.status.clone(), condition.reason.clone());
         of(before, &condition.type_) != Some(now)
     };
-    let told = |condition: &'a Condition| {
+    let event = |condition: &'a Condition| {
         let holds = condition.status == "True";
         let type_ = match condition.type_.as_str() {
             api::status::READY if holds => EventType::Normal,
@@ -328,7 +341,7 @@ fn news<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<(EventType, &'a
         };
         Some((type_, condition))
     };
-    after.iter().filter(is_new).filter_map(told).collect()
+    after.iter().filter(is_new).filter_map(event).collect()
 }
 
 /// What is left of a roll or an evacuation, and since when.
@@ -381,7 +394,7 @@ fn certificates(situation: &Situation<'_>) -> Vec<CertificateStatus> {
 /// When the first of the servers' certificates ends.
 fn certificate_end(situation: &Situation<'_>, listener: Listener) -> Option<Timestamp> {
     let servers = situation.observed.servers.values();
-    let ends = servers.filter_map(|answers| answers.certificate_ends.get(&listener).copied());
+    let ends = servers.filter_map(|report| report.certificate_ends.get(&listener).copied());
     ends.min()
 }
 
@@ -419,51 +432,51 @@ mod tests {
     }
 
     #[test]
-    fn people_are_told_what_is_new_and_of_interest() {
+    fn only_notable_condition_changes_cause_events() {
         let now = Timestamp::UNIX_EPOCH;
-        let conditions = |claims| conditions::merge(&[], claims, Some(1), now);
+        let conditions = |states| conditions::merge(&[], states, Some(1), now);
         let before = conditions(vec![
-            Claim::new(api::status::READY, true, api::Reason::Ready, ""),
-            Claim::new(api::status::STALLED, false, api::Reason::Working, ""),
+            ConditionState::new(api::status::READY, true, api::Reason::Ready, ""),
+            ConditionState::new(api::status::STALLED, false, api::Reason::Working, ""),
         ]);
-        assert!(news(&before, &before).is_empty());
+        assert!(notable_changes(&before, &before).is_empty());
         let rolling = conditions(vec![
-            Claim::new(api::status::READY, false, api::Reason::ServersNotReady, ""),
-            Claim::new(api::status::STALLED, false, api::Reason::Working, ""),
-            Claim::new(api::cluster::UPGRADING, true, api::Reason::Restarting, ""),
+            ConditionState::new(api::status::READY, false, api::Reason::ServersNotReady, ""),
+            ConditionState::new(api::status::STALLED, false, api::Reason::Working, ""),
+            ConditionState::new(api::cluster::UPGRADING, true, api::Reason::Restarting, ""),
         ]);
-        let told: Vec<&str> = news(&before, &rolling)
+        let event: Vec<&str> = notable_changes(&before, &rolling)
             .iter()
             .map(|(_, condition)| condition.reason.as_str())
             .collect();
-        assert_eq!(told, ["Restarting"]);
-        let stalled = conditions(vec![Claim::new(
+        assert_eq!(event, ["Restarting"]);
+        let stalled = conditions(vec![ConditionState::new(
             api::status::STALLED,
             true,
             api::Reason::RollStalled,
             "",
         )]);
         assert!(matches!(
-            news(&rolling, &stalled)[..],
+            notable_changes(&rolling, &stalled)[..],
             [(EventType::Warning, _)]
         ));
         let safe = |reason| {
-            let claim = Claim::new(api::cluster::SAFE_TO_RESTART, false, reason, "");
-            conditions(vec![claim])
+            let state = ConditionState::new(api::cluster::SAFE_TO_RESTART, false, reason, "");
+            conditions(vec![state])
         };
         let late = safe(Reason::NotCatchingUp);
-        assert!(news(&late, &safe(api::Reason::CatchingUp)).is_empty());
+        assert!(notable_changes(&late, &safe(api::Reason::CatchingUp)).is_empty());
         assert!(matches!(
-            news(&safe(api::Reason::CatchingUp), &late)[..],
+            notable_changes(&safe(api::Reason::CatchingUp), &late)[..],
             [(EventType::Warning, _)]
         ));
     }
 
     #[test]
-    fn nobody_knows_whether_a_paused_cluster_is_as_it_was_changed_since() {
+    fn a_paused_cluster_with_a_changed_spec_has_unknown_readiness() {
         let now = Timestamp::UNIX_EPOCH;
         let mut cluster = Cluster::new("shop", Default::default());
-        let ready = Claim::new(api::status::READY, true, api::Reason::Ready, "");
+        let ready = ConditionState::new(api::status::READY, true, api::Reason::Ready, "");
         cluster.metadata.generation = Some(2);
         let mut seen = |generation| {
             cluster.status = Some(ClusterStatus {
@@ -482,35 +495,35 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_are_lost_are_told_unless_a_change_takes_them_away() {
+    fn unready_servers_cause_a_warning_except_during_a_change() {
         let conditions = |ready: &str, reason: Reason, is_upgrading: bool| {
-            let claims = vec![
-                Claim::new(api::status::READY, ready == "True", reason, ""),
-                Claim::new(
+            let states = vec![
+                ConditionState::new(api::status::READY, ready == "True", reason, ""),
+                ConditionState::new(
                     api::cluster::UPGRADING,
                     is_upgrading,
                     api::Reason::Working,
                     "",
                 ),
             ];
-            conditions::merge(&[], claims, None, Timestamp::UNIX_EPOCH)
+            conditions::merge(&[], states, None, Timestamp::UNIX_EPOCH)
         };
-        let told = |before: &[Condition], after: &[Condition]| {
-            let news = news(before, after);
-            let warnings = news
+        let event = |before: &[Condition], after: &[Condition]| {
+            let notable_changes = notable_changes(before, after);
+            let warnings = notable_changes
                 .iter()
                 .filter(|(type_, _)| *type_ == EventType::Warning);
             warnings.count()
         };
         let well = conditions("True", api::Reason::Ready, false);
         let lost = conditions("False", Reason::ServersNotReady, false);
-        assert_eq!(told(&well, &lost), 1);
-        assert_eq!(told(&lost, &lost), 0);
-        assert_eq!(told(&[], &lost), 0);
+        assert_eq!(event(&well, &lost), 1);
+        assert_eq!(event(&lost, &lost), 0);
+        assert_eq!(event(&[], &lost), 0);
         let rolled = conditions("False", Reason::ServersNotReady, true);
-        assert_eq!(told(&well, &rolled), 0);
+        assert_eq!(event(&well, &rolled), 0);
         assert_eq!(
-            told(&well, &conditions("False", api::Reason::Hibernated, false)),
+            event(&well, &conditions("False", api::Reason::Hibernated, false)),
             0
         );
     }

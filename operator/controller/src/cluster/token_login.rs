@@ -11,7 +11,7 @@ use kube::{Client, ResourceExt};
 use reconcile::token_login::{Config, Issuers, ServiceAccountKeys};
 use serde::Deserialize;
 
-use crate::conditions::Claim;
+use crate::conditions::ConditionState;
 use crate::explain::chain;
 use crate::names;
 
@@ -83,13 +83,16 @@ impl TokenLogin {
         Some((KEYS_FILE.to_owned(), ByteString(json)))
     }
 
-    pub fn condition<'a>(&self, brokers: impl Iterator<Item = Broker<'a>>) -> Option<Claim> {
-        let claim = |reason: Reason, problems: &[String]| {
+    pub fn condition<'a>(
+        &self,
+        brokers: impl Iterator<Item = Broker<'a>>,
+    ) -> Option<ConditionState> {
+        let state = |reason: Reason, problems: &[String]| {
             let named = problems[..problems.len().min(NAMED_MAX)].join("; ");
-            Some(Claim::new(TOKEN_LOGIN_READY, false, reason, named))
+            Some(ConditionState::new(TOKEN_LOGIN_READY, false, reason, named))
         };
         if !self.config.problems.is_empty() {
-            return claim(Reason::InvalidSpec, &self.config.problems);
+            return state(Reason::InvalidSpec, &self.config.problems);
         }
         if let Some(error) = &self.read_error {
             let effect = match self.keys {
@@ -97,7 +100,7 @@ impl TokenLogin {
                 None => "no ServiceAccount can log in",
             };
             let problem = format!("cannot read the API server's keys, so {effect}: {error}");
-            return claim(Reason::IssuerKeysUnavailable, &[problem]);
+            return state(Reason::IssuerKeysUnavailable, &[problem]);
         }
         if self.config.fields.is_empty() {
             return None;
@@ -134,11 +137,11 @@ impl TokenLogin {
             pending.push("no broker is running".to_owned());
         }
         match (failures.is_empty(), pending.is_empty()) {
-            (false, _) => claim(Reason::IssuerKeysUnavailable, &failures),
-            (true, false) => claim(Reason::BrokerNotReady, &pending),
+            (false, _) => state(Reason::IssuerKeysUnavailable, &failures),
+            (true, false) => state(Reason::BrokerNotReady, &pending),
             (true, true) => {
                 let message = "all running brokers have the keys of all issuers";
-                Some(Claim::new(
+                Some(ConditionState::new(
                     TOKEN_LOGIN_READY,
                     true,
                     Reason::KeysLoaded,
@@ -170,7 +173,7 @@ mod tests {
     async fn read_where(key_id: Option<&'static str>, config: Option<&Secret>) -> TokenLogin {
         let service = tower::service_fn(move |request: http::Request<Body>| {
             let key = json!({"kty": "RSA", "kid": key_id, "n": "AQAB", "e": "AQAB"});
-            let (code, answer) = match (key_id, request.uri().path()) {
+            let (code, response) = match (key_id, request.uri().path()) {
                 (Some(_), DISCOVERY_PATH) => (200, json!({"issuer": "https://kubernetes"})),
                 (Some(_), JWKS_PATH) => (200, json!({"keys": [key]})),
                 _ => (
@@ -178,7 +181,7 @@ mod tests {
                     json!({"kind": "Status", "status": "Failure", "message": "forbidden", "code": 403}),
                 ),
             };
-            let body = Body::from(answer.to_string().into_bytes());
+            let body = Body::from(response.to_string().into_bytes());
             async move { http::Response::builder().status(code).body(body) }
         });
         let spec = serde_json::from_value(json!({"tokenLogin": {"serviceAccounts": {}}}));
@@ -194,9 +197,9 @@ mod tests {
             is_current,
             issuers: &issuers,
         };
-        let claim = login.condition([broker].into_iter()).expect("a condition");
-        assert_eq!(claim.holds, Some(claim.reason == "KeysLoaded"));
-        (claim.reason.as_str(), claim.message)
+        let state = login.condition([broker].into_iter()).expect("a condition");
+        assert_eq!(state.holds, Some(state.reason == "KeysLoaded"));
+        (state.reason.as_str(), state.message)
     }
 
     #[tokio::test]

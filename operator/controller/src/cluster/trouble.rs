@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_is_missed_in_the_same_words_between_attempts() {
+    fn an_image_pull_error_has_the_same_message_during_backoff() {
         let missing = Some(Trouble::NoImage("a:1: not found".to_owned()));
         assert_eq!(waiting("ErrImagePull", "a:1: not found"), missing);
         let later = "Back-off pulling image \"a:1\": ErrImagePull: a:1: not found";
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_its_time_is_no_trouble() {
+    fn a_slow_start_is_not_a_problem() {
         assert_eq!(waiting("ContainerCreating", ""), None);
         assert_eq!(waiting("CrashLoopBackOff", ""), Some(Trouble::Crashes));
         let placed = |status: &str| {

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use kube::runtime::events::EventType;
 use serde_json::json;
 
-use super::act::Acts;
+use super::act::Actions;
 use super::fleet::{ConfigState, PodState, Server};
 use super::scale::{Next, Plan};
 use super::spread::{self, ATTEMPT_ANNOTATION, Attempt};
@@ -20,20 +20,22 @@ impl Pass<'_> {
     /// Completes the troubles of brokers, and marks those to restart as outdated. Returns the progress of a rebalance.
     pub(super) async fn upkeep(
         &self,
-        acts: &Acts<'_>,
+        actions: &Actions<'_>,
         servers: &mut [Server],
         plan: &Plan,
     ) -> Result<Option<RebalanceStatus>, Error> {
-        self.diagnose(acts, servers).await?;
+        self.diagnose(actions, servers).await?;
         self.mark_requested(servers);
         let mut pending = rebalance::pending(self.cluster);
         if is_quiet(servers, plan) {
             let request = pending.as_ref().map(|pending| pending.request.as_str());
-            self.respread(acts, servers, request).await?;
+            self.respread(actions, servers, request).await?;
         }
         if let Some(progress) = pending.take() {
             pending = Some(match is_quiet(servers, plan) {
-                true => rebalance::advance(acts, &self.valid, &self.found, servers, progress).await,
+                true => {
+                    rebalance::advance(actions, &self.valid, &self.found, servers, progress).await
+                }
                 false => RebalanceStatus {
                     message: "waiting until all brokers are ready and up to date".to_owned(),
                     ..progress
@@ -43,7 +45,7 @@ impl Pass<'_> {
         Ok(pending)
     }
 
-    async fn diagnose(&self, acts: &Acts<'_>, servers: &mut [Server]) -> Result<(), Error> {
+    async fn diagnose(&self, actions: &Actions<'_>, servers: &mut [Server]) -> Result<(), Error> {
         diagnosis::explain(
             &self.context.client,
             &self.valid,
@@ -53,13 +55,13 @@ impl Pass<'_> {
         )
         .await;
         for (server, pod) in &self.found.pods {
-            acts.tell_of_oom_kill(server, pod).await?;
+            actions.report_oom_kill(server, pod).await?;
         }
         let is_rejected = |server: &&Server| {
             matches!(server.trouble, Some(Trouble::Rejected { lasts: true, .. }))
         };
         if let Some(server) = servers.iter().find(is_rejected) {
-            acts.retry_pods(&server.pool, self.now).await?;
+            actions.retry_pods(&server.pool, self.now).await?;
         }
         Ok(())
     }
@@ -79,7 +81,7 @@ impl Pass<'_> {
 
     async fn respread(
         &self,
-        acts: &Acts<'_>,
+        actions: &Actions<'_>,
         servers: &mut [Server],
         request: Option<&str>,
     ) -> Result<(), Error> {
@@ -88,7 +90,8 @@ impl Pass<'_> {
                 && Attempt::of(&self.found, &server.name).is_some()
             {
                 let forget = json!({ ATTEMPT_ANNOTATION: null });
-                acts.annotate_claim(&names::claim(&server.name), &forget)
+                actions
+                    .annotate_claim(&names::claim(&server.name), &forget)
                     .await?;
             }
         }
@@ -116,10 +119,11 @@ impl Pass<'_> {
             return Ok(());
         };
         let noted = json!({ ATTEMPT_ANNOTATION: json!(attempt).to_string() });
-        acts.annotate_claim(&names::claim(&name), &noted).await?;
+        actions.annotate_claim(&names::claim(&name), &noted).await?;
         let note =
             format!("broker {name} shares its node while another is free, and will be restarted");
-        acts.event(EventType::Normal, Reason::Respreading, &note)
+        actions
+            .event(EventType::Normal, Reason::Respreading, &note)
             .await;
         for server in servers.iter_mut().filter(|server| server.name == name) {
             server.outdated = true;

@@ -114,7 +114,7 @@ pub enum Invalid {
         name: String,
         why: String,
         /// Whether it has failed.
-        is_given_up: bool,
+        has_failed: bool,
     },
     #[error(
         "the issuer in {field} does not provide ca.crt, which is needed to verify certificates; use a CA or \
@@ -171,11 +171,11 @@ impl Invalid {
     }
 
     /// Whether waiting helps.
-    pub fn heals(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         matches!(
             self,
             Invalid::NotIssued {
-                is_given_up: false,
+                has_failed: false,
                 ..
             }
         )
@@ -312,12 +312,15 @@ fn archive_keys(spec: &ClusterSpec, found: &Found) -> Result<Option<ArchiveKeys>
 }
 
 fn windows(spec: &ClusterSpec) -> Result<Vec<Window>, Invalid> {
-    let said = spec.update.maintenance_windows.iter();
-    said.map(|said| {
-        let window = Window::new(said);
-        window.ok_or_else(|| Invalid::NoWindow(format!("{} for {}", said.start, said.duration)))
-    })
-    .collect()
+    let configured = spec.update.maintenance_windows.iter();
+    configured
+        .map(|configured| {
+            let window = Window::new(configured);
+            window.ok_or_else(|| {
+                Invalid::NoWindow(format!("{} for {}", configured.start, configured.duration))
+            })
+        })
+        .collect()
 }
 
 fn pools(spec: &ClusterSpec, cluster: &str, found: &Found) -> Result<Vec<ValidPool>, Invalid> {
@@ -374,12 +377,12 @@ fn pools(spec: &ClusterSpec, cluster: &str, found: &Found) -> Result<Vec<ValidPo
 }
 
 fn leftover(pools: &[ValidPool], found: &Found) -> Result<Vec<String>, Invalid> {
-    let wanted: Vec<&str> = pools
+    let desired: Vec<&str> = pools
         .iter()
         .map(|pool| pool.stateful_set.as_str())
         .collect();
     let mut empty = Vec::new();
-    for (name, has_servers) in found.leftover(&wanted) {
+    for (name, has_servers) in found.leftover(&desired) {
         if has_servers {
             return Err(Invalid::PoolInUse(name.to_owned()));
         }
@@ -440,13 +443,21 @@ impl ValidCluster {
     /// A server's tags: those of all servers, of its pool, and from its node's labels. Then its zone and node, unless these
     /// name one. They are plain tags, so that brokers of every release accept them.
     pub fn tags(&self, pool: &ValidPool, server: &str) -> Vec<String> {
-        let said = self.spec.server_tags.clone().unwrap_or_default();
+        let configured = self.spec.server_tags.clone().unwrap_or_default();
         let labels = self.node_labels.get(server);
-        let of_node = said.from_node_labels.iter().filter_map(|(tag, label)| {
-            let value = labels?.get(label).filter(|value| !value.is_empty())?;
-            Some(format!("{tag}:{value}"))
-        });
-        let all = said.fixed.iter().chain(&pool.tags).cloned().chain(of_node);
+        let of_node = configured
+            .from_node_labels
+            .iter()
+            .filter_map(|(tag, label)| {
+                let value = labels?.get(label).filter(|value| !value.is_empty())?;
+                Some(format!("{tag}:{value}"))
+            });
+        let all = configured
+            .fixed
+            .iter()
+            .chain(&pool.tags)
+            .cloned()
+            .chain(of_node);
         let mut tags: Vec<String> = Vec::new();
         for tag in all {
             if !tags.contains(&tag) {

@@ -39,12 +39,12 @@ pub fn least(
     claims: &BTreeMap<String, PersistentVolumeClaim>,
     stateful_set: &str,
     servers: u16,
-    wanted: api::Quantity,
+    desired: api::Quantity,
 ) -> api::Quantity {
     let names = (0..servers).map(|ordinal| names::claim(&names::server(stateful_set, ordinal)));
     let bound = names.filter_map(|name| capacity(claims.get(&name)?));
     let sizes = bound.filter_map(|amount| quantity::parse(&amount.0));
-    sizes.fold(wanted, |least, bytes| {
+    sizes.fold(desired, |least, bytes| {
         least.min(api::Quantity::from_bytes(bytes as u64))
     })
 }
@@ -83,20 +83,23 @@ pub fn changes(
             }
             continue;
         }
-        let wanted = pool.storage.size;
-        let asked = requested(claim).and_then(|amount| quantity::parse(&amount.0));
-        if asked.is_some_and(|asked| asked < wanted.bytes() as f64) {
+        let desired = pool.storage.size;
+        let requested_bytes = requested(claim).and_then(|amount| quantity::parse(&amount.0));
+        if requested_bytes.is_some_and(|requested_bytes| requested_bytes < desired.bytes() as f64) {
             let spec = claim.spec.as_ref();
             changes.grow.push(Growth {
                 claim: name.clone(),
-                size: wanted.to_string(),
+                size: desired.to_string(),
                 class: spec.and_then(|spec| spec.storage_class_name.clone()),
             });
             continue;
         }
         // A claim that has no volume yet gets one of the right size.
         let has = capacity(claim).and_then(|amount| quantity::parse(&amount.0));
-        if asked.zip(has).is_some_and(|(asked, has)| asked > has) {
+        if requested_bytes
+            .zip(has)
+            .is_some_and(|(requested_bytes, has)| requested_bytes > has)
+        {
             changes.growing.push(name.clone());
         }
     }
@@ -138,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_have_the_room_of_the_smallest_volume() {
+    fn a_pool_has_the_capacity_of_its_smallest_volume() {
         let claim = |size: &str| -> PersistentVolumeClaim {
             let status = serde_json::json!({"status": {"capacity": {"storage": size}}});
             serde_json::from_value(status).expect("a claim")
@@ -151,7 +154,7 @@ mod tests {
             ("data-shop-fast-0".to_owned(), claim("1Gi")),
         ]);
         let gigabytes = |size: u64| api::Quantity::from_bytes(size << 30);
-        let least = |servers, wanted| least(&claims, "shop", servers, gigabytes(wanted));
+        let least = |servers, desired| least(&claims, "shop", servers, gigabytes(desired));
         assert_eq!(least(3, 20), gigabytes(10));
         assert_eq!(least(1, 20), gigabytes(20));
         assert_eq!(least(3, 5), gigabytes(5));

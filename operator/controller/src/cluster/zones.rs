@@ -5,7 +5,7 @@ use api::cluster::{ZONE_TOLERANT, ZoneDependentStream};
 use serde::Deserialize;
 
 use super::recovery::Reports;
-use crate::conditions::Claim;
+use crate::conditions::ConditionState;
 
 /// Streams that the condition's message names.
 const NAMED_MAX: usize = 5;
@@ -29,7 +29,7 @@ pub fn dependent_streams(reports: &Reports) -> Vec<ZoneDependentStream> {
 }
 
 /// The `ZoneTolerant` condition.
-pub fn condition(reports: &Reports) -> Claim {
+pub fn condition(reports: &Reports) -> ConditionState {
     let (holds, reason, message) = match of_leader(reports) {
         None => (
             None,
@@ -63,7 +63,7 @@ pub fn condition(reports: &Reports) -> Claim {
             ),
         ),
     };
-    Claim {
+    ConditionState {
         type_: ZONE_TOLERANT,
         holds,
         reason,

@@ -59,7 +59,7 @@ impl Candidate {
             return Step::Write(renewed);
         }
         let is_free = found.holder_identity.as_deref().is_none_or(str::is_empty);
-        if is_free || self.is_forceful || self.has_run_out(found, now) {
+        if is_free || self.is_forceful || self.has_expired(found, now) {
             self.seen = None;
             return Step::Write(self.taken(Some(found)));
         }
@@ -67,7 +67,7 @@ impl Candidate {
     }
 
     /// Whether another replica's Lease did not change for as long as it lasts.
-    fn has_run_out(&mut self, found: &LeaseSpec, now: Duration) -> bool {
+    fn has_expired(&mut self, found: &LeaseSpec, now: Duration) -> bool {
         let lasts = found.lease_duration_seconds.and_then(|s| s.try_into().ok());
         let lasts = lasts.map_or(self.lease, Duration::from_secs);
         match &self.seen {

@@ -29,7 +29,7 @@ fn written(step: Step, second: i64) -> Option<LeaseSpec> {
 }
 
 #[test]
-fn a_lease_that_nobody_has_is_taken_and_renewed() {
+fn a_free_lease_is_taken_and_renewed() {
     let mut candidate = Candidate::new("a".into(), LEASE);
     let first = written(candidate.step(None, seconds(0)), 100).expect("it is free");
     assert!(candidate.holds(&first));
@@ -94,7 +94,7 @@ fn a_lease_that_was_given_back_is_taken_at_once() {
 }
 
 #[test]
-fn a_lease_with_a_senseless_time_runs_out_too() {
+fn a_lease_with_an_invalid_duration_expires_too() {
     let mut candidate = Candidate::new("b".into(), LEASE);
     let odd = LeaseSpec {
         holder_identity: Some("a".into()),
@@ -107,17 +107,19 @@ fn a_lease_with_a_senseless_time_runs_out_too() {
 }
 
 #[tokio::test]
-async fn a_leader_stops_in_time_although_nobody_answers() {
+async fn a_leader_stops_in_time_if_the_api_server_hangs() {
     // There is no Lease, and it can be created. Then the API server hangs.
-    let answers = [
+    let responses = [
         (404, r#"{"reason": "NotFound"}"#),
         (201, r#"{"metadata": {}}"#),
     ];
-    let asked = AtomicUsize::new(0);
+    let requests = AtomicUsize::new(0);
     let service = tower::service_fn(move |_: http::Request<Body>| {
-        let answer = answers.get(asked.fetch_add(1, Ordering::Relaxed)).copied();
+        let response = responses
+            .get(requests.fetch_add(1, Ordering::Relaxed))
+            .copied();
         async move {
-            let Some((code, text)) = answer else {
+            let Some((code, text)) = response else {
                 return std::future::pending().await;
             };
             let body = Body::from(text.as_bytes().to_vec());

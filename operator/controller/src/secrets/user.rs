@@ -21,7 +21,7 @@ use serde_json::json;
 use super::ownership::{entries, is_key_entry};
 use super::{MANAGED_BY, Secrets, fail, remove_entries};
 use crate::context::MANAGER;
-use crate::difference::{APPLIED_ANNOTATION, hash, is_missing_something};
+use crate::difference::{APPLIED_ANNOTATION, hash, needs_update};
 use crate::explain::chain;
 
 const CREDS_KEY: &str = "user.creds";
@@ -41,7 +41,7 @@ const CREATE_ONLY: &str = "1";
 
 /// What a User's Secret says beside the credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Surroundings {
+pub struct ConnectionDetails {
     /// Where to connect, separated by commas.
     pub url: String,
     /// Who signs the servers' certificates, in PEM.
@@ -65,7 +65,7 @@ struct Plan {
     name: String,
     template: SecretTemplate,
     method: AuthMethod,
-    surroundings: Surroundings,
+    connection_details: ConnectionDetails,
     owner: OwnerReference,
 }
 
@@ -84,13 +84,13 @@ impl Secrets {
     pub async fn of_user(
         &self,
         user: &User,
-        surroundings: &Surroundings,
+        connection_details: &ConnectionDetails,
     ) -> kube::Result<UserSecret<'_>> {
-        let plan = Plan::new(user, surroundings);
+        let plan = Plan::new(user, connection_details);
         let api: Api<core::Secret> = Api::namespaced(self.client.clone(), &plan.namespace);
-        let told = user.status.as_ref();
-        let told = told.and_then(|status| status.credentials.as_deref());
-        let former = match told {
+        let reported = user.status.as_ref();
+        let reported = reported.and_then(|status| status.credentials.as_deref());
+        let former = match reported {
             Some(name) if name != plan.name => api.get_opt(name).await?,
             _ => None,
         };
@@ -118,7 +118,7 @@ impl UserSecret<'_> {
             return Ok(());
         };
         if let Some((key, credentials)) = found {
-            self.hold(key, credentials).await?;
+            self.ensure(key, credentials).await?;
         }
         let former = self.found.lock().former.take();
         match former {
@@ -170,38 +170,38 @@ impl UserSecret<'_> {
     }
 
     /// Makes the Secret hold these credentials, if it does not yet.
-    async fn hold(&self, key: &'static str, credentials: ByteString) -> Result<(), String> {
-        let mut wanted = self.plan.build(key, credentials);
+    async fn ensure(&self, key: &'static str, credentials: ByteString) -> Result<(), String> {
+        let mut desired = self.plan.build(key, credentials);
         if self.is_shared() {
-            wanted.metadata.owner_references = None;
+            desired.metadata.owner_references = None;
             let user = self.plan.owner.name.clone();
-            wanted
+            desired
                 .annotations_mut()
                 .insert(SHARED_WITH.to_owned(), user);
         }
-        let hash = hash(&wanted);
-        wanted
+        let hash = hash(&desired);
+        desired
             .annotations_mut()
             .insert(APPLIED_ANNOTATION.to_owned(), hash);
         let current = self.found.lock().current.clone();
         let mut params = PatchParams::apply(MANAGER);
         if let Some(current) = current {
-            if !is_missing_something(&wanted, &current) {
+            if !needs_update(&desired, &current) {
                 return Ok(());
             }
-            if current.type_ != wanted.type_ {
+            if current.type_ != desired.type_ {
                 return Err(format!(
                     "the type of Secret {} is immutable; also change secretTemplate.name",
                     self.plan.name
                 ));
             }
             // Only what was read just before is changed.
-            wanted.metadata.resource_version = current.metadata.resource_version;
+            desired.metadata.resource_version = current.metadata.resource_version;
             params = params.force();
         } else {
-            wanted.metadata.resource_version = Some(CREATE_ONLY.to_owned());
+            desired.metadata.resource_version = Some(CREATE_ONLY.to_owned());
         }
-        let patch = Patch::Apply(&wanted);
+        let patch = Patch::Apply(&desired);
         let applied = self.api.patch(&self.plan.name, &params, &patch).await;
         let applied = applied.map_err(|error| chain(&error))?;
         self.found.lock().current = Some(applied);
@@ -240,14 +240,14 @@ fn holds_keys(secret: &core::Secret) -> bool {
 }
 
 impl Plan {
-    fn new(user: &User, surroundings: &Surroundings) -> Plan {
+    fn new(user: &User, connection_details: &ConnectionDetails) -> Plan {
         let template = user.spec.secret_template.clone().unwrap_or_default();
         Plan {
             namespace: user.namespace().unwrap_or_default(),
             name: template.name.clone().unwrap_or_else(|| user.name_any()),
             template,
             method: user.spec.auth_method,
-            surroundings: surroundings.clone(),
+            connection_details: connection_details.clone(),
             // What the API server has, has an id.
             owner: user.owner_ref(&()).unwrap_or_default(),
         }
@@ -287,9 +287,9 @@ impl Plan {
             .and_then(Password::of);
         let mut data = BTreeMap::from([
             (key.to_owned(), credentials),
-            (URL_KEY.to_owned(), bytes(&self.surroundings.url)),
+            (URL_KEY.to_owned(), bytes(&self.connection_details.url)),
         ]);
-        if let Some(authorities) = &self.surroundings.authorities {
+        if let Some(authorities) = &self.connection_details.authorities {
             data.insert(CA_KEY.to_owned(), bytes(authorities));
         }
         if let Some(Password { username, password }) = password {
@@ -298,11 +298,11 @@ impl Plan {
         }
         // MQTT clients cannot sign a nonce, as the other methods require.
         if !matches!(self.method, AuthMethod::Jwt | AuthMethod::NKey) {
-            let Surroundings {
+            let ConnectionDetails {
                 mqtt_url,
                 mqtt_authorities,
                 ..
-            } = &self.surroundings;
+            } = &self.connection_details;
             for (key, text) in [(MQTT_URL_KEY, mqtt_url), (MQTT_CA_KEY, mqtt_authorities)] {
                 data.extend(text.as_deref().map(|text| (key.to_owned(), bytes(text))));
             }
@@ -363,11 +363,11 @@ impl KeyStore for UserSecret<'_> {
         &'a self,
         entry: &'a Entry,
     ) -> BoxFuture<'a, Result<Option<Secret>, KeyStoreError>> {
-        let Some(wanted) = key(entry) else {
+        let Some(desired) = key(entry) else {
             return self.others.load(entry);
         };
         let found = self.credentials().map(|found| {
-            let (_, ByteString(bytes)) = found.filter(|(key, _)| *key == wanted)?;
+            let (_, ByteString(bytes)) = found.filter(|(key, _)| *key == desired)?;
             // What is no text is damaged, and made anew.
             let text = String::from_utf8(bytes).ok()?;
             Some(Secret::new(text.trim_end()))
@@ -384,18 +384,18 @@ impl KeyStore for UserSecret<'_> {
             return self.others.save(entry, secret);
         };
         let credentials = ByteString(secret.expose().as_bytes().to_vec());
-        let held = self.hold(key, credentials);
+        let held = self.ensure(key, credentials);
         held.map(|held| held.map_err(|reason| fail(entry, reason)))
             .boxed()
     }
 
     fn remove<'a>(&'a self, entry: &'a Entry) -> BoxFuture<'a, Result<(), KeyStoreError>> {
-        let Some(wanted) = key(entry) else {
+        let Some(desired) = key(entry) else {
             return self.others.remove(entry);
         };
         async move {
             // What has taken the entry's place stays.
-            if matches!(self.credentials(), Ok(Some((key, _))) if key != wanted) {
+            if matches!(self.credentials(), Ok(Some((key, _))) if key != desired) {
                 return Ok(());
             }
             let removed = self.remove_all().await;

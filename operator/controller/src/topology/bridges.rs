@@ -38,9 +38,9 @@ use crate::context::{MANAGER, Scope};
 use crate::drive::drive;
 use crate::explain::chain;
 use crate::finalizer::FINALIZER;
-use crate::misread;
 use crate::secrets::is_missing;
 use crate::stop::Stop;
+use crate::unparsable;
 use crate::workers::Action;
 use owned::Owned;
 
@@ -135,7 +135,7 @@ async fn reconcile(
             let context = &topology.context;
             Owned::new(&context.client, &unread).stop().await?;
             context.metrics.set_bridge(&unread.id().to_string(), None);
-            misread::tell::<Bridge>(context, invalid, FINALIZER).await?;
+            unparsable::report::<Bridge>(context, invalid, FINALIZER).await?;
             return Ok(Action::await_change());
         }
     };
@@ -189,12 +189,12 @@ impl Reconciliation<'_> {
         let period = SETTLED.max(self.round);
         let new = status::build(self.bridge, health, reading, context.environment.now());
         let old = self.bridge.status.clone().unwrap_or_default();
-        let look_again = Action::requeue(match health.state {
+        let requeue = Action::requeue(match health.state {
             State::Running | State::Paused => period,
             State::Waiting | State::Stalled => UNSETTLED.max(self.round),
         });
         match status::due(&old, &new, period) {
-            status::Due::No => return Ok(look_again),
+            status::Due::No => return Ok(requeue),
             status::Due::Soon => return Ok(Action::requeue(status::MIN_GAP)),
             status::Due::Now => {}
         }
@@ -211,7 +211,7 @@ impl Reconciliation<'_> {
         if let Some(type_) = status::event(&old, health) {
             self.event(type_, health.reason, &health.message).await;
         }
-        Ok(look_again)
+        Ok(requeue)
     }
 
     async fn event(&self, type_: EventType, reason: Reason, note: &str) {
@@ -220,10 +220,10 @@ impl Reconciliation<'_> {
     }
 
     /// Fails if somebody else changed the Bridge meanwhile.
-    async fn set_finalizer(&self, is_wanted: bool) -> kube::Result<()> {
+    async fn set_finalizer(&self, is_desired: bool) -> kube::Result<()> {
         let found = self.bridge.finalizers().iter().map(String::as_str);
         let others = found.filter(|name| *name != FINALIZER);
-        let finalizers: Vec<&str> = others.chain(is_wanted.then_some(FINALIZER)).collect();
+        let finalizers: Vec<&str> = others.chain(is_desired.then_some(FINALIZER)).collect();
         let patch = Patch::Merge(json!({"metadata": {
             "finalizers": finalizers,
             "resourceVersion": self.bridge.metadata.resource_version,

@@ -10,7 +10,7 @@ use kube::api::{Patch, PatchParams};
 use kube::core::DeserializeGuard;
 use kube::runtime::events::EventType;
 use reconcile::{
-    Entry, KeyStore, LOCATION_ANNOTATION, Location, Obstacle, Outcome, Status, held_up,
+    Entry, KeyStore, LOCATION_ANNOTATION, Location, Obstacle, Outcome, Status, blocked_outcome,
 };
 use serde_json::{Value, json};
 
@@ -21,8 +21,8 @@ use super::writing;
 use super::{Topology, users};
 use crate::context::MANAGER;
 use crate::finalizer::FINALIZER;
-use crate::misread;
-use crate::secrets::{Secrets, Surroundings, is_missing};
+use crate::secrets::{ConnectionDetails, Secrets, is_missing};
+use crate::unparsable;
 use crate::workers::Action;
 
 /// How often servers are compared with resources although nothing happened.
@@ -50,7 +50,7 @@ pub async fn reconcile<K: Topological>(
     let object = match &object.0 {
         Ok(object) => object.clone(),
         Err(invalid) => {
-            misread::tell::<K>(&topology.context, invalid, FINALIZER).await?;
+            unparsable::report::<K>(&topology.context, invalid, FINALIZER).await?;
             return Ok(Action::await_change());
         }
     };
@@ -98,7 +98,7 @@ impl<K: Topological> Reconciliation<'_, K> {
             _ => {
                 let overlap = outcome.overlap_left(self.topology.context.environment.now());
                 Ok(Action::requeue(
-                    self.look_again(&outcome)
+                    self.resync_delay(&outcome)
                         .min(overlap.unwrap_or(Duration::MAX)),
                 ))
             }
@@ -120,7 +120,7 @@ impl<K: Topological> Reconciliation<'_, K> {
         let outcome = if writing::needs_cleanup(&self.resource) {
             self.outcome().await?
         } else {
-            held_up(
+            blocked_outcome(
                 &self.resource,
                 Obstacle::Gone,
                 &self.topology.context.environment,
@@ -193,7 +193,7 @@ impl<K: Topological> Reconciliation<'_, K> {
                 if obstacle == Obstacle::Gone {
                     self.forget_keys().await?;
                 }
-                held_up(&self.resource, obstacle, &self.topology.context.environment)
+                blocked_outcome(&self.resource, obstacle, &self.topology.context.environment)
             }
         };
         Ok(outcome)
@@ -204,7 +204,7 @@ impl<K: Topological> Reconciliation<'_, K> {
         let secrets = Secrets::new(self.topology.context.client.clone(), "", "");
         let removed = match &self.resource {
             Resource::User(user) => {
-                let secret = secrets.of_user(user, &Surroundings::default()).await?;
+                let secret = secrets.of_user(user, &ConnectionDetails::default()).await?;
                 secret.remove_all().await
             }
             // A seed that was given is never removed, whatever its Secret is called.
@@ -334,7 +334,7 @@ impl<K: Topological> Reconciliation<'_, K> {
     }
 
     /// Before credentials must be renewed, and otherwise now and then.
-    fn look_again(&self, outcome: &Outcome) -> Duration {
+    fn resync_delay(&self, outcome: &Outcome) -> Duration {
         let expires = match &outcome.status {
             Status::User(user) => user.expires_at.as_ref(),
             _ => None,

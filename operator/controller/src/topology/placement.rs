@@ -38,7 +38,7 @@ impl Placement<'_> {
         let Some(account) = topology.world.account_of(self.resource) else {
             let cluster = self.recorded_cluster().ok_or_else(|| self.no_account())?;
             if cluster.is_hibernated {
-                return Err(asleep(&cluster));
+                return Err(hibernated(&cluster));
             }
             let site = topology.sites.cluster(&cluster, owner).await;
             return site.map(|site| Site::Cluster(Box::new(cluster), site));
@@ -82,7 +82,7 @@ impl Placement<'_> {
             _ => true,
         };
         if cluster.is_hibernated && needs_brokers {
-            return Err(asleep(&cluster));
+            return Err(hibernated(&cluster));
         }
         // An empty stream would take publishes, and the restore could then not replace it.
         if let Some(restore) = &cluster.awaited_restore
@@ -143,8 +143,8 @@ impl Placement<'_> {
     /// What an account that is not known means, or a Stream that a Consumer would take it from.
     fn no_account(&self) -> Obstacle {
         let namespace = self.resource.id().namespace;
-        let points = self.resource.target().0;
-        let id = points.map(|points| reconcile::account_id(&namespace, points));
+        let reference = self.resource.target().0;
+        let id = reference.map(|reference| reconcile::account_id(&namespace, reference));
         let message = match id.or_else(|| reconcile::stream_id(self.resource)) {
             Some(id) if self.topology.world.has(&id) => {
                 format!("{id} cannot be parsed; correct it")
@@ -169,10 +169,10 @@ fn retrying(reason: Reason, message: String) -> Obstacle {
     Obstacle::Retrying { reason, message }
 }
 
-fn asleep(cluster: &ClusterView) -> Obstacle {
+fn hibernated(cluster: &ClusterView) -> Obstacle {
     let message = format!(
         "Cluster {} is hibernated; reconciliation resumes when its brokers run again",
         cluster.id()
     );
-    Obstacle::Asleep { message }
+    Obstacle::Hibernated { message }
 }

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn all_that_wait_go_on() {
+    async fn all_waiters_are_woken() {
         let mut writer: Writer<Account> = Writer::default();
         let store = writer.as_reader();
         let controller = {

@@ -20,12 +20,12 @@ use super::lending;
 use crate::cluster::certificates::{Certificates, Listener, TlsSecret};
 use crate::explain::chain;
 use crate::names;
-use crate::secrets::{Secrets, Surroundings};
+use crate::secrets::{ConnectionDetails, Secrets};
 
 /// How old a list of streams may be when resources are compared with it.
 const LISTS_AGE: Duration = Duration::from_secs(15);
 /// How long keys and certificates are used before they are looked at again.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// Servers that resources name themselves; beyond it those that were not used for longest are forgotten.
 const MAX_EXTERNALS: usize = 256;
 
@@ -39,17 +39,17 @@ pub struct Sites {
     externals: Mutex<HashMap<(String, Connection), Arc<ExternalSite>>>,
     /// Replaces the brokers of every Cluster.
     #[cfg(test)]
-    pub stand_in: Option<Arc<dyn Broker>>,
+    pub fake_broker: Option<Arc<dyn Broker>>,
 }
 
 /// The brokers of a Cluster.
 pub struct ClusterSite {
     pub reconciler: Reconciler,
     pub secrets: Arc<Secrets>,
-    pub surroundings: Surroundings,
+    pub connection_details: ConnectionDetails,
     /// What the site was made of; another one is made when it differs.
-    made_of: Materials,
-    looked: Mutex<Instant>,
+    inputs: SiteInputs,
+    refreshed_at: Mutex<Instant>,
     was_silent: AtomicBool,
 }
 
@@ -64,13 +64,13 @@ impl ClusterSite {
 /// Servers that a resource names itself.
 pub struct ExternalSite {
     pub external: External,
-    made_of: (String, Option<Tls>),
-    looked: Mutex<Instant>,
+    inputs: (String, Option<Tls>),
+    refreshed_at: Mutex<Instant>,
 }
 
 #[derive(PartialEq)]
-struct Materials {
-    surroundings: Surroundings,
+struct SiteInputs {
+    connection_details: ConnectionDetails,
     /// How the operator's connections are encrypted.
     tls: Option<Tls>,
     has_mqtt_certificate: bool,
@@ -87,7 +87,7 @@ impl Sites {
             ledgers: Mutex::default(),
             externals: Mutex::new(HashMap::new()),
             #[cfg(test)]
-            stand_in: None,
+            fake_broker: None,
         }
     }
 
@@ -100,26 +100,23 @@ impl Sites {
         let id = (cluster.namespace.clone(), cluster.name.clone());
         let known = self.clusters.lock().get(&id).cloned();
         if let Some(known) = &known
-            && known.looked.lock().elapsed() < LOOK_AGAIN
-            && known.surroundings.url == cluster.url()
-            && known.surroundings.mqtt_url == cluster.mqtt_url()
-            && known.made_of.certificate_revisions == cluster.certificate_revisions
-            && (known.made_of.has_mqtt_certificate || !cluster.encrypts_mqtt())
+            && known.refreshed_at.lock().elapsed() < REFRESH_INTERVAL
+            && known.connection_details.url == cluster.url()
+            && known.connection_details.mqtt_url == cluster.mqtt_url()
+            && known.inputs.certificate_revisions == cluster.certificate_revisions
+            && (known.inputs.has_mqtt_certificate || !cluster.encrypts_mqtt())
         {
             return Ok(Arc::clone(known));
         }
         let secrets = Secrets::new(self.client.clone(), &cluster.namespace, &cluster.name);
-        let made_of = self.materials(cluster, &secrets).await?;
+        let inputs = self.read_inputs(cluster, &secrets).await?;
         if let Some(known) = known
-            && known.made_of == made_of
+            && known.inputs == inputs
         {
-            *known.looked.lock() = Instant::now();
+            *known.refreshed_at.lock() = Instant::now();
             return Ok(known);
         }
-        let site = Arc::new(
-            self.make(cluster, owner, Arc::new(secrets), made_of)
-                .await?,
-        );
+        let site = Arc::new(self.make(cluster, owner, Arc::new(secrets), inputs).await?);
         self.clusters.lock().insert(id, Arc::clone(&site));
         Ok(site)
     }
@@ -135,7 +132,7 @@ impl Sites {
         let id = (namespace.clone(), connection.clone());
         let known = self.externals.lock().get(&id).cloned();
         if let Some(known) = &known
-            && known.looked.lock().elapsed() < LOOK_AGAIN
+            && known.refreshed_at.lock().elapsed() < REFRESH_INTERVAL
         {
             return Ok(Arc::clone(known));
         }
@@ -145,15 +142,17 @@ impl Sites {
             None => None,
         };
         if let Some(known) = known
-            && known.made_of == (fingerprint(&caller), tls.clone())
+            && known.inputs == (fingerprint(&caller), tls.clone())
         {
-            *known.looked.lock() = Instant::now();
+            *known.refreshed_at.lock() = Instant::now();
             return Ok(known);
         }
         let site = Arc::new(self.connect(connection, owner, caller, tls)?);
         let mut externals = self.externals.lock();
         if externals.len() >= MAX_EXTERNALS {
-            let oldest = externals.iter().min_by_key(|(_, site)| *site.looked.lock());
+            let oldest = externals
+                .iter()
+                .min_by_key(|(_, site)| *site.refreshed_at.lock());
             let oldest = oldest.map(|(id, _)| id.clone());
             oldest.and_then(|oldest| externals.remove(&oldest));
         }
@@ -169,24 +168,24 @@ impl Sites {
         ledgers.retain(|(namespace, name), _| exists(namespace, name));
     }
 
-    async fn materials(
+    async fn read_inputs(
         &self,
         cluster: &ClusterView,
         secrets: &Secrets,
-    ) -> Result<Materials, Obstacle> {
+    ) -> Result<SiteInputs, Obstacle> {
         let mut seeds = Vec::new();
         for entry in [Entry::OperatorSeed, Entry::SystemAccountSeed] {
             let found = secrets.load(&entry).await;
             let found = found.map_err(|error| not_yet(Reason::KeyStoreNotReady, &error))?;
             seeds.push(found.ok_or_else(|| no_keys(cluster))?);
         }
-        let mut shown = match cluster.encrypts || cluster.encrypts_mqtt() {
+        let mut presented = match cluster.encrypts || cluster.encrypts_mqtt() {
             true => self.certificates(cluster).await?,
             false => BTreeMap::new(),
         };
         let tls = match cluster.encrypts {
             true => {
-                let client = shown.remove(&Listener::Client);
+                let client = presented.remove(&Listener::Client);
                 client
                     .ok_or_else(|| no_certificates(cluster))?
                     .to_connect(cluster.verifies)
@@ -194,12 +193,12 @@ impl Sites {
             false => None,
         };
         // Revocations must not wait for the MQTT certificate.
-        let mqtt = shown.remove(&Listener::Mqtt).map(|mqtt| mqtt.authority);
+        let mqtt = presented.remove(&Listener::Mqtt).map(|mqtt| mqtt.authority);
         let [operator, system] = <[_; 2]>::try_from(seeds).map_err(|_| no_keys(cluster))?;
-        Ok(Materials {
+        Ok(SiteInputs {
             has_mqtt_certificate: mqtt.is_some(),
             certificate_revisions: cluster.certificate_revisions.clone(),
-            surroundings: Surroundings {
+            connection_details: ConnectionDetails {
                 url: cluster.url(),
                 authorities: tls.as_ref().map(|tls| tls.authorities.clone()),
                 mqtt_url: cluster.mqtt_url(),
@@ -215,20 +214,20 @@ impl Sites {
         cluster: &ClusterView,
         owner: &OwnerId,
         secrets: Arc<Secrets>,
-        made_of: Materials,
+        inputs: SiteInputs,
     ) -> Result<ClusterSite, Obstacle> {
         let roots = Roots::find(&*secrets).await;
         let roots = roots.map_err(|error| not_yet(Reason::KeyStoreNotReady, &error))?;
         let roots = roots.ok_or_else(|| no_keys(cluster))?;
         let mut servers = Servers::new(vec![cluster.url()], self.environment.clone());
-        if let Some(tls) = &made_of.tls {
+        if let Some(tls) = &inputs.tls {
             servers = servers
                 .with_tls(tls)
                 .map_err(|error| not_yet(Reason::CertificatesNotUsable, &error))?;
         }
         let broker: Arc<dyn Broker> = Arc::new(servers);
         #[cfg(test)]
-        let broker = self.stand_in.clone().unwrap_or(broker);
+        let broker = self.fake_broker.clone().unwrap_or(broker);
         let reconciler = Reconciler::new(
             broker,
             Arc::clone(&secrets) as Arc<dyn KeyStore>,
@@ -241,10 +240,10 @@ impl Sites {
         Ok(ClusterSite {
             reconciler: reconciler.with_lists(LISTS_AGE).with_ledgers(ledgers),
             secrets,
-            surroundings: made_of.surroundings.clone(),
-            made_of,
+            connection_details: inputs.connection_details.clone(),
+            inputs,
             was_silent: AtomicBool::new(false),
-            looked: Mutex::new(Instant::now()),
+            refreshed_at: Mutex::new(Instant::now()),
         })
     }
 
@@ -270,27 +269,29 @@ impl Sites {
                 owner.clone(),
                 LISTS_AGE,
             ),
-            made_of: (login, tls),
-            looked: Mutex::new(Instant::now()),
+            inputs: (login, tls),
+            refreshed_at: Mutex::new(Instant::now()),
         })
     }
 
     async fn caller(&self, namespace: &str, connection: &Connection) -> Result<Caller, Obstacle> {
-        let read = async |points: &SecretKeyRef| {
-            let text = self.entry(namespace, &points.name, &points.key).await?;
+        let read = async |reference: &SecretKeyRef| {
+            let text = self
+                .entry(namespace, &reference.name, &reference.key)
+                .await?;
             Ok::<_, Obstacle>(reconcile::Secret::new(text))
         };
         let line = |text: reconcile::Secret| reconcile::Secret::new(text.line());
-        if let Some(points) = &connection.creds_secret_ref {
-            let caller = Caller::from_creds(read(points).await?.expose());
+        if let Some(reference) = &connection.creds_secret_ref {
+            let caller = Caller::from_creds(read(reference).await?.expose());
             return caller.map_err(|error| not_yet(Reason::CredentialsNotUsable, &error));
         }
-        if let Some(points) = &connection.nkey_secret_ref {
-            let caller = Caller::from_seed(read(points).await?.expose());
+        if let Some(reference) = &connection.nkey_secret_ref {
+            let caller = Caller::from_seed(read(reference).await?.expose());
             return caller.map_err(|error| not_yet(Reason::CredentialsNotUsable, &error));
         }
-        if let Some(points) = &connection.token_secret_ref {
-            return Ok(Caller::Token(line(read(points).await?)));
+        if let Some(reference) = &connection.token_secret_ref {
+            return Ok(Caller::Token(line(read(reference).await?)));
         }
         let (Some(username), Some(password)) = (
             &connection.username_secret_ref,

@@ -104,7 +104,7 @@ fn ready(kubernetes: &Kubernetes, path: &str) -> (String, String) {
 }
 
 #[tokio::test]
-async fn what_is_said_once_is_not_written_again() {
+async fn an_unchanged_status_is_not_written_again() {
     let kubernetes = Kubernetes::default();
     kubernetes.put(STREAM, document("Stream", "orders", NOWHERE));
     let topology = topology(&kubernetes, World::default());
@@ -151,7 +151,7 @@ async fn references_that_lead_nowhere_wait_without_stalling() {
 }
 
 #[tokio::test]
-async fn only_what_needs_cleaning_up_is_held() {
+async fn only_resources_that_need_cleanup_get_a_finalizer() {
     let kubernetes = Kubernetes::default();
     let topology = topology(&kubernetes, World::default());
     let delete = format!("{NOWHERE}\ndeletionPolicy: Delete");
@@ -230,14 +230,17 @@ async fn nothing_waits_for_brokers_that_are_gone_for_good() {
 }
 
 #[tokio::test]
-async fn a_deletion_waits_where_nobody_knows_which_brokers_it_is_about() {
+async fn a_deletion_waits_while_its_cluster_is_unknown() {
     let kubernetes = Kubernetes::default();
     let stream = "accountRef: {name: shop}\ndeletionPolicy: Delete";
     kubernetes.put(STREAM, deleted(document("Stream", "orders", stream)));
     let account = document("Account", "shop", "displayName: Shop");
-    let mut misread = account.clone();
-    misread["spec"]["displayName"] = 5.into();
-    for (account, why) in [(account, "several Clusters"), (misread, "cannot be parsed")] {
+    let mut unparsable = account.clone();
+    unparsable["spec"]["displayName"] = 5.into();
+    for (account, why) in [
+        (account, "several Clusters"),
+        (unparsable, "cannot be parsed"),
+    ] {
         let world = World {
             accounts: stored::<Account>(&[account]),
             clusters: clusters(&[("a", json!({})), ("b", json!({}))]),
@@ -252,7 +255,7 @@ async fn a_deletion_waits_where_nobody_knows_which_brokers_it_is_about() {
 }
 
 #[tokio::test]
-async fn nothing_is_tried_while_brokers_sleep() {
+async fn nothing_is_tried_during_hibernation() {
     let kubernetes = Kubernetes::default();
     let world = World {
         accounts: stored::<Account>(&[document("Account", "shop", "displayName: Shop")]),
@@ -275,7 +278,7 @@ async fn nothing_is_tried_while_brokers_sleep() {
 }
 
 #[tokio::test]
-async fn a_user_whose_credentials_stay_valid_goes_while_brokers_sleep() {
+async fn a_user_with_retained_credentials_is_deleted_during_hibernation() {
     let kubernetes = Kubernetes::default();
     let keys = crate::secrets::Secrets::new(kubernetes.client(), "shop", "a");
     let environment = reconcile::Environment::system();
@@ -355,7 +358,7 @@ fn clusters_take_accounts_of_the_namespaces_that_they_name() {
 }
 
 #[tokio::test]
-async fn an_account_waits_for_what_leaves_with_it() {
+async fn a_deleted_account_waits_for_its_deleted_resources() {
     let stream = "accountRef: {name: shop}\ndeletionPolicy: Delete";
     let stays = document("Stream", "stays", stream);
     let leaves = deleted(document("Stream", "leaves", stream));
@@ -363,12 +366,12 @@ async fn an_account_waits_for_what_leaves_with_it() {
         streams: stored::<Stream>(&[stays, leaves]),
         ..World::default()
     };
-    let points = api::AccountRef {
+    let reference = api::AccountRef {
         name: "shop".to_owned(),
         namespace: None,
     };
-    assert_eq!(world.leaving(&account_id("shop", &points)), 1);
-    assert_eq!(world.leaving(&account_id("other", &points)), 0);
+    assert_eq!(world.leaving(&account_id("shop", &reference)), 1);
+    assert_eq!(world.leaving(&account_id("other", &reference)), 0);
 }
 
 #[tokio::test]
@@ -390,13 +393,13 @@ async fn every_kubernetes_cluster_has_a_mark_of_its_own() {
 }
 
 #[test]
-fn only_what_would_be_seen_is_known_to_be_gone() {
+fn only_resources_of_watched_namespaces_count_as_gone() {
     use reconcile::Lookup;
     let stream = document("Stream", "orders", NOWHERE);
-    let mut misread = document("Stream", "odd", NOWHERE);
-    misread["spec"]["replicas"] = "many".into();
+    let mut unparsable = document("Stream", "odd", NOWHERE);
+    unparsable["spec"]["replicas"] = "many".into();
     let world = World {
-        streams: stored::<Stream>(&[stream, misread]),
+        streams: stored::<Stream>(&[stream, unparsable]),
         namespaces: vec!["shop".to_owned()],
         ..World::default()
     };
@@ -470,7 +473,7 @@ fn counters_and_confirmations_are_written_at_a_bounded_rate() {
 }
 
 #[test]
-fn people_are_told_once() {
+fn an_event_is_emitted_once() {
     let stream = document("Stream", "orders", NOWHERE);
     let stream: Stream = serde_json::from_value(stream).expect("a stream");
     let resource = stream.into_resource();
@@ -479,19 +482,19 @@ fn people_are_told_once() {
         reason: api::Reason::Invalid,
         message: "wrong".to_owned(),
     };
-    let outcome = reconcile::held_up(&resource, obstacle, &environment);
-    let told = writing::event(None, &outcome).expect("news");
-    assert_eq!((told.1.as_str(), told.2.as_str()), ("Invalid", "wrong"));
+    let outcome = reconcile::blocked_outcome(&resource, obstacle, &environment);
+    let event = writing::event(None, &outcome).expect("news");
+    assert_eq!((event.1.as_str(), event.2.as_str()), ("Invalid", "wrong"));
     assert!(writing::event(Some(outcome.sync()), &outcome).is_none());
     assert!(writing::event(Some(&SyncStatus::default()), &outcome).is_some());
 }
 
 #[test]
-fn a_move_is_told_when_it_begins_waits_and_ends() {
+fn a_move_is_reported_when_it_begins_waits_and_ends() {
     let status = |servers: &[&str]| json!({"moving": {"servers": servers, "reason": "no room"}});
     let (still, moving) = (json!({}), status(&["a-3"]));
     let blocked = json!({"moving": {"reason": "no room"}});
-    let reason = |old: &Value, new: &Value| writing::moved(old, new).map(|told| told.1.as_str());
+    let reason = |old: &Value, new: &Value| writing::moved(old, new).map(|event| event.1.as_str());
     assert_eq!(reason(&still, &still), None);
     assert_eq!(reason(&still, &moving), Some("Moving"));
     assert_eq!(reason(&moving, &moving), None);

@@ -6,7 +6,7 @@ use k8s_openapi::jiff::SignedDuration;
 use kube::api::PostParams;
 use kube::runtime::events::EventType;
 use kube::{Api, Resource as _, ResourceExt};
-use reconcile::{Obstacle, Outcome, Status, account_id, held_up};
+use reconcile::{Obstacle, Outcome, Status, account_id, blocked_outcome};
 
 use super::Topology;
 use super::clusters::ClusterView;
@@ -16,7 +16,7 @@ use super::tenancy::Tenancy;
 use super::world::NoCluster;
 
 /// How long an undelivered revocation holds up the deletion of a namespace.
-const NAMESPACE_PATIENCE: SignedDuration = SignedDuration::from_secs(120);
+const NAMESPACE_DELETION_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
 
 /// Reconciles a User with its own Secret as the key store.
 pub async fn reconcile(
@@ -25,7 +25,7 @@ pub async fn reconcile(
     user: &User,
 ) -> kube::Result<Outcome> {
     let resource = user.clone().into_resource();
-    let secret = site.secrets.of_user(user, &site.surroundings).await?;
+    let secret = site.secrets.of_user(user, &site.connection_details).await?;
     let tidied = match resource.is_deleted() {
         true => Ok(()),
         false => secret.tidy().await,
@@ -49,7 +49,11 @@ pub async fn reconcile(
     if let (Err(message), None) = (tidied, &outcome.error) {
         let reason = Reason::SecretNotWritten;
         let obstacle = Obstacle::Retrying { reason, message };
-        return Ok(held_up(&resource, obstacle, &topology.context.environment));
+        return Ok(blocked_outcome(
+            &resource,
+            obstacle,
+            &topology.context.environment,
+        ));
     }
     Ok(outcome)
 }
@@ -64,7 +68,13 @@ pub async fn revoke_despite(
         return Ok(None);
     }
     let resource = user.clone().into_resource();
-    let held = |obstacle| Some(held_up(&resource, obstacle, &topology.context.environment));
+    let held = |obstacle| {
+        Some(blocked_outcome(
+            &resource,
+            obstacle,
+            &topology.context.environment,
+        ))
+    };
     let mut clusters = accepting(topology, user);
     clusters.retain(|cluster| !cluster.is_deleted);
     let is_revoked = user.spec.deletion_policy == DeletionPolicy::Delete;
@@ -135,7 +145,8 @@ fn accepting(topology: &Topology, user: &User) -> Vec<ClusterView> {
 pub async fn defers_revocation(topology: &Topology, user: &User) -> bool {
     let now = topology.context.environment.now();
     let deleted = user.metadata.deletion_timestamp.as_ref();
-    let is_overdue = deleted.is_some_and(|at| now.duration_since(at.0) >= NAMESPACE_PATIENCE);
+    let is_overdue =
+        deleted.is_some_and(|at| now.duration_since(at.0) >= NAMESPACE_DELETION_TIMEOUT);
     if !is_overdue || !is_terminating(topology, &user.namespace().unwrap_or_default()).await {
         return false;
     }

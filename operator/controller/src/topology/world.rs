@@ -62,19 +62,19 @@ impl World {
     /// The cluster whose brokers serve an account.
     pub fn cluster_of(&self, account: &Account) -> Result<ClusterView, NoCluster> {
         let namespace = account.metadata.namespace.clone().unwrap_or_default();
-        if let Some(points) = &account.spec.cluster_ref {
-            return self.cluster_named(points, namespace);
+        if let Some(reference) = &account.spec.cluster_ref {
+            return self.cluster_named(reference, namespace);
         }
         let pinned = account
             .status
             .as_ref()
             .and_then(|it| it.cluster.as_ref()?.split_once('/'));
         if let Some((of, name)) = pinned {
-            let points = ClusterRef {
+            let reference = ClusterRef {
                 name: name.to_owned(),
                 namespace: Some(of.to_owned()),
             };
-            return self.cluster_named(&points, namespace);
+            return self.cluster_named(&reference, namespace);
         }
         let found = self.clusters().filter(|found| found.namespace == namespace);
         let mut found: Vec<ClusterView> = found.collect();
@@ -89,9 +89,9 @@ impl World {
     }
 
     /// The cluster that an account of a namespace points to.
-    fn cluster_named(&self, points: &ClusterRef, of: String) -> Result<ClusterView, NoCluster> {
-        let namespace = points.namespace.clone().unwrap_or_else(|| of.clone());
-        let name = points.name.clone();
+    fn cluster_named(&self, reference: &ClusterRef, of: String) -> Result<ClusterView, NoCluster> {
+        let namespace = reference.namespace.clone().unwrap_or_else(|| of.clone());
+        let name = reference.name.clone();
         match self.cluster(&namespace, &name) {
             Some(found) if found.allows(&of) => Ok(found),
             Some(_) => Err(NoCluster::NotAllowed {
@@ -144,8 +144,8 @@ impl World {
     }
 
     pub fn cluster(&self, namespace: &str, name: &str) -> Option<ClusterView> {
-        let wanted = ObjectRef::new_with(name, ClusterView::resource()).within(namespace);
-        let found = self.clusters.iter().find_map(|store| store.get(&wanted))?;
+        let desired = ObjectRef::new_with(name, ClusterView::resource()).within(namespace);
+        let found = self.clusters.iter().find_map(|store| store.get(&desired))?;
         Some(ClusterView::of(&found))
     }
 
@@ -166,8 +166,8 @@ impl World {
         let found = match resource {
             Resource::Account(account) => return Some((**account).clone()),
             other => {
-                let (points, _) = other.target();
-                self.find(&account_id(&other.id().namespace, points?))?
+                let (reference, _) = other.target();
+                self.find(&account_id(&other.id().namespace, reference?))?
             }
         };
         match found {

@@ -49,14 +49,14 @@ pub fn needs_cleanup(resource: &Resource) -> bool {
 }
 
 /// The finalizers a resource should have; `None` if it has them.
-pub fn finalizers(resource: &Resource, is_wanted: bool) -> Option<Vec<String>> {
+pub fn finalizers(resource: &Resource, is_desired: bool) -> Option<Vec<String>> {
     let found = resource.metadata().finalizers.clone().unwrap_or_default();
     let has = found.iter().any(|name| name == FINALIZER);
-    if has == is_wanted {
+    if has == is_desired {
         return None;
     }
     let others = found.into_iter().filter(|name| name != FINALIZER);
-    let ours = is_wanted.then(|| FINALIZER.to_owned());
+    let ours = is_desired.then(|| FINALIZER.to_owned());
     Some(others.chain(ours).collect())
 }
 
@@ -141,8 +141,8 @@ pub fn event(
         return Some((EventType::Normal, reason, note));
     }
     outcome.error.as_ref()?;
-    let told = before.and_then(ready);
-    let is_known = told == Some((reason, message.clone()));
+    let reported = before.and_then(ready);
+    let is_known = reported == Some((reason, message.clone()));
     (!is_known).then_some((EventType::Warning, reason, message))
 }
 

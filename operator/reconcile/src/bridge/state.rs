@@ -84,13 +84,13 @@ impl Reconciler {
         Ok(())
     }
 
-    async fn keep_bucket(&self, caller: &Caller, wanted: u64) -> Result<(), RequestError> {
+    async fn keep_bucket(&self, caller: &Caller, desired: u64) -> Result<(), RequestError> {
         let name = state_stream();
         let (operation, config) = match self.stream_config(caller, &name).await? {
-            None => ("CREATE", state_stream_config(wanted)),
-            Some(config) if replicas(&config) >= wanted => return Ok(()),
+            None => ("CREATE", state_stream_config(desired)),
+            Some(config) if replicas(&config) >= desired => return Ok(()),
             Some(mut config) => {
-                config["num_replicas"] = wanted.into();
+                config["num_replicas"] = desired.into();
                 ("UPDATE", config)
             }
         };

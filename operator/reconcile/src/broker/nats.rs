@@ -32,11 +32,11 @@ const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(5);
 const TOKEN_LIFE_S: i64 = 24 * 3600;
 const USER_NAME: &str = "weir";
 /// How long a server that is known to be there is waited for.
-const EXPECTED_ANSWER: Duration = Duration::from_secs(1);
+const EXPECTED_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long one is waited for that may have joined a moment ago.
-const EXTRA_ANSWER: Duration = Duration::from_millis(100);
+const EXTRA_RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 /// More than any cluster has servers.
-const ANSWERS_MAX: usize = 256;
+const RESPONSES_MAX: usize = 256;
 
 /// The servers of a broker cluster, and the open connections to them.
 pub struct Servers {
@@ -54,7 +54,7 @@ pub struct Tls {
     pub authorities: String,
     /// Certificates that the servers have from here. They are accepted also when they have ended: who gives servers the next
     /// ones has to reach them.
-    pub shown: String,
+    pub presented: String,
     /// The client's certificate and key, for servers that ask for one.
     pub identity: Option<(String, crate::Secret)>,
     /// The name to verify instead of the host in the URL, as behind a port forward.
@@ -196,8 +196,8 @@ impl Broker for Servers {
             let client = self.client(caller).await?;
             let lost = |error: String| RequestError::NotReachable(error);
             let inbox = client.new_inbox();
-            let answers = client.subscribe(inbox.clone()).await;
-            let mut answers = answers.map_err(|error| lost(error.to_string()))?;
+            let responses = client.subscribe(inbox.clone()).await;
+            let mut responses = responses.map_err(|error| lost(error.to_string()))?;
             client
                 .publish_with_reply(subject.to_owned(), inbox, payload.into())
                 .await
@@ -205,17 +205,17 @@ impl Broker for Servers {
             let (expected, mut found) = (active_servers(&client).await, Vec::new());
             let timeout = |count| {
                 if count < expected {
-                    EXPECTED_ANSWER
+                    EXPECTED_RESPONSE_TIMEOUT
                 } else {
-                    EXTRA_ANSWER
+                    EXTRA_RESPONSE_TIMEOUT
                 }
             };
-            while found.len() < ANSWERS_MAX
-                && let Ok(Some(answer)) =
-                    tokio::time::timeout(timeout(found.len()), answers.next()).await
-                && answer.status.is_none()
+            while found.len() < RESPONSES_MAX
+                && let Ok(Some(response)) =
+                    tokio::time::timeout(timeout(found.len()), responses.next()).await
+                && response.status.is_none()
             {
-                found.push(answer.payload.to_vec());
+                found.push(response.payload.to_vec());
             }
             match found.is_empty() {
                 true => Err(RequestError::NoAnswer {
@@ -242,10 +242,14 @@ impl Broker for Servers {
 async fn active_servers(client: &Client) -> usize {
     let subject = format!("$SYS.REQ.SERVER.{}.STATSZ", client.server_info().server_id);
     let count = async {
-        let answer =
-            tokio::time::timeout(EXPECTED_ANSWER, client.request(subject, "".into())).await;
-        let answer: serde_json::Value = serde_json::from_slice(&answer.ok()?.ok()?.payload).ok()?;
-        usize::try_from(answer["statsz"]["active_servers"].as_u64()?).ok()
+        let response = tokio::time::timeout(
+            EXPECTED_RESPONSE_TIMEOUT,
+            client.request(subject, "".into()),
+        )
+        .await;
+        let response: serde_json::Value =
+            serde_json::from_slice(&response.ok()?.ok()?.payload).ok()?;
+        usize::try_from(response["statsz"]["active_servers"].as_u64()?).ok()
     };
     count.await.unwrap_or(1).max(1)
 }
@@ -271,7 +275,7 @@ fn client_config(tls: &Tls) -> Result<ClientConfig, String> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = KnownServers::new(
         roots,
-        certificates(&tls.shown)?,
+        certificates(&tls.presented)?,
         tls.server_name.clone(),
         &provider,
     )?;

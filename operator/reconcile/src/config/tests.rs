@@ -97,7 +97,7 @@ fn other_values_differ() {
 }
 
 #[test]
-fn differences_are_shown_in_the_words_of_resources() {
+fn differences_use_the_field_names_of_resources() {
     let check = |desired: Value, observed: Value, shown: [&str; 3]| {
         let differences = compare(&config(desired), &config(observed), STREAM_FIELDS);
         let diff = differences[0].shown();
@@ -126,7 +126,7 @@ fn differences_are_shown_in_the_words_of_resources() {
 }
 
 #[test]
-fn what_is_sent_resets_what_is_known_and_keeps_the_rest() {
+fn an_update_resets_known_fields_and_keeps_unknown_ones() {
     let desired = config(json!({"name": "S", "max_age": 0, "placement": null}));
     let observed = config(json!({
         "name": "S", "max_age": 5, "max_msgs": 9, "not_known_here": "s2",
@@ -151,7 +151,7 @@ fn what_is_sent_resets_what_is_known_and_keeps_the_rest() {
 }
 
 #[test]
-fn the_hash_follows_the_wish_alone() {
+fn the_hash_depends_only_on_the_desired_configuration() {
     let hash = |value: Value| config(value).hash(STREAM_FIELDS);
     assert_eq!(hash(json!({"max_msgs": 0})), hash(json!({"max_msgs": -1})));
     assert_ne!(hash(json!({"max_msgs": 1})), hash(json!({"max_msgs": -1})));

@@ -16,14 +16,14 @@ const ACK_WAIT_NS: u64 = 30_000_000_000;
 const MAX_WAITING: i64 = 512;
 
 /// A configuration that is read, and the block that is written from it.
-struct Words<'a> {
+struct SpecBuilder<'a> {
     config: &'a Value,
     block: Map<String, Value>,
 }
 
-impl<'a> Words<'a> {
-    fn new(config: &'a Value) -> Words<'a> {
-        Words {
+impl<'a> SpecBuilder<'a> {
+    fn new(config: &'a Value) -> SpecBuilder<'a> {
+        SpecBuilder {
             config,
             block: Map::new(),
         }
@@ -89,12 +89,12 @@ impl<'a> Words<'a> {
 
     fn labels(&mut self) {
         let labels = self.config["metadata"].as_object().into_iter().flatten();
-        let of_people = labels
+        let user_labels = labels
             .filter(|(key, _)| !key.starts_with(SERVER_PREFIX) && !key.starts_with(WEIR_PREFIX));
-        let of_people: Map<String, Value> = of_people
+        let user_labels: Map<String, Value> = user_labels
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
-        self.set("metadata", of_people);
+        self.set("metadata", user_labels);
     }
 
     fn stale_reads(&mut self) {
@@ -109,61 +109,61 @@ impl<'a> Words<'a> {
     }
 
     fn placement(&mut self) {
-        let mut words = Words::new(&self.config["placement"]);
-        words.text("cluster", "cluster");
-        words.text("tags", "tags");
-        self.set("placement", words.block);
+        let mut builder = SpecBuilder::new(&self.config["placement"]);
+        builder.text("cluster", "cluster");
+        builder.text("tags", "tags");
+        self.set("placement", builder.block);
     }
 
     fn republish(&mut self) {
-        let mut words = Words::new(&self.config["republish"]);
-        words.text("src", "source");
-        words.text("dest", "destination");
-        words.flag("headers_only", "headersOnly");
-        self.set("republish", words.block);
+        let mut builder = SpecBuilder::new(&self.config["republish"]);
+        builder.text("src", "source");
+        builder.text("dest", "destination");
+        builder.flag("headers_only", "headersOnly");
+        self.set("republish", builder.block);
     }
 }
 
 pub(super) fn stream(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.text("name", "name");
-    words.text("description", "description");
-    words.text("subjects", "subjects");
-    words.choice("retention", "retention", "limits");
-    words.choice("storage", "storage", "file");
-    words.replicas();
-    words.placement();
-    words.set("limits", limits(config));
-    words.set("discard", discard(config));
-    let window = words.positive("duplicate_window").unwrap_or_default();
-    let age = words.positive("max_age").unwrap_or(u64::MAX);
+    let mut builder = SpecBuilder::new(config);
+    builder.text("name", "name");
+    builder.text("description", "description");
+    builder.text("subjects", "subjects");
+    builder.choice("retention", "retention", "limits");
+    builder.choice("storage", "storage", "file");
+    builder.replicas();
+    builder.placement();
+    builder.set("limits", limits(config));
+    builder.set("discard", discard(config));
+    let window = builder.positive("duplicate_window").unwrap_or_default();
+    let age = builder.positive("max_age").unwrap_or(u64::MAX);
     if window != DUPLICATE_WINDOW_NS.min(age) {
-        words.nanos("duplicate_window", "duplicateWindow");
+        builder.nanos("duplicate_window", "duplicateWindow");
     }
-    words.choice("compression", "compression", "none");
-    words.choice("persist_mode", "persistMode", "default");
+    builder.choice("compression", "compression", "none");
+    builder.choice("persist_mode", "persistMode", "default");
     if config["no_ack"] == true {
-        words.set("acknowledgePublishes", false);
+        builder.set("acknowledgePublishes", false);
     }
-    words.flag("sealed", "sealed");
-    words.flag("deny_delete", "denyDelete");
-    words.flag("deny_purge", "denyPurge");
-    words.set("allow", allow(config));
-    words.nanos("subject_delete_marker_ttl", "subjectDeleteMarkerTTL");
-    words.set("subjectTransform", transform(&config["subject_transform"]));
-    words.set("mirror", source(&config["mirror"]));
+    builder.flag("sealed", "sealed");
+    builder.flag("deny_delete", "denyDelete");
+    builder.flag("deny_purge", "denyPurge");
+    builder.set("allow", allow(config));
+    builder.nanos("subject_delete_marker_ttl", "subjectDeleteMarkerTTL");
+    builder.set("subjectTransform", transform(&config["subject_transform"]));
+    builder.set("mirror", source(&config["mirror"]));
     let sources = config["sources"].as_array().into_iter().flatten();
-    words.set("sources", sources.map(source).collect::<Vec<Value>>());
-    words.republish();
-    words.stale_reads();
-    words.set("consumerLimits", consumer_limits(config));
-    words.set("rateLimits", rate_limits(config));
-    words.set(
+    builder.set("sources", sources.map(source).collect::<Vec<Value>>());
+    builder.republish();
+    builder.stale_reads();
+    builder.set("consumerLimits", consumer_limits(config));
+    builder.set("rateLimits", rate_limits(config));
+    builder.set(
         "acceptDeadLettersFrom",
         dead_letter_origins(&config["metadata"]),
     );
-    words.labels();
-    words.block
+    builder.labels();
+    builder.block
 }
 
 fn rate_limits(config: &Value) -> Map<String, Value> {
@@ -174,241 +174,241 @@ fn rate_limits(config: &Value) -> Map<String, Value> {
             .ok()
             .filter(|rate| *rate > 0)
     };
-    let mut words = Words::new(config);
-    words.set("messages", rate(MESSAGE_RATE_KEY));
-    words.set(
+    let mut builder = SpecBuilder::new(config);
+    builder.set("messages", rate(MESSAGE_RATE_KEY));
+    builder.set(
         "bytes",
         rate(BYTE_RATE_KEY).map(|rate| Quantity::from_bytes(rate).to_string()),
     );
-    words.block
+    builder.block
 }
 
 pub(super) fn kv_bucket(bucket: &str, config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.set("bucket", bucket);
-    words.text("description", "description");
-    words.set("history", words.number("max_msgs_per_subject").max(1));
-    words.bytes("max_msg_size", "maxValueSize");
-    words.bytes("max_bytes", "maxBytes");
-    words.nanos("max_age", "ttl");
-    words.nanos("subject_delete_marker_ttl", "limitMarkerTTL");
-    words.choice("storage", "storage", "file");
-    words.replicas();
-    words.placement();
-    words.choice("compression", "compression", "none");
-    words.set("mirror", bucket_source(&config["mirror"]));
+    let mut builder = SpecBuilder::new(config);
+    builder.set("bucket", bucket);
+    builder.text("description", "description");
+    builder.set("history", builder.number("max_msgs_per_subject").max(1));
+    builder.bytes("max_msg_size", "maxValueSize");
+    builder.bytes("max_bytes", "maxBytes");
+    builder.nanos("max_age", "ttl");
+    builder.nanos("subject_delete_marker_ttl", "limitMarkerTTL");
+    builder.choice("storage", "storage", "file");
+    builder.replicas();
+    builder.placement();
+    builder.choice("compression", "compression", "none");
+    builder.set("mirror", bucket_source(&config["mirror"]));
     let sources = config["sources"].as_array().into_iter().flatten();
-    words.set(
+    builder.set(
         "sources",
         sources.map(bucket_source).collect::<Vec<Value>>(),
     );
-    words.republish();
-    words.stale_reads();
-    words.labels();
-    words.block
+    builder.republish();
+    builder.stale_reads();
+    builder.labels();
+    builder.block
 }
 
 pub(super) fn object_store(bucket: &str, config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.set("bucket", bucket);
-    words.text("description", "description");
-    words.nanos("max_age", "ttl");
-    words.bytes("max_bytes", "maxBytes");
-    words.choice("storage", "storage", "file");
-    words.replicas();
-    words.placement();
-    words.choice("compression", "compression", "none");
-    words.labels();
-    words.block
+    let mut builder = SpecBuilder::new(config);
+    builder.set("bucket", bucket);
+    builder.text("description", "description");
+    builder.nanos("max_age", "ttl");
+    builder.bytes("max_bytes", "maxBytes");
+    builder.choice("storage", "storage", "file");
+    builder.replicas();
+    builder.placement();
+    builder.choice("compression", "compression", "none");
+    builder.labels();
+    builder.block
 }
 
 pub(super) fn consumer(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.set("name", config["durable_name"].clone());
-    words.text("description", "description");
+    let mut builder = SpecBuilder::new(config);
+    builder.set("name", config["durable_name"].clone());
+    builder.text("description", "description");
     let is_push = config["deliver_subject"]
         .as_str()
         .is_some_and(|subject| !subject.is_empty());
     if is_push {
-        words.set("type", "Push");
-        words.set("push", push(config));
+        builder.set("type", "Push");
+        builder.set("push", push(config));
     } else {
-        words.set("pull", pull(config));
+        builder.set("pull", pull(config));
     }
     match config["filter_subject"]
         .as_str()
         .filter(|subject| !subject.is_empty())
     {
-        Some(subject) => words.set("filterSubjects", json!([subject])),
-        None => words.text("filter_subjects", "filterSubjects"),
+        Some(subject) => builder.set("filterSubjects", json!([subject])),
+        None => builder.text("filter_subjects", "filterSubjects"),
     }
-    words.set("deliver", deliver(config));
-    words.set("ack", ack(config));
+    builder.set("deliver", deliver(config));
+    builder.set("ack", ack(config));
     if let Some(stream) = config["metadata"][DEAD_LETTER_STREAM_KEY].as_str() {
-        words.set("deadLetter", json!({ "stream": stream }));
+        builder.set("deadLetter", json!({ "stream": stream }));
     }
     let scheduling = Scheduling::from_metadata(&config["metadata"]);
-    words.set("scheduling", json!(scheduling.ok()));
-    words.choice("replay_policy", "replayPolicy", "instant");
-    words.flag("headers_only", "headersOnly");
+    builder.set("scheduling", json!(scheduling.ok()));
+    builder.choice("replay_policy", "replayPolicy", "instant");
+    builder.flag("headers_only", "headersOnly");
     let sample = config["sample_freq"].as_str().unwrap_or_default();
-    words.set(
+    builder.set(
         "sampleFrequency",
         sample.trim_end_matches('%').parse::<u8>().ok(),
     );
-    words.nanos("inactive_threshold", "inactiveThreshold");
-    words.count("num_replicas", "replicas");
-    words.flag("mem_storage", "memoryStorage");
-    words.text("pause_until", "pauseUntil");
-    words.set("priority", priority(config));
-    words.labels();
-    words.block
+    builder.nanos("inactive_threshold", "inactiveThreshold");
+    builder.count("num_replicas", "replicas");
+    builder.flag("mem_storage", "memoryStorage");
+    builder.text("pause_until", "pauseUntil");
+    builder.set("priority", priority(config));
+    builder.labels();
+    builder.block
 }
 
 fn limits(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.count("max_consumers", "maxConsumers");
-    words.count("max_msgs", "maxMessages");
-    words.bytes("max_bytes", "maxBytes");
-    words.nanos("max_age", "maxAge");
-    words.bytes("max_msg_size", "maxMessageSize");
-    words.count("max_msgs_per_subject", "maxMessagesPerSubject");
-    words.block
+    let mut builder = SpecBuilder::new(config);
+    builder.count("max_consumers", "maxConsumers");
+    builder.count("max_msgs", "maxMessages");
+    builder.bytes("max_bytes", "maxBytes");
+    builder.nanos("max_age", "maxAge");
+    builder.bytes("max_msg_size", "maxMessageSize");
+    builder.count("max_msgs_per_subject", "maxMessagesPerSubject");
+    builder.block
 }
 
 fn discard(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.choice("discard", "policy", "old");
-    words.flag("discard_new_per_subject", "perSubject");
-    words.block
+    let mut builder = SpecBuilder::new(config);
+    builder.choice("discard", "policy", "old");
+    builder.flag("discard_new_per_subject", "perSubject");
+    builder.block
 }
 
 fn allow(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.flag("allow_direct", "direct");
-    words.flag("mirror_direct", "mirrorDirect");
-    words.flag("allow_rollup_hdrs", "rollup");
-    words.flag("allow_msg_ttl", "messageTTL");
-    words.flag("allow_msg_counter", "counters");
-    words.flag("allow_atomic", "atomicPublish");
-    words.flag("allow_batched", "batchPublish");
-    words.flag("allow_msg_schedules", "schedules");
-    words.block
+    let mut builder = SpecBuilder::new(config);
+    builder.flag("allow_direct", "direct");
+    builder.flag("mirror_direct", "mirrorDirect");
+    builder.flag("allow_rollup_hdrs", "rollup");
+    builder.flag("allow_msg_ttl", "messageTTL");
+    builder.flag("allow_msg_counter", "counters");
+    builder.flag("allow_atomic", "atomicPublish");
+    builder.flag("allow_batched", "batchPublish");
+    builder.flag("allow_msg_schedules", "schedules");
+    builder.block
 }
 
 fn consumer_limits(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(&config["consumer_limits"]);
-    words.nanos("inactive_threshold", "inactiveThreshold");
-    words.count("max_ack_pending", "maxAckPending");
-    words.block
+    let mut builder = SpecBuilder::new(&config["consumer_limits"]);
+    builder.nanos("inactive_threshold", "inactiveThreshold");
+    builder.count("max_ack_pending", "maxAckPending");
+    builder.block
 }
 
 fn transform(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.text("src", "source");
-    words.text("dest", "destination");
-    words.block
+    let mut builder = SpecBuilder::new(config);
+    builder.text("src", "source");
+    builder.text("dest", "destination");
+    builder.block
 }
 
 fn source(config: &Value) -> Value {
-    let mut words = Words::new(config);
-    words.text("name", "name");
-    words.count("opt_start_seq", "startSequence");
-    words.text("opt_start_time", "startTime");
-    words.text("filter_subject", "filterSubject");
+    let mut builder = SpecBuilder::new(config);
+    builder.text("name", "name");
+    builder.count("opt_start_seq", "startSequence");
+    builder.text("opt_start_time", "startTime");
+    builder.text("filter_subject", "filterSubject");
     let transforms = config["subject_transforms"]
         .as_array()
         .into_iter()
         .flatten();
     let transforms: Vec<Value> = transforms.map(|found| transform(found).into()).collect();
-    words.set("subjectTransforms", transforms);
-    words.set("external", external(&config["external"]));
-    words.set("consumer", source_consumer(&config["consumer"]));
-    words.block.into()
+    builder.set("subjectTransforms", transforms);
+    builder.set("external", external(&config["external"]));
+    builder.set("consumer", source_consumer(&config["consumer"]));
+    builder.block.into()
 }
 
 fn source_consumer(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.text("name", "name");
-    words.text("deliver_subject", "deliverSubject");
-    words.block
+    let mut builder = SpecBuilder::new(config);
+    builder.text("name", "name");
+    builder.text("deliver_subject", "deliverSubject");
+    builder.block
 }
 
 fn bucket_source(config: &Value) -> Value {
-    let mut words = Words::new(config);
+    let mut builder = SpecBuilder::new(config);
     let name = config["name"].as_str().unwrap_or_default();
-    words.set("bucket", name.strip_prefix("KV_").unwrap_or(name));
-    words.set("external", external(&config["external"]));
-    words.block.into()
+    builder.set("bucket", name.strip_prefix("KV_").unwrap_or(name));
+    builder.set("external", external(&config["external"]));
+    builder.block.into()
 }
 
 fn external(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.text("api", "apiPrefix");
-    words.text("deliver", "deliverPrefix");
-    words.block
+    let mut builder = SpecBuilder::new(config);
+    builder.text("api", "apiPrefix");
+    builder.text("deliver", "deliverPrefix");
+    builder.block
 }
 
 fn push(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.text("deliver_subject", "subject");
-    words.text("deliver_group", "group");
-    words.flag("flow_control", "flowControl");
-    words.nanos("idle_heartbeat", "heartbeat");
-    words.count("rate_limit_bps", "rateLimit");
-    words.block
+    let mut builder = SpecBuilder::new(config);
+    builder.text("deliver_subject", "subject");
+    builder.text("deliver_group", "group");
+    builder.flag("flow_control", "flowControl");
+    builder.nanos("idle_heartbeat", "heartbeat");
+    builder.count("rate_limit_bps", "rateLimit");
+    builder.block
 }
 
 fn pull(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    if words.number("max_waiting") != MAX_WAITING {
-        words.count("max_waiting", "maxWaiting");
+    let mut builder = SpecBuilder::new(config);
+    if builder.number("max_waiting") != MAX_WAITING {
+        builder.count("max_waiting", "maxWaiting");
     }
-    words.count("max_batch", "maxBatch");
-    words.nanos("max_expires", "maxExpires");
-    words.bytes("max_bytes", "maxBytes");
-    words.block
+    builder.count("max_batch", "maxBatch");
+    builder.nanos("max_expires", "maxExpires");
+    builder.bytes("max_bytes", "maxBytes");
+    builder.block
 }
 
 fn deliver(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.choice("deliver_policy", "policy", "all");
-    words.count("opt_start_seq", "startSequence");
-    words.text("opt_start_time", "startTime");
-    words.block
+    let mut builder = SpecBuilder::new(config);
+    builder.choice("deliver_policy", "policy", "all");
+    builder.count("opt_start_seq", "startSequence");
+    builder.text("opt_start_time", "startTime");
+    builder.block
 }
 
 fn ack(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
-    words.choice("ack_policy", "policy", "explicit");
+    let mut builder = SpecBuilder::new(config);
+    builder.choice("ack_policy", "policy", "explicit");
     if config["ack_policy"] == "none" {
-        return words.block;
+        return builder.block;
     }
     let steps = config["backoff"].as_array().into_iter().flatten();
     let steps = steps
         .filter_map(Value::as_u64)
         .map(|step| Duration::from_nanos(step).to_string());
     let steps: Vec<String> = steps.collect();
-    if steps.is_empty() && words.positive("ack_wait") != Some(ACK_WAIT_NS) {
-        words.nanos("ack_wait", "wait");
+    if steps.is_empty() && builder.positive("ack_wait") != Some(ACK_WAIT_NS) {
+        builder.nanos("ack_wait", "wait");
     }
-    words.set("backoff", steps);
-    words.count("max_ack_pending", "maxPending");
-    words.count("max_deliver", "maxDeliver");
-    words.block
+    builder.set("backoff", steps);
+    builder.count("max_ack_pending", "maxPending");
+    builder.count("max_deliver", "maxDeliver");
+    builder.block
 }
 
 fn priority(config: &Value) -> Map<String, Value> {
-    let mut words = Words::new(config);
+    let mut builder = SpecBuilder::new(config);
     if matches!(config["priority_policy"].as_str(), None | Some("" | "none")) {
-        return words.block;
+        return builder.block;
     }
-    words.choice("priority_policy", "policy", "none");
-    words.text("priority_groups", "groups");
+    builder.choice("priority_policy", "policy", "none");
+    builder.text("priority_groups", "groups");
     if config["priority_policy"] == "pinned_client" {
-        words.nanos("priority_timeout", "pinnedTTL");
+        builder.nanos("priority_timeout", "pinnedTTL");
     }
-    words.block
+    builder.block
 }
 
 /// `by_start_time` as resources write it.

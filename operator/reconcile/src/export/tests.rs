@@ -27,13 +27,13 @@ impl Broker for Lists {
             let page: Vec<Value> = infos.skip(offset).take(2).collect();
             json!({ "total": all.len(), field: page })
         };
-        let answer = match subject.trim_start_matches("$JS.API.") {
+        let response = match subject.trim_start_matches("$JS.API.") {
             "STREAM.LIST" => page("streams", &self.streams),
             "CONSUMER.LIST.ORDERS" => page("consumers", &self.consumers),
             request if request.starts_with("CONSUMER.LIST") => page("consumers", &[]),
             _ => json!({ "config": self.streams[0] }),
         };
-        ready(Ok(answer.to_string().into_bytes())).boxed()
+        ready(Ok(response.to_string().into_bytes())).boxed()
     }
 
     fn gather<'a>(
@@ -43,8 +43,8 @@ impl Broker for Lists {
         payload: Vec<u8>,
     ) -> BoxFuture<'a, Result<Vec<Vec<u8>>, RequestError>> {
         async move {
-            let answer = self.request(caller, subject, payload, StdDuration::ZERO);
-            answer.await.map(|answer| vec![answer])
+            let response = self.request(caller, subject, payload, StdDuration::ZERO);
+            response.await.map(|response| vec![response])
         }
         .boxed()
     }
@@ -167,7 +167,7 @@ fn streams_and_consumers_come_back_as_they_are() {
 }
 
 #[test]
-fn buckets_are_told_from_streams_that_are_only_called_so() {
+fn a_stream_that_is_only_named_like_a_bucket_stays_a_stream() {
     let store = plain(
         "OBJ_files",
         json!({
@@ -204,7 +204,7 @@ fn names_fit_and_differ() {
 }
 
 #[test]
-fn what_a_resource_can_not_say_is_told() {
+fn fields_that_a_resource_cannot_express_are_reported() {
     let odd = plain(
         "odd",
         json!({"placement": {"cluster": "c", "preferred": "server"}}),

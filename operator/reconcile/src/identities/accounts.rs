@@ -60,8 +60,8 @@ enum Imports {
 }
 
 /// Makes the servers hold the claims of an account.
-pub(crate) async fn reconcile(registry: Registry<'_>, wanted: &ValidatedAccount) -> Reconciled {
-    match try_reconcile(registry, wanted).await {
+pub(crate) async fn reconcile(registry: Registry<'_>, desired: &ValidatedAccount) -> Reconciled {
+    match try_reconcile(registry, desired).await {
         Ok(reconciled) => reconciled,
         Err(error) => Reconciled::not_begun(error.verdict()),
     }
@@ -69,22 +69,22 @@ pub(crate) async fn reconcile(registry: Registry<'_>, wanted: &ValidatedAccount)
 
 async fn try_reconcile(
     registry: Registry<'_>,
-    wanted: &ValidatedAccount,
+    desired: &ValidatedAccount,
 ) -> Result<Reconciled, Error> {
-    let id = &wanted.place.id;
+    let id = &desired.place.id;
     let quota = registry.resources.quota(&id.namespace);
     let _quota_lock = match quota {
         Some(_) => Some(registry.ledgers.lock(&id.namespace).await),
         None => None,
     };
-    let Some(key) = key_for(registry, wanted).await? else {
+    let Some(key) = key_for(registry, desired).await? else {
         let message = "not found on the server, and managementPolicy Observe does not create it";
         let verdict = Verdict::stalled(Reason::NotFound, &message);
         return Ok(Reconciled::not_begun(verdict));
     };
     let mut open = registry.open_ledger(&key.public_key()).await?;
     open.ledger.set_account(id);
-    let imports = match imports(registry, wanted).await? {
+    let imports = match imports(registry, desired).await? {
         Imports::Known(imports) => imports,
         Imports::Awaiting(exporter) => {
             let message = format!("cannot import from {exporter}: it has no key yet");
@@ -93,14 +93,14 @@ async fn try_reconcile(
         }
     };
     let earlier = Earlier {
-        kept: kept_claims(registry, &wanted.place.id).await?,
+        kept: kept_claims(registry, &desired.place.id).await?,
         served: registry.lookup(&key.public_key()).await?,
     };
-    let may_change = wanted.may_change(earlier.served.is_some());
-    let ring = ring(registry, wanted, &earlier, may_change).await?;
+    let may_change = desired.may_change(earlier.served.is_some());
+    let ring = ring(registry, desired, &earlier, may_change).await?;
     let mut claims = AccountClaims::new(&open.key);
-    claims.name.clone_from(&wanted.display_name);
-    claims.body = wanted.claims.clone();
+    claims.name.clone_from(&desired.display_name);
+    claims.body = desired.claims.clone();
     registry.name_resource(&mut claims, id);
     let served = earlier.served.as_ref();
     claims.body.limits.management_user = match served {
@@ -132,21 +132,23 @@ async fn try_reconcile(
     open.ledger.passwords.write(&mut claims);
     claims.body.signing_keys = ring.claims();
     let mut without_key = None;
-    if let Some(said) = &wanted.authorization {
-        let resolved = authorization::resolve(registry, wanted, said, &key).await?;
+    if let Some(settings) = &desired.authorization {
+        let resolved = authorization::resolve(registry, desired, settings, &key).await?;
         claims.body.authorization = resolved.claims;
         without_key = resolved.without_key;
     }
-    let (verdict, diff) = publish(registry, wanted, &claims, &earlier, may_change).await?;
+    let (verdict, diff) = publish(registry, desired, &claims, &earlier, may_change).await?;
     let known_to_servers = match may_change {
         true => Some(&claims),
         false => earlier.served.as_ref(),
     };
     let signer = ring.signer(known_to_servers);
     Ok(Reconciled {
-        verdict: refusal.unwrap_or_else(|| match judged_by_authorization(verdict, without_key) {
-            verdict @ (Verdict::Synced | Verdict::Changed(_)) => unexported.unwrap_or(verdict),
-            verdict => verdict,
+        verdict: refusal.unwrap_or_else(|| {
+            match require_authorization_keys(verdict, without_key) {
+                verdict @ (Verdict::Synced | Verdict::Changed(_)) => unexported.unwrap_or(verdict),
+                verdict => verdict,
+            }
         }),
         limits: known_to_servers.map(|claims| claims.body.limits.clone()),
         diff,
@@ -222,13 +224,13 @@ async fn apply_quota(
 /// The keys that sign the account's users, renewed if it is their time.
 async fn ring(
     registry: Registry<'_>,
-    wanted: &ValidatedAccount,
+    desired: &ValidatedAccount,
     earlier: &Earlier,
     may_change: bool,
 ) -> Result<Ring, RootsError> {
-    let id = &wanted.place.id;
+    let id = &desired.place.id;
     match may_change {
-        true => signing::keep(registry, id, wanted.signing, earlier.served.as_ref()).await,
+        true => signing::keep(registry, id, desired.signing, earlier.served.as_ref()).await,
         false => signing::load(registry, id).await,
     }
 }
@@ -236,7 +238,7 @@ async fn ring(
 /// Brings claims to the servers, if these have others and that is allowed; and what the difference was.
 async fn publish(
     registry: Registry<'_>,
-    wanted: &ValidatedAccount,
+    desired: &ValidatedAccount,
     claims: &AccountClaims,
     earlier: &Earlier,
     may_change: bool,
@@ -248,27 +250,27 @@ async fn publish(
     if diff.is_empty() && served.is_some_and(is_trusted) {
         // The copy beside the seed carries revocations along when the account is restored on other brokers.
         if kept.is_some_and(|kept| kept.body.revocations != claims.body.revocations) {
-            keep_token(registry, &wanted.place.id, registry.sign(claims, None)?).await?;
+            keep_token(registry, &desired.place.id, registry.sign(claims, None)?).await?;
         }
         return Ok((Verdict::Synced, diff));
     }
     if !may_change {
-        let policy = crate::plan::Blocked::Policy(wanted.policies.management);
+        let policy = crate::plan::Blocked::Policy(desired.policies.management);
         return Ok((Verdict::of_blocked(policy), diff));
     }
     let token = registry.sign(claims, served)?;
     registry.push(token.clone()).await?;
-    keep_token(registry, &wanted.place.id, token).await?;
-    let is_same_wish = kept.is_some_and(|kept| hash(kept) == hash(claims));
+    keep_token(registry, &desired.place.id, token).await?;
+    let is_same_spec = kept.is_some_and(|kept| hash(kept) == hash(claims));
     Ok(match served {
-        Some(_) if is_same_wish => (Verdict::Changed(Action::Corrected), diff),
+        Some(_) if is_same_spec => (Verdict::Changed(Action::Corrected), diff),
         Some(_) => (Verdict::Changed(Action::Updated), diff),
         None => (Verdict::Changed(Action::Created), Vec::new()),
     })
 }
 
 /// Claims that are on the servers are not all that was wanted while somebody whom they should name has no key.
-fn judged_by_authorization(verdict: Verdict, without_key: Option<ResourceId>) -> Verdict {
+fn require_authorization_keys(verdict: Verdict, without_key: Option<ResourceId>) -> Verdict {
     match (without_key, verdict) {
         (Some(id), Verdict::Synced | Verdict::Changed(_)) => {
             let message = format!("{id}, referenced in authorization, has no key yet");
@@ -278,9 +280,12 @@ fn judged_by_authorization(verdict: Verdict, without_key: Option<ResourceId>) ->
     }
 }
 
-async fn imports(registry: Registry<'_>, wanted: &ValidatedAccount) -> Result<Imports, RootsError> {
+async fn imports(
+    registry: Registry<'_>,
+    desired: &ValidatedAccount,
+) -> Result<Imports, RootsError> {
     let mut imports = Vec::new();
-    for (import, exporter) in &wanted.imports {
+    for (import, exporter) in &desired.imports {
         let account = match exporter {
             Exporter::Key(key) => key.clone(),
             Exporter::Account(place) => match public_key(registry, place).await? {
@@ -299,19 +304,19 @@ async fn imports(registry: Registry<'_>, wanted: &ValidatedAccount) -> Result<Im
 /// Does to the servers what the deletion of an account asks for.
 pub(crate) async fn delete(
     registry: Registry<'_>,
-    wanted: &ValidatedAccount,
+    desired: &ValidatedAccount,
     approval: &Approval,
 ) -> Verdict {
-    if !wanted.policies.deletes() {
+    if !desired.policies.deletes() {
         return Verdict::Gone(None);
     }
-    if let Some(heir) = heir(registry, &wanted.place) {
+    if let Some(heir) = heir(registry, &desired.place) {
         return Verdict::Skipped(format!(
             "{heir} has the same key, and takes the account over"
         ));
     }
-    let outcome = match retained::delete_streams(registry, &wanted.place, approval).await {
-        Ok(None) => try_delete(registry, wanted).await.map(Verdict::Gone),
+    let outcome = match retained::delete_streams(registry, &desired.place, approval).await {
+        Ok(None) => try_delete(registry, desired).await.map(Verdict::Gone),
         Ok(Some(held)) => Ok(held),
         Err(error) => Err(error),
     };
@@ -337,14 +342,14 @@ fn heir(registry: Registry<'_>, place: &AccountPlace) -> Option<ResourceId> {
 
 async fn try_delete(
     registry: Registry<'_>,
-    wanted: &ValidatedAccount,
+    desired: &ValidatedAccount,
 ) -> Result<Option<Action>, Error> {
-    let key = load(registry.store, &wanted.place.key).await?;
+    let key = load(registry.store, &desired.place.key).await?;
     // It can be deleted without its seed, and must not take another one along whose seed is in its place.
-    let known = wanted.place.public_key.clone();
+    let known = desired.place.public_key.clone();
     let account = match known.or_else(|| key.as_ref().map(KeyPair::public_key)) {
         Some(account) => account,
-        None => match registry.former_key(&wanted.place.id).await? {
+        None => match registry.former_key(&desired.place.id).await? {
             Some(account) => account,
             None => return Ok(None),
         },
@@ -379,11 +384,11 @@ async fn try_delete(
     }
     // The token goes first: a seed without a token is found again, the reverse is not.
     let mut entries = vec![
-        token_entry(&wanted.place.id),
-        signing::entry(&wanted.place.id),
+        token_entry(&desired.place.id),
+        signing::entry(&desired.place.id),
     ];
-    if !matches!(wanted.place.key, Entry::Given { .. }) {
-        entries.push(wanted.place.key.clone());
+    if !matches!(desired.place.key, Entry::Given { .. }) {
+        entries.push(desired.place.key.clone());
     }
     for entry in entries {
         registry
@@ -460,21 +465,21 @@ pub(crate) async fn user_signer(
 /// The key of an account, which is made if it never had one.
 async fn key_for(
     registry: Registry<'_>,
-    wanted: &ValidatedAccount,
+    desired: &ValidatedAccount,
 ) -> Result<Option<KeyPair>, Error> {
-    let found = key(registry, &wanted.place).await?;
-    if found.is_some() || !wanted.may_change(false) {
+    let found = key(registry, &desired.place).await?;
+    if found.is_some() || !desired.may_change(false) {
         return Ok(found);
     }
-    if let Some(public_key) = registry.former_key(&wanted.place.id).await? {
-        let place = registry.store.place(&wanted.place.key);
+    if let Some(public_key) = registry.former_key(&desired.place.id).await? {
+        let place = registry.store.place(&desired.place.key);
         return Err(RootsError::Lost { place, public_key }.into());
     }
-    if wanted.signing.is_some() {
+    if desired.signing.is_some() {
         // Before there is a key of its own, so that this one never signs a user.
-        signing::keep(registry, &wanted.place.id, wanted.signing, None).await?;
+        signing::keep(registry, &desired.place.id, desired.signing, None).await?;
     }
-    let seed = &wanted.place.key;
+    let seed = &desired.place.key;
     let key = load_or_make(registry.store, registry.environment, seed, Kind::Account).await?;
     Ok(Some(key))
 }

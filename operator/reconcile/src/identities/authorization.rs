@@ -21,7 +21,7 @@ pub(super) struct Resolved {
 pub(super) async fn resolve(
     registry: Registry<'_>,
     account: &ValidatedAccount,
-    said: &Authorization,
+    settings: &Authorization,
     key: &KeyPair,
 ) -> Result<Resolved, RootsError> {
     let named = |kind, name: &String| ResourceId {
@@ -31,7 +31,7 @@ pub(super) async fn resolve(
     };
     let mut without_key = None;
     let mut auth_users = vec![own_user(key).public_key()];
-    for name in &said.auth_users {
+    for name in &settings.auth_users {
         if nkey::Kind::User.is_public_key(name) {
             auth_users.push(name.clone());
             continue;
@@ -47,7 +47,7 @@ pub(super) async fn resolve(
         }
     }
     let mut allowed_accounts = Vec::new();
-    for name in &said.allowed_accounts {
+    for name in &settings.allowed_accounts {
         if name == ANY_ACCOUNT || nkey::Kind::Account.is_public_key(name) {
             allowed_accounts.push(name.clone());
             continue;
@@ -62,7 +62,7 @@ pub(super) async fn resolve(
         claims: ExternalAuthorization {
             auth_users,
             allowed_accounts,
-            xkey: said.xkey.clone().unwrap_or_default(),
+            xkey: settings.xkey.clone().unwrap_or_default(),
         },
         without_key,
     })

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 /// Field by field, in the names of claims.
 pub(super) fn differences(
-    wanted: &AccountClaims,
+    desired: &AccountClaims,
     served: Option<&AccountClaims>,
 ) -> Vec<FieldDiff> {
     let content = |claims: Option<&AccountClaims>| {
@@ -22,17 +22,17 @@ pub(super) fn differences(
         }
         fields
     };
-    let (wanted, served) = (content(Some(wanted)), content(served));
-    let names = wanted
+    let (desired, served) = (content(Some(desired)), content(served));
+    let names = desired
         .keys()
-        .chain(served.keys().filter(|name| !wanted.contains_key(*name)));
+        .chain(served.keys().filter(|name| !desired.contains_key(*name)));
     let shown = |value: Option<&String>| value.cloned().unwrap_or_else(|| "none".to_owned());
     names
-        .filter(|name| wanted.get(*name) != served.get(*name))
+        .filter(|name| desired.get(*name) != served.get(*name))
         .map(|name| FieldDiff {
             field: format!("claims.{name}"),
             observed: shown(served.get(name)),
-            desired: shown(wanted.get(name)),
+            desired: shown(desired.get(name)),
         })
         .collect()
 }

@@ -27,7 +27,7 @@ pub(crate) async fn deletion_login(
     place: &AccountPlace,
 ) -> Result<Option<DeletionLogin>, Error> {
     let seed = match load(registry.store, &place.key).await {
-        Err(RootsError::Damaged { .. } | RootsError::NotGiven { .. }) => None,
+        Err(RootsError::Corrupt { .. } | RootsError::NotGiven { .. }) => None,
         seed => seed?,
     };
     // The seed under the name of a deleted Account may never have been on these brokers.

@@ -17,7 +17,7 @@ const RESOURCE: &str = "weir-resource:";
 
 /// The tags of accounts that were looked up, by public key. As large as the number of accounts.
 #[derive(Default)]
-pub(crate) struct Looked(tokio::sync::Mutex<BTreeMap<String, Option<String>>>);
+pub(crate) struct AccountTagCache(tokio::sync::Mutex<BTreeMap<String, Option<String>>>);
 
 impl Registry<'_> {
     /// Says in claims for which resource they are signed.
@@ -27,19 +27,19 @@ impl Registry<'_> {
 
     /// The public key by which servers know the account of a resource.
     pub(super) async fn former_key(&self, id: &ResourceId) -> Result<Option<String>, RequestError> {
-        let mut looked = self.looked.0.lock().await;
+        let mut account_tags = self.account_tags.0.lock().await;
         let known = self.list().await?;
-        looked.retain(|account, _| known.contains(account.as_str()));
+        account_tags.retain(|account, _| known.contains(account.as_str()));
         for account in &known {
-            if !looked.contains_key(account) {
+            if !account_tags.contains_key(account) {
                 let claims = self.lookup(account).await?;
                 let tag = claims.and_then(|claims| tag_of(&claims));
-                looked.insert(account.to_owned(), tag);
+                account_tags.insert(account.to_owned(), tag);
             }
         }
-        let wanted = Some(self.tag(id));
-        let mut looked = looked.iter();
-        let found = looked.find(|(_, tag)| **tag == wanted);
+        let desired = Some(self.tag(id));
+        let mut account_tags = account_tags.iter();
+        let found = account_tags.find(|(_, tag)| **tag == desired);
         Ok(found.map(|(account, _)| account.clone()))
     }
 

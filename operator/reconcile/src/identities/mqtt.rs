@@ -28,21 +28,22 @@ struct Counts {
 /// Checks the limits that an account was granted. A new stream would have `replicas`.
 pub(crate) async fn check(
     registry: Registry<'_>,
-    wanted: &ValidatedAccount,
+    desired: &ValidatedAccount,
     limits: &OperatorLimits,
     replicas: u16,
 ) -> Result<(), MqttUnavailable> {
     let mut found = Found::default();
     if has_jetstream(limits)
-        && let Ok(Some(key)) = accounts::key(registry, &wanted.place).await
+        && let Ok(Some(key)) = accounts::key(registry, &desired.place).await
     {
         let caller = Caller::Account(Box::new(key));
-        let ask = async |subject: &str| call(registry.broker, &caller, subject, &Value::Null).await;
-        let stream = ask(&format!("$JS.API.STREAM.INFO.{MQTT_STREAM}")).await;
+        let request =
+            async |subject: &str| call(registry.broker, &caller, subject, &Value::Null).await;
+        let stream = request(&format!("$JS.API.STREAM.INFO.{MQTT_STREAM}")).await;
         found.replicas = stream
             .ok()
             .and_then(|info| info["config"]["num_replicas"].as_u64());
-        found.info = ask("$JS.API.INFO").await.ok().and_then(|info| {
+        found.info = request("$JS.API.INFO").await.ok().and_then(|info| {
             let used = match limits.tiered_limits.is_empty() {
                 true => &info,
                 false => &info["tiers"][tier_name(found, replicas)],
@@ -53,7 +54,7 @@ pub(crate) async fn check(
             })
         });
     }
-    judge(limits, replicas, found)
+    check_limits(limits, replicas, found)
 }
 
 fn has_jetstream(limits: &OperatorLimits) -> bool {
@@ -64,7 +65,11 @@ fn tier_name(found: Found, replicas: u16) -> String {
     format!("R{}", found.replicas.unwrap_or(replicas.into()))
 }
 
-fn judge(limits: &OperatorLimits, replicas: u16, found: Found) -> Result<(), MqttUnavailable> {
+fn check_limits(
+    limits: &OperatorLimits,
+    replicas: u16,
+    found: Found,
+) -> Result<(), MqttUnavailable> {
     let refuse = |reason, problem: &str| {
         let message = format!("MQTT needs the stream {MQTT_STREAM}, but {problem}");
         Err(MqttUnavailable { reason, message })
@@ -130,8 +135,8 @@ mod tests {
                 streams: 2,
                 storage: 50,
             });
-            let judged = judge(&limits, 3, Found { replicas, info });
-            judged
+            let checked = check_limits(&limits, 3, Found { replicas, info });
+            checked
                 .err()
                 .map_or("", |unavailable| unavailable.reason.as_str())
         };

@@ -68,7 +68,7 @@ impl PasswordList {
     }
 
     /// Whether a token's entry fits. `earlier` are the keys that its User already has.
-    pub(super) fn has_room(
+    pub(super) fn has_capacity(
         &self,
         token: &UserClaims,
         selector: Option<&Selector>,
@@ -156,11 +156,11 @@ mod tests {
         for number in 0..count {
             list.insert(&token(number), None);
         }
-        assert!(!list.has_room(&token(count), None, &[]));
-        assert!(list.has_room(&token(count), None, &[&token(0).subject]));
+        assert!(!list.has_capacity(&token(count), None, &[]));
+        assert!(list.has_capacity(&token(count), None, &[&token(0).subject]));
         let mut revocations = RevocationList::default();
         revocations.revoke(&token(0).subject, 0, None);
         list.prune(&revocations, 0);
-        assert!(list.has_room(&token(count), None, &[]));
+        assert!(list.has_capacity(&token(count), None, &[]));
     }
 }

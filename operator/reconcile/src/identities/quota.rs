@@ -94,15 +94,15 @@ pub(super) fn available(quota: &NamespaceQuota, shares: &[Share], key: &str) -> 
 
 /// Explains which limits do not fit, if any.
 pub(super) fn excess(limits: &OperatorLimits, available: Amounts) -> Option<String> {
-    let wanted = charge(limits);
-    let over = (0..RESOURCES.len()).filter(|at| wanted[*at] > available[*at]);
+    let desired = charge(limits);
+    let over = (0..RESOURCES.len()).filter(|at| desired[*at] > available[*at]);
     let over = over.map(|at| {
-        let [wanted, available] = [wanted[at], available[at]].map(|amount| match (amount, at) {
+        let [desired, available] = [desired[at], available[at]].map(|amount| match (amount, at) {
             (UNLIMITED, _) => "unlimited".to_owned(),
             (_, FILE | MEMORY) => Quantity::from_bytes(amount).to_string(),
             _ => amount.to_string(),
         });
-        format!("{} is {wanted} and capped at {available}", RESOURCES[at])
+        format!("{} is {desired} and capped at {available}", RESOURCES[at])
     });
     let over = over.collect::<Vec<_>>().join(", ");
     (!over.is_empty()).then(|| format!(

@@ -12,8 +12,8 @@ impl Registry<'_> {
     /// Public keys of the accounts on the brokers, without the system account.
     pub(super) async fn list(&self) -> Result<BTreeSet<String>, RequestError> {
         let (system, nothing) = (self.roots.system_caller(), serde_json::Value::Null);
-        let answer = call(self.broker, &system, "$SYS.REQ.CLAIMS.LIST", &nothing).await?;
-        let keys = answer["data"].as_array().into_iter().flatten();
+        let response = call(self.broker, &system, "$SYS.REQ.CLAIMS.LIST", &nothing).await?;
+        let keys = response["data"].as_array().into_iter().flatten();
         let keys = keys.filter_map(|key| key.as_str().map(str::to_owned));
         let system = system.id();
         Ok(keys.filter(|key| *key != system).collect())
@@ -35,8 +35,8 @@ impl Registry<'_> {
     /// An account's claims on every broker that answers and has any, the newest last.
     pub(super) async fn lookup_all(&self, key: &str) -> Result<Vec<AccountClaims>, RequestError> {
         let (system, subject) = (self.roots.system_caller(), lookup_subject(key));
-        let answers = self.broker.gather(&system, &subject, Vec::new()).await?;
-        let mut all: Vec<_> = answers.iter().filter_map(|token| decode(token)).collect();
+        let responses = self.broker.gather(&system, &subject, Vec::new()).await?;
+        let mut all: Vec<_> = responses.iter().filter_map(|token| decode(token)).collect();
         all.sort_by_key(|claims| claims.issued_at_s);
         Ok(all)
     }

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_tells_of_the_longest_one_before_it() {
+    fn a_token_records_the_latest_expiry_of_its_key() {
         let last = |expires_at_s, earlier_s| {
             let mut claims = UserClaims::new("U");
             claims.expires_at_s = expires_at_s;

@@ -82,13 +82,13 @@ pub(super) fn restrict(
 ) {
     let token = live_token(ledger, id, stored);
     let limits = user_limits(&user.spec);
-    let wanted = fingerprint(&limits);
+    let desired = fingerprint(&limits);
     let held = token.map(|token| fingerprint(&token.body.limits));
     let mut is_narrowed = token.is_some_and(|token| !includes(&limits, &token.body.limits));
     for grant in &mut ledger.holder(id).grants {
         // Without the token, nothing shows that a change only widens.
-        is_narrowed |= grant.permissions != wanted && Some(&grant.permissions) != held.as_ref();
-        grant.permissions.clone_from(&wanted);
+        is_narrowed |= grant.permissions != desired && Some(&grant.permissions) != held.as_ref();
+        grant.permissions.clone_from(&desired);
     }
     let needs_proof = |token: &UserClaims| {
         token.body.limits.bearer_token && user.spec.auth_method != AuthMethod::Bearer

@@ -13,7 +13,7 @@ use identity::nkey::{KeyPair, Kind};
 use super::Registry;
 use crate::bootstrap::RootsError;
 use crate::keys::{Entry, Secret};
-use crate::validate::{Signing, Turns};
+use crate::validate::{Rotation, Signing};
 
 /// Keys of one account, the oldest first.
 #[derive(Clone, Debug, Default)]
@@ -25,7 +25,7 @@ pub(crate) struct Ring {
 struct Signer {
     key: KeyPair,
     /// Seconds since 1970.
-    made_s: i64,
+    created_s: i64,
 }
 
 impl Ring {
@@ -34,7 +34,9 @@ impl Ring {
     pub(crate) fn of<const N: usize>(keys: [(KeyPair, i64); N]) -> Ring {
         let keys = keys.into_iter();
         Ring {
-            keys: keys.map(|(key, made_s)| Signer { key, made_s }).collect(),
+            keys: keys
+                .map(|(key, created_s)| Signer { key, created_s })
+                .collect(),
         }
     }
 
@@ -62,31 +64,32 @@ impl Ring {
 
     /// Makes a key if the last one has signed for long enough, and drops those whose time is over: not
     /// before the servers have heard of their successor. Whether anything changed.
-    fn turn(
+    fn rotate(
         &mut self,
-        turns: Option<Turns>,
+        rotation: Option<Rotation>,
         served: Option<&AccountClaims>,
         now_s: i64,
         make: impl FnOnce() -> KeyPair,
     ) -> bool {
         let before = self.keys.len();
-        let overlap_s = turns.map(|turns| turns.overlap_s);
+        let overlap_s = rotation.map(|rotation| rotation.overlap_s);
         let retired = self.keys.windows(2).take_while(|pair| {
             let [_, successor] = pair else { return false };
-            let is_over = overlap_s.is_some_and(|overlap_s| now_s >= successor.made_s + overlap_s);
+            let is_over =
+                overlap_s.is_some_and(|overlap_s| now_s >= successor.created_s + overlap_s);
             is_over && names(served, &successor.key)
         });
         let retired = retired.count();
         self.keys.drain(..retired);
-        let is_due = match (self.keys.last(), turns) {
+        let is_due = match (self.keys.last(), rotation) {
             (None, _) => true,
-            (Some(last), Some(turns)) => now_s >= last.made_s + turns.every_s,
+            (Some(last), Some(rotation)) => now_s >= last.created_s + rotation.every_s,
             (Some(_), None) => false,
         };
         if is_due {
             self.keys.push(Signer {
                 key: make(),
-                made_s: now_s,
+                created_s: now_s,
             });
         }
         is_due || before != self.keys.len()
@@ -95,7 +98,7 @@ impl Ring {
     /// A line for each key: its seed, and when it was made.
     fn to_text(&self) -> String {
         let lines = self.keys.iter();
-        let lines = lines.map(|signer| format!("{} {}\n", signer.key.seed(), signer.made_s));
+        let lines = lines.map(|signer| format!("{} {}\n", signer.key.seed(), signer.created_s));
         lines.collect()
     }
 
@@ -105,7 +108,7 @@ impl Ring {
             Ok(Signer {
                 key: KeyPair::from_seed(seed)?,
                 // Of a key that nobody knows the age of the turn is over.
-                made_s: made.trim().parse().unwrap_or_default(),
+                created_s: made.trim().parse().unwrap_or_default(),
             })
         });
         Ok(Ring {
@@ -127,17 +130,17 @@ fn names(served: Option<&AccountClaims>, key: &KeyPair) -> bool {
 pub(crate) async fn keep(
     registry: Registry<'_>,
     account: &ResourceId,
-    wanted: Option<Signing>,
+    desired: Option<Signing>,
     served: Option<&AccountClaims>,
 ) -> Result<Ring, RootsError> {
     let mut ring = load(registry, account).await?;
-    if ring.is_empty() && wanted.is_none() {
+    if ring.is_empty() && desired.is_none() {
         return Ok(ring);
     }
-    let turns = wanted.and_then(|signing| signing.turns);
+    let rotation = desired.and_then(|signing| signing.rotation);
     let now_s = registry.environment.now().as_second();
     let make = || KeyPair::from_entropy(Kind::Account, registry.environment.entropy());
-    if ring.turn(turns, served, now_s, make) {
+    if ring.rotate(rotation, served, now_s, make) {
         let text = Secret::new(ring.to_text());
         registry.store.save(&entry(account), &text).await?;
     }
@@ -150,7 +153,7 @@ pub(crate) async fn load(registry: Registry<'_>, account: &ResourceId) -> Result
     let Some(text) = registry.store.load(&entry).await? else {
         return Ok(Ring::default());
     };
-    Ring::parse(text.expose()).map_err(|reason| RootsError::Damaged { entry, reason })
+    Ring::parse(text.expose()).map_err(|reason| RootsError::Corrupt { entry, reason })
 }
 
 pub(crate) fn entry(account: &ResourceId) -> Entry {

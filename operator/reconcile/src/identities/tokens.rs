@@ -33,13 +33,13 @@ pub(super) fn tag_of(jwt: &UserClaims) -> Option<&String> {
 pub(super) fn replace(
     ledger: &mut Ledger,
     id: &ResourceId,
-    wanted: Option<&Selector>,
+    desired: Option<&Selector>,
     stored: Stored<'_>,
     now_s: i64,
 ) {
     if let Stored::Token(jwt) = stored
         && ledger.current(id).is_some()
-        && tag_of(jwt) != wanted.map(tag).as_ref()
+        && tag_of(jwt) != desired.map(tag).as_ref()
     {
         match tag_of(jwt) {
             Some(_) => ledger.revoke(id, now_s),

@@ -14,20 +14,20 @@ use crate::validate::ValidatedAccount;
 /// reason to call the account anything but well.
 pub(crate) async fn follow(
     registry: Registry<'_>,
-    wanted: &ValidatedAccount,
+    desired: &ValidatedAccount,
     before: Option<&AccountUsage>,
 ) -> Option<AccountUsage> {
-    let Ok(Some(key)) = accounts::key(registry, &wanted.place).await else {
+    let Ok(Some(key)) = accounts::key(registry, &desired.place).await else {
         return before.cloned();
     };
     let account = key.public_key();
     // First, because its connection's subscription is counted below.
-    let jetstream = match wanted.has_jetstream() {
+    let jetstream = match desired.has_jetstream() {
         true => jetstream(registry, key).await,
         false => None,
     };
     let clients = clients(registry, &account).await;
-    Some(told(before, clients, jetstream.as_ref()))
+    Some(rounded_usage(before, clients, jetstream.as_ref()))
 }
 
 /// Connections and subscriptions on all servers.
@@ -36,11 +36,11 @@ async fn clients(registry: Registry<'_>, account: &str) -> Option<(u64, u64)> {
     let system = registry.roots.system_caller();
     // So that servers without any answer, too.
     let all = json!({ "include_unused": true }).to_string().into_bytes();
-    let answers = registry.broker.gather(&system, &subject, all).await.ok()?;
+    let responses = registry.broker.gather(&system, &subject, all).await.ok()?;
     let mut sum = (0, 0);
-    for answer in answers {
-        let answer: Value = serde_json::from_slice(&answer).ok()?;
-        for found in answer["data"]["account_statz"].as_array()? {
+    for response in responses {
+        let response: Value = serde_json::from_slice(&response).ok()?;
+        for found in response["data"]["account_statz"].as_array()? {
             if found["acc"] == account {
                 sum.0 += found["conns"].as_u64().unwrap_or_default();
                 sum.1 += found["num_subscriptions"].as_u64().unwrap_or_default();
@@ -53,11 +53,11 @@ async fn clients(registry: Registry<'_>, account: &str) -> Option<(u64, u64)> {
 /// The answer to `$JS.API.INFO` in an account.
 pub(super) async fn jetstream(registry: Registry<'_>, key: KeyPair) -> Option<Value> {
     let caller = Caller::Account(Box::new(key));
-    let answer = call(registry.broker, &caller, "$JS.API.INFO", &Value::Null);
-    answer.await.ok()
+    let response = call(registry.broker, &caller, "$JS.API.INFO", &Value::Null);
+    response.await.ok()
 }
 
-fn told(
+fn rounded_usage(
     before: Option<&AccountUsage>,
     clients: Option<(u64, u64)>,
     jetstream: Option<&Value>,
@@ -89,22 +89,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_told_stays() {
+    fn unreported_usage_keeps_its_previous_value() {
         let info = json!({"streams": 3, "consumers": 2, "storage": 5, "memory": 0});
-        let all = told(None, Some((4, 9)), Some(&info));
+        let all = rounded_usage(None, Some((4, 9)), Some(&info));
         assert_eq!((all.connections, all.streams), (Some(4), Some(3)));
         assert_eq!(all.file_store, Some(Quantity::from_bytes(1 << 20)));
-        assert_eq!(told(Some(&all), None, None), all);
-        assert_eq!(told(None, None, None), AccountUsage::default());
+        assert_eq!(rounded_usage(Some(&all), None, None), all);
+        assert_eq!(rounded_usage(None, None, None), AccountUsage::default());
     }
 
     #[test]
-    fn a_little_more_or_less_says_the_same() {
+    fn small_fluctuations_do_not_change_the_usage() {
         let info = |streams: u64, bytes: u64| json!({"streams": streams, "storage": bytes});
-        let first = told(None, Some((40, 200)), Some(&info(5, 9_000_000)));
-        let next = told(Some(&first), Some((39, 190)), Some(&info(5, 8_500_000)));
+        let first = rounded_usage(None, Some((40, 200)), Some(&info(5, 9_000_000)));
+        let next = rounded_usage(Some(&first), Some((39, 190)), Some(&info(5, 8_500_000)));
         assert_eq!(next, first);
-        let grown = told(Some(&first), Some((90, 200)), Some(&info(6, 9_000_000)));
+        let grown = rounded_usage(Some(&first), Some((90, 200)), Some(&info(6, 9_000_000)));
         assert_eq!((grown.connections, grown.streams), (Some(96), Some(6)));
     }
 }

@@ -35,26 +35,26 @@ struct Credentials {
     key: Option<KeyPair>,
 }
 
-/// Revokes what a User may no longer have, then issues or removes its credentials. `wanted` is an error if none can be
+/// Revokes what a User may no longer have, then issues or removes its credentials. `desired` is an error if none can be
 /// issued, which never prevents a revocation.
 pub(crate) async fn reconcile(
     registry: Registry<'_>,
     (id, user): (&ResourceId, &User),
-    wanted: Result<ValidatedUser, Verdict>,
+    desired: Result<ValidatedUser, Verdict>,
 ) -> (Verdict, UserStatus) {
-    let reconciled = try_reconcile(registry, (id, user), wanted).await;
+    let reconciled = try_reconcile(registry, (id, user), desired).await;
     reconciled.unwrap_or_else(|error| plain(error.verdict()))
 }
 
 async fn try_reconcile(
     registry: Registry<'_>,
     (id, user): (&ResourceId, &User),
-    wanted: Result<ValidatedUser, Verdict>,
+    desired: Result<ValidatedUser, Verdict>,
 ) -> Result<(Verdict, UserStatus), Error> {
     let is_deleted = user.metadata.deletion_timestamp.is_some();
     let account = account_id(&id.namespace, &user.spec.account_ref);
-    let can_issue = wanted.is_ok() && !is_deleted;
-    let key = match wanted.is_err() && rotation::is_new(user) {
+    let can_issue = desired.is_ok() && !is_deleted;
+    let key = match desired.is_err() && rotation::is_new(user) {
         // A User that was never admitted must not touch the account's ledger.
         true => None,
         false => account_key(registry, &account, user, can_issue).await?,
@@ -62,7 +62,7 @@ async fn try_reconcile(
     let Some(key) = key else {
         return Ok(plain(match is_deleted {
             true => remove(registry, id).await,
-            false => wanted.err().unwrap_or_else(|| not_ready(&account)),
+            false => desired.err().unwrap_or_else(|| not_ready(&account)),
         }));
     };
     let mut open = registry.open_ledger(&key).await?;
@@ -78,14 +78,14 @@ async fn try_reconcile(
     let selector = tokens.as_ref().map(|tokens| &tokens.selector);
     let (is_admitted, is_current) = review(registry, &mut open, (id, user), selector, &kept);
     registry.commit(&mut open).await?;
-    let (verdict, status) = match (wanted, kept) {
+    let (verdict, status) = match (desired, kept) {
         (Err(verdict), _) => plain(verdict),
         (_, Err(error)) => plain(Verdict::of_keys(&error)),
-        (Ok(wanted), Ok(kept)) if is_admitted => {
+        (Ok(desired), Ok(kept)) if is_admitted => {
             let provided = match &tokens {
-                None => provide(registry, &mut open, (&wanted, None), kept, is_current).await,
+                None => provide(registry, &mut open, (&desired, None), kept, is_current).await,
                 Some(tokens) => {
-                    provide_for_tokens(registry, &mut open, (&wanted, tokens), kept, is_current)
+                    provide_for_tokens(registry, &mut open, (&desired, tokens), kept, is_current)
                         .await
                 }
             };
@@ -185,17 +185,17 @@ fn review(
 async fn provide_for_tokens(
     registry: Registry<'_>,
     open: &mut OpenLedger,
-    (wanted, tokens): (&ValidatedUser, &UserTokens),
+    (desired, tokens): (&ValidatedUser, &UserTokens),
     kept: Option<Credentials>,
     is_current: bool,
 ) -> Result<(Verdict, UserStatus), Error> {
-    if let Some(verdict) = tokens::obstacle(registry, &open.ledger, &wanted.id, tokens) {
+    if let Some(verdict) = tokens::obstacle(registry, &open.ledger, &desired.id, tokens) {
         return Ok(plain(verdict));
     }
     // A narrowed User gets a new key, so that its clients are disconnected.
-    let is_current = is_current && open.ledger.current(&wanted.id).is_some();
-    let wanted = (wanted, Some(&tokens.selector));
-    let (verdict, mut status) = provide(registry, open, wanted, kept, is_current).await?;
+    let is_current = is_current && open.ledger.current(&desired.id).is_some();
+    let desired = (desired, Some(&tokens.selector));
+    let (verdict, mut status) = provide(registry, open, desired, kept, is_current).await?;
     status.audience = tokens.audience.clone().ok();
     Ok((verdict, status))
 }
@@ -204,62 +204,62 @@ async fn provide_for_tokens(
 async fn provide(
     registry: Registry<'_>,
     open: &mut OpenLedger,
-    (wanted, selector): (&ValidatedUser, Option<&Selector>),
+    (desired, selector): (&ValidatedUser, Option<&Selector>),
     kept: Option<Credentials>,
     is_current: bool,
 ) -> Result<(Verdict, UserStatus), Error> {
-    let signer = accounts::user_signer(registry, &wanted.account).await?;
+    let signer = accounts::user_signer(registry, &desired.account).await?;
     let Some(signer) = signer.filter(|signer| signer.account == open.key) else {
-        return Ok(plain(not_ready(&wanted.account.id)));
+        return Ok(plain(not_ready(&desired.account.id)));
     };
     let now_s = registry.now_s();
     let is_due = |token: UserClaims| {
         let merged_soon = open.ledger.revocations.renewal_cutoff();
-        open.ledger.is_superseded(&wanted.id, &token)
+        open.ledger.is_superseded(&desired.id, &token)
             || merged_soon.is_some_and(|until_s| (token.issued_at_s..now_s).contains(&until_s))
     };
     let action = match &kept {
         None => Action::Created,
-        Some(kept) => match judge(wanted, &signer, kept, now_s) {
-            Judgement::Issue(action) => action,
-            Judgement::Valid if !is_current || kept.claims().is_some_and(is_due) => Action::Renewed,
-            Judgement::Valid => {
+        Some(kept) => match check_validity(desired, &signer, kept, now_s) {
+            Validity::Issue(action) => action,
+            Validity::Valid if !is_current || kept.claims().is_some_and(is_due) => Action::Renewed,
+            Validity::Valid => {
                 if let Some(token) = kept
                     .claims()
                     .filter(|it| is_password(it) || selector.is_some())
                 {
-                    if !has_room(open, &wanted.id, &token, selector) {
-                        return Ok(too_many_passwords(wanted));
+                    if !has_capacity(open, &desired.id, &token, selector) {
+                        return Ok(too_many_passwords(desired));
                     }
                     open.ledger.passwords.insert(&token, selector);
                     registry.commit(open).await?;
                 }
-                return Ok((Verdict::Synced, status(registry, open, &wanted.id, kept)));
+                return Ok((Verdict::Synced, status(registry, open, &desired.id, kept)));
             }
         },
     };
     let mut kept = kept.filter(|_| is_current);
-    if matches!(wanted.proof, Proof::Password | Proof::Token) {
+    if matches!(desired.proof, Proof::Password | Proof::Token) {
         let token = kept.as_ref().and_then(Credentials::claims);
         // A password that is issued again would outlive its expiry, so it is replaced.
-        let keeps = token.filter(|token| wanted.life.is_none_or(|life| lasts(token, life, now_s)));
+        let keeps = token.filter(|token| desired.life.is_none_or(|life| lasts(token, life, now_s)));
         let key = keeps.as_ref().map_or("", |token| &token.subject);
-        if !has_room(
+        if !has_capacity(
             open,
-            &wanted.id,
-            &claims_of(wanted, &signer, key, now_s),
+            &desired.id,
+            &claims_of(desired, &signer, key, now_s),
             selector,
         ) {
-            return Ok(too_many_passwords(wanted));
+            return Ok(too_many_passwords(desired));
         }
         if keeps.is_none() && kept.take().is_some() {
-            open.ledger.retire(&wanted.id, now_s, wanted.overlap_s);
+            open.ledger.retire(&desired.id, now_s, desired.overlap_s);
         }
     }
-    let issued = issue(registry, open, (wanted, selector), &signer, kept.as_ref()).await?;
+    let issued = issue(registry, open, (desired, selector), &signer, kept.as_ref()).await?;
     Ok((
         Verdict::Changed(action),
-        status(registry, open, &wanted.id, &issued),
+        status(registry, open, &desired.id, &issued),
     ))
 }
 
@@ -269,7 +269,7 @@ fn lasts(token: &UserClaims, life: Life, now_s: i64) -> bool {
     left_s.is_some_and(|left_s| left_s > life.renew_before_s && left_s <= life.expires_after_s)
 }
 
-fn has_room(
+fn has_capacity(
     open: &OpenLedger,
     id: &ResourceId,
     token: &UserClaims,
@@ -277,13 +277,13 @@ fn has_room(
 ) -> bool {
     let grants = open.ledger.grants(id).iter();
     let keys: Vec<&str> = grants.map(|grant| grant.key.as_str()).collect();
-    open.ledger.passwords.has_room(token, selector, &keys)
+    open.ledger.passwords.has_capacity(token, selector, &keys)
 }
 
-fn too_many_passwords(wanted: &ValidatedUser) -> (Verdict, UserStatus) {
+fn too_many_passwords(desired: &ValidatedUser) -> (Verdict, UserStatus) {
     let message = format!(
         "the list of password and token users of {} is full; delete Users, or use authMethod: Bearer or another Account",
-        wanted.account.id
+        desired.account.id
     );
     plain(Verdict::stalled(Reason::TooManyUsers, &message))
 }
@@ -350,45 +350,46 @@ async fn remove(registry: Registry<'_>, id: &ResourceId) -> Verdict {
 
 /// What is to be done about kept credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Judgement {
+enum Validity {
     Valid,
     Issue(Action),
 }
 
-fn judge(wanted: &ValidatedUser, signer: &UserSigner, kept: &Credentials, now_s: i64) -> Judgement {
+fn check_validity(
+    desired: &ValidatedUser,
+    signer: &UserSigner,
+    kept: &Credentials,
+    now_s: i64,
+) -> Validity {
     let Some(claims) = kept.claims() else {
-        return Judgement::Issue(Action::Corrected);
+        return Validity::Issue(Action::Corrected);
     };
-    if !kept.proves(&wanted.proof) {
-        return Judgement::Issue(Action::Updated);
+    if !kept.proves(&desired.proof) {
+        return Validity::Issue(Action::Updated);
     }
     if claims.issuer != signer.key.public_key() {
         // Signed by a key whose turn was before, or that will be the account's no more.
         let is_former = claims.issuer == signer.account || signer.others.has(&claims.issuer);
-        return Judgement::Issue(match is_former {
+        return Validity::Issue(match is_former {
             true => Action::Renewed,
             false => Action::Corrected,
         });
     }
-    if content(&claims) != content(&claims_of(wanted, signer, &claims.subject, now_s)) {
-        return Judgement::Issue(Action::Updated);
+    if content(&claims) != content(&claims_of(desired, signer, &claims.subject, now_s)) {
+        return Validity::Issue(Action::Updated);
     }
-    let Some(life) = wanted.life else {
+    let Some(life) = desired.life else {
         return match claims.expires_at_s {
-            None => Judgement::Valid,
-            Some(_) => Judgement::Issue(Action::Updated),
+            None => Validity::Valid,
+            Some(_) => Validity::Issue(Action::Updated),
         };
     };
     match claims.expires_at_s {
         // The life was shortened, or there was none.
-        Some(expires) if expires > now_s + life.expires_after_s => {
-            Judgement::Issue(Action::Updated)
-        }
-        None => Judgement::Issue(Action::Updated),
-        Some(expires) if now_s >= expires - life.renew_before_s => {
-            Judgement::Issue(Action::Renewed)
-        }
-        Some(_) => Judgement::Valid,
+        Some(expires) if expires > now_s + life.expires_after_s => Validity::Issue(Action::Updated),
+        None => Validity::Issue(Action::Updated),
+        Some(expires) if now_s >= expires - life.renew_before_s => Validity::Issue(Action::Renewed),
+        Some(_) => Validity::Valid,
     }
 }
 
@@ -396,20 +397,20 @@ fn judge(wanted: &ValidatedUser, signer: &UserSigner, kept: &Credentials, now_s:
 async fn issue(
     registry: Registry<'_>,
     open: &mut OpenLedger,
-    (wanted, selector): (&ValidatedUser, Option<&Selector>),
+    (desired, selector): (&ValidatedUser, Option<&Selector>),
     signer: &UserSigner,
     kept: Option<&Credentials>,
 ) -> Result<Credentials, Error> {
     let make = || KeyPair::from_entropy(Kind::User, registry.environment.entropy());
     let former = kept.and_then(Credentials::user);
-    let (user, key) = match &wanted.proof {
+    let (user, key) = match &desired.proof {
         Proof::Key | Proof::Password => {
             let key = kept.and_then(|kept| kept.key.clone()).unwrap_or_else(make);
             (key.public_key(), Some(key))
         }
         Proof::OwnKey(user) => (user.clone(), None),
         Proof::Bearer | Proof::Token => {
-            let is_same = kept.is_some_and(|kept| kept.proves(&wanted.proof));
+            let is_same = kept.is_some_and(|kept| kept.proves(&desired.proof));
             let same = former.clone().filter(|_| is_same);
             // Nobody needs the seed.
             (same.unwrap_or_else(|| make().public_key()), None)
@@ -418,21 +419,21 @@ async fn issue(
     let same = kept.filter(|_| former.as_ref() == Some(&user));
     let now_s = registry.now_s();
     if kept.is_some() && same.is_none() {
-        open.ledger.release(&wanted.id, now_s);
+        open.ledger.release(&desired.id, now_s);
         registry.commit(open).await?;
     }
-    let revoked_s = open.ledger.cutoff(&wanted.id, &user);
+    let revoked_s = open.ledger.cutoff(&desired.id, &user);
     // A key that comes back at once is not taken for the one that was revoked.
     let issued_s = revoked_s.map_or(now_s, |until_s| now_s.max(until_s.saturating_add(1)));
-    let mut claims = claims_of(wanted, signer, &user, now_s);
+    let mut claims = claims_of(desired, signer, &user, now_s);
     claims.tags.extend(selector.map(tokens::tag));
-    if wanted.proof == Proof::Password {
+    if desired.proof == Proof::Password {
         claims.tags.push(passwords::TAG.to_owned());
         // A change of permissions or of the signing key does not prolong a password.
         let end_s = same.and_then(|same| same.claims()?.expires_at_s);
         claims.expires_at_s = claims.expires_at_s.map(|new_s| end_s.unwrap_or(new_s));
     }
-    let earlier_end_s = match (same, &wanted.proof) {
+    let earlier_end_s = match (same, &desired.proof) {
         (Some(same), _) => same.last_end(),
         // The key may have had tokens that nobody here knows of.
         (None, Proof::OwnKey(_)) => None,
@@ -444,10 +445,10 @@ async fn issue(
         jwt: jwt.map_err(RootsError::from)?,
         key,
     };
-    save(registry, &wanted.id, &issued).await?;
+    save(registry, &desired.id, &issued).await?;
     // After a crash here, the next reconciliation records what it finds stored.
     claims.issued_at_s = issued_s;
-    open.ledger.record(&wanted.id, Grant::of(&claims));
+    open.ledger.record(&desired.id, Grant::of(&claims));
     if is_password(&claims) || selector.is_some() {
         open.ledger.passwords.insert(&claims, selector);
     }
@@ -455,14 +456,14 @@ async fn issue(
     Ok(issued)
 }
 
-fn claims_of(wanted: &ValidatedUser, signer: &UserSigner, user: &str, now_s: i64) -> UserClaims {
+fn claims_of(desired: &ValidatedUser, signer: &UserSigner, user: &str, now_s: i64) -> UserClaims {
     let mut claims = UserClaims::new(user);
-    claims.name = wanted.id.name.clone();
-    claims.body = wanted.claims.clone();
+    claims.name = desired.id.name.clone();
+    claims.body = desired.claims.clone();
     if signer.account != signer.key.public_key() {
         claims.body.issuer_account.clone_from(&signer.account);
     }
-    claims.expires_at_s = wanted.life.map(|life| now_s + life.expires_after_s);
+    claims.expires_at_s = desired.life.map(|life| now_s + life.expires_after_s);
     claims
 }
 

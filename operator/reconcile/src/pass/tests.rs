@@ -150,7 +150,7 @@ fn a_second_pass_changes_nothing() {
 }
 
 #[test]
-fn what_others_change_is_shown_and_corrected() {
+fn drift_is_reported_and_corrected() {
     let world = World::new();
     let set = read(ORDERS);
     world.pass(&set);
@@ -169,7 +169,7 @@ fn what_others_change_is_shown_and_corrected() {
 }
 
 #[test]
-fn a_broker_that_is_away_is_waited_for() {
+fn an_unreachable_broker_is_retried() {
     let world = World::new();
     world.broker.set_reachable(false);
     let set = read(ORDERS);
@@ -236,7 +236,7 @@ fn installations_that_share_servers_leave_each_others_streams_alone() {
 }
 
 #[test]
-fn a_stream_that_outlived_its_resource_is_nobodys() {
+fn a_stream_that_outlived_its_resource_is_unowned() {
     let world = World::new();
     world.pass(&read(ORDERS));
     let renamed = ORDERS.replace("  name: orders\n", "  name: renamed\n");
@@ -251,7 +251,7 @@ fn a_stream_that_outlived_its_resource_is_nobodys() {
 }
 
 #[test]
-fn nobody_waits_for_a_stream_that_does_not_come() {
+fn a_consumer_of_a_failed_stream_is_not_retried() {
     let world = World::new();
     let observed = "name: ORDERS\n  managementPolicy: Observe";
     let set = read(&ORDERS.replace("name: ORDERS", observed));
@@ -317,7 +317,7 @@ fn a_refused_stream_that_is_being_deleted_names_the_way_out() {
 }
 
 #[test]
-fn accounts_say_about_how_much_they_use() {
+fn accounts_report_their_approximate_usage() {
     let world = World::new();
     let set = read(ORDERS);
     world.pass(&set);
@@ -389,7 +389,7 @@ fn many_streams_are_compared_with_one_list() {
 }
 
 #[test]
-fn an_unchanged_world_is_reported_in_the_same_words() {
+fn an_unchanged_state_gives_the_same_report() {
     let world = World::new();
     let set = read(ORDERS);
     world.pass(&set);
@@ -515,7 +515,7 @@ fn only_named<'a>(report: &'a Report, name: &str) -> &'a Outcome {
 }
 
 #[test]
-fn an_account_says_whether_mqtt_can_work_and_is_ready_either_way() {
+fn an_account_reports_mqtt_availability_and_is_ready_either_way() {
     let world = World::new();
     let condition = |spec: &str, replicas| {
         let mut set = read(&document("Account", "a/shop", spec));

@@ -46,9 +46,9 @@ pub(super) fn explain(loss: &Difference, change: &str) -> String {
 
 /// By which a person allows a change: everything that differs, in one generation of the resource. It begins with letters, so
 /// that it is a text in YAML, too.
-pub(super) fn name_of_change(wanted: &ValidatedAsset, differences: &[Difference]) -> String {
+pub(super) fn name_of_change(desired: &ValidatedAsset, differences: &[Difference]) -> String {
     let shown: Vec<FieldDiff> = differences.iter().map(Difference::shown).collect();
-    let change = json!([wanted.id.to_string(), wanted.approval.generation, shown]);
+    let change = json!([desired.id.to_string(), desired.approval.generation, shown]);
     let hash = Sha256::digest(change.to_string());
     format!("loss-{}", HEXLOWER.encode(&hash[..NAME_BYTES]))
 }

@@ -42,13 +42,15 @@ fn consumer(spec: &str) -> ValidatedAsset {
     asset("Consumer", "", &format!("streamName: S\n{spec}"))
 }
 
-fn mark_of(wanted: &ValidatedAsset) -> Mark {
-    OwnerId::new("here").mark(&wanted.id)
+fn mark_of(desired: &ValidatedAsset) -> Mark {
+    OwnerId::new("here").mark(&desired.id)
 }
 
 /// What the server has after an asset was applied, with some fields changed behind its back.
-fn applied(wanted: &ValidatedAsset, change: Value) -> Observed {
-    let mut sent = wanted.config.marked(None, &mark_of(wanted), wanted.fields);
+fn applied(desired: &ValidatedAsset, change: Value) -> Observed {
+    let mut sent = desired
+        .config
+        .marked(None, &mark_of(desired), desired.fields);
     let change = change.as_object().expect("an object").clone();
     for (name, value) in change {
         if name == "metadata" {
@@ -62,8 +64,8 @@ fn applied(wanted: &ValidatedAsset, change: Value) -> Observed {
     }
 }
 
-fn decide(wanted: &ValidatedAsset, observed: &Observed) -> Plan {
-    plan(wanted, Some(observed), &mark_of(wanted), NOW_NS)
+fn decide(desired: &ValidatedAsset, observed: &Observed) -> Plan {
+    plan(desired, Some(observed), &mark_of(desired), NOW_NS)
 }
 
 fn fields(plan: &Plan) -> Vec<&str> {
@@ -85,8 +87,8 @@ fn blocked(plan: &Plan, words: &str) {
 }
 
 #[test]
-fn what_is_applied_needs_nothing_more() {
-    for wanted in [
+fn an_applied_asset_needs_no_change() {
+    for desired in [
         stream("replicas: 3\nlimits: {maxAge: 1d}\nmetadata: {a: b}"),
         stream("sealed: true"),
         asset("KVBucket", "", "history: 5\nttl: 1h\nlimitMarkerTTL: 5m"),
@@ -99,17 +101,20 @@ fn what_is_applied_needs_nothing_more() {
         consumer("type: Push\npush: {subject: to, heartbeat: 5s, flowControl: true}"),
         consumer("ack: {policy: none}"),
     ] {
-        assert_eq!(plan(&wanted, None, &mark_of(&wanted), NOW_NS), Plan::Create);
         assert_eq!(
-            decide(&wanted, &applied(&wanted, json!({}))),
+            plan(&desired, None, &mark_of(&desired), NOW_NS),
+            Plan::Create
+        );
+        assert_eq!(
+            decide(&desired, &applied(&desired, json!({}))),
             Plan::Nothing,
-            "{wanted:?}"
+            "{desired:?}"
         );
     }
 }
 
 #[test]
-fn changes_and_drift_are_told_apart() {
+fn spec_changes_and_drift_are_distinguished() {
     let before = stream("limits: {maxAge: 1d}");
     let after = stream("limits: {maxAge: 2d}");
     let why = |plan: Plan| match plan {
@@ -118,7 +123,7 @@ fn changes_and_drift_are_told_apart() {
     };
     assert_eq!(
         why(decide(&after, &applied(&before, json!({})))),
-        (Why::Wanted, 1)
+        (Why::SpecChanged, 1)
     );
     let drifted = applied(&before, json!({"max_age": 5}));
     assert_eq!(why(decide(&before, &drifted)), (Why::Drift, 1));
@@ -128,12 +133,12 @@ fn changes_and_drift_are_told_apart() {
 }
 
 #[test]
-fn what_nobody_manages_is_adopted_by_policy() {
+fn an_unmanaged_asset_is_adopted_by_policy() {
     let unmanaged = json!({"metadata": {}});
     let different = json!({"metadata": {}, "max_age": 5});
     let decide = |policy: &str, change: &Value| {
-        let wanted = stream(&format!("adoptionPolicy: {policy}"));
-        decide(&wanted, &applied(&wanted, change.clone()))
+        let desired = stream(&format!("adoptionPolicy: {policy}"));
+        decide(&desired, &applied(&desired, change.clone()))
     };
     let adopts = |plan: Plan| {
         matches!(
@@ -151,16 +156,16 @@ fn what_nobody_manages_is_adopted_by_policy() {
 }
 
 #[test]
-fn what_others_manage_is_never_touched() {
+fn an_asset_of_another_owner_is_never_changed() {
     let owned = json!({"metadata": {"weir.dev/owner": "Stream/default/s@elsewhere"}, "max_age": 5});
     for policy in ["Never", "IfIdentical", "Always"] {
-        let wanted = stream(&format!("adoptionPolicy: {policy}\ndeletionPolicy: Delete"));
-        let observed = applied(&wanted, owned.clone());
+        let desired = stream(&format!("adoptionPolicy: {policy}\ndeletionPolicy: Delete"));
+        let observed = applied(&desired, owned.clone());
         blocked(
-            &decide(&wanted, &observed),
+            &decide(&desired, &observed),
             "owned by Stream/default/s@elsewhere",
         );
-        let deletion = plan_deletion(&wanted, Some(&observed), &mark_of(&wanted));
+        let deletion = plan_deletion(&desired, Some(&observed), &mark_of(&desired));
         assert_eq!(deletion, Plan::Nothing);
     }
 }
@@ -192,17 +197,17 @@ fn management_policies_limit_what_is_done() {
 #[test]
 fn deletion_follows_its_policy() {
     let check = |policy: &str, expected: Plan| {
-        let wanted = stream(&format!("deletionPolicy: {policy}"));
-        let observed = applied(&wanted, json!({}));
+        let desired = stream(&format!("deletionPolicy: {policy}"));
+        let observed = applied(&desired, json!({}));
         assert_eq!(
-            plan_deletion(&wanted, Some(&observed), &mark_of(&wanted)),
+            plan_deletion(&desired, Some(&observed), &mark_of(&desired)),
             expected
         );
-        let unmanaged = applied(&wanted, json!({"metadata": {}}));
-        let nothing = plan_deletion(&wanted, Some(&unmanaged), &mark_of(&wanted));
+        let unmanaged = applied(&desired, json!({"metadata": {}}));
+        let nothing = plan_deletion(&desired, Some(&unmanaged), &mark_of(&desired));
         assert_eq!(nothing, Plan::Nothing);
         assert_eq!(
-            plan_deletion(&wanted, None, &mark_of(&wanted)),
+            plan_deletion(&desired, None, &mark_of(&desired)),
             Plan::Nothing
         );
     };
@@ -212,8 +217,8 @@ fn deletion_follows_its_policy() {
 
 #[test]
 fn changes_that_servers_refuse_are_not_tried() {
-    let illegal = |wanted: &ValidatedAsset, observed: Value, words: &str| {
-        let plan = decide(wanted, &applied(wanted, observed));
+    let illegal = |desired: &ValidatedAsset, observed: Value, words: &str| {
+        let plan = decide(desired, &applied(desired, observed));
         blocked(&plan, "Illegal");
         blocked(&plan, words);
     };
@@ -263,10 +268,10 @@ fn changes_that_lose_data_wait_for_approval() {
         first_time_ns: Some(NOW_NS - 3600 * 1_000_000_000),
     };
     let decide = |metadata: &str, spec: &str, observed: Value| {
-        let wanted = asset("Stream", metadata, spec);
-        let mut observed = applied(&wanted, observed);
+        let desired = asset("Stream", metadata, spec);
+        let mut observed = applied(&desired, observed);
         observed.contents = contents;
-        decide(&wanted, &observed)
+        decide(&desired, &observed)
     };
     let held = |spec: &str, observed: Value| {
         let name = |metadata: &str| {
@@ -321,11 +326,11 @@ fn changes_that_lose_data_wait_for_approval() {
 }
 
 #[test]
-fn what_servers_word_differently_is_the_same() {
-    let wanted = stream("sources: [{name: A, startTime: '2030-01-01T00:00:00Z'}, {name: B}]");
+fn equivalent_server_values_are_not_drift() {
+    let desired = stream("sources: [{name: A, startTime: '2030-01-01T00:00:00Z'}, {name: B}]");
     let served = json!({
         "compression": "none", "persist_mode": "default", "allow_msg_counter": false,
         "sources": [{"name": "B"}, {"name": "A", "opt_start_time": "2030-01-01T00:00:00.000000000Z"}],
     });
-    assert_eq!(decide(&wanted, &applied(&wanted, served)), Plan::Nothing);
+    assert_eq!(decide(&desired, &applied(&desired, served)), Plan::Nothing);
 }

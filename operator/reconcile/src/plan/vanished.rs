@@ -23,20 +23,21 @@ pub(crate) struct History {
 impl History {
     pub(crate) fn of(
         resource: &Resource,
-        wanted: &ValidatedAsset,
+        desired: &ValidatedAsset,
         seen: Option<&SeenStream>,
     ) -> History {
-        let Address::Stream(name) = &wanted.address else {
+        let Address::Stream(name) = &desired.address else {
             return History::default();
         };
-        if wanted.config.is_in_memory() {
+        if desired.config.is_in_memory() {
             return History::default();
         }
         let (account, connection) = resource.target();
-        let namespace = &wanted.id.namespace;
-        let account = account.map(|points| crate::set::account_id(namespace, points).to_string());
+        let namespace = &desired.id.namespace;
+        let account =
+            account.map(|reference| crate::set::account_id(namespace, reference).to_string());
         let servers = connection.map(|connection| &connection.servers);
-        let location = hash(&json!([account, servers, wanted.domain, name]));
+        let location = hash(&json!([account, servers, desired.domain, name]));
         History {
             seen: seen.filter(|seen| seen.location == location).cloned(),
             location: Some(location),
@@ -52,10 +53,10 @@ impl History {
     }
 
     /// Why a missing stream must not be created, if so. An approval covers only the stream that was seen last.
-    pub(crate) fn objection(&self, wanted: &ValidatedAsset) -> Option<String> {
+    pub(crate) fn objection(&self, desired: &ValidatedAsset) -> Option<String> {
         let seen = self.seen.as_ref()?;
         let change = format!("recreate-{}", hash(&json!([seen.location, seen.created])));
-        (!wanted.approval.covers(&change)).then(|| {
+        (!desired.approval.covers(&change)).then(|| {
             format!(
                 "the stream existed on the server and is gone, with its messages and consumers; restore it from a \
                  backup, or approve an empty one with the annotation {APPROVE_ANNOTATION}: {change}"

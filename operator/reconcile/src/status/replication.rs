@@ -5,7 +5,7 @@ use api::stream::SourceStatus;
 use api::{Reason, SyncStatus};
 use k8s_openapi::jiff::Timestamp;
 
-use super::Say;
+use super::ConditionState;
 use crate::report::Status;
 
 const ORIGINS_SHOWN_MAX: usize = 5;
@@ -35,13 +35,13 @@ pub(crate) fn report(status: &mut Status, before: Option<&SyncStatus>, now: Time
     };
     let generation = status.sync().observed_generation;
     let condition = |type_, holds: bool| {
-        let say = Say {
+        let state = ConditionState {
             type_,
             status: if holds { "True" } else { "False" },
             reason,
             message: message.clone(),
         };
-        say.condition(generation, before, now)
+        state.condition(generation, before, now)
     };
     let conditions = &mut status.sync_mut().conditions;
     for found in conditions.iter_mut() {

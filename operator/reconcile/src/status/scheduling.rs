@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-use super::{Say, Verdict};
+use super::{ConditionState, Verdict};
 use crate::config::Config;
 
 const IGNORED: &str = "the server ignores spec.scheduling and delivers without order, fairness or priorities; it needs \
@@ -42,8 +42,8 @@ fn whole_seconds(time: &str) -> Option<Time> {
 
 /// Replaces a verdict that would make the Consumer ready while its `scheduling` has no effect. nats-server and Weir 0.1.0
 /// store the settings as plain metadata, so only the consumer's info tells.
-pub(crate) fn require_active(wanted: &Config, info: &Value, verdict: Verdict) -> Verdict {
-    let metadata = wanted.get("metadata").unwrap_or(&Value::Null);
+pub(crate) fn require_active(desired: &Config, info: &Value, verdict: Verdict) -> Verdict {
+    let metadata = desired.get("metadata").unwrap_or(&Value::Null);
     let keys = Scheduling::KEYS
         .into_iter()
         .filter(|key| metadata.get(key).is_some());
@@ -84,12 +84,12 @@ pub(crate) fn report(consumer: &mut ConsumerStatus, before: Option<&SyncStatus>,
         }
         (None, None) => ("False", Reason::NothingBlocked, String::new()),
     };
-    let say = Say {
+    let state = ConditionState {
         type_: DELIVERY_BLOCKED,
         status,
         reason,
         message,
     };
-    let condition = say.condition(consumer.sync.observed_generation, before, now);
+    let condition = state.condition(consumer.sync.observed_generation, before, now);
     consumer.sync.conditions.push(condition);
 }

@@ -7,11 +7,11 @@ fn at(second: i64) -> Timestamp {
 }
 
 /// The conditions that are true, and those that are unknown.
-fn loud(verdict: &Verdict) -> (Vec<String>, Vec<String>) {
+fn active_conditions(verdict: &Verdict) -> (Vec<String>, Vec<String>) {
     let status = sync_status(verdict, Vec::new(), GENERATION, None, at(1));
-    let with = |wanted: &str| {
+    let with = |desired: &str| {
         let conditions = status.conditions.iter();
-        let fitting = conditions.filter(|found| found.status == wanted);
+        let fitting = conditions.filter(|found| found.status == desired);
         fitting.map(|found| found.type_.clone()).collect()
     };
     (with("True"), with("Unknown"))
@@ -20,11 +20,11 @@ fn loud(verdict: &Verdict) -> (Vec<String>, Vec<String>) {
 #[test]
 fn each_verdict_has_its_conditions() {
     let check = |verdict: Verdict, is_true: &[&str]| {
-        let (found, unknown) = loud(&verdict);
+        let (found, unknown) = active_conditions(&verdict);
         assert_eq!(found, is_true, "{verdict:?}");
         assert_eq!(
             unknown.is_empty(),
-            !matches!(verdict, Verdict::Retrying { .. } | Verdict::Asleep(_))
+            !matches!(verdict, Verdict::Retrying { .. } | Verdict::Hibernated(_))
         );
     };
     check(Verdict::Synced, &["Ready", "Synced"]);
@@ -49,7 +49,7 @@ fn each_verdict_has_its_conditions() {
         Verdict::retrying(api::Reason::NoLeader, &"wait"),
         &["Reconciling"],
     );
-    check(Verdict::Asleep("all sleep".to_owned()), &[]);
+    check(Verdict::Hibernated("all sleep".to_owned()), &[]);
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn every_condition_is_always_there_and_about_the_generation() {
 }
 
 #[test]
-fn times_tell_when_a_condition_changed() {
+fn transition_times_record_when_a_condition_changed() {
     let first = sync_status(&Verdict::Synced, Vec::new(), GENERATION, None, at(1));
     let trouble = Verdict::retrying(api::Reason::NoLeader, &"wait");
     let second = sync_status(&trouble, Vec::new(), GENERATION, Some(&first), at(2));

@@ -14,7 +14,7 @@ use super::{Invalid, bytes, invalid, limit};
 use crate::dereference::{AccountPlace, References};
 
 /// Users must have read new credentials before another key takes its turn.
-const SHORTEST_TURN: Duration = Duration::from_secs(60);
+const MIN_ROTATION_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
 pub(crate) struct ValidatedAccount {
@@ -39,12 +39,12 @@ pub(crate) struct ValidatedAccount {
 /// Keys that sign an account's users; whether they take turns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Signing {
-    pub(crate) turns: Option<Turns>,
+    pub(crate) rotation: Option<Rotation>,
 }
 
 /// How long a key signs, and how long the one before it is still accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Turns {
+pub(crate) struct Rotation {
     pub(crate) every_s: i64,
     pub(crate) overlap_s: i64,
 }
@@ -84,10 +84,10 @@ pub(super) fn validate(account: &Account, to: References) -> Result<ValidatedAcc
 
 fn signing(keys: &SigningKeys) -> Result<Signing, Invalid> {
     let Some(KeyRotation { every, overlap }) = &keys.rotation else {
-        return Ok(Signing { turns: None });
+        return Ok(Signing { rotation: None });
     };
-    if *every < SHORTEST_TURN {
-        let message = format!("must be at least {SHORTEST_TURN}");
+    if *every < MIN_ROTATION_INTERVAL {
+        let message = format!("must be at least {MIN_ROTATION_INTERVAL}");
         return Err(invalid("signingKeys.rotation.every", message));
     }
     if overlap > every {
@@ -95,7 +95,7 @@ fn signing(keys: &SigningKeys) -> Result<Signing, Invalid> {
         return Err(invalid("signingKeys.rotation.overlap", message));
     }
     Ok(Signing {
-        turns: Some(Turns {
+        rotation: Some(Rotation {
             every_s: limit(Some(every.as_secs())),
             overlap_s: limit(Some(overlap.as_secs())),
         }),

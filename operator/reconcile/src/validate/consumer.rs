@@ -179,14 +179,14 @@ fn set_delivery(config: &mut Config, consumer: &Consumer) -> Result<(), Invalid>
 }
 
 /// Accepts the replica count that servers gave an existing consumer when its stream changed.
-pub(crate) fn follow_stream_replicas(wanted: &mut Config, found: &Config, stream: &Config) {
+pub(crate) fn follow_stream_replicas(desired: &mut Config, found: &Config, stream: &Config) {
     let count = |config: &Config| config.0.get("num_replicas").and_then(Value::as_u64);
-    let (Some(asked @ 1..), Some(of_stream)) = (count(wanted), count(stream)) else {
+    let (Some(requested @ 1..), Some(of_stream)) = (count(desired), count(stream)) else {
         return;
     };
     let must_match = stream.0.get("retention").is_some_and(|it| it != "limits");
-    if (must_match || asked > of_stream) && count(found) == Some(of_stream) {
-        wanted.set("num_replicas", of_stream);
+    if (must_match || requested > of_stream) && count(found) == Some(of_stream) {
+        desired.set("num_replicas", of_stream);
     }
 }
 

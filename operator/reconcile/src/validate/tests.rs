@@ -39,7 +39,7 @@ fn asset(kind: &str, spec: &str) -> ValidatedAsset {
 }
 
 #[test]
-fn what_only_servers_would_refuse_is_refused_early() {
+fn specs_that_servers_would_refuse_fail_validation() {
     let check = |kind: &str, name: &str, spec: &str, field: &str| {
         let error = read(kind, name, spec).expect_err(spec);
         assert_eq!(error.field, field, "{error}");
@@ -83,7 +83,7 @@ fn what_only_servers_would_refuse_is_refused_early() {
 }
 
 #[test]
-fn users_are_held_to_what_their_claims_say() {
+fn user_specs_become_claims() {
     let spec = "limits: {allowedConnectionTypes: [STANDARD, MQTT_WS], timeZone: Europe/Berlin, \
                 allowedTimes: [{start: '08:00', end: '16:30:10'}]}";
     let Ok(Validated::User(user)) = read("User", "a", spec) else {
@@ -219,15 +219,18 @@ fn existing_consumers_keep_the_replicas_that_their_stream_gave_them() {
         let fields = json!({"num_replicas": replicas, "retention": retention});
         Config::from_map(fields.as_object().expect("an object"))
     };
-    for (asked, found, of_stream, retention, expected) in [
+    for (requested, found, of_stream, retention, expected) in [
         (1, 3, 3, "interest", 3),
         (3, 1, 1, "limits", 1),
         (1, 3, 3, "limits", 1),
         (0, 3, 3, "interest", 0),
         (1, 0, 3, "interest", 1),
     ] {
-        let (mut wanted, stream) = (config(asked, ""), config(of_stream, retention));
-        follow_stream_replicas(&mut wanted, &config(found, ""), &stream);
-        assert_eq!(wanted.0["num_replicas"], expected, "{asked} {retention}");
+        let (mut desired, stream) = (config(requested, ""), config(of_stream, retention));
+        follow_stream_replicas(&mut desired, &config(found, ""), &stream);
+        assert_eq!(
+            desired.0["num_replicas"], expected,
+            "{requested} {retention}"
+        );
     }
 }

@@ -10,7 +10,7 @@ use super::{Invalid, bytes, invalid, limit};
 use crate::dereference::{AccountPlace, Place, References};
 
 /// Credentials are renewed when this part of their life is left, unless the resource says more.
-const RENEW_AT_A: u64 = 3;
+const RENEWAL_DIVISOR: u64 = 3;
 /// Shorter lives would be over before clients have read the new credentials.
 const SHORTEST_LIFE: Duration = Duration::from_secs(60);
 /// The longest name or value of a claim. They go into the account's JWT.
@@ -150,7 +150,7 @@ fn life(
         let message = format!("must be at least {SHORTEST_LIFE}");
         return Err(invalid("expiresAfter", message));
     }
-    let before = rotate_before.map_or(life.as_secs() / RENEW_AT_A, Duration::as_secs);
+    let before = rotate_before.map_or(life.as_secs() / RENEWAL_DIVISOR, Duration::as_secs);
     if before >= life.as_secs() {
         let message = "must be shorter than expiresAfter";
         return Err(invalid("rotateBefore", message));

@@ -187,7 +187,7 @@ fn write(
     writeln!(out, "  name: {}", quoted(&cluster.name))?;
     writeln!(out, "  listen: \"0.0.0.0:{}\"", names::CLUSTER_PORT)?;
     writeln!(out, "  routes: [{}]", routes.join(", "))?;
-    if tells_no_addresses(&spec.listeners) {
+    if hides_addresses(&spec.listeners) {
         writeln!(out, "  no_advertise: true")?;
     }
     let mut tls_options = more.take(&["cluster", "tls"]);
@@ -207,7 +207,7 @@ fn write(
 
 /// Whether servers tell clients of no other servers. All that they know unless people say more are names inside Kubernetes,
 /// which clients outside can not use.
-fn tells_no_addresses(listeners: &Listeners) -> bool {
+fn hides_addresses(listeners: &Listeners) -> bool {
     let websocket = listeners.websocket.as_ref();
     let websocket = websocket.and_then(|websocket| websocket.expose.as_ref());
     let exposed: Vec<&Expose> = listeners.client.expose.iter().chain(websocket).collect();
@@ -426,8 +426,8 @@ fn write_archive(out: &mut String, cluster: &ValidCluster) -> fmt::Result {
 
 /// What a server tells clients as its address.
 fn advertised(expose: Option<&Expose>, host: &str, port: i32) -> String {
-    let said = expose.and_then(|expose| expose.advertised(port));
-    said.unwrap_or_else(|| format!("{host}:{port}"))
+    let configured = expose.and_then(|expose| expose.advertised(port));
+    configured.unwrap_or_else(|| format!("{host}:{port}"))
 }
 
 fn client_certificates(tls: &ClientTls, path: &str) -> String {

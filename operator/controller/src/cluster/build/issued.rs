@@ -112,7 +112,7 @@ pub fn hosts(cluster: &ValidCluster, listener: Listener) -> BTreeSet<String> {
         let (_, host) = url.split_once("://")?;
         Some(host_of(host))
     });
-    let said = dns_names.into_iter().flatten().cloned();
+    let configured = dns_names.into_iter().flatten().cloned();
     let inside = [
         format!("{servers}.{DOMAIN}"),
         servers,
@@ -122,5 +122,9 @@ pub fn hosts(cluster: &ValidCluster, listener: Listener) -> BTreeSet<String> {
         service,
     ];
     let outside = advertised.into_iter().chain(external).map(str::to_owned);
-    inside.into_iter().chain(outside).chain(said).collect()
+    inside
+        .into_iter()
+        .chain(outside)
+        .chain(configured)
+        .collect()
 }

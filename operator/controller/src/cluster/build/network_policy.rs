@@ -22,12 +22,12 @@ const AMBIENT_PROBE_SOURCES: [&str; 2] = [
 ];
 
 pub fn network_policy(cluster: &ValidCluster) -> NetworkPolicy {
-    let said = &cluster.spec.network_policy;
-    let clients = Some(said.clients_from.clone()).filter(|from| !from.is_empty());
-    let monitors = match said.monitor_from.is_empty() {
+    let settings = &cluster.spec.network_policy;
+    let clients = Some(settings.clients_from.clone()).filter(|from| !from.is_empty());
+    let monitors = match settings.monitor_from.is_empty() {
         true => vec![everywhere(LabelSelector::default())],
         false => {
-            let mut from = said.monitor_from.clone();
+            let mut from = settings.monitor_from.clone();
             from.push(everywhere(selects(operator())));
             from
         }
@@ -56,16 +56,16 @@ pub fn network_policy(cluster: &ValidCluster) -> NetworkPolicy {
     }
     let peers = |from: &[NetworkPolicyPeer]| (!from.is_empty()).then(|| from.to_vec());
     if let Some(mqtt) = &cluster.spec.listeners.mqtt {
-        let from = peers(&said.mqtt_from).or_else(|| peers(&said.clients_from));
+        let from = peers(&settings.mqtt_from).or_else(|| peers(&settings.clients_from));
         rules.push(rule(names::mqtt_port(mqtt), from));
     }
     if cluster.spec.listeners.leafnode.is_some() {
-        rules.push(rule(names::LEAFNODE_PORT, peers(&said.leafnodes_from)));
+        rules.push(rule(names::LEAFNODE_PORT, peers(&settings.leafnodes_from)));
     }
     if cluster.spec.gateway.is_some() {
-        rules.push(rule(names::GATEWAY_PORT, peers(&said.gateways_from)));
+        rules.push(rule(names::GATEWAY_PORT, peers(&settings.gateways_from)));
     }
-    if said.ambient_mesh {
+    if settings.ambient_mesh {
         let probes = AMBIENT_PROBE_SOURCES.map(|cidr| NetworkPolicyPeer {
             ip_block: Some(IPBlock {
                 cidr: cidr.to_owned(),

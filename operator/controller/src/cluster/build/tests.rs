@@ -305,7 +305,7 @@ fn a_pool_that_is_gone_leaves_nothing() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn missing_references_are_named() {
     let refused = |change: &dyn Fn(&mut Cluster, &mut Found)| -> Invalid {
         let (mut cluster, mut found) = (fixture("everything"), found());
         change(&mut cluster, &mut found);

@@ -3,10 +3,10 @@
 use api::Reason;
 use api::cluster::{LINKS_CONNECTED, LinkStatus, LinkType};
 
-use super::super::observe::{Answers, Observed, RemoteReport};
+use super::super::observe::{Observed, RemoteReport, ServerReport};
 use super::super::validate::ValidCluster;
 use super::Problem;
-use crate::conditions::Claim;
+use crate::conditions::ConditionState;
 
 /// An error may quote the other end, which is not trusted to be brief.
 const MAX_ERROR_CHARS: usize = 300;
@@ -23,19 +23,34 @@ pub struct Link {
 pub fn assess(cluster: &ValidCluster, brokers: &[&str], observed: &Observed) -> Vec<Link> {
     let leafnodes = cluster.remotes.iter().map(|remote| {
         let name = &remote.spec.name;
-        let mut link = link(LinkType::Leafnode, name, brokers, observed, |answers| {
-            let mut reports = answers.leafnode_remotes.iter();
-            reports.find(|report| remote.matches(&report.account, &report.urls))
-        });
+        let mut link = link(
+            LinkType::Leafnode,
+            name,
+            brokers,
+            observed,
+            |server_report| {
+                let mut reports = server_report.leafnode_remotes.iter();
+                reports.find(|report| remote.matches(&report.account, &report.urls))
+            },
+        );
         link.problem = remote.problem.clone().or(link.problem);
         link
     });
     let gateways = cluster.spec.gateway.iter();
     let gateways = gateways.flat_map(|gateway| &gateway.remotes).map(|remote| {
         let name = &remote.name;
-        link(LinkType::Gateway, name, brokers, observed, |answers| {
-            answers.gateways.iter().find(|report| report.name == *name)
-        })
+        link(
+            LinkType::Gateway,
+            name,
+            brokers,
+            observed,
+            |server_report| {
+                server_report
+                    .gateways
+                    .iter()
+                    .find(|report| report.name == *name)
+            },
+        )
     });
     leafnodes.chain(gateways).collect()
 }
@@ -45,7 +60,7 @@ fn link(
     name: &str,
     brokers: &[&str],
     observed: &Observed,
-    report_in: impl Fn(&Answers) -> Option<&RemoteReport>,
+    report_in: impl Fn(&ServerReport) -> Option<&RemoteReport>,
 ) -> Link {
     let problems = brokers.iter().filter_map(|broker| {
         let (reason, what) = match observed.servers.get(*broker).map(&report_in) {
@@ -108,21 +123,26 @@ pub fn is_transient_reason(reason: Reason) -> bool {
 }
 
 /// `None` if there are no links.
-pub fn condition(links: &[Link]) -> Option<Claim> {
+pub fn condition(links: &[Link]) -> Option<ConditionState> {
     let failing = links
         .iter()
         .filter_map(|link| Some((link, link.problem.as_ref()?)));
     let Some((link, problem)) = failing.min_by_key(|(_, problem)| is_transient(problem)) else {
         let message = "every broker is connected to every remote";
         return (!links.is_empty())
-            .then(|| Claim::new(LINKS_CONNECTED, true, Reason::Connected, message));
+            .then(|| ConditionState::new(LINKS_CONNECTED, true, Reason::Connected, message));
     };
     let kind = match link.type_ {
         LinkType::Leafnode => "leafnode remote",
         LinkType::Gateway => "gateway",
     };
     let message = format!("{kind} {}: {}", link.name, problem.message);
-    Some(Claim::new(LINKS_CONNECTED, false, problem.reason, message))
+    Some(ConditionState::new(
+        LINKS_CONNECTED,
+        false,
+        problem.reason,
+        message,
+    ))
 }
 
 impl Link {

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::cluster::build::tests::{build, certificate, fixture, found, options};
 use crate::cluster::build::{Built, Sizes};
-use crate::cluster::observe::{Answers, Observed};
+use crate::cluster::observe::{Observed, ServerReport};
 use crate::cluster::overrides::checked;
 use crate::cluster::validate::{ValidCluster, validate};
 
@@ -143,7 +143,7 @@ fn an_unusable_remote_is_left_out_and_explained() {
         copy.urls = vec!["nats://hub.example:7422".to_owned()];
         it.cluster.spec.leafnode_remotes.push(copy);
     };
-    for (found, wanted) in [
+    for (found, desired) in [
         (
             reason(&|it| it.found.links.accounts.clear()),
             "ReferenceNotUsable",
@@ -171,7 +171,7 @@ fn an_unusable_remote_is_left_out_and_explained() {
         ),
         (reason(&twice), "DuplicateRemote"),
     ] {
-        assert_eq!(found, wanted);
+        assert_eq!(found, desired);
     }
 }
 
@@ -211,20 +211,22 @@ fn overrides_tune_links_but_do_not_replace_their_fields() {
 fn the_condition_names_the_link_the_broker_and_the_cause() {
     let linked = Linked::new();
     let valid = linked.valid();
-    let answers = |error: &str| {
-        Answers {
+    let server_report = |error: &str| {
+        ServerReport {
         leafnode_remotes: serde_json::from_value(json!([{
             "account": linked.key(), "urls": ["hub.example:7422"], "connected": error.is_empty(), "error": error,
         }]))
         .expect("a report"),
         gateways: serde_json::from_value(json!([{"name": "west", "connected": true}]))
             .expect("a report"),
-        ..Answers::default()
+        ..ServerReport::default()
     }
     };
     let mut observed = Observed::default();
     let mut assess = |broker: &str, error| {
-        observed.servers.insert(broker.to_owned(), answers(error));
+        observed
+            .servers
+            .insert(broker.to_owned(), server_report(error));
         let links = state::assess(&valid, &["shop-0", "shop-1"], &observed);
         let condition = state::condition(&links).expect("there are links");
         (links[0].status().connected, condition)

@@ -7,14 +7,14 @@ use api::status::{READY, RECONCILING, STALLED};
 use api::{APPROVE_ANNOTATION, Reason};
 
 use super::State;
-use crate::conditions::Claim;
+use crate::conditions::ConditionState;
 
 /// Lost streams that a message names.
 const NAMED_MAX: usize = 5;
 
 impl State {
     /// Replaces the conditions that would otherwise tell people to wait.
-    pub fn correct(&self, claims: &mut [Claim]) {
+    pub fn correct(&self, states: &mut [ConditionState]) {
         let Some(recovery) = &self.recovery else {
             return;
         };
@@ -43,17 +43,18 @@ impl State {
         };
         let is_waiting = recovery.phase == RecoveryPhase::AwaitingApproval;
         let has_no_quorum = recovery.phase != RecoveryPhase::Replicating;
-        let is_stalled = |claim: &Claim| claim.type_ == STALLED && claim.holds == Some(true);
-        let is_stalled = is_waiting || claims.iter().any(is_stalled);
-        for claim in claims {
-            let holds = match claim.type_ {
+        let is_stalled =
+            |state: &ConditionState| state.type_ == STALLED && state.holds == Some(true);
+        let is_stalled = is_waiting || states.iter().any(is_stalled);
+        for state in states {
+            let holds = match state.type_ {
                 READY | SAFE_TO_RESTART => false,
                 RECONCILING => !is_stalled,
                 STALLED if is_waiting => true,
                 AVAILABLE | QUORUM_HEALTHY if has_no_quorum => false,
                 _ => continue,
             };
-            *claim = Claim::new(claim.type_, holds, reason, message.clone());
+            *state = ConditionState::new(state.type_, holds, reason, message.clone());
         }
     }
 }

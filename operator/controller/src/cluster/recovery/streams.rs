@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::conditions::names;
 use super::{APPROVAL_DIGITS, Reports, Stream, listed};
-use crate::conditions::Claim;
+use crate::conditions::ConditionState;
 use crate::difference::hash;
 
 /// A part of the meta leader's page `quorumz`.
@@ -60,7 +60,7 @@ pub fn effect(offer: &StreamRecoveryStatus) -> String {
 }
 
 /// Replaces the conditions that would otherwise tell people to wait. The other streams are available.
-pub fn correct(offer: &StreamRecoveryStatus, claims: &mut [Claim]) {
+pub fn correct(offer: &StreamRecoveryStatus, states: &mut [ConditionState]) {
     let message = format!(
         "streams have permanently lost their quorum with {} volume(s). A forced recovery {}; see \
          status.streamRecovery. Approve it with the annotation {APPROVE_ANNOTATION}: {}",
@@ -68,14 +68,14 @@ pub fn correct(offer: &StreamRecoveryStatus, claims: &mut [Claim]) {
         effect(offer),
         offer.approval
     );
-    for claim in claims {
-        let holds = match claim.type_ {
+    for state in states {
+        let holds = match state.type_ {
             READY | RECONCILING | QUORUM_HEALTHY => false,
             STALLED => true,
             _ => continue,
         };
-        *claim = Claim::new(
-            claim.type_,
+        *state = ConditionState::new(
+            state.type_,
             holds,
             Reason::StreamQuorumLost,
             message.clone(),
@@ -111,13 +111,13 @@ mod tests {
     }
 
     #[test]
-    fn the_conditions_say_what_may_be_lost() {
+    fn the_conditions_report_what_may_be_lost() {
         let offer = offered(true, &["a", "b"]).unwrap();
-        let mut claims = [STALLED, READY, AVAILABLE]
-            .map(|it| Claim::new(it, it != STALLED, Reason::Working, ""));
-        correct(&offer, &mut claims);
+        let mut states = [STALLED, READY, AVAILABLE]
+            .map(|it| ConditionState::new(it, it != STALLED, Reason::Working, ""));
+        correct(&offer, &mut states);
         assert_eq!(
-            claims.each_ref().map(|it| it.holds),
+            states.each_ref().map(|it| it.holds),
             [true, false, true].map(Some)
         );
         for part in [
@@ -126,7 +126,7 @@ mod tests {
             "(SINGLE)",
             &offer.approval,
         ] {
-            assert!(claims[0].message.contains(part), "{:?}", claims[0]);
+            assert!(states[0].message.contains(part), "{:?}", states[0]);
         }
     }
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::conditions::Claim;
+use crate::conditions::ConditionState;
 
 const OLD: &str = "00000000000000aa";
 const NEW: &str = "00000000000000bb";
@@ -115,7 +115,7 @@ fn a_recovery_is_offered_only_when_the_quorum_cannot_return() {
 }
 
 #[test]
-fn the_conditions_say_what_is_lost_and_how_to_go_on() {
+fn the_conditions_report_the_losses_and_how_to_proceed() {
     let mut world = World::new(3);
     world.wipe(&[1, 2]);
     world.report(0).missing_count = 1;
@@ -125,17 +125,17 @@ fn the_conditions_say_what_is_lost_and_how_to_go_on() {
     }];
     world.pass();
     let types = ["QuorumHealthy", "Stalled", "Reconciling"];
-    let mut claims =
-        types.map(|type_| Claim::new(type_, type_ != "Stalled", api::Reason::Working, ""));
-    world.state.correct(&mut claims);
-    let said = claims
+    let mut states =
+        types.map(|type_| ConditionState::new(type_, type_ != "Stalled", api::Reason::Working, ""));
+    world.state.correct(&mut states);
+    let reported = states
         .each_ref()
-        .map(|claim| (claim.holds == Some(true), claim.reason));
+        .map(|state| (state.holds == Some(true), state.reason));
     assert_eq!(
-        said,
+        reported,
         [false, true, false].map(|holds| (holds, api::Reason::QuorumLost))
     );
-    let message = &claims[1].message;
+    let message = &states[1].message;
     assert!(message.contains("(SINGLE)") && message.ends_with(&world.offer().approval));
 }
 
@@ -149,7 +149,7 @@ fn an_approved_recovery_runs_to_full_replication_once() {
     let block = format!("recovery {{ cluster_id: {OLD:?}, survivor: \"main-0\", fenced: [] }}");
     assert_eq!(world.state.config("main-1").as_ref(), Some(&block));
 
-    world.servers[2].config = ConfigState::Stale { asked: None };
+    world.servers[2].config = ConfigState::Stale { requested_at: None };
     assert_eq!(world.pass(), Some(RecoveryPhase::Fencing));
     world.servers[2].config = ConfigState::Current;
     assert_eq!(world.pass(), Some(RecoveryPhase::Rebuilding));
@@ -272,6 +272,6 @@ fn a_broker_whose_reload_fails_is_restarted_only_after_the_approval() {
     *world.report(0) = Report::default();
     assert!(restarts(&world, false));
     // JetStream is also off while the reload rebuilds the store.
-    world.servers[0].config = ConfigState::Stale { asked: None };
+    world.servers[0].config = ConfigState::Stale { requested_at: None };
     assert!(!restarts(&world, false));
 }

@@ -106,8 +106,8 @@ impl Model {
             options.cluster.tls.map(|tls| tls.pinned_certs),
             Rollout::read(config).map(pins)
         );
-        let answers = self.observed.servers.entry(broker.to_owned()).or_default();
-        answers.route_tls = options.server_metadata.remove(names::ROUTE_TLS_METADATA);
+        let report = self.observed.servers.entry(broker.to_owned()).or_default();
+        report.route_tls = options.server_metadata.remove(names::ROUTE_TLS_METADATA);
     }
 
     fn load_all(&mut self) {
@@ -192,8 +192,8 @@ impl Model {
             (CONFIG_APPLIED, true),
             (QUORUM_HEALTHY, true),
         ];
-        let claims =
-            claims.map(|(type_, holds)| Claim::new(type_, holds, api::Reason::Working, ""));
+        let claims = claims
+            .map(|(type_, holds)| ConditionState::new(type_, holds, api::Reason::Working, ""));
         self.cluster.status = Some(ClusterStatus {
             image: image.to_owned(),
             conditions: conditions::merge(&[], claims.into(), None, self.now),

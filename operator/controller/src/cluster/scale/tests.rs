@@ -95,7 +95,7 @@ fn holding(replicas: u64, evacuating: bool) -> Observed {
 /// The cluster says that this one is none of its servers.
 fn without(server: &str) -> Observed {
     Observed {
-        strangers: [server.to_owned()].into(),
+        non_members: [server.to_owned()].into(),
         meta_leader: Some("shop-0".into()),
         ..observed("shop-0", StopSafety::default())
     }
@@ -173,10 +173,10 @@ fn a_scale_down_does_not_give_up_a_zone_that_streams_need() {
 
 #[test]
 fn a_server_leaves_when_nothing_is_on_it() {
-    let asked = plan(&cluster(3), &has(5, 5), &holding(7, false));
+    let planned = plan(&cluster(3), &has(5, 5), &holding(7, false));
     let server = "shop-4".to_owned();
-    assert_eq!(size(&asked), 5);
-    assert_eq!(asked.next, Next::Evacuate { server });
+    assert_eq!(size(&planned), 5);
+    assert_eq!(planned.next, Next::Evacuate { server });
     let moving = plan(&cluster(3), &has(5, 5), &holding(2, true));
     assert_eq!(size(&moving), 5);
     assert!(
@@ -198,17 +198,20 @@ fn servers_of_a_deleted_stateful_set_leave_properly_too() {
     found.members = (0..5).map(|ordinal| format!("shop-{ordinal}")).collect();
     let mut observed = holding(7, false);
     observed.offline = vec!["shop-3".into()];
-    let asked = plan(&cluster(3), &found, &observed);
-    assert_eq!((size(&asked), asked.forget.len()), (5, 0));
+    let planned = plan(&cluster(3), &found, &observed);
+    assert_eq!((size(&planned), planned.forget.len()), (5, 0));
     let server = "shop-4".to_owned();
-    assert_eq!(asked.next, Next::Evacuate { server });
+    assert_eq!(planned.next, Next::Evacuate { server });
 }
 
 #[test]
 fn a_server_with_nothing_on_it_gets_nothing_before_it_leaves() {
-    let asked = plan(&cluster(4), &has(5, 5), &holding(0, false));
+    let planned = plan(&cluster(4), &has(5, 5), &holding(0, false));
     let server = "shop-4".to_owned();
-    assert_eq!((size(&asked), asked.next), (5, Next::Evacuate { server }));
+    assert_eq!(
+        (size(&planned), planned.next),
+        (5, Next::Evacuate { server })
+    );
 }
 
 #[test]
@@ -245,19 +248,19 @@ fn of_two_servers_one_is_removed_although_both_are_needed_until_then() {
 }
 
 #[test]
-fn a_server_that_nobody_knows_about_stays() {
+fn a_server_of_unknown_state_stays() {
     let unknown = plan(&cluster(3), &has(5, 5), &Observed::default());
     assert_eq!(size(&unknown), 5);
-    let mut stranger = Observed::default();
-    stranger.strangers.insert("shop-4".into());
-    assert_eq!(size(&plan(&cluster(3), &has(5, 5), &stranger)), 5);
+    let mut non_member = Observed::default();
+    non_member.non_members.insert("shop-4".into());
+    assert_eq!(size(&plan(&cluster(3), &has(5, 5), &non_member)), 5);
     // One that the cluster says is none of its servers can go.
-    stranger.meta_leader = Some("shop-0".into());
-    assert_eq!(size(&plan(&cluster(3), &has(5, 5), &stranger)), 5);
-    stranger
+    non_member.meta_leader = Some("shop-0".into());
+    assert_eq!(size(&plan(&cluster(3), &has(5, 5), &non_member)), 5);
+    non_member
         .stop_safety
         .insert("shop-0".into(), StopSafety::default());
-    assert_eq!(size(&plan(&cluster(3), &has(5, 5), &stranger)), 4);
+    assert_eq!(size(&plan(&cluster(3), &has(5, 5), &non_member)), 4);
     let leading = StopSafety {
         safe: true,
         leaders: 1,
@@ -288,17 +291,17 @@ fn a_policy_and_the_last_server_can_refuse() {
 }
 
 #[test]
-fn an_evacuation_that_is_wanted_no_longer_ends() {
+fn an_obsolete_evacuation_is_cancelled() {
     let back = plan(&cluster(5), &has(5, 5), &holding(2, true));
     assert_eq!((size(&back), back.keep), (5, vec!["shop-4".to_owned()]));
 }
 
 #[test]
-fn a_cluster_that_hibernates_loses_nobody() {
+fn a_hibernated_cluster_does_not_scale_down() {
     let mut cluster = cluster(3);
     cluster.spec.hibernated = true;
-    let asleep = plan(&cluster, &has(5, 0), &Observed::default());
-    assert_eq!((size(&asleep), &asleep.next), (5, &Next::Nothing));
+    let hibernated = plan(&cluster, &has(5, 0), &Observed::default());
+    assert_eq!((size(&hibernated), &hibernated.next), (5, &Next::Nothing));
     // Awake again, they leave properly.
     cluster.spec.hibernated = false;
     let awake = plan(&cluster, &has(5, 0), &Observed::default());

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_load_balancers_are_told() {
+    fn load_balancer_addresses_are_reported() {
         let ingress = json!([{"ip": "fd00::1"}, {"ip": "192.0.2.7"}, {"hostname": "lb.example"}]);
         let endpoints = endpoints(&valid("everything"), &applied("everything", ingress));
         assert_eq!(endpoints.client, "tls://shop.sales.svc:4222");
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_told_of_what_is_not_served_or_has_no_address_yet() {
+    fn disabled_listeners_and_pending_addresses_are_omitted() {
         let cluster = valid("minimal");
         let mut applied = applied("minimal", json!([]));
         applied.client_service.status = None;

@@ -21,8 +21,8 @@ pub fn members(before: &[Member], situation: &Situation<'_>) -> Vec<Member> {
 fn member(former: Option<&Member>, situation: &Situation<'_>, server: &Server) -> Member {
     let valid = situation.valid;
     let pool = valid.pools.iter().find(|pool| pool.name == server.pool);
-    let answers = situation.observed.servers.get(&server.name);
-    let stored_bytes = answers.and_then(|answers| answers.stored_bytes);
+    let report = situation.observed.servers.get(&server.name);
+    let stored_bytes = report.and_then(|report| report.stored_bytes);
     Member {
         name: server.name.clone(),
         pool: server.pool.clone(),

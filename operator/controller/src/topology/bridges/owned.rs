@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::{Halt, build};
 use crate::context::MANAGER;
-use crate::difference::{APPLIED_ANNOTATION, hash, is_missing_something};
+use crate::difference::{APPLIED_ANNOTATION, hash, needs_update};
 use crate::secrets::{MANAGED_BY, is_missing};
 
 /// No object has this resource version, so applying it creates one or fails with a conflict.
@@ -62,17 +62,17 @@ impl<'a> Owned<'a> {
     }
 
     /// Creates the object, or corrects what differs.
-    pub async fn hold<K: Object>(&self, mut wanted: K) -> Result<K, Halt> {
-        let applied = (APPLIED_ANNOTATION.to_owned(), hash(&wanted));
-        wanted.annotations_mut().extend([applied]);
+    pub async fn ensure<K: Object>(&self, mut desired: K) -> Result<K, Halt> {
+        let applied = (APPLIED_ANNOTATION.to_owned(), hash(&desired));
+        desired.annotations_mut().extend([applied]);
         match self.api::<K>().get_opt(&self.name).await? {
             Some(found) if !self.owns(&found) => return Err(self.taken::<K>().into()),
-            Some(found) if !is_missing_something(&wanted, &found) => return Ok(found),
+            Some(found) if !needs_update(&desired, &found) => return Ok(found),
             // Either makes the request fail if another object has taken the name since.
-            Some(found) => wanted.meta_mut().uid = found.uid(),
-            None => wanted.meta_mut().resource_version = Some(CREATE_ONLY.to_owned()),
+            Some(found) => desired.meta_mut().uid = found.uid(),
+            None => desired.meta_mut().resource_version = Some(CREATE_ONLY.to_owned()),
         }
-        let (params, patch) = (PatchParams::apply(MANAGER).force(), Patch::Apply(&wanted));
+        let (params, patch) = (PatchParams::apply(MANAGER).force(), Patch::Apply(&desired));
         Ok(self.api().patch(&self.name, &params, &patch).await?)
     }
 

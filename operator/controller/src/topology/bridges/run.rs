@@ -21,9 +21,9 @@ impl Reconciliation<'_> {
         let account = admit(&self.topology.world, bridge)?;
         let cluster = self.cluster(&account)?;
         let restrictions = restrict(bridge, &cluster.bridge_policy())?;
-        let user = self.owned.hold(build::user(bridge)).await?;
+        let user = self.owned.ensure(build::user(bridge)).await?;
         if let Some(service) = build::service(bridge) {
-            self.owned.hold(service).await?;
+            self.owned.ensure(service).await?;
         }
         let mut secrets = self.secrets().await?;
         let credentials = self.credentials(&user).await?;
@@ -34,8 +34,8 @@ impl Reconciliation<'_> {
             has_authority: (credentials.data.iter()).any(|data| data.contains_key(build::CA_KEY)),
             restrictions,
         };
-        let wanted = build::deployment(bridge, &inputs);
-        let deployment = self.owned.hold(wanted).await?;
+        let desired = build::deployment(bridge, &inputs);
+        let deployment = self.owned.ensure(desired).await?;
         let pods = self.owned.pods().await?;
         let pod = observe::current(&deployment, &pods);
         if let Some(pod) = pod {

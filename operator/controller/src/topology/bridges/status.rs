@@ -9,7 +9,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::runtime::events::EventType;
 use reconcile::bridge::{Health, Reading, State};
 
-use crate::conditions::{self, Claim};
+use crate::conditions::{self, ConditionState};
 
 /// Between two writes for one generation. Each write causes a reconciliation, and a pod may say something new each time.
 pub const MIN_GAP: Duration = Duration::from_secs(2);
@@ -37,8 +37,8 @@ pub fn build(
         (RECONCILING, State::Waiting),
         (STALLED, State::Stalled),
     ];
-    let claims = states.map(|(type_, state)| {
-        Claim::new(type_, health.state == state, health.reason, &health.message)
+    let states = states.map(|(type_, state)| {
+        ConditionState::new(type_, health.state == state, health.reason, &health.message)
     });
     let [source, sink] = bridge.spec.kinds();
     let host = format!(
@@ -52,7 +52,7 @@ pub fn build(
     let gaps = reading.map(|it| &it.gaps).filter(|gaps| !gaps.is_empty());
     BridgeStatus {
         observed_generation: generation,
-        conditions: conditions::merge(&old.conditions, claims.into(), generation, now),
+        conditions: conditions::merge(&old.conditions, states.into(), generation, now),
         source: Some(source),
         sink: Some(sink),
         url: http.map(|http| http.url(&host)),
@@ -84,10 +84,10 @@ pub fn due(old: &BridgeStatus, new: &BridgeStatus, period: Duration) -> Due {
         all.map(|it| (it.status.clone(), it.reason.clone()))
             .collect::<Vec<_>>()
     };
-    let is_news = essence(old) != essence(new);
+    let has_new_reason = essence(old) != essence(new);
     if old.observed_generation != new.observed_generation || age >= period {
         Due::Now
-    } else if !is_news {
+    } else if !has_new_reason {
         Due::No
     } else if age >= MIN_GAP {
         Due::Now

@@ -58,7 +58,7 @@ async fn an_object_is_written_once_and_anothers_never() {
     let mut other = json!(deployment(&bridge));
     other["metadata"] = json!({"name": "out-bridge", "labels": {LABEL: "out"}});
     kubernetes.put(DEPLOYMENT, other);
-    let refused = owned.hold(deployment(&bridge)).await;
+    let refused = owned.ensure(deployment(&bridge)).await;
     assert!(matches!(refused, Err(Halt::Stop(health)) if health.reason == "Conflict"));
     owned.stop().await.expect("it is left alone");
     assert_eq!(kubernetes.writes(), Vec::<String>::new());
@@ -70,7 +70,7 @@ async fn an_object_is_written_once_and_anothers_never() {
     }
     assert_eq!((kubernetes.writes().len(), replicas()), (1, json!(0)));
     for _ in 0..2 {
-        assert!(owned.hold(deployment(&bridge)).await.is_ok());
+        assert!(owned.ensure(deployment(&bridge)).await.is_ok());
     }
     assert_eq!((kubernetes.writes().len(), replicas()), (1, json!(1)));
 }
@@ -107,7 +107,7 @@ fn numbers_are_written_once_a_period_and_reasons_at_once() {
 }
 
 #[test]
-fn a_pod_that_does_not_run_says_why() {
+fn a_pod_that_does_not_run_reports_the_cause() {
     let cause = |state: Value, last: Value| {
         let container = json!({
             "name": "bridge", "image": "", "imageID": "", "ready": false, "restartCount": 0,

@@ -173,7 +173,7 @@ impl Run {
             ..World::default()
         };
         let mut topology = Topology::new(Arc::new(context), world);
-        topology.sites.stand_in = Some(self.brokers.clone());
+        topology.sites.fake_broker = Some(self.brokers.clone());
         Arc::new(topology)
     }
 
@@ -418,7 +418,7 @@ async fn check(seed: u64) -> u32 {
 }
 
 #[tokio::test]
-async fn the_brokers_end_in_the_state_that_the_policies_ask_for() {
+async fn the_brokers_end_in_the_state_that_the_policies_require() {
     let first = std::env::var("TOPOLOGY_FIRST").map_or(1, |it| it.parse().unwrap());
     let mut kills = 0;
     for seed in first..first + SEEDS {

@@ -4,7 +4,7 @@ use api::user::{ExtraKey, SecretEntry};
 use reconcile::{Entry, KeyStore, KeyStoreError, Secret};
 
 use super::*;
-use crate::secrets::{Secrets, Surroundings};
+use crate::secrets::{ConnectionDetails, Secrets};
 
 pub(super) const WEB: &str = "/api/v1/namespaces/shop/secrets/web";
 const OTHER: &str = "/api/v1/namespaces/shop/secrets/other";
@@ -13,8 +13,8 @@ pub(super) fn secrets(kubernetes: &Kubernetes) -> Secrets {
     Secrets::new(kubernetes.client(), "shop", "weir")
 }
 
-fn surroundings() -> Surroundings {
-    Surroundings {
+fn connection_details() -> ConnectionDetails {
+    ConnectionDetails {
         url: "nats://weir.shop.svc:4222".to_owned(),
         authorities: None,
         mqtt_url: Some("mqtt://weir-mqtt.shop.svc:1883".to_owned()),
@@ -48,7 +48,9 @@ pub(super) async fn save(
     text: &str,
 ) -> Result<(), KeyStoreError> {
     let secrets = secrets(kubernetes);
-    let secret = secrets.of_user(&user(document), &surroundings()).await;
+    let secret = secrets
+        .of_user(&user(document), &connection_details())
+        .await;
     let secret = secret.expect("it answers");
     secret.save(&creds(), &Secret::new(text)).await
 }
@@ -59,7 +61,9 @@ pub(super) async fn tidy(
     document: &Value,
 ) -> Result<Option<Secret>, KeyStoreError> {
     let secrets = secrets(kubernetes);
-    let secret = secrets.of_user(&user(document), &surroundings()).await;
+    let secret = secrets
+        .of_user(&user(document), &connection_details())
+        .await;
     let secret = secret.expect("it answers");
     secret.tidy().await.expect("it is in order");
     secret.load(&creds()).await
@@ -86,7 +90,9 @@ async fn a_foreign_secret_is_never_touched() {
         let error = error.expect_err("it is somebody else's");
         assert!(matches!(error, KeyStoreError::Taken(_)), "{error}");
         let secrets = secrets(&kubernetes);
-        let secret = secrets.of_user(&user(&web(spec)), &surroundings()).await;
+        let secret = secrets
+            .of_user(&user(&web(spec)), &connection_details())
+            .await;
         let secret = secret.expect("it answers");
         secret.remove_all().await.expect("nothing of ours");
     }
@@ -94,7 +100,7 @@ async fn a_foreign_secret_is_never_touched() {
 }
 
 #[tokio::test]
-async fn credentials_say_where_to_connect_and_are_written_once() {
+async fn credentials_include_the_url_and_are_written_once() {
     let kubernetes = Kubernetes::default();
     let plain = web("");
     save(&kubernetes, &plain, "creds")
@@ -180,7 +186,7 @@ async fn only_a_user_for_devices_gets_what_they_need() {
     assert_eq!(device["PASS"], device["password"]);
     assert_eq!(
         device["mqtt-url"],
-        encoded(surroundings().mqtt_url.expect("a URL"))
+        encoded(connection_details().mqtt_url.expect("a URL"))
     );
 }
 
@@ -241,7 +247,7 @@ async fn a_new_ca_reaches_users_as_soon_as_the_cluster_reports_it() {
         interests.push(crate::topology::clusters::interest(&cluster));
         let (view, owner) = (ClusterView::of(&cluster), OwnerId::new("here"));
         let site = sites.cluster(&view, &owner).await.expect("a site");
-        assert_eq!(site.surroundings.authorities, Some(made.cert.pem()));
+        assert_eq!(site.connection_details.authorities, Some(made.cert.pem()));
     }
     assert_ne!(interests[0], interests[1]);
 }

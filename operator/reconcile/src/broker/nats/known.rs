@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_that_has_ended_is_accepted_only_if_it_is_known() {
+    fn an_expired_certificate_is_accepted_only_if_it_is_known() {
         let key = || KeyPair::generate().expect("a key");
         let mut authority = CertificateParams::default();
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -14,7 +14,7 @@ const MAX_CONNECTIONS: usize = 512;
 /// Longer than the time between two comparisons of an account with its resource.
 const IDLE_AFTER: Duration = Duration::from_secs(300);
 /// For this long after a failed attempt, callers get its error without another.
-const FAILURE_HOLDS: Duration = Duration::from_secs(2);
+const FAILURE_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Why a connection was not established.
 #[derive(Clone)]
@@ -67,14 +67,14 @@ impl<Client: Clone> Pool<Client> {
         let mut state = state.lock().await;
         match &*state {
             State::Connected(client) if is_open(client) => return Ok(client.clone()),
-            State::Failed { error, at } if at.elapsed() < FAILURE_HOLDS => {
+            State::Failed { error, at } if at.elapsed() < FAILURE_BACKOFF => {
                 return Err(error.clone());
             }
             _ => *state = State::Empty,
         }
         let timeout = self.timeout.lock().clone();
         let _probe = match timeout {
-            Some((error, at)) if at.elapsed() < FAILURE_HOLDS => return Err(error),
+            Some((error, at)) if at.elapsed() < FAILURE_BACKOFF => return Err(error),
             Some((error, _)) => Some(self.probe.try_lock().map_err(|_| error)?),
             None => None,
         };
@@ -147,10 +147,10 @@ mod tests {
         assert!(!get(0, Err(failure(false))).await && get(1, Ok(())).await);
         assert!(!get(2, Err(failure(true))).await && !get(3, Ok(())).await && pool.is_silent());
         assert!(get(1, Ok(())).await, "an open connection stays in use");
-        tokio::time::advance(FAILURE_HOLDS).await;
+        tokio::time::advance(FAILURE_BACKOFF).await;
         futures::future::join_all((4..100).map(|id| get(id, Err(failure(true))))).await;
         assert_eq!(attempts.load(Ordering::Relaxed), 4);
-        tokio::time::advance(FAILURE_HOLDS).await;
+        tokio::time::advance(FAILURE_BACKOFF).await;
         assert!(get(3, Ok(())).await && !pool.is_silent());
     }
 
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_failure_is_told_to_all_who_ask_soon() {
+    async fn a_recent_failure_is_returned_without_a_new_attempt() {
         let pool: Pool<()> = Pool::default();
         let made = AtomicUsize::new(0);
         let get = async || {
@@ -195,7 +195,7 @@ mod tests {
         get().await;
         get().await;
         assert_eq!(made.load(Ordering::Relaxed), 1);
-        tokio::time::advance(FAILURE_HOLDS).await;
+        tokio::time::advance(FAILURE_BACKOFF).await;
         get().await;
         assert_eq!(made.load(Ordering::Relaxed), 2);
     }

@@ -46,116 +46,121 @@ fn account(number: u8) -> UserSigner {
 }
 
 /// Credentials as they were issued at this time.
-fn issued(wanted: &ValidatedUser, at_s: i64) -> Credentials {
-    issued_by(&account(1), wanted, at_s)
+fn issued(desired: &ValidatedUser, at_s: i64) -> Credentials {
+    issued_by(&account(1), desired, at_s)
 }
 
-fn issued_by(signer: &UserSigner, wanted: &ValidatedUser, at_s: i64) -> Credentials {
+fn issued_by(signer: &UserSigner, desired: &ValidatedUser, at_s: i64) -> Credentials {
     let key = KeyPair::from_entropy(Kind::User, [9; 32]);
-    let claims = claims_of(wanted, signer, &key.public_key(), at_s);
+    let claims = claims_of(desired, signer, &key.public_key(), at_s);
     let jwt = claims.encode(&signer.key, at_s).expect("it encodes");
-    let key = Some(key).filter(|_| wanted.proof == Proof::Key);
+    let key = Some(key).filter(|_| desired.proof == Proof::Key);
     Credentials { jwt, key }
 }
 
 #[test]
 fn credentials_are_kept_while_they_are_right() {
     let plain = user("permissions: {publish: {allow: [a]}}");
-    let judge_at = |wanted: &ValidatedUser, kept: &Credentials, now_s: i64| {
-        judge(wanted, &account(1), kept, now_s)
+    let validity_at = |desired: &ValidatedUser, kept: &Credentials, now_s: i64| {
+        check_validity(desired, &account(1), kept, now_s)
     };
     let kept = issued(&plain, NOW_S);
-    assert_eq!(judge_at(&plain, &kept, NOW_S + 1_000_000), Judgement::Valid);
-    let other_account = judge(&plain, &account(2), &kept, NOW_S);
-    assert_eq!(other_account, Judgement::Issue(Action::Corrected));
+    assert_eq!(
+        validity_at(&plain, &kept, NOW_S + 1_000_000),
+        Validity::Valid
+    );
+    let other_account = check_validity(&plain, &account(2), &kept, NOW_S);
+    assert_eq!(other_account, Validity::Issue(Action::Corrected));
     let changed = user("permissions: {publish: {allow: [a, b]}}");
     assert_eq!(
-        judge_at(&changed, &kept, NOW_S),
-        Judgement::Issue(Action::Updated)
+        validity_at(&changed, &kept, NOW_S),
+        Validity::Issue(Action::Updated)
     );
 }
 
 #[test]
-fn a_token_alone_belongs_to_those_who_need_no_more() {
-    let wanted = user("authMethod: Bearer");
-    let bearer = issued(&wanted, NOW_S);
+fn a_bare_token_suits_only_methods_that_need_no_seed() {
+    let desired = user("authMethod: Bearer");
+    let bearer = issued(&desired, NOW_S);
     let claims = bearer.claims().expect("claims");
     assert!(claims.body.limits.bearer_token);
-    let judged =
-        |wanted: &ValidatedUser, kept: &Credentials| judge(wanted, &account(1), kept, NOW_S);
-    assert_eq!(judged(&wanted, &bearer), Judgement::Valid);
+    let validity = |desired: &ValidatedUser, kept: &Credentials| {
+        check_validity(desired, &account(1), kept, NOW_S)
+    };
+    assert_eq!(validity(&desired, &bearer), Validity::Valid);
     let key = bearer.user().expect("a key");
     let own = user(&format!("authMethod: NKey\npublicKey: {key}"));
-    let updated = Judgement::Issue(Action::Updated);
-    assert_eq!(judged(&own, &bearer), updated);
-    assert_eq!(judged(&own, &issued(&own, NOW_S)), Judgement::Valid);
-    assert_eq!(judged(&user("authMethod: JWT"), &bearer), updated);
+    let updated = Validity::Issue(Action::Updated);
+    assert_eq!(validity(&own, &bearer), updated);
+    assert_eq!(validity(&own, &issued(&own, NOW_S)), Validity::Valid);
+    assert_eq!(validity(&user("authMethod: JWT"), &bearer), updated);
     let other = KeyPair::from_entropy(Kind::User, [8; 32]).public_key();
     let other = user(&format!("authMethod: NKey\npublicKey: {other}"));
-    assert_eq!(judged(&other, &issued(&own, NOW_S)), updated);
+    assert_eq!(validity(&other, &issued(&own, NOW_S)), updated);
 }
 
 #[test]
 fn credentials_follow_the_key_that_signs() {
-    let wanted = user("permissions: {publish: {allow: [a]}}");
-    let own = issued(&wanted, NOW_S);
+    let desired = user("permissions: {publish: {allow: [a]}}");
+    let own = issued(&desired, NOW_S);
     let signs = |number: u8| UserSigner {
         key: key(number),
         others: Ring::of([(key(2), 0), (key(3), 1)]),
         ..account(1)
     };
-    let judged = |signer: &UserSigner, kept: &Credentials| judge(&wanted, signer, kept, NOW_S);
-    let renewed = Judgement::Issue(Action::Renewed);
-    assert_eq!(judged(&signs(2), &own), renewed);
-    let first = issued_by(&signs(2), &wanted, NOW_S);
+    let validity =
+        |signer: &UserSigner, kept: &Credentials| check_validity(&desired, signer, kept, NOW_S);
+    let renewed = Validity::Issue(Action::Renewed);
+    assert_eq!(validity(&signs(2), &own), renewed);
+    let first = issued_by(&signs(2), &desired, NOW_S);
     let claims = UserClaims::decode(&first.jwt).expect("claims");
     assert_eq!(claims.body.issuer_account, key(1).public_key());
-    assert_eq!(judged(&signs(2), &first), Judgement::Valid);
-    assert_eq!(judged(&signs(3), &first), renewed);
-    let strange = issued(&wanted, NOW_S);
-    let stranger = UserSigner {
+    assert_eq!(validity(&signs(2), &first), Validity::Valid);
+    assert_eq!(validity(&signs(3), &first), renewed);
+    let foreign = issued(&desired, NOW_S);
+    let foreign_signer = UserSigner {
         account: key(7).public_key(),
         ..signs(3)
     };
-    let corrected = Judgement::Issue(Action::Corrected);
-    assert_eq!(judged(&stranger, &strange), corrected);
+    let corrected = Validity::Issue(Action::Corrected);
+    assert_eq!(validity(&foreign_signer, &foreign), corrected);
 }
 
 #[test]
 fn credentials_are_renewed_before_they_expire() {
-    let check = |spec: &str, second: i64, expected: Judgement| {
-        let wanted = user(spec);
-        let kept = issued(&wanted, NOW_S);
-        let found = judge(&wanted, &account(1), &kept, NOW_S + second);
+    let check = |spec: &str, second: i64, expected: Validity| {
+        let desired = user(spec);
+        let kept = issued(&desired, NOW_S);
+        let found = check_validity(&desired, &account(1), &kept, NOW_S + second);
         assert_eq!(found, expected, "{spec} after {second}");
     };
-    check("expiresAfter: 90m", 3599, Judgement::Valid);
-    check("expiresAfter: 90m", 3600, Judgement::Issue(Action::Renewed));
+    check("expiresAfter: 90m", 3599, Validity::Valid);
+    check("expiresAfter: 90m", 3600, Validity::Issue(Action::Renewed));
     check(
         "expiresAfter: 90m\nrotateBefore: 10m",
         4799,
-        Judgement::Valid,
+        Validity::Valid,
     );
     check(
         "expiresAfter: 90m\nrotateBefore: 10m",
         4800,
-        Judgement::Issue(Action::Renewed),
+        Validity::Issue(Action::Renewed),
     );
     check(
         "expiresAfter: 90m",
         99_999,
-        Judgement::Issue(Action::Renewed),
+        Validity::Issue(Action::Renewed),
     );
 }
 
 #[test]
-fn a_changed_life_is_followed() {
+fn a_changed_lifetime_is_applied() {
     let check = |before: &str, after: &str| {
         let kept = issued(&user(before), NOW_S);
-        let found = judge(&user(after), &account(1), &kept, NOW_S);
+        let found = check_validity(&user(after), &account(1), &kept, NOW_S);
         assert_eq!(
             found,
-            Judgement::Issue(Action::Updated),
+            Validity::Issue(Action::Updated),
             "{before} to {after}"
         );
     };

@@ -104,7 +104,7 @@ impl FakeBroker {
         })
     }
 
-    fn answer(&self, subject: &str, payload: &[u8]) -> Vec<u8> {
+    fn response(&self, subject: &str, payload: &[u8]) -> Vec<u8> {
         let parts: Vec<&str> = subject.split('.').collect();
         match parts.as_slice() {
             ["$SYS", "REQ", "ACCOUNT", account, "CLAIMS", "LOOKUP"] => {
@@ -113,8 +113,8 @@ impl FakeBroker {
             }
             ["$SYS", "REQ", "ACCOUNT", account, "STATZ"] => {
                 let statistics = json!([{"acc": account, "conns": 2, "num_subscriptions": 5}]);
-                let answer = json!({"data": {"account_statz": statistics}});
-                answer.to_string().into_bytes()
+                let response = json!({"data": {"account_statz": statistics}});
+                response.to_string().into_bytes()
             }
             ["$JS", "API", "INFO"] => {
                 let configs = self.configs.lock();
@@ -218,12 +218,12 @@ impl Broker for FakeBroker {
         _timeout: Duration,
     ) -> BoxFuture<'a, Result<Vec<u8>, RequestError>> {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        let answer = if self.is_reachable.load(Ordering::Relaxed) {
-            Ok(self.answer(subject, &payload))
+        let response = if self.is_reachable.load(Ordering::Relaxed) {
+            Ok(self.response(subject, &payload))
         } else {
             Err(RequestError::NotReachable("connection refused".to_owned()))
         };
-        ready(answer).boxed()
+        ready(response).boxed()
     }
 
     fn gather<'a>(
@@ -233,8 +233,8 @@ impl Broker for FakeBroker {
         payload: Vec<u8>,
     ) -> BoxFuture<'a, Result<Vec<Vec<u8>>, RequestError>> {
         async move {
-            let answer = self.request(caller, subject, payload, Duration::ZERO);
-            answer.await.map(|answer| vec![answer])
+            let response = self.request(caller, subject, payload, Duration::ZERO);
+            response.await.map(|response| vec![response])
         }
         .boxed()
     }

@@ -62,7 +62,7 @@ fn deleted_users_are_revoked() {
 }
 
 #[test]
-fn a_revocation_goes_when_nobody_has_valid_credentials_any_more() {
+fn a_revocation_is_dropped_when_its_credentials_have_expired() {
     let world = World::new();
     let guest = "apiVersion: weir.dev/v1alpha1\nkind: User\nmetadata: {name: guest}\n\
                  spec: {accountRef: {name: shop}, expiresAfter: 1h}\n";
@@ -91,7 +91,7 @@ fn a_user_that_gets_another_key_loses_the_one_before() {
     let world = World::new();
     let key =
         |number: u8| KeyPair::from_entropy(identity::nkey::Kind::User, [number; 32]).public_key();
-    let look = |method: &str| {
+    let observe = |method: &str| {
         let report = world.pass(&read(&format!(
             "{ORDERS}---\n\
             apiVersion: weir.dev/v1alpha1\nkind: User\nmetadata: {{name: own}}\n\
@@ -106,9 +106,9 @@ fn a_user_that_gets_another_key_loses_the_one_before() {
         let text = std::fs::read_to_string(&place).expect("it is there");
         (status.public_key.expect("a key"), place, text)
     };
-    let (made, place, text) = look("authMethod: JWT");
+    let (made, place, text) = observe("authMethod: JWT");
     assert!(place.ends_with("own.creds") && text.contains("SEED"));
-    let own = |number: u8| look(&format!("authMethod: NKey, publicKey: {}", key(number)));
+    let own = |number: u8| observe(&format!("authMethod: NKey, publicKey: {}", key(number)));
     let (first, token, text) = own(201);
     assert!(token.ends_with("own.jwt") && !text.contains("SEED"));
     assert!(!std::fs::exists(place).expect("it is looked for"));
@@ -121,13 +121,13 @@ fn a_user_that_gets_another_key_loses_the_one_before() {
     let again = identity::jwt::UserClaims::decode(again.trim()).expect("claims");
     let now_s = world.clock.load(Ordering::Relaxed);
     assert!(again.issued_at_s > now_s, "{again:?}");
-    let (bearer, _, _) = look("authMethod: Bearer");
-    let (same, _, _) = look("authMethod: Bearer, limits: {subscriptions: 5}");
+    let (bearer, _, _) = observe("authMethod: Bearer");
+    let (same, _, _) = observe("authMethod: Bearer, limits: {subscriptions: 5}");
     assert_eq!(bearer, same);
 }
 
 #[test]
-fn damaged_keys_are_never_replaced() {
+fn corrupt_keys_are_never_replaced() {
     let world = World::new();
     let entry = Entry::AccountSeed {
         namespace: "default".to_owned(),
@@ -259,12 +259,12 @@ fn a_seed_that_is_given_is_used_and_stays() {
 }
 
 #[test]
-fn keys_that_sign_users_take_turns() {
+fn signing_keys_are_rotated() {
     const DAY_S: i64 = 86400;
     let world = World::new();
     let rotation = "\n  signingKeys: {rotation: {every: 30d, overlap: 1d}}\n  displayName:";
     let set = read(&ORDERS.replacen("\n  displayName:", rotation, 1));
-    let look = || {
+    let observe = || {
         let report = world.pass(&set);
         assert!(report.is_synced(), "{report:?}");
         let Status::Account(account) = &only(&report, Kind::Account).status else {
@@ -286,12 +286,12 @@ fn keys_that_sign_users_take_turns() {
             .expect("claims")
             .issuer
     };
-    let (_, first, accepted) = look();
+    let (_, first, accepted) = observe();
     assert_eq!((issuer(), accepted), (first.clone(), 1));
-    assert_eq!(actions(&look().0), []);
+    assert_eq!(actions(&observe().0), []);
 
     world.clock.fetch_add(30 * DAY_S, Ordering::Relaxed);
-    let (report, second, accepted) = look();
+    let (report, second, accepted) = observe();
     assert_ne!(first, second);
     assert_eq!((issuer(), accepted), (second.clone(), 2));
     let renewed = (Kind::User, Action::Renewed);
@@ -299,7 +299,7 @@ fn keys_that_sign_users_take_turns() {
     assert_eq!(actions(&report), changed);
 
     world.clock.fetch_add(DAY_S, Ordering::Relaxed);
-    let (report, last, accepted) = look();
+    let (report, last, accepted) = observe();
     assert_eq!((issuer(), last, accepted), (second.clone(), second, 1));
     assert_eq!(actions(&report), [(Kind::Account, Action::Updated)]);
 }

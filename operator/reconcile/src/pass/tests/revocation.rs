@@ -144,7 +144,7 @@ fn deletion_narrowing_and_a_shorter_overlap_end_the_overlap() {
 }
 
 #[test]
-fn without_a_ledger_the_status_tells_the_replaced_key() {
+fn without_a_ledger_the_replaced_key_comes_from_the_status() {
     let (mut world, old) = issued("");
     world.lose("users");
     world.lose("ledgers");

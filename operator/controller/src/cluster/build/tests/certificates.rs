@@ -26,15 +26,15 @@ fn for_servers_alone() -> TlsSecret {
 }
 
 #[test]
-fn servers_keep_the_certificate_they_have_when_what_is_named_can_not_be_used() {
+fn servers_keep_their_certificate_if_the_named_one_is_unusable() {
     let cluster = fixture("everything");
     let mut found = found();
     let good = validate(&cluster, &found, IMAGE).expect("it is valid");
     assert_eq!(good.certificates.problem, None);
     let before = build(&good, &Sizes::new());
     let mounted = before.objects.certificates.clone().expect("there are some");
-    type Damage<'a> = (&'a str, &'a dyn Fn(&mut TlsSecret));
-    let damages: [Damage<'_>; 5] = [
+    type Corruption<'a> = (&'a str, &'a dyn Fn(&mut TlsSecret));
+    let corruptions: [Corruption<'_>; 5] = [
         ("tls.crt is not a PEM certificate", &|tls| {
             tls.certificate = "?".to_owned()
         }),
@@ -47,9 +47,9 @@ fn servers_keep_the_certificate_they_have_when_what_is_named_can_not_be_used() {
             *tls = for_servers_alone()
         }),
     ];
-    for (why, damage) in damages {
+    for (why, corrupt) in corruptions {
         let named = found.tls.get("shop-client").expect("it is there").clone();
-        damage(found.tls.get_mut("shop-client").expect("it is there"));
+        corrupt(found.tls.get_mut("shop-client").expect("it is there"));
         found.kept_tls.clear();
         let refused = validate(&cluster, &found, IMAGE).expect_err("servers have none yet");
         assert_eq!(refused.reason(), "CertificateUnusable");
@@ -72,33 +72,36 @@ fn servers_keep_the_certificate_they_have_when_what_is_named_can_not_be_used() {
 }
 
 #[test]
-fn what_servers_show_until_they_have_read_the_next_certificate_is_known() {
+fn the_previous_certificate_is_remembered_after_a_change() {
     let (cluster, mut found) = (fixture("everything"), found());
-    let shown = |found: &Found| {
+    let presented = |found: &Found| {
         let valid = validate(&cluster, found, IMAGE).expect("it is valid");
         let client = valid
             .certificates
             .of(Listener::Client)
             .expect("it is there");
-        let shown = client.to_connect(false).expect("it has an authority").shown;
+        let presented = client
+            .to_connect(false)
+            .expect("it has an authority")
+            .presented;
         let mounted = build(&valid, &Sizes::new()).objects.certificates;
-        (shown, mounted.expect("there are some"))
+        (presented, mounted.expect("there are some"))
     };
     let first = found.tls["shop-client"].certificate.clone();
-    let (_, mounted) = shown(&found);
+    let (_, mounted) = presented(&found);
     let renewed = certificate("shop-client");
     found.tls.insert(renewed.name.clone(), renewed);
     found.kept_tls = Certificates::kept(&mounted);
     // Also when the operator looks again, or was started anew.
     for _ in 0..2 {
-        let (shown, mounted) = shown(&found);
-        assert!(shown.contains(&first));
+        let (presented, mounted) = presented(&found);
+        assert!(presented.contains(&first));
         found.kept_tls = Certificates::kept(&mounted);
     }
 }
 
 #[test]
-fn certificates_should_be_renewed_before_they_end() {
+fn certificates_should_be_renewed_before_they_expire() {
     let lives = |days: u8| {
         let key = rcgen::KeyPair::generate().expect("a key");
         let mut params = rcgen::CertificateParams::new(Vec::new()).expect("no names");
@@ -161,7 +164,7 @@ fn servers_wait_for_certificates_that_are_being_made() {
     };
     let new = awaited(Issuance::Served(BTreeMap::new()));
     assert!(
-        new.heals() && new.reason() == "CertificateNotReady",
+        new.is_transient() && new.reason() == "CertificateNotReady",
         "{new}"
     );
     let failed = awaited(issuance(json!([
@@ -169,14 +172,14 @@ fn servers_wait_for_certificates_that_are_being_made() {
         {"type": "Issuing", "status": "False", "reason": "Failed", "message": "not allowed"},
     ])));
     assert!(
-        !failed.heals() && failed.to_string().contains("not allowed"),
+        !failed.is_transient() && failed.to_string().contains("not allowed"),
         "{failed}"
     );
     let absent = awaited(Issuance::Missing(
         "it is not installed; install it".to_owned(),
     ));
     assert!(
-        !absent.heals() && absent.to_string().contains("install it"),
+        !absent.is_transient() && absent.to_string().contains("install it"),
         "{absent}"
     );
     assert_eq!(absent.reason(), "CertManagerNotAvailable");
@@ -192,6 +195,6 @@ fn servers_wait_for_certificates_that_are_being_made() {
         let valid = validate(&cluster, &found, IMAGE).expect("it is valid");
         let used = valid.certificates;
         assert!(used.awaited.is_none() && used.of(Listener::WebSocket).is_some());
-        assert!(used.problem.is_some_and(|problem| problem.heals()));
+        assert!(used.problem.is_some_and(|problem| problem.is_transient()));
     }
 }

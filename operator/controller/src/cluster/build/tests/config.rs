@@ -14,7 +14,7 @@ use crate::cluster::validate::validate;
 use crate::names;
 
 #[test]
-fn the_broker_reads_what_is_meant() {
+fn the_broker_parses_the_intended_options() {
     let built = built("everything");
     let options = options(&built.objects.config, "shop-fast-0");
     assert_eq!(options.server_name.as_deref(), Some("shop-fast-0"));
@@ -65,7 +65,7 @@ fn the_broker_reads_what_is_meant() {
 }
 
 #[test]
-fn what_people_add_is_put_where_it_belongs() {
+fn overrides_are_written_into_their_blocks() {
     let options = options(&built("everything").objects.config, "shop-0");
     let seconds = Duration::from_secs;
     assert_eq!(options.limits.lame_duck_duration, seconds(45));
@@ -83,7 +83,7 @@ fn what_people_add_is_put_where_it_belongs() {
 }
 
 #[test]
-fn what_brokers_could_not_use_or_the_operator_needs_is_refused() {
+fn invalid_overrides_and_those_of_managed_options_are_refused() {
     let check = |fixture: &str, added: &str| {
         let mut cluster = valid(fixture);
         cluster.spec.config_overrides = serde_yaml::from_str(added).expect(added);
@@ -158,7 +158,7 @@ fn what_brokers_could_not_use_or_the_operator_needs_is_refused() {
 }
 
 #[test]
-fn what_servers_would_not_start_with_is_refused_before_any_is_restarted() {
+fn an_invalid_configuration_is_refused_before_any_restart() {
     let mut cluster = valid("minimal");
     checked(cluster.clone()).expect("servers start");
     checked(valid("everything")).expect("servers start");

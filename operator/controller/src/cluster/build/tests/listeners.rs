@@ -8,7 +8,7 @@ use crate::cluster::build::{Built, Sizes};
 use crate::cluster::validate::ValidCluster;
 
 #[test]
-fn websocket_clients_are_served_without_encryption_only_if_they_are_asked_for() {
+fn plaintext_websocket_is_served_only_on_request() {
     let mut cluster = valid("minimal");
     assert_eq!(cluster.websocket_url(), None);
     let service = |built: &Built| {
@@ -42,7 +42,7 @@ fn a_listener_that_is_exposed_no_longer_is_as_it_was_before() {
 }
 
 #[test]
-fn clients_are_told_what_is_advertised() {
+fn clients_get_the_advertised_address() {
     let mut cluster = valid("everything");
     let read = |cluster: &ValidCluster| {
         let built = build(cluster, &Sizes::new());
@@ -65,8 +65,8 @@ fn clients_are_told_what_is_advertised() {
     let expose = client.expose.as_mut().expect("it is there");
     expose.advertise = Some("nats.example".to_owned());
     let options = read(&cluster);
-    let told = "nats.example:4222";
-    assert_eq!(options.client_advertise.as_deref(), Some(told));
-    let told = "ws.example:443";
-    assert_eq!(options.websocket.advertise.as_deref(), Some(told));
+    let advertised = "nats.example:4222";
+    assert_eq!(options.client_advertise.as_deref(), Some(advertised));
+    let advertised = "ws.example:443";
+    assert_eq!(options.websocket.advertise.as_deref(), Some(advertised));
 }

@@ -88,7 +88,7 @@ fn an_issued_certificate_names_the_service_and_the_load_balancer() {
 }
 
 #[test]
-fn what_could_not_work_is_refused() {
+fn invalid_mqtt_settings_are_refused() {
     let check = |listener: Value, overrides: Value| {
         let mut cluster = fixture("minimal");
         cluster.spec.listeners.mqtt = Some(serde_json::from_value(listener).expect("a listener"));

@@ -79,8 +79,8 @@ impl World {
         self.valid.certificates = valid("everything").certificates;
         let end = now() + SignedDuration::from_hours(24 * days);
         let servers = self.observed.servers.values_mut();
-        for answers in servers {
-            answers.certificate_ends = [(Listener::Client, end)].into();
+        for report in servers {
+            report.certificate_ends = [(Listener::Client, end)].into();
         }
     }
 
@@ -107,7 +107,7 @@ impl World {
     }
 
     /// Status and reason of a condition.
-    fn says(&self, type_: &str) -> (Option<bool>, &'static str) {
+    fn condition(&self, type_: &str) -> (Option<bool>, &'static str) {
         let now = now();
         let plan = Plan {
             sizes: Default::default(),
@@ -146,8 +146,8 @@ impl World {
             waiting: self.waiting.clone(),
             last_progress_time: Some(Time(now - SignedDuration::from_secs(self.idle_s))),
         };
-        let found = claims(&situation, Some(&update), now);
-        let found = found.into_iter().find(|claim| claim.type_ == type_);
+        let found = all(&situation, Some(&update), now);
+        let found = found.into_iter().find(|state| state.type_ == type_);
         let found = found.expect("every condition is there");
         (found.holds, found.reason.as_str())
     }
@@ -451,7 +451,7 @@ const TABLE: &[Row] = &[
     ),
     (
         "a configuration is not read yet",
-        |world| world.servers[0].config = ConfigState::Stale { asked: None },
+        |world| world.servers[0].config = ConfigState::Stale { requested_at: None },
         CONFIG_APPLIED,
         NO,
         "Reloading",
@@ -491,8 +491,8 @@ const TABLE: &[Row] = &[
         YES,
         "CertificateExpired",
     ),
-    ("asleep", falls_asleep, READY, NO, "Hibernated"),
-    ("asleep", falls_asleep, RECONCILING, NO, "Done"),
+    ("asleep", hibernates, READY, NO, "Hibernated"),
+    ("asleep", hibernates, RECONCILING, NO, "Done"),
 ];
 
 fn misses_its_image(world: &mut World) {
@@ -511,25 +511,25 @@ fn evacuation_waits(world: &mut World, idle_s: i64) {
     world.next = Next::Wait { server, why };
 }
 
-fn falls_asleep(world: &mut World) {
+fn hibernates(world: &mut World) {
     world.valid.spec.hibernated = true;
     world.servers.clear();
     world.has_pods = false;
 }
 
 #[test]
-fn conditions_say_what_is_the_matter() {
+fn conditions_report_each_problem() {
     for (what, change, type_, holds, reason) in TABLE {
         let mut world = World::new();
         change(&mut world);
-        assert_eq!(world.says(type_), (*holds, *reason), "{type_}: {what}");
+        assert_eq!(world.condition(type_), (*holds, *reason), "{type_}: {what}");
     }
 }
 
 #[test]
-fn a_full_volume_is_told_with_what_helps() {
+fn a_full_volume_is_reported_with_its_remedy() {
     let mut world = World::new();
     world.stop_safety(1).full = true;
-    let claim = full_volume(&world.servers, STALLED, true).expect("one is full");
-    assert!(claim.message.contains("shop-1") && claim.message.contains("storage.size"));
+    let state = full_volume(&world.servers, STALLED, true).expect("one is full");
+    assert!(state.message.contains("shop-1") && state.message.contains("storage.size"));
 }

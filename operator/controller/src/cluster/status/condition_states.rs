@@ -16,7 +16,7 @@ use super::super::roll::{self, Decision};
 use super::super::scale::Next;
 use super::super::trouble::Trouble;
 use super::{Situation, certificate_end};
-use crate::conditions::Claim;
+use crate::conditions::ConditionState;
 
 #[cfg(test)]
 mod tests;
@@ -25,11 +25,11 @@ mod tests;
 const CATCHING_UP_MAX: SignedDuration = SignedDuration::from_hours(1);
 const HIBERNATED: &str = "the cluster is hibernated; set hibernated: false to start the brokers";
 
-pub fn claims(
+pub fn all(
     situation: &Situation<'_>,
     update: Option<&UpdateStatus>,
     now: Timestamp,
-) -> Vec<Claim> {
+) -> Vec<ConditionState> {
     let quorum = quorum(situation);
     let upgrading = upgrading(situation);
     let resizing = resizing(situation);
@@ -39,11 +39,11 @@ pub fn claims(
     let ready =
         certificate.unwrap_or_else(|| ready(situation, &quorum, &upgrading, &resizing, &config));
     // What was asked for is there when the last server has stopped.
-    let sleeps = situation.valid.spec.hibernated && !situation.has_pods;
-    let goes_on = ready.holds != Some(true) && stalled.holds != Some(true) && !sleeps;
+    let is_hibernated = situation.valid.spec.hibernated && !situation.has_pods;
+    let goes_on = ready.holds != Some(true) && stalled.holds != Some(true) && !is_hibernated;
     let reconciling = match goes_on {
-        true => Claim::new(RECONCILING, true, ready.reason, ready.message.clone()),
-        false => Claim::new(RECONCILING, false, Reason::Done, "no changes in progress"),
+        true => ConditionState::new(RECONCILING, true, ready.reason, ready.message.clone()),
+        false => ConditionState::new(RECONCILING, false, Reason::Done, "no changes in progress"),
     };
     vec![
         ready,
@@ -63,13 +63,13 @@ pub fn claims(
 
 fn ready(
     situation: &Situation<'_>,
-    quorum: &Claim,
-    upgrading: &Claim,
-    resizing: &Claim,
-    config: &Claim,
-) -> Claim {
+    quorum: &ConditionState,
+    upgrading: &ConditionState,
+    resizing: &ConditionState,
+    config: &ConditionState,
+) -> ConditionState {
     if situation.valid.spec.hibernated {
-        return Claim::new(READY, false, Reason::Hibernated, HIBERNATED);
+        return ConditionState::new(READY, false, Reason::Hibernated, HIBERNATED);
     }
     let mut away = situation
         .servers
@@ -77,26 +77,26 @@ fn ready(
         .filter(|server| server.pod != PodState::Ready);
     if let Some(server) = away.next() {
         let message = format!("broker {} is not ready{}", server.name, server.because());
-        return Claim::new(READY, false, Reason::ServersNotReady, message);
+        return ConditionState::new(READY, false, Reason::ServersNotReady, message);
     }
     if let Some(full) = full_volume(situation.servers, READY, false) {
         return full;
     }
     // A window can be days away, and the brokers serve meanwhile as the spec asks.
     let awaits_window = upgrading.reason == Reason::WaitingForWindow;
-    for (claim, expected, needs_restart) in [
+    for (state, expected, needs_restart) in [
         (quorum, true, false),
         (upgrading, false, true),
         (resizing, false, false),
         (config, true, config.holds == Some(false)),
     ] {
-        if claim.holds != Some(expected) && !(awaits_window && needs_restart) {
-            return Claim::new(READY, false, claim.reason, claim.message.clone());
+        if state.holds != Some(expected) && !(awaits_window && needs_restart) {
+            return ConditionState::new(READY, false, state.reason, state.message.clone());
         }
     }
     // A change that was refused is one that the cluster does not have.
     if let Next::Refused { .. } = situation.plan.next {
-        return Claim::new(READY, false, resizing.reason, resizing.message.clone());
+        return ConditionState::new(READY, false, resizing.reason, resizing.message.clone());
     }
     if let Some(kept) = kept_certificate(situation, READY, false) {
         return kept;
@@ -104,12 +104,12 @@ fn ready(
     let routes = situation.route_tls.condition();
     let is_postponed = awaits_window && routes.reason == Reason::MigrationPending;
     if !situation.route_tls.is_settled() && !is_postponed {
-        return Claim::new(READY, false, routes.reason, routes.message);
+        return ConditionState::new(READY, false, routes.reason, routes.message);
     }
     if awaits_window {
-        return Claim::new(READY, true, upgrading.reason, upgrading.message.clone());
+        return ConditionState::new(READY, true, upgrading.reason, upgrading.message.clone());
     }
-    Claim::new(
+    ConditionState::new(
         READY,
         true,
         Reason::Ready,
@@ -118,7 +118,7 @@ fn ready(
 }
 
 /// Clients, and other servers, refuse servers whose certificate has ended.
-fn certificate(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
+fn certificate(situation: &Situation<'_>, now: Timestamp) -> Option<ConditionState> {
     let ended = Listener::ALL.into_iter().find_map(|listener| {
         let tls = situation.certificate(listener)?;
         let end = certificate_end(situation, listener).filter(|end| *end <= now)?;
@@ -127,7 +127,7 @@ fn certificate(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
     let (listener, secret, end) = ended?;
     let message =
         format!("the {listener} certificate in Secret {secret} expired at {end}; renew it");
-    Some(Claim::new(
+    Some(ConditionState::new(
         READY,
         false,
         Reason::CertificateExpired,
@@ -136,7 +136,7 @@ fn certificate(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
 }
 
 /// What people should renew, before clients and other servers refuse it.
-fn expiring(situation: &Situation<'_>, now: Timestamp) -> Claim {
+fn expiring(situation: &Situation<'_>, now: Timestamp) -> ConditionState {
     let due = Listener::ALL.into_iter().find_map(|listener| {
         let tls = situation.certificate(listener)?;
         let end = certificate_end(situation, listener)?;
@@ -144,11 +144,11 @@ fn expiring(situation: &Situation<'_>, now: Timestamp) -> Claim {
     });
     let Some((listener, secret, end)) = due else {
         let message = "no certificate expires soon";
-        return Claim::new(CERTIFICATE_EXPIRING, false, Reason::NoneSoon, message);
+        return ConditionState::new(CERTIFICATE_EXPIRING, false, Reason::NoneSoon, message);
     };
     let message =
         format!("the {listener} certificate in Secret {secret} expires at {end}; renew it");
-    Claim::new(
+    ConditionState::new(
         CERTIFICATE_EXPIRING,
         true,
         Reason::CertificateExpiring,
@@ -157,7 +157,7 @@ fn expiring(situation: &Situation<'_>, now: Timestamp) -> Claim {
 }
 
 /// A server that has no room confirms nothing.
-fn full_volume(servers: &[Server], type_: &'static str, holds: bool) -> Option<Claim> {
+fn full_volume(servers: &[Server], type_: &'static str, holds: bool) -> Option<ConditionState> {
     let is_full = |server: &&Server| server.stop_safety.as_ref().is_some_and(|found| found.full);
     let server = servers.iter().find(is_full)?;
     let message = format!(
@@ -165,19 +165,28 @@ fn full_volume(servers: &[Server], type_: &'static str, holds: bool) -> Option<C
          messages; writes resume automatically",
         server.name
     );
-    Some(Claim::new(type_, holds, Reason::VolumeFull, message))
+    Some(ConditionState::new(
+        type_,
+        holds,
+        Reason::VolumeFull,
+        message,
+    ))
 }
 
 /// What people named can not be used.
-fn kept_certificate(situation: &Situation<'_>, type_: &'static str, holds: bool) -> Option<Claim> {
+fn kept_certificate(
+    situation: &Situation<'_>,
+    type_: &'static str,
+    holds: bool,
+) -> Option<ConditionState> {
     let problem = situation.valid.certificates.problem.as_ref()?;
     let message = format!("{problem}; brokers keep their current certificate");
-    Some(Claim::new(type_, holds, problem.reason(), message))
+    Some(ConditionState::new(type_, holds, problem.reason(), message))
 }
 
-fn quorum(situation: &Situation<'_>) -> Claim {
+fn quorum(situation: &Situation<'_>) -> ConditionState {
     if situation.observed.servers.is_empty() {
-        return Claim {
+        return ConditionState {
             type_: QUORUM_HEALTHY,
             holds: None,
             reason: Reason::NoAnswer,
@@ -187,21 +196,21 @@ fn quorum(situation: &Situation<'_>) -> Claim {
     match &situation.observed.meta_leader {
         Some(leader) => {
             let message = format!("broker {leader} is the meta leader");
-            Claim::new(QUORUM_HEALTHY, true, Reason::Leader, message)
+            ConditionState::new(QUORUM_HEALTHY, true, Reason::Leader, message)
         }
         None => {
             let message = "no meta leader: quorum requires a majority of the brokers to reach each other; if the \
                  volumes of the missing brokers are gone for good, delete their PVCs and pods to be offered a \
                  forced recovery";
-            Claim::new(QUORUM_HEALTHY, false, Reason::NoLeader, message)
+            ConditionState::new(QUORUM_HEALTHY, false, Reason::NoLeader, message)
         }
     }
 }
 
 /// Whether clients can use it, also while a server is away.
-fn available(situation: &Situation<'_>, quorum: &Claim) -> Claim {
+fn available(situation: &Situation<'_>, quorum: &ConditionState) -> ConditionState {
     if situation.valid.spec.hibernated {
-        return Claim::new(AVAILABLE, false, Reason::Hibernated, HIBERNATED);
+        return ConditionState::new(AVAILABLE, false, Reason::Hibernated, HIBERNATED);
     }
     let servers = situation.servers;
     let ready = servers
@@ -210,16 +219,16 @@ fn available(situation: &Situation<'_>, quorum: &Claim) -> Claim {
     let ready = ready.count();
     let message = format!("{ready} of {} brokers are ready", servers.len());
     if ready * 2 <= servers.len() {
-        return Claim::new(AVAILABLE, false, Reason::TooFewServers, message);
+        return ConditionState::new(AVAILABLE, false, Reason::TooFewServers, message);
     }
     if quorum.holds != Some(true) {
-        return Claim::new(AVAILABLE, false, quorum.reason, quorum.message.clone());
+        return ConditionState::new(AVAILABLE, false, quorum.reason, quorum.message.clone());
     }
-    Claim::new(AVAILABLE, true, Reason::Serving, message)
+    ConditionState::new(AVAILABLE, true, Reason::Serving, message)
 }
 
 /// Kubernetes lets servers share a node if there is no other way, and says nothing about it.
-fn apart(situation: &Situation<'_>) -> Claim {
+fn apart(situation: &Situation<'_>) -> ConditionState {
     let mut nodes = BTreeMap::new();
     for server in situation.servers {
         let Some(node) = &server.node else {
@@ -232,15 +241,15 @@ fn apart(situation: &Situation<'_>) -> Claim {
                  podTemplate.onePerNode forbids sharing",
                 server.name
             );
-            return Claim::new(SERVERS_APART, false, Reason::NodeShared, message);
+            return ConditionState::new(SERVERS_APART, false, Reason::NodeShared, message);
         }
     }
     let message = "each broker runs on a separate node";
-    Claim::new(SERVERS_APART, true, Reason::Apart, message)
+    ConditionState::new(SERVERS_APART, true, Reason::Apart, message)
 }
 
 /// Why nodes are not drained, if a server has yet to catch up.
-fn catching_up(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
+fn catching_up(situation: &Situation<'_>, now: Timestamp) -> Option<ConditionState> {
     let still = situation.catching_up.still.iter();
     let (server, since) = still.min_by_key(|(_, since)| *since)?;
     let (reason, message) = match now.duration_since(*since) <= CATCHING_UP_MAX {
@@ -256,17 +265,17 @@ fn catching_up(situation: &Situation<'_>, now: Timestamp) -> Option<Claim> {
             ),
         ),
     };
-    Some(Claim::new(SAFE_TO_RESTART, false, reason, message))
+    Some(ConditionState::new(SAFE_TO_RESTART, false, reason, message))
 }
 
-fn safe(situation: &Situation<'_>) -> Claim {
+fn safe(situation: &Situation<'_>) -> ConditionState {
     for server in situation.servers {
         let Some(stop_safety) = &server.stop_safety else {
             let message = format!(
                 "the safe-to-stop check (/safez) returned no result for broker {}",
                 server.name
             );
-            return Claim {
+            return ConditionState {
                 type_: SAFE_TO_RESTART,
                 holds: None,
                 reason: Reason::NoAnswer,
@@ -275,30 +284,30 @@ fn safe(situation: &Situation<'_>) -> Claim {
         };
         if !stop_safety.safe {
             let message = format!("broker {}: {}", server.name, roll::blockers(stop_safety));
-            return Claim::new(SAFE_TO_RESTART, false, Reason::InUse, message);
+            return ConditionState::new(SAFE_TO_RESTART, false, Reason::InUse, message);
         }
     }
     let message = "any one broker can be stopped safely";
-    Claim::new(SAFE_TO_RESTART, true, Reason::Safe, message)
+    ConditionState::new(SAFE_TO_RESTART, true, Reason::Safe, message)
 }
 
-fn upgrading(situation: &Situation<'_>) -> Claim {
+fn upgrading(situation: &Situation<'_>) -> ConditionState {
     let waiting = situation.waiting.join(", ");
     if situation.valid.spec.update.strategy == UpdateStrategy::Manual && !waiting.is_empty() {
         let message =
             format!("update.strategy is Manual; delete these pods to update them: {waiting}");
-        return Claim::new(UPGRADING, true, Reason::WaitingForPerson, message);
+        return ConditionState::new(UPGRADING, true, Reason::WaitingForPerson, message);
     }
     match situation.roll {
         // Nobody knows yet whether it is one for servers.
-        Decision::Done if !is_seen(situation) => Claim {
+        Decision::Done if !is_seen(situation) => ConditionState {
             type_: UPGRADING,
             holds: None,
             reason: Reason::ChangeNotSeen,
             message: "waiting for the StatefulSet controller to observe the latest change"
                 .to_owned(),
         },
-        Decision::Done => Claim::new(
+        Decision::Done => ConditionState::new(
             UPGRADING,
             false,
             Reason::UpToDate,
@@ -306,17 +315,17 @@ fn upgrading(situation: &Situation<'_>) -> Claim {
         ),
         Decision::Restart { server } => {
             let message = format!("restarting broker {server}; pending restart: {waiting}");
-            Claim::new(UPGRADING, true, Reason::Restarting, message)
+            ConditionState::new(UPGRADING, true, Reason::Restarting, message)
         }
         Decision::Later { server } => {
             let message = format!(
                 "broker {server} restarts in the next maintenance window; pending restart: {waiting}"
             );
-            Claim::new(UPGRADING, true, Reason::WaitingForWindow, message)
+            ConditionState::new(UPGRADING, true, Reason::WaitingForWindow, message)
         }
         Decision::Wait { server, why } => {
             let message = format!("waiting for broker {server}: {why}; pending restart: {waiting}");
-            Claim::new(UPGRADING, true, Reason::Restarting, message)
+            ConditionState::new(UPGRADING, true, Reason::Restarting, message)
         }
     }
 }
@@ -327,7 +336,7 @@ fn is_seen(situation: &Situation<'_>) -> bool {
 }
 
 /// A server that gets no image waits for a person, unless the one that it misses is no longer wanted.
-fn no_image(situation: &Situation<'_>) -> Option<Claim> {
+fn no_image(situation: &Situation<'_>) -> Option<ConditionState> {
     let waits =
         |server: &&Server| matches!(server.trouble, Some(Trouble::NoImage(_))) && !server.outdated;
     let server = situation.servers.iter().find(waits)?;
@@ -336,11 +345,11 @@ fn no_image(situation: &Situation<'_>) -> Option<Claim> {
         server.name,
         server.because()
     );
-    is_seen(situation).then(|| Claim::new(STALLED, true, Reason::ImageNotFetched, message))
+    is_seen(situation).then(|| ConditionState::new(STALLED, true, Reason::ImageNotFetched, message))
 }
 
 /// Brokers whose nodes are down. Only a person can tell whether a node will return.
-fn node_down(servers: &[Server], now: Timestamp) -> Option<Claim> {
+fn node_down(servers: &[Server], now: Timestamp) -> Option<ConditionState> {
     let is_affected = |server: &&Server| server.trouble.iter().any(|it| it.awaits_node(now));
     let mut affected = servers.iter().filter(is_affected);
     let first = affected.next()?;
@@ -350,23 +359,28 @@ fn node_down(servers: &[Server], now: Timestamp) -> Option<Claim> {
     if !others.is_empty() {
         message += &format!("; also affected: {}", others.join(", "));
     }
-    Some(Claim::new(STALLED, true, Reason::NodeNotReady, message))
+    Some(ConditionState::new(
+        STALLED,
+        true,
+        Reason::NodeNotReady,
+        message,
+    ))
 }
 
 /// A pod that is rejected, or a broker that keeps running out of memory.
-fn cannot_run(situation: &Situation<'_>) -> Option<Claim> {
+fn cannot_run(situation: &Situation<'_>) -> Option<ConditionState> {
     let mut current = situation.servers.iter().filter(|server| !server.outdated);
     current.find_map(|server| {
         let reason = server.trouble.as_ref()?.stalls()?;
         let message = format!("broker {} is not ready{}", server.name, server.because());
-        Some(Claim::new(STALLED, true, reason, message))
+        Some(ConditionState::new(STALLED, true, reason, message))
     })
 }
 
-fn resizing(situation: &Situation<'_>) -> Claim {
+fn resizing(situation: &Situation<'_>) -> ConditionState {
     match &situation.plan.next {
         Next::Growing => {
-            return Claim::new(
+            return ConditionState::new(
                 RESIZING,
                 true,
                 Reason::AddingServers,
@@ -377,29 +391,29 @@ fn resizing(situation: &Situation<'_>) -> Claim {
             let message = format!(
                 "scaling down broker {server}: its stream replicas are moving to other brokers"
             );
-            return Claim::new(RESIZING, true, Reason::Evacuating, message);
+            return ConditionState::new(RESIZING, true, Reason::Evacuating, message);
         }
         Next::Remove { server } => {
             let message = format!(
                 "scaling down broker {server}: evacuation is complete, removing it from the cluster"
             );
-            return Claim::new(RESIZING, true, Reason::Removing, message);
+            return ConditionState::new(RESIZING, true, Reason::Removing, message);
         }
         Next::Wait { server, why } => {
             let message = format!("scaling down broker {server}: {why}");
-            return Claim::new(RESIZING, true, Reason::Evacuating, message);
+            return ConditionState::new(RESIZING, true, Reason::Evacuating, message);
         }
         Next::Refused { server, why } => {
             let message = format!("cannot scale down broker {server}: {why}");
-            return Claim::new(RESIZING, false, Reason::ScaleDownRefused, message);
+            return ConditionState::new(RESIZING, false, Reason::ScaleDownRefused, message);
         }
         Next::Nothing => {}
     }
     if let Some(why) = &situation.not_growing {
-        return Claim::new(RESIZING, false, Reason::VolumesNotGrown, why.clone());
+        return ConditionState::new(RESIZING, false, Reason::VolumesNotGrown, why.clone());
     }
     match situation.growing.is_empty() {
-        true => Claim::new(
+        true => ConditionState::new(
             RESIZING,
             false,
             Reason::Settled,
@@ -407,12 +421,12 @@ fn resizing(situation: &Situation<'_>) -> Claim {
         ),
         false => {
             let message = format!("expanding PVCs: {}", situation.growing.join(", "));
-            Claim::new(RESIZING, true, Reason::GrowingVolumes, message)
+            ConditionState::new(RESIZING, true, Reason::GrowingVolumes, message)
         }
     }
 }
 
-fn config(situation: &Situation<'_>) -> Claim {
+fn config(situation: &Situation<'_>) -> ConditionState {
     let stale = situation.servers.iter().find(|server| {
         matches!(
             server.config,
@@ -424,14 +438,14 @@ fn config(situation: &Situation<'_>) -> Claim {
             "broker {} has not loaded the current configuration yet",
             server.name
         );
-        return Claim::new(CONFIG_APPLIED, false, Reason::Reloading, message);
+        return ConditionState::new(CONFIG_APPLIED, false, Reason::Reloading, message);
     }
     let unknown = situation
         .servers
         .iter()
         .find(|server| server.config == ConfigState::Unknown);
     match unknown {
-        Some(server) => Claim {
+        Some(server) => ConditionState {
             type_: CONFIG_APPLIED,
             holds: None,
             reason: Reason::NoAnswer,
@@ -442,7 +456,7 @@ fn config(situation: &Situation<'_>) -> Claim {
         },
         None => {
             let message = "all brokers have loaded the current configuration";
-            Claim::new(CONFIG_APPLIED, true, Reason::Applied, message)
+            ConditionState::new(CONFIG_APPLIED, true, Reason::Applied, message)
         }
     }
 }
@@ -450,25 +464,25 @@ fn config(situation: &Situation<'_>) -> Claim {
 fn stalled(
     situation: &Situation<'_>,
     update: Option<&UpdateStatus>,
-    resizing: &Claim,
-    certificate: Option<&Claim>,
+    resizing: &ConditionState,
+    certificate: Option<&ConditionState>,
     now: Timestamp,
-) -> Claim {
+) -> ConditionState {
     if let Next::Refused { .. } = situation.plan.next {
-        return Claim::new(STALLED, true, resizing.reason, resizing.message.clone());
+        return ConditionState::new(STALLED, true, resizing.reason, resizing.message.clone());
     }
     if let Some(expired) = certificate {
-        return Claim::new(STALLED, true, expired.reason, expired.message.clone());
+        return ConditionState::new(STALLED, true, expired.reason, expired.message.clone());
     }
     let problem = situation.valid.certificates.problem.as_ref();
-    if problem.is_some_and(|problem| !problem.heals())
+    if problem.is_some_and(|problem| !problem.is_transient())
         && let Some(kept) = kept_certificate(situation, STALLED, true)
     {
         return kept;
     }
     if situation.route_tls.rejected.is_some() {
         let routes = situation.route_tls.condition();
-        return Claim::new(STALLED, true, routes.reason, routes.message);
+        return ConditionState::new(STALLED, true, routes.reason, routes.message);
     }
     if let Some(full) = full_volume(situation.servers, STALLED, true) {
         return full;
@@ -480,16 +494,20 @@ fn stalled(
         return missing;
     }
     if let Some(why) = &situation.not_growing {
-        return Claim::new(STALLED, true, Reason::VolumesNotGrown, why.clone());
+        return ConditionState::new(STALLED, true, Reason::VolumesNotGrown, why.clone());
     }
     if let Some(late) = late(situation, update, now) {
         return late;
     }
-    Claim::new(STALLED, false, Reason::Working, "no manual action required")
+    ConditionState::new(STALLED, false, Reason::Working, "no manual action required")
 }
 
 /// What takes longer than it may.
-fn late(situation: &Situation<'_>, update: Option<&UpdateStatus>, now: Timestamp) -> Option<Claim> {
+fn late(
+    situation: &Situation<'_>,
+    update: Option<&UpdateStatus>,
+    now: Timestamp,
+) -> Option<ConditionState> {
     let spec = &situation.valid.spec;
     let (deadline, reason, what) = match (&situation.plan.next, situation.roll) {
         (Next::Wait { server, why }, _) => {
@@ -508,5 +526,5 @@ fn late(situation: &Situation<'_>, update: Option<&UpdateStatus>, now: Timestamp
     let since = update?.last_progress_time.as_ref()?;
     let deadline = SignedDuration::from_secs(i64::try_from(deadline.as_secs()).unwrap_or(i64::MAX));
     let is_late = now.duration_since(since.0) > deadline;
-    is_late.then(|| Claim::new(STALLED, true, reason, what))
+    is_late.then(|| ConditionState::new(STALLED, true, reason, what))
 }

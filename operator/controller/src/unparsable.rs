@@ -10,13 +10,13 @@ use kube::runtime::events::EventType;
 use kube::{Api, Resource, ResourceExt};
 use serde_json::{Value, json};
 
-use crate::conditions::{self, Claim};
+use crate::conditions::{self, ConditionState};
 use crate::context::{Context, MANAGER};
-use crate::finalizer::{self, let_go};
+use crate::finalizer::{self, remove_finalizer};
 use crate::secrets::is_missing;
 
 /// Says so in the object's conditions, and once in an Event. One that is being deleted is let go by the finalizer.
-pub async fn tell<K>(
+pub async fn report<K>(
     context: &Context,
     invalid: &InvalidObject,
     finalizer: &str,
@@ -45,7 +45,7 @@ where
                 .event(&about, EventType::Warning, Reason::NotUnderstood, note)
                 .await;
         }
-        return let_go(&api, object, finalizer).await;
+        return remove_finalizer(&api, object, finalizer).await;
     }
     match explain(context, &api, &resource, &object, &invalid.error).await {
         // It was deleted meanwhile.
@@ -64,14 +64,14 @@ async fn explain(
     let message = format!("the resource cannot be parsed: {error}; correct or delete it");
     let before = &object.data["status"]["conditions"];
     let before: Vec<Condition> = serde_json::from_value(before.clone()).unwrap_or_default();
-    let claims = vec![
-        Claim::new(READY, false, Reason::NotUnderstood, message.as_str()),
-        Claim::new(RECONCILING, false, Reason::NotUnderstood, message.as_str()),
-        Claim::new(STALLED, true, Reason::NotUnderstood, message.as_str()),
+    let states = vec![
+        ConditionState::new(READY, false, Reason::NotUnderstood, message.as_str()),
+        ConditionState::new(RECONCILING, false, Reason::NotUnderstood, message.as_str()),
+        ConditionState::new(STALLED, true, Reason::NotUnderstood, message.as_str()),
     ];
     let now = conditions::whole_seconds(context.environment.now());
     let generation = object.metadata.generation;
-    let after = conditions::update(&before, claims, generation, now);
+    let after = conditions::update(&before, states, generation, now);
     if after == before {
         return Ok(());
     }
@@ -103,18 +103,18 @@ mod tests {
     const FINALIZER: &str = "weir.dev/held";
 
     /// Reads the Cluster as a watch would, and tells what is wrong with it.
-    async fn look(kubernetes: &Kubernetes) -> Value {
+    async fn read_and_report(kubernetes: &Kubernetes) -> Value {
         let found = kubernetes.get(CLUSTER).expect("it exists");
         let found: DeserializeGuard<Cluster> = serde_json::from_value(found).expect("an object");
         let invalid = found.0.expect_err("nobody waits that long");
-        tell::<Cluster>(&kubernetes.context(), &invalid, FINALIZER)
+        report::<Cluster>(&kubernetes.context(), &invalid, FINALIZER)
             .await
             .expect("it is told");
         kubernetes.get(CLUSTER).expect("it exists")
     }
 
     #[tokio::test]
-    async fn people_are_told_once_and_can_delete_it() {
+    async fn an_unparsable_object_is_reported_once_and_can_be_deleted() {
         let kubernetes = Kubernetes::default();
         let mut cluster = json!({
             "apiVersion": "weir.dev/v1alpha1", "kind": "Cluster",
@@ -124,9 +124,9 @@ mod tests {
         });
         kubernetes.put(CLUSTER, cluster.clone());
         for _ in 0..2 {
-            let told = look(&kubernetes).await;
-            assert_eq!(told["status"]["image"], "weir");
-            let ready = &told["status"]["conditions"][0];
+            let reported = read_and_report(&kubernetes).await;
+            assert_eq!(reported["status"]["image"], "weir");
+            let ready = &reported["status"]["conditions"][0];
             assert_eq!(
                 (&ready["type"], &ready["status"]),
                 (&json!("Ready"), &json!("False"))
@@ -139,11 +139,11 @@ mod tests {
         cluster["metadata"]["deletionTimestamp"] = "2030-01-01T00:00:00Z".into();
         cluster["spec"]["deletionProtection"] = true.into();
         kubernetes.put(CLUSTER, cluster.clone());
-        let held = look(&kubernetes).await;
+        let held = read_and_report(&kubernetes).await;
         assert_eq!(held["metadata"]["finalizers"], json!([FINALIZER, "other"]));
         cluster["spec"]["deletionProtection"] = false.into();
         kubernetes.put(CLUSTER, cluster);
-        let freed = look(&kubernetes).await;
+        let freed = read_and_report(&kubernetes).await;
         assert_eq!(freed["metadata"]["finalizers"], json!(["other"]));
     }
 }

@@ -21,7 +21,7 @@ use crate::validate::{Approval, Validated, ValidatedAccount, ValidatedAsset, val
 
 /// What judging a resource needs.
 #[derive(Clone, Copy)]
-pub(crate) struct Judge<'a> {
+pub(crate) struct Evaluator<'a> {
     pub(crate) lookup: &'a dyn Lookup,
     pub(crate) owner: &'a OwnerId,
     pub(crate) environment: &'a Environment,
@@ -42,7 +42,7 @@ pub(crate) enum Site<'a> {
 }
 
 /// How it went with one resource.
-struct Judged {
+struct Evaluation {
     verdict: Verdict,
     diff: Vec<FieldDiff>,
     status: Status,
@@ -50,9 +50,9 @@ struct Judged {
     mqtt: Option<Result<(), MqttUnavailable>>,
 }
 
-impl Judged {
-    fn user((verdict, status): (Verdict, UserStatus)) -> Judged {
-        Judged {
+impl Evaluation {
+    fn user((verdict, status): (Verdict, UserStatus)) -> Evaluation {
+        Evaluation {
             verdict,
             diff: Vec::new(),
             status: Status::User(status),
@@ -60,8 +60,8 @@ impl Judged {
         }
     }
 
-    fn plain(kind: Kind, verdict: Verdict) -> Judged {
-        Judged {
+    fn plain(kind: Kind, verdict: Verdict) -> Evaluation {
+        Evaluation {
             verdict,
             diff: Vec::new(),
             status: Status::empty(kind),
@@ -72,27 +72,27 @@ impl Judged {
 
 /// Reconciles one resource. `before` is what was reported about it last.
 pub(crate) async fn reconcile(
-    judge: Judge<'_>,
+    evaluator: Evaluator<'_>,
     resource: &Resource,
     before: Option<&SyncStatus>,
 ) -> Outcome {
-    let judged = judge.resource(resource, before).await;
-    outcome(resource, judged, before, judge.environment)
+    let evaluation = evaluator.resource(resource, before).await;
+    outcome(resource, evaluation, before, evaluator.environment)
 }
 
 fn outcome(
     resource: &Resource,
-    judged: Judged,
+    evaluation: Evaluation,
     before: Option<&SyncStatus>,
     environment: &Environment,
 ) -> Outcome {
-    let mut status = judged.status;
+    let mut status = evaluation.status;
     status.keep_known(resource);
     status.name_asset(resource);
     let seen = status.sync_mut().last_seen.take();
     *status.sync_mut() = sync_status(
-        &judged.verdict,
-        judged.diff,
+        &evaluation.verdict,
+        evaluation.diff,
         resource.metadata().generation,
         before,
         environment.now(),
@@ -101,7 +101,7 @@ fn outcome(
         status.sync_mut().last_seen = seen;
     }
     let generation = resource.metadata().generation;
-    let mqtt = judged
+    let mqtt = evaluation
         .mqtt
         .map(|mqtt| mqtt_condition(mqtt, generation, before, environment.now()));
     status.sync_mut().conditions.extend(mqtt);
@@ -119,13 +119,13 @@ fn outcome(
     let outcome = Outcome {
         id: resource.id(),
         status,
-        action: judged.verdict.action(),
-        error: judged.verdict.error().map(str::to_owned),
+        action: evaluation.verdict.action(),
+        error: evaluation.verdict.error().map(str::to_owned),
         retry: matches!(
-            judged.verdict,
+            evaluation.verdict,
             Verdict::Retrying { .. } | Verdict::Contested(_)
         ),
-        is_gone: matches!(judged.verdict, Verdict::Gone(_) | Verdict::Skipped(_)),
+        is_gone: matches!(evaluation.verdict, Verdict::Gone(_) | Verdict::Skipped(_)),
     };
     log(&outcome);
     outcome
@@ -141,29 +141,33 @@ pub enum Obstacle {
     /// Until a resource that it refers to is created.
     Waiting { reason: Reason, message: String },
     /// Until people let the servers run again.
-    Asleep { message: String },
+    Hibernated { message: String },
     /// It is being deleted, and what it stood for is out of reach for good.
     Gone,
 }
 
 /// What is reported of a resource that has no servers.
-pub fn held_up(resource: &Resource, obstacle: Obstacle, environment: &Environment) -> Outcome {
+pub fn blocked_outcome(
+    resource: &Resource,
+    obstacle: Obstacle,
+    environment: &Environment,
+) -> Outcome {
     let verdict = match obstacle {
         Obstacle::Stalled { reason, message } => Verdict::Stalled { reason, message },
         Obstacle::Retrying { reason, message } => Verdict::Retrying { reason, message },
         Obstacle::Waiting { reason, message } => Verdict::Waiting { reason, message },
-        Obstacle::Asleep { message } => Verdict::Asleep(message),
+        Obstacle::Hibernated { message } => Verdict::Hibernated(message),
         Obstacle::Gone => Verdict::abandoned(
             resource,
             &"its Cluster or Stream is gone, or the Cluster no longer allows it; retained volumes still hold the data",
         ),
     };
-    let judged = Judged::plain(resource.kind(), verdict);
-    outcome(resource, judged, resource.sync_status(), environment)
+    let evaluation = Evaluation::plain(resource.kind(), verdict);
+    outcome(resource, evaluation, resource.sync_status(), environment)
 }
 
-impl Judge<'_> {
-    async fn resource(self, resource: &Resource, before: Option<&SyncStatus>) -> Judged {
+impl Evaluator<'_> {
+    async fn resource(self, resource: &Resource, before: Option<&SyncStatus>) -> Evaluation {
         let kind = resource.kind();
         let inherited = inherit(self.lookup, resource);
         let resource = inherited.as_ref().unwrap_or(resource);
@@ -187,24 +191,26 @@ impl Judge<'_> {
             Err(error) => Err(Verdict::stalled(Reason::ReferenceNotUsable, &error)),
         };
         match (validated, self.site, resource) {
-            (Ok(Validated::User(wanted)), Site::Cluster(registry), Resource::User(user)) => {
-                Judged::user(users::reconcile(registry, (&resource.id(), user), Ok(wanted)).await)
+            (Ok(Validated::User(desired)), Site::Cluster(registry), Resource::User(user)) => {
+                Evaluation::user(
+                    users::reconcile(registry, (&resource.id(), user), Ok(desired)).await,
+                )
             }
-            (Err(verdict), Site::Cluster(registry), Resource::User(user)) => {
-                Judged::user(users::reconcile(registry, (&resource.id(), user), Err(verdict)).await)
-            }
-            (Err(verdict), ..) if may_go => Judged::plain(
+            (Err(verdict), Site::Cluster(registry), Resource::User(user)) => Evaluation::user(
+                users::reconcile(registry, (&resource.id(), user), Err(verdict)).await,
+            ),
+            (Err(verdict), ..) if may_go => Evaluation::plain(
                 kind,
                 Verdict::abandoned(resource, &verdict.error().unwrap_or_default()),
             ),
-            (Err(verdict), ..) => Judged::plain(kind, verdict),
+            (Err(verdict), ..) => Evaluation::plain(kind, verdict),
             (Ok(Validated::Account(account)), Site::Cluster(registry), _) => {
                 Self::account(registry, resource, &account).await
             }
             (Ok(Validated::Asset(asset)), ..) => self.asset(resource, asset, before).await,
             (Ok(Validated::Account(_) | Validated::User(_)), ..) => {
                 let message = "Accounts and Users cannot be managed on external servers";
-                Judged::plain(kind, Verdict::stalled(Reason::NotServed, &message))
+                Evaluation::plain(kind, Verdict::stalled(Reason::NotServed, &message))
             }
         }
     }
@@ -212,27 +218,27 @@ impl Judge<'_> {
     async fn account(
         registry: Registry<'_>,
         resource: &Resource,
-        wanted: &ValidatedAccount,
-    ) -> Judged {
+        desired: &ValidatedAccount,
+    ) -> Evaluation {
         if resource.is_deleted() {
-            let verdict = accounts::delete(registry, wanted, &Approval::of(resource)).await;
-            return Judged::plain(Kind::Account, verdict);
+            let verdict = accounts::delete(registry, desired, &Approval::of(resource)).await;
+            return Evaluation::plain(Kind::Account, verdict);
         }
-        let mut reconciled = accounts::reconcile(registry, wanted).await;
+        let mut reconciled = accounts::reconcile(registry, desired).await;
         if let Resource::Account(account) = resource
             && matches!(reconciled.verdict, Verdict::Synced | Verdict::Changed(_))
         {
             let before = account.status.as_ref();
             let before = before.and_then(|status| status.usage.as_ref());
-            reconciled.status.usage = usage::follow(registry, wanted, before).await;
+            reconciled.status.usage = usage::follow(registry, desired, before).await;
         }
         let mqtt = match reconciled.limits.zip(registry.resources.mqtt_replicas()) {
             Some((limits, replicas)) => {
-                Some(mqtt::check(registry, wanted, &limits, replicas).await)
+                Some(mqtt::check(registry, desired, &limits, replicas).await)
             }
             None => None,
         };
-        Judged {
+        Evaluation {
             verdict: reconciled.verdict,
             diff: reconciled.diff,
             status: Status::Account(reconciled.status),
@@ -269,35 +275,35 @@ impl Judge<'_> {
     async fn asset(
         self,
         resource: &Resource,
-        wanted: ValidatedAsset,
+        desired: ValidatedAsset,
         before: Option<&SyncStatus>,
-    ) -> Judged {
-        let kind = wanted.id.kind;
-        if resource.is_deleted() && !wanted.policies.deletes() {
-            return Judged::plain(kind, Verdict::Gone(None));
+    ) -> Evaluation {
+        let kind = desired.id.kind;
+        if resource.is_deleted() && !desired.policies.deletes() {
+            return Evaluation::plain(kind, Verdict::Gone(None));
         }
         let (account_key, signed);
-        let (broker, caller, account) = match (self.site, &wanted.place) {
+        let (broker, caller, account) = match (self.site, &desired.place) {
             (Site::Cluster(registry), Place::Account(account)) => {
                 (account_key, signed) = match Self::login(registry, resource, account).await {
                     Ok(login) => login,
-                    Err(verdict) => return Judged::plain(kind, verdict),
+                    Err(verdict) => return Evaluation::plain(kind, verdict),
                 };
                 (registry.broker, &signed, Some(&*account_key))
             }
             (Site::Servers { broker, caller }, Place::Connection) => (broker, caller, None),
             (Site::Cluster(_), Place::Connection) => {
                 let message = "connection is supported only on Kubernetes; use accountRef instead";
-                return Judged::plain(kind, Verdict::stalled(Reason::NotServed, &message));
+                return Evaluation::plain(kind, Verdict::stalled(Reason::NotServed, &message));
             }
             (Site::Servers { .. }, Place::Account(account)) => {
                 let message = format!("{} is not hosted on these external servers", account.id);
-                return Judged::plain(kind, Verdict::stalled(Reason::NotServed, &message));
+                return Evaluation::plain(kind, Verdict::stalled(Reason::NotServed, &message));
             }
         };
-        let domain = wanted.domain.clone();
+        let domain = desired.domain.clone();
         let seen = before.and_then(|before| before.last_seen.as_ref());
-        let history = History::of(resource, &wanted, seen);
+        let history = History::of(resource, &desired, seen);
         let session = Session {
             observer: Observer {
                 broker,
@@ -306,7 +312,7 @@ impl Judge<'_> {
                 listings: self.listings,
                 now: self.environment.now(),
             },
-            mark: &self.owner.mark(&wanted.id),
+            mark: &self.owner.mark(&desired.id),
             owner: self.owner,
             lookup: self.lookup,
             history: &history,
@@ -317,15 +323,15 @@ impl Judge<'_> {
                 .map(|time| time.0),
         };
         let reconciled = if resource.is_deleted() {
-            let deleted = wanted;
+            let deleted = desired;
             assets::delete(session, &deleted, || {
                 heir(self.lookup, resource, &deleted, account)
             })
             .await
         } else {
-            assets::reconcile(session, wanted).await
+            assets::reconcile(session, desired).await
         };
-        Judged {
+        Evaluation {
             verdict: reconciled.verdict,
             diff: reconciled.diff,
             status: reconciled.status,
