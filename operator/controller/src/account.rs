@@ -1,11 +1,11 @@
-//! Where an Account's seed is kept, and which Cluster it is on.
+//! Locates an Account's seed and its Cluster.
 
 use api::Account;
 use kube::ResourceExt as _;
 
 use crate::secrets::ACCOUNT_KEY;
 
-/// The Secret and entry with an account's seed.
+/// The name and key of the Secret that holds an account's seed.
 pub fn seed_place(account: &Account) -> (String, String) {
     match &account.spec.key_secret_ref {
         Some(reference) => (reference.name.clone(), reference.key.clone()),

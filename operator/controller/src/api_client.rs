@@ -17,10 +17,10 @@ use tower::BoxError;
 pub use secret_cache::SecretCache;
 use secret_cache::{Name, Reply};
 
-/// For a whole response, or the headers of a watch. kube has no timeout, and ends only idle watches by itself.
+/// The timeout for a whole response, or for the headers of a watch. kube has no request timeout, and only ends idle watches.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// `requests` counts what reaches the API server.
+/// Wraps a client. `requests` counts the requests that reach the API server.
 pub fn wrap(inner: Client, secrets: Arc<SecretCache>, requests: IntCounterVec) -> Client {
     let namespace = inner.default_namespace().to_owned();
     let upstream = Arc::new(Upstream {
@@ -52,7 +52,7 @@ impl Upstream {
         if query.split('&').any(|it| it == "watch=true") {
             return self.send(request).await;
         }
-        // A query or a media type can ask for another representation.
+        // A query or an `Accept` header can select another representation, which must not come from the cache.
         let is_plain = query.is_empty() && !request.headers().contains_key(ACCEPT);
         let (parts, body) = request.into_parts();
         let body = body.collect_bytes().await?;
@@ -92,7 +92,7 @@ impl Upstream {
     }
 }
 
-/// The Secret that a request is about. A creation has the name in its body.
+/// The Secret that a request refers to. A create request has the name in its body.
 fn secret_name(path: &str, body: &[u8]) -> Option<Name> {
     let (namespace, rest) = path.strip_prefix("/api/v1/namespaces/")?.split_once('/')?;
     let name = match rest {

@@ -1,4 +1,4 @@
-//! How long to wait before a resource that failed is tried again.
+//! Exponential backoff for resources whose reconciliation failed.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -7,11 +7,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 const FIRST: Duration = Duration::from_secs(1);
-/// No resource waits longer, as one that is well does not either: what was wrong outside may have healed
-/// without a sign.
+/// The longest delay. Healthy resources are also reconciled this often, and an external problem may end without an event.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// Failures in a row of each resource that failed. As large as the number of those.
+/// Counts consecutive failures. It has one entry for each failing resource.
 pub struct Backoff<Key> {
     failures: Mutex<HashMap<Key, u32>>,
 }
@@ -24,7 +23,7 @@ impl<Key> Default for Backoff<Key> {
 }
 
 impl<Key: Hash + Eq> Backoff<Key> {
-    /// It failed once more: the wait doubles.
+    /// Records a failure and returns the delay, which doubles each time.
     pub fn failed(&self, key: Key) -> Duration {
         let mut failures = self.failures.lock();
         let count = failures.entry(key).or_default();
@@ -33,7 +32,7 @@ impl<Key: Hash + Eq> Backoff<Key> {
         wait
     }
 
-    /// It succeeded, or is gone.
+    /// Resets the count of a resource that succeeded or was deleted.
     pub fn forget(&self, key: &Key) {
         self.failures.lock().remove(key);
     }

@@ -1,16 +1,16 @@
-//! Clusters of brokers.
+//! The controller of Clusters.
 //!
-//! One reconciliation goes through steps that are kept apart:
+//! A reconciliation goes through separate steps:
 //!
-//! 1. `dereference`: what the Cluster points to, and what there is of it;
-//! 2. `validate`: what it wants, completely decided; pure. Certificates that cert-manager is to make (`issue`) are
-//!    asked for here, and waited for; `client_ca` issues the managed ones;
-//! 3. `observe`: what the brokers say;
-//! 4. `scale`, `route_tls`, `build`: how many servers there are now, how they authenticate each other, and all objects; no I/O;
-//! 5. `apply`: makes the Kubernetes API hold them;
-//! 6. `fleet`, `config_sync`, `roll`, `volumes`: what running servers need next; pure; `act` does it; `upkeep` adds
-//!    restarts on request, spreading over nodes and rebalancing;
-//! 7. `status`, `recovery`: conditions out of all that, and the next step of a forced recovery.
+//! 1. `dereference` reads the objects that the Cluster refers to and owns.
+//! 2. `validate` builds the complete desired state; it is pure. Certificates from cert-manager (`issue`) are requested and
+//!    awaited here, and `client_ca` issues the managed ones.
+//! 3. `observe` reads the brokers' reports.
+//! 4. `scale`, `route_tls` and `build` decide the number of servers, how they authenticate each other, and all objects; no I/O.
+//! 5. `apply` writes those objects to the Kubernetes API.
+//! 6. `fleet`, `config_sync`, `roll` and `volumes` decide the next actions for running servers; they are pure. `act` executes
+//!    the actions, and `upkeep` adds requested restarts, spreading over nodes and rebalancing.
+//! 7. `status` and `recovery` derive the conditions and the next step of a forced recovery.
 
 mod account_names;
 mod act;
@@ -88,11 +88,11 @@ use scale::Plan;
 use status::Situation;
 use validate::ValidCluster;
 
-/// While something changes, brokers are asked this often: they do not tell by themselves.
+/// The requeue interval during a change. Brokers must be polled, because they send no notifications.
 const WORKING: Duration = Duration::from_secs(2);
-/// While a link is down or a login waits for its User, this often. That can last for days.
+/// The requeue interval while a link is down or a login waits for its User, which can last for days.
 const LINKING: Duration = Duration::from_secs(5);
-/// Otherwise this often, for what nobody tells: labels of nodes, certificates, the brokers' health.
+/// The requeue interval of a settled Cluster. It catches unwatched changes: node labels, certificates and broker health.
 const SETTLED: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
@@ -133,7 +133,7 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
     controllers.collect()
 }
 
-/// Clusters that are not understood do not keep others from being watched.
+/// Builds the controller. `DeserializeGuard` keeps a Cluster that cannot be parsed from breaking the watch of the others.
 fn controller(scope: &Scope) -> Controller<DeserializeGuard<Cluster>> {
     let ours = || watcher::Config::default().labels(names::CLUSTER_LABEL);
     let clusters = scope.api::<DeserializeGuard<Cluster>>();
@@ -149,7 +149,7 @@ fn controller(scope: &Scope) -> Controller<DeserializeGuard<Cluster>> {
             let cluster = pod.labels().get(names::CLUSTER_LABEL)?;
             Some(ObjectRef::new(cluster).within(&pod.namespace()?))
         })
-        // Most of those that matter are people's.
+        // Watch all Secrets, because most of the relevant ones belong to users.
         .watches(
             scope.api::<PartialObjectMeta<Secret>>(),
             watcher::Config::default(),
@@ -157,7 +157,7 @@ fn controller(scope: &Scope) -> Controller<DeserializeGuard<Cluster>> {
         )
 }
 
-/// The Clusters that are made of a Secret.
+/// The Clusters that depend on a Secret.
 fn readers(
     known: &Store<DeserializeGuard<Cluster>>,
     secret: &PartialObjectMeta<Secret>,
@@ -196,7 +196,7 @@ async fn reconcile(
             Some(message) => status::stalled(cluster, Reason::NamespaceTerminating, message, now),
             None => status::failing(cluster, &error, now),
         };
-        // The API server may be what is away: the error itself is told in the log.
+        // Ignore a failure to report, since the API server may be the cause. The original error is logged.
         report(cluster, &context, failing).await.ok();
     }
     outcome
@@ -209,7 +209,7 @@ async fn reconcile_cluster(
 ) -> Result<Action, Error> {
     let stays = guard::guard(cluster, context).await;
     if !stays.map_err(Error::Guard)? {
-        // What it owns is deleted by Kubernetes.
+        // Kubernetes garbage-collects the objects that the Cluster owns.
         return Ok(Action::await_change());
     }
     if cluster.spec.paused {
@@ -257,7 +257,7 @@ async fn reconcile_cluster(
     pass.run().await
 }
 
-/// Has cert-manager make what it is to make. Until every listener has a certificate there is nothing else to do.
+/// Requests certificates from cert-manager. Returns a requeue action until every listener has a certificate.
 async fn await_certificates(
     cluster: &Cluster,
     context: &Context,
@@ -285,7 +285,7 @@ async fn await_certificates(
     Ok(Some(Action::requeue(wait)))
 }
 
-/// Nothing is changed until a person has done what the error says.
+/// Reports the Cluster as stalled. Nothing is changed until a user resolves the error.
 async fn await_user_action(
     cluster: &Cluster,
     context: &Context,
@@ -298,7 +298,7 @@ async fn await_user_action(
     Ok(Action::requeue(SETTLED))
 }
 
-/// One reconciliation of a cluster that is in order as far as its specification goes.
+/// One reconciliation of a Cluster whose spec is valid.
 struct Pass<'a> {
     cluster: &'a Cluster,
     context: &'a Context,
@@ -438,7 +438,7 @@ impl Pass<'_> {
         is_unavailable || recovery.is_rebuilding()
     }
 
-    /// Deletes and grows volumes, and says whom they belong to. Which ones grow, and why others do not.
+    /// Deletes and expands PVCs, and sets their owners. Returns the PVCs that are expanding, and why others cannot.
     async fn reconcile_volumes(
         &self,
         actions: &Actions<'_>,
@@ -457,7 +457,7 @@ impl Pass<'_> {
         Ok((changes.growing, not_growing))
     }
 
-    /// Has servers read their configuration; those that can not without a restart.
+    /// Makes servers reload their configuration. Returns those that need a restart instead.
     async fn sync_configs(
         &self,
         actions: &Actions<'_>,
@@ -535,8 +535,8 @@ fn waiting(servers: &[Server], unreloaded: &BTreeSet<String>) -> Vec<String> {
     waiting.map(|server| server.name.clone()).collect()
 }
 
-/// Whether the volume of a server that left may still be needed: as long as its pod exists, and as long
-/// as the brokers do not say that they count on it no longer.
+/// Whether the volume of a removed server may still be needed. It is, while the pod exists and until the brokers confirm that the
+/// server is no longer a member.
 fn is_counted(server: &str, observed: &Observed, found: &Found) -> bool {
     let is_away = observed.offline.iter().any(|offline| offline == server);
     let is_known = observed.meta_leader.is_some();

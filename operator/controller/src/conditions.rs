@@ -1,14 +1,14 @@
-//! Conditions, whose times change only when they do. Pure.
+//! Builds conditions, whose transition times change only when their status does. Pure.
 
 use api::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
-/// One condition, as it should be now.
+/// The current state of one condition, without its generation and transition time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConditionState {
     pub type_: &'static str,
-    /// `None` if nobody knows.
+    /// The condition's status. `None` is `Unknown`.
     pub holds: Option<bool>,
     pub reason: Reason,
     pub message: String,
@@ -30,7 +30,7 @@ impl ConditionState {
     }
 }
 
-/// The conditions to report, with the times of those that hold since before.
+/// Builds the conditions to report. A condition whose status is unchanged keeps its transition time.
 pub fn merge(
     before: &[Condition],
     states: Vec<ConditionState>,
@@ -58,7 +58,7 @@ pub fn merge(
     conditions.collect()
 }
 
-/// The same, with those of before that nothing is claimed of.
+/// Like [`merge`], but also keeps the previous conditions of other types.
 pub fn update(
     before: &[Condition],
     states: Vec<ConditionState>,
@@ -76,7 +76,7 @@ pub fn update(
     new
 }
 
-/// A time as the API server keeps it, in whole seconds.
+/// Truncates a time to whole seconds, as the API server stores it.
 pub fn whole_seconds(now: Timestamp) -> Timestamp {
     Timestamp::from_second(now.as_second()).unwrap_or(now)
 }

@@ -1,4 +1,4 @@
-//! What every controller is given.
+//! The clients and settings that all controllers share.
 
 use api::Reason;
 use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
@@ -13,11 +13,11 @@ use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::pod::PodDefaults;
 
-/// The name under which fields are owned and events are reported.
+/// The operator's name as a field manager and as the reporter of Events.
 pub const MANAGER: &str = "weir-operator";
-/// Its id tells this Kubernetes cluster from others.
+/// The namespace whose UID identifies this Kubernetes cluster.
 const IDENTIFYING_NAMESPACE: &str = "kube-system";
-/// The API allows no longer notes.
+/// The API server's size limit for the note of an Event.
 const MAX_NOTE_BYTES: usize = 1024;
 
 pub struct Context {
@@ -25,23 +25,23 @@ pub struct Context {
     pub metrics: Metrics,
     /// Time and randomness.
     pub environment: Environment,
-    /// The brokers' image where a Cluster names none.
+    /// The broker image for Clusters that name none.
     pub broker_image: String,
     pub pods: PodDefaults,
-    /// The same for Bridges.
+    /// The image for Bridges that name none.
     pub bridge_image: String,
     pub job_image: String,
     recorder: Recorder,
-    /// What is watched; all if empty.
+    /// The watched namespaces. Empty means all.
     namespaces: Vec<String>,
     pub concurrency: u16,
-    /// Status writes per second that only update counters.
+    /// The rate limit for status writes that only update counters, per second.
     pub counter_writes: u16,
-    /// What this installation is called in marks; the id of the Kubernetes cluster if there is none.
+    /// The installation's name in ownership marks. It defaults to the ID of the Kubernetes cluster.
     pub installation: Option<String>,
 }
 
-/// All namespaces, or one.
+/// The scope of a watch: all namespaces, or one.
 #[derive(Clone)]
 pub struct Scope {
     client: Client,
@@ -89,7 +89,7 @@ impl Context {
         }
     }
 
-    /// What this installation is called in marks.
+    /// The installation's name in ownership marks.
     pub async fn installation_id(&self) -> kube::Result<String> {
         if let Some(name) = &self.installation {
             return Ok(name.clone());
@@ -99,12 +99,12 @@ impl Context {
         Ok(found.metadata.uid.unwrap_or_default())
     }
 
-    /// Those that are watched; all if there are none.
+    /// The watched namespaces. Empty means all.
     pub fn namespaces(&self) -> &[String] {
         &self.namespaces
     }
 
-    /// The parts of the API that are watched: all namespaces, or one by one.
+    /// The watched scopes: one for all namespaces, or one for each.
     pub fn scopes(&self) -> Vec<Scope> {
         let client = || self.client.clone();
         if self.namespaces.is_empty() {
@@ -122,7 +122,7 @@ impl Context {
             .collect()
     }
 
-    /// The same for one kind.
+    /// The API of a kind for each watched scope.
     pub fn watched<K>(&self) -> Vec<Api<K>>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -130,7 +130,7 @@ impl Context {
         self.scopes().iter().map(Scope::api).collect()
     }
 
-    /// The same for objects that are read without a type.
+    /// Like [`Self::watched`], for dynamically typed objects.
     pub fn watched_as(&self, resource: &ApiResource) -> Vec<Api<DynamicObject>> {
         if self.namespaces.is_empty() {
             return vec![Api::all_with(self.client.clone(), resource)];
@@ -141,8 +141,8 @@ impl Context {
             .collect()
     }
 
-    /// Tells people who look at an object what happened. Repeated events are counted by the API.
-    /// Events are for people only, so that one that cannot be written is logged and forgotten.
+    /// Emits an Event about an object. Repeated Events are aggregated.
+    /// Events are only informational, so a failure is just logged.
     pub async fn event(
         &self,
         about: &ObjectReference,
@@ -163,7 +163,7 @@ impl Context {
     }
 }
 
-/// As much of a note as the API takes.
+/// Truncates a note to the API server's limit.
 fn shortened(note: &str) -> String {
     let mut end = note.len().min(MAX_NOTE_BYTES);
     while !note.is_char_boundary(end) {

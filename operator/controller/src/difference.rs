@@ -1,7 +1,7 @@
-//! Whether an object has to be written. Pure.
+//! Decides whether an object has to be written. Pure.
 //!
-//! The API server adds fields of its own, so an object is in order if it has everything that is
-//! wanted. A field that is wanted no longer is noticed by the hash of what was applied.
+//! The API server adds fields of its own, so an object is up to date if it contains every desired field.
+//! A field that is no longer desired is detected through the hash of the last applied object.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -9,21 +9,21 @@ use sha2::{Digest, Sha256};
 
 use crate::quantity;
 
-/// The hash of what was applied last.
+/// The annotation with the hash of the last applied object.
 pub const APPLIED_ANNOTATION: &str = "weir.dev/applied";
 const HASH_BYTES: usize = 8;
 const SELECTOR: &str = "selector";
 
-/// Tells versions of what is wanted apart.
+/// A short hash that distinguishes versions of a value.
 pub fn hash(desired: &impl Serialize) -> String {
-    // Objects are plain data; one that did not become JSON could not be sent either.
+    // Objects are plain data, and one that failed to serialize could not be sent either.
     let text = serde_json::to_vec(desired).unwrap_or_default();
     let digest = Sha256::digest(text);
     let bytes = digest.iter().take(HASH_BYTES);
     bytes.map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Whether `found` lacks something of `desired`.
+/// Whether `found` lacks a field of `desired`, or has another value for it.
 pub fn needs_update(desired: &impl Serialize, found: &impl Serialize) -> bool {
     let desired = serde_json::to_value(desired).unwrap_or_default();
     let found = serde_json::to_value(found).unwrap_or_default();
@@ -35,7 +35,7 @@ fn contains(found: &Value, desired: &Value) -> bool {
         (_, Value::Null) => true,
         (Value::Object(found), Value::Object(desired)) => desired.iter().all(|(key, desired)| {
             let found = found.get(key).unwrap_or(&Value::Null);
-            // With one label more it selects others, or nothing.
+            // A selector must match exactly, because an extra label changes which pods it selects.
             let is_there = match key.as_str() {
                 SELECTOR => found == desired,
                 _ => contains(found, desired),
@@ -49,7 +49,7 @@ fn contains(found: &Value, desired: &Value) -> bool {
                     .zip(desired)
                     .all(|(found, desired)| contains(found, desired))
         }
-        // The API server writes amounts in its own way.
+        // The API server normalizes quantities, so compare their values.
         (Value::String(found), Value::String(desired)) if found != desired => {
             let amounts = quantity::parse(found).zip(quantity::parse(desired));
             amounts.is_some_and(|(found, desired)| found == desired)
@@ -58,7 +58,7 @@ fn contains(found: &Value, desired: &Value) -> bool {
     }
 }
 
-/// What the API server leaves out.
+/// Whether a value is empty, so that the API server omits it.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,

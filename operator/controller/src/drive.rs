@@ -1,4 +1,4 @@
-//! Runs the controller of one kind, with what all kinds have in common: workers, deadline, backoff and metrics.
+//! Runs the controller of one kind, with the parts that all kinds share: workers, deadline, backoff and metrics.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -91,7 +91,7 @@ pub async fn drive<K: Driven, E, F>(
             group: object.map(&group).unwrap_or_default(),
             namespace: reference.namespace.clone().unwrap_or_default(),
         };
-        // A deletion is a new generation too.
+        // A deletion increments the generation too.
         (
             lane,
             object.is_some_and(|it| it.observed_generation() != it.meta().generation),

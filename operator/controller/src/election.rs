@@ -1,8 +1,7 @@
-//! Leadership of one replica by a Lease.
+//! Leader election among the operator's replicas, through a Lease.
 //!
-//! The clocks of other machines are never compared with the own one: a Lease has run out when it
-//! did not change for as long as it lasts, as seen from here. [`Candidate`] decides; [`Election`]
-//! reads and writes the Lease. Two that write at the same time are told apart by the API server.
+//! Clocks of different machines are never compared: a Lease has expired when this replica has seen it unchanged for its whole
+//! duration. [`Candidate`] decides; [`Election`] reads and writes the Lease. The API server rejects one of two concurrent writes.
 
 mod candidate;
 #[cfg(test)]
@@ -21,11 +20,11 @@ use candidate::{Candidate, Step};
 
 /// How long a Lease lasts without being renewed.
 const LEASE: Duration = Duration::from_secs(15);
-/// How long one lasts that was taken by force: replicas that lost it wait for so long to be stopped.
+/// The duration of a Lease that was taken by force. The replicas that lost it stay idle that long, until they are stopped.
 const FORCED_LEASE: Duration = Duration::from_secs(30);
-/// A leader that could not renew for this long stops, well before another may begin.
+/// A leader that could not renew for this long stops, well before another replica may take over.
 pub const RENEW_DEADLINE: Duration = Duration::from_secs(10);
-/// Between two looks at the Lease.
+/// The interval between attempts to acquire or renew the Lease.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// How long one request to the API server may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +35,7 @@ pub struct Election {
     name: String,
     candidate: Candidate,
     started: Instant,
-    /// When the Lease was asked for last of those times that it was granted: others may count from then.
+    /// The start of the last successful attempt. Other replicas may count the Lease's duration from that time.
     granted: Instant,
     renew_deadline: Duration,
 }
@@ -46,7 +45,7 @@ impl Election {
         Election::of(client, namespace, name, Candidate::new(identity, LEASE))
     }
 
-    /// One that is won at once. Who led before stops within [`RENEW_DEADLINE`].
+    /// An election that takes the Lease by force. The previous leader stops within [`RENEW_DEADLINE`].
     pub fn forced(client: Client, namespace: &str, name: &str, identity: String) -> Election {
         let candidate = Candidate::forceful(identity, FORCED_LEASE);
         Election::of(client, namespace, name, candidate)
@@ -63,7 +62,7 @@ impl Election {
         }
     }
 
-    /// Resolves when this replica leads.
+    /// Resolves when this replica becomes the leader.
     pub async fn win(&mut self) {
         loop {
             match self.attempt().await {
@@ -77,7 +76,8 @@ impl Election {
         }
     }
 
-    /// Resolves when this replica leads no longer: in time also if the API server does not answer.
+    /// Renews the Lease, and resolves when leadership is lost. It meets the renew deadline even if the API
+    /// server does not respond.
     pub async fn lose(&mut self) {
         loop {
             let deadline = self.granted + self.renew_deadline;
@@ -87,7 +87,7 @@ impl Election {
             };
             match timeout_at(deadline, renewing).await {
                 Ok(Ok(true)) => {}
-                // Somebody else has it.
+                // Another replica holds the Lease, or the renew deadline has passed.
                 Ok(Ok(false)) | Err(_) => return,
                 Ok(Err(error)) => {
                     tracing::warn!(%error, lease = self.name, "cannot renew leader election Lease");
@@ -96,14 +96,14 @@ impl Election {
         }
     }
 
-    /// Lets another replica begin at once.
+    /// Releases the Lease, so that another replica can take over at once.
     pub async fn release(self) {
         if let Err(error) = self.give_back().await {
             tracing::warn!(%error, lease = self.name, "cannot release leader election Lease; it will expire");
         }
     }
 
-    /// One look at the Lease; whether this replica holds it afterwards.
+    /// Tries once to acquire or renew the Lease. Returns whether this replica holds it.
     async fn attempt(&mut self) -> kube::Result<bool> {
         let started_at = Instant::now();
         match timeout(REQUEST_TIMEOUT, self.try_acquire()).await {
@@ -125,7 +125,7 @@ impl Election {
         };
         match self.write(found, spec).await {
             Ok(()) => Ok(true),
-            // Another replica was faster.
+            // Another replica wrote the Lease first.
             Err(kube::Error::Api(status)) if status.is_conflict() || status.is_already_exists() => {
                 Ok(false)
             }
@@ -136,7 +136,7 @@ impl Election {
     async fn write(&self, found: Option<Lease>, spec: LeaseSpec) -> kube::Result<()> {
         let params = PostParams::default();
         match found {
-            // The resource version in it makes the API server refuse if it changed meanwhile.
+            // The Lease's resource version makes the API server reject the write after a concurrent change.
             Some(mut lease) => {
                 lease.spec = Some(spec);
                 self.leases.replace(&self.name, &params, &lease).await?;

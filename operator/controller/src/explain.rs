@@ -1,8 +1,8 @@
-//! Errors in words for people: logs, conditions and Events.
+//! Formats errors for logs, conditions and Events.
 
 use std::error::Error;
 
-/// An error with what caused it. Of the API server's answers only the sentence is told.
+/// Joins an error with its causes. For an API server error, only the message is included.
 pub fn chain(error: &(dyn Error + 'static)) -> String {
     let mut texts: Vec<String> = Vec::new();
     let mut next = Some(error);

@@ -8,13 +8,13 @@ use crate::context::MANAGER;
 
 pub use api::FINALIZER;
 
-/// How often an object is tried that others change at the same time.
+/// How often a patch is retried after a conflict with a concurrent change.
 const ATTEMPTS: u32 = 10;
 
-/// Removes one finalizer from an object, if it has that, and leaves others.
+/// Removes one finalizer from an object, if it is present, and keeps the others.
 ///
 /// # Errors
-/// Those of the API server.
+/// If a request to the API server fails.
 pub async fn remove_finalizer(
     api: &Api<DynamicObject>,
     mut object: DynamicObject,

@@ -1,7 +1,7 @@
-//! Lets go of all resources before the operator is uninstalled. Some wait at their deletion until the operator has cleaned
-//! up after them: without it they would wait for ever, and their namespaces with them.
+//! Removes the operator's finalizer from all resources before it is uninstalled.
+//! Without the operator, their deletion would block forever, and so would that of their namespaces.
 //!
-//! A later installation takes them up again.
+//! A later installation adds the finalizers again.
 
 use anyhow::{Context as _, bail};
 use api::Kind;
@@ -16,15 +16,17 @@ use crate::finalizer::{FINALIZER, remove_finalizer};
 use crate::metrics::Metrics;
 use crate::options::FreeOptions;
 
-/// How many objects are asked for at once.
+/// The page size of list requests.
 const PAGE: u32 = 500;
 /// The chart sets this to the name of its uninstall hook, unless `uninstall.force` is set.
 const HOOK_VARIABLE: &str = "WEIR_UNINSTALL_HOOK";
 /// Prefixes of the field managers that apply rendered manifests, and so run Helm hooks at the wrong time.
 const APPLIERS: [&str; 3] = ["kubectl", "kustomize-controller", "kapp"];
 
+/// Runs `weir-operator free`.
+///
 /// # Errors
-/// If the API server refuses something, or a Cluster must not be deleted.
+/// If the API server refuses a request, or a Cluster must not be deleted.
 pub async fn run(options: FreeOptions) -> anyhow::Result<()> {
     let client = Client::try_default()
         .await
@@ -41,7 +43,7 @@ pub async fn run(options: FreeOptions) -> anyhow::Result<()> {
     if options.before_deletion {
         refuse_protected(&context).await?;
     }
-    // The operator itself would take resources up again.
+    // Take the Lease first, or the running operator would add the finalizers again.
     let namespace = operator.lease_namespace(&client);
     let mut election = Election::forced(
         client,
@@ -67,7 +69,7 @@ async fn applied_by(client: &Client, namespace: &str) -> Option<String> {
     let jobs: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &jobs);
     match jobs.get(&name).await {
         Ok(job) => applier(&job.metadata),
-        // RBAC that the user wrote may not allow it, which must not block an uninstall.
+        // User-written RBAC may forbid reading the Job, which must not block an uninstall.
         Err(error) => {
             let error = crate::explain::chain(&error);
             tracing::warn!(error, "cannot read Job {name}; assuming an uninstall");
@@ -82,7 +84,7 @@ fn applier(job: &ObjectMeta) -> Option<String> {
     managers.find(|manager| APPLIERS.iter().any(|name| manager.starts_with(name)))
 }
 
-/// Fails if people want a Cluster to stay.
+/// Fails if any Cluster has `deletionProtection` set.
 async fn refuse_protected(context: &Context) -> anyhow::Result<()> {
     let mut protected = Vec::new();
     for cluster in all(context, &resource("Cluster")).await? {
@@ -125,7 +127,7 @@ fn resource(kind: &str) -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk(api::GROUP, api::VERSION, kind))
 }
 
-/// All objects of a kind, understood or not.
+/// All objects of a kind, including those that cannot be parsed.
 async fn all(context: &Context, resource: &ApiResource) -> kube::Result<Vec<DynamicObject>> {
     let mut all = Vec::new();
     for api in context.watched_as(resource) {

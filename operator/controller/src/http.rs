@@ -57,17 +57,16 @@ impl Pages {
         Pages { context, ready }
     }
 
-    /// Whether the operator works, or waits until it leads.
+    /// Sets the readiness. The operator is ready both as the leader and while it waits for the Lease.
     pub fn set_ready(&self, ready: bool) {
         self.ready.store(ready, Ordering::Relaxed);
     }
 
-    /// Serves until told to stop.
+    /// Serves the pages until `stop`.
     pub async fn serve(self, listener: TcpListener, stop: Stop) -> std::io::Result<()> {
         let router = Router::new()
             .route("/metrics", get(metrics))
-            // An answer shows that the program's tasks run. Whether the API server answers is no
-            // reason to restart it.
+            // A response shows that the process's tasks are running. An unreachable API server is no reason for a restart.
             .route("/healthz", get(|| async { "ok\n" }))
             .route("/readyz", get(ready))
             .with_state(self);

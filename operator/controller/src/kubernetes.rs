@@ -1,4 +1,4 @@
-//! An API server for tests, with as much behaviour as reconciliations can tell: it keeps objects and counts writes.
+//! A fake API server for tests. It implements only what reconciliations can observe: it stores objects and records writes.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,14 +16,14 @@ use crate::context::Context;
 use crate::metrics::Metrics;
 use crate::options::{Cli, Command};
 
-/// Objects by the path of the API.
+/// Stores objects by their API path.
 #[derive(Clone, Default)]
 pub struct Kubernetes(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
     objects: BTreeMap<String, Value>,
-    /// What was applied last, by path.
+    /// The last applied version of each object, by path.
     applied: BTreeMap<String, Value>,
     writes: Vec<String>,
     version: u64,
@@ -39,7 +39,7 @@ impl Kubernetes {
         Client::new(service, "default")
     }
 
-    /// What controllers are given to work with it.
+    /// A controller context that uses this API server.
     pub fn context(&self) -> Context {
         let arguments = ["weir-operator", "run", "--installation", "here"];
         let Command::Run(options) = Cli::parse_from(arguments).command else {
@@ -67,7 +67,7 @@ impl Kubernetes {
         self.0.lock().objects.remove(path);
     }
 
-    /// Method and path of each write since this was asked last. Events are not counted.
+    /// The method and path of each write since the last call. Events are not included.
     pub fn writes(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().writes)
     }
@@ -176,7 +176,7 @@ fn is_applied(headers: &HeaderMap) -> bool {
     type_.is_some_and(|type_| type_ == "application/apply-patch+yaml")
 }
 
-/// Removes what was applied before and is no more.
+/// Removes the fields that the previous apply had and the new one lacks.
 fn forget(found: &mut Value, former: &Value, new: &Value) {
     let (Some(found), Some(former)) = (found.as_object_mut(), former.as_object()) else {
         return;

@@ -1,18 +1,17 @@
-//! `weir-operator`: turns the resources of a Kubernetes cluster into running brokers and what they
-//! hold.
+//! `weir-operator`: turns the resources of a Kubernetes cluster into running brokers, and the accounts and streams on them.
 //!
 //! - [`options`]: the command line.
-//! - [`manager`]: the life of the program: pages, leadership, one controller for each kind, the end.
-//! - [`election`]: one of several replicas works, by a Lease.
-//! - `drive`: what the controllers of all kinds have in common: backoff, deadline, metrics, logs. Its `workers` keep
-//!   Clusters and namespaces from delaying each other.
+//! - [`manager`]: the process lifecycle: HTTP endpoints, leader election, one controller for each kind, and shutdown.
+//! - [`election`]: leader election among several replicas, through a Lease.
+//! - `drive`: the parts that all controllers share: backoff, deadline, metrics and logs. Its `workers` keep Clusters and
+//!   namespaces from delaying each other.
 //! - `api_client`: deadlines for Kubernetes requests, and the cache of Secrets.
-//! - [`context`]: what every controller is given.
-//! - [`cluster`]: brokers: their pods, configuration, volumes, and how they change.
-//! - [`backup`]: Backups, ScheduledBackups and Restores, and the program of their Jobs.
-//! - [`unparsable`]: objects that are not understood: people are told, and they can be deleted.
-//! - [`free`]: lets go of all resources, before the operator is uninstalled.
-//! - [`secrets`]: Secrets as the place where keys are kept.
+//! - [`context`]: the clients and settings that all controllers share.
+//! - [`cluster`]: the brokers' pods, configuration and volumes, and changes to them.
+//! - [`backup`]: Backups, ScheduledBackups and Restores, and the program that their Jobs run.
+//! - [`unparsable`]: reports objects that cannot be parsed, and lets them be deleted.
+//! - [`free`]: removes finalizers before the operator is uninstalled.
+//! - [`secrets`]: the key store that is backed by Secrets.
 //! - [`topology`]: accounts, users, streams, buckets, object stores and consumers.
 //!
 //! Start at [`manager::run`].

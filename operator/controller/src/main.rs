@@ -1,4 +1,4 @@
-//! The program of the Weir operator. The library tells the whole story.
+//! The entry point of the Weir operator. The library's documentation describes its structure.
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -31,7 +31,7 @@ fn print_definitions() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a part of the program that logs.
+/// Sets up logging and the runtime, and runs a command.
 fn run(log_level: &str, program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     tracing_subscriber::fmt()
         .with_env_filter(tracing_subscriber::EnvFilter::try_new(log_level)?)

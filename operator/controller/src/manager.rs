@@ -1,4 +1,4 @@
-//! The life of the program.
+//! The operator's lifecycle: startup, leader election and shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use crate::options::Options;
 use crate::stop::{self, Stop, Stopper};
 use crate::topology;
 
-/// How long reconciliations that run have for their end.
+/// How long running reconciliations may take to finish at shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Runs until a signal comes, or until another replica leads.
+/// Runs until a signal arrives, or until leadership is lost.
 pub async fn run(options: Options) -> anyhow::Result<()> {
     let client = Client::try_default()
         .await
@@ -40,7 +40,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     let listener = http::listen(options.metrics_address)
         .with_context(|| format!("cannot listen on {}", options.metrics_address))?;
     tokio::spawn(pages.clone().serve(listener, stop.clone()));
-    // A replica that waits for its turn is in order too.
+    // A replica that waits for the Lease is ready too.
     pages.set_ready(true);
 
     if !options.leader_election {
@@ -54,14 +54,14 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     }
     let ended = tokio::select! {
         ended = work(&context, &secrets, &stop) => ended,
-        // Another replica may work already: nothing may be finished first.
+        // Another replica may already be working, so exit without finishing anything.
         () = election.lose() => bail!("leader election lost"),
     };
     election.release().await;
     ended
 }
 
-/// Runs all controllers until told to stop, and lets them finish what they began.
+/// Runs all controllers until `stop`, and lets them finish the reconciliations in progress.
 async fn work(context: &Arc<Context>, secrets: &SecretCache, stop: &Stop) -> anyhow::Result<()> {
     context.metrics.set_leader(true);
     let all = join_all(controllers(context, stop));
@@ -78,7 +78,7 @@ async fn work(context: &Arc<Context>, secrets: &SecretCache, stop: &Stop) -> any
     }
 }
 
-/// The controllers of all kinds. Each runs until told to stop.
+/// The controllers of all kinds. Each runs until `stop`.
 fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
     let mut all = cluster::controllers(context, stop);
     all.extend(crate::backup::controllers(context, stop));
@@ -95,7 +95,7 @@ fn stop_on_signals(stopper: Stopper) -> std::io::Result<()> {
             _ = interrupt.recv() => {}
         }
         stopper.stop();
-        // The stopper must outlive the signal: without it everything stops.
+        // Keep the stopper alive, because dropping it also stops everything.
         std::future::pending::<()>().await;
     });
     Ok(())

@@ -1,4 +1,4 @@
-//! What the operator tells Prometheus about itself.
+//! The operator's Prometheus metrics.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -9,7 +9,7 @@ use prometheus::{
     Registry, TextEncoder,
 };
 
-/// Seconds. A reconciliation asks brokers and the API server a few things.
+/// The histogram buckets, in seconds. A reconciliation makes a few requests to brokers and to the API server.
 const DURATIONS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0];
 
 /// All metrics. Each Bridge has one series and each ScheduledBackup four. Stalled resources have one for each kind,
@@ -20,13 +20,13 @@ pub struct Metrics {
     reconciliations: IntCounterVec,
     durations: HistogramVec,
     longest: Gauge,
-    /// How many reconciliations in progress have started at each time.
+    /// The number of reconciliations in progress, by start time.
     running: Mutex<BTreeMap<Instant, usize>>,
     stalled: IntGaugeVec,
     requests: IntCounterVec,
     watch_errors: IntCounterVec,
     bridges: IntGaugeVec,
-    /// In the order of the fields of [`BackupTimes`].
+    /// The backup gauges, in the order of the fields of [`BackupTimes`].
     backups: [IntGaugeVec; 4],
 }
 
@@ -69,8 +69,10 @@ impl Running<'_> {
 }
 
 impl Metrics {
+    /// Creates and registers the metrics.
+    ///
     /// # Errors
-    /// If two metrics have one name, which a test rules out.
+    /// If two metrics have the same name, which a test rules out.
     pub fn new() -> prometheus::Result<Self> {
         let registry = Registry::new();
         let leader = IntGauge::new(
@@ -177,11 +179,11 @@ impl Metrics {
         }
     }
 
-    /// `None` for a Bridge that is not expected to run.
+    /// Sets a Bridge's readiness. `None` removes the series, for a Bridge that is not expected to run.
     pub fn set_bridge(&self, id: &str, is_ready: Option<bool>) {
         match is_ready {
             Some(is_ready) => self.bridges.with_label_values(&[id]).set(is_ready.into()),
-            // It fails if there is no such series.
+            // The removal fails only if there is no such series.
             None => drop(self.bridges.remove_label_values(&[id])),
         }
     }
@@ -205,10 +207,10 @@ impl Metrics {
         }
     }
 
-    /// In Prometheus' text format.
+    /// Renders all metrics in Prometheus' text format.
     ///
     /// # Errors
-    /// Those of the encoder.
+    /// If encoding fails.
     pub fn render(&self) -> prometheus::Result<Vec<u8>> {
         let oldest = self.running.lock().keys().next().map(Instant::elapsed);
         self.longest.set(oldest.unwrap_or_default().as_secs_f64());

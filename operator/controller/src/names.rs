@@ -15,29 +15,29 @@ pub const LEAFNODE_PORT: i32 = 7422;
 pub const GATEWAY_PORT: i32 = 7222;
 
 pub const CLUSTER_LABEL: &str = "weir.dev/cluster";
-/// On volume claims and keys of clusters that are protected from deletion. People may give it to the namespace, too.
+/// A label on the PVCs and keys of Clusters that are protected from deletion. Users may also put it on the namespace.
 pub const PROTECTED_LABEL: &str = "weir.dev/protected";
-/// Beside it: the Cluster that will take both back, when the Accounts may be gone.
+/// Accompanies [`PROTECTED_LABEL`] and names the Cluster, so that it can remove both labels even after its Accounts are gone.
 pub const PROTECTED_BY_LABEL: &str = "weir.dev/protected-by";
-/// On nodes.
+/// The standard label with a node's zone.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 pub const POOL_LABEL: &str = "weir.dev/pool";
 pub const DEFAULT_POOL: &str = "default";
-/// On pods: the configuration that is to be read, and since when. Changing an annotation makes the
-/// kubelet look at the pod's volumes at once.
+/// On pods: the hash of the configuration to load, and when that was requested.
+/// Changing an annotation makes the kubelet refresh the pod's volumes at once.
 pub const CONFIG_ANNOTATION: &str = "weir.dev/config";
 pub const CONFIG_SINCE_ANNOTATION: &str = "weir.dev/config-since";
-/// On pods: the configuration that the running server refused, so that it is not asked again and again.
+/// On pods: the hash of a configuration that the running server refused to reload, so that the request is not repeated.
 pub const CONFIG_REFUSED_ANNOTATION: &str = "weir.dev/config-refused";
-/// On pods: the start of the broker after which it has caught up with the others.
+/// On pods: the broker's start time, recorded once it has caught up with the others after that start.
 pub const CAUGHT_UP_ANNOTATION: &str = "weir.dev/caught-up";
 /// On pods: the time of the last OOM kill that was reported in an Event.
 pub const OOM_REPORTED_ANNOTATION: &str = "weir.dev/oom-reported";
-/// On StatefulSets whose pods are rejected. A change makes their controller try again, whatever its backoff.
+/// On StatefulSets whose pods are rejected. Changing it makes their controller retry, regardless of its backoff.
 pub const RETRY_ANNOTATION: &str = "weir.dev/retry";
-/// What the configuration is called in a server's metadata.
+/// The key of the configuration hash in a server's metadata.
 pub const CONFIG_METADATA: &str = "weir_config";
-/// The revision of the route certificates in a server's metadata.
+/// The key of the route certificates' revision in a server's metadata.
 pub const ROUTE_TLS_METADATA: &str = "weir_route_tls";
 
 pub const CONTAINER: &str = "broker";
@@ -49,7 +49,7 @@ pub const WEBSOCKET_TLS_PATH: &str = "/etc/weir/tls/websocket";
 pub const MQTT_TLS_PATH: &str = "/etc/weir/tls/mqtt";
 pub const LEAFNODE_TLS_PATH: &str = "/etc/weir/tls/leafnode";
 pub const GATEWAY_TLS_PATH: &str = "/etc/weir/tls/gateway";
-/// Begins the names of the leafnode remotes' files in the configuration Secret.
+/// The prefix of the leafnode remotes' file names in the configuration Secret.
 pub const REMOTE_FILES: &str = "remote.";
 
 /// Labels of everything that belongs to a cluster.
@@ -111,7 +111,7 @@ pub fn stateful_set(cluster: &str, pool: &str) -> String {
     }
 }
 
-/// Of a server and its pod.
+/// The name of a server and its pod.
 pub fn server(stateful_set: &str, ordinal: u16) -> String {
     format!("{stateful_set}-{ordinal}")
 }
@@ -122,12 +122,12 @@ pub fn ordinal(stateful_set: &str, server: &str) -> Option<u16> {
     digits.parse().ok()
 }
 
-/// Of the Service that gives each server a name.
+/// The name of the headless Service that gives each server a DNS name.
 pub fn servers_service(cluster: &str) -> String {
     format!("{cluster}-servers")
 }
 
-/// Of the Service for clients that speak WebSocket, if they have one of their own.
+/// The name of the separate Service for WebSocket clients.
 pub fn websocket_service(cluster: &str) -> String {
     format!("{cluster}-websocket")
 }
@@ -160,7 +160,7 @@ pub fn gateway_service(cluster: &str) -> String {
     format!("{cluster}-gateway")
 }
 
-/// Of the Secret with the keys that servers trust.
+/// The name of the Secret with the root keys that servers trust.
 pub fn keys_secret(cluster: &str) -> String {
     format!("{cluster}-keys")
 }
@@ -169,22 +169,22 @@ pub fn config_secret(cluster: &str) -> String {
     format!("{cluster}-config")
 }
 
-/// Of the Secret with the certificates that servers show.
+/// The name of the Secret with the certificates that servers present.
 pub fn certificates_secret(cluster: &str) -> String {
     format!("{cluster}-certificates")
 }
 
-/// Of the Secret with the operator-managed CA for routes.
+/// The name of the Secret with the operator-managed CA for routes.
 pub fn route_ca_secret(cluster: &str) -> String {
     format!("{cluster}-managed-route-ca")
 }
 
-/// Of the Secret with the operator-managed CA for client listeners.
+/// The name of the Secret with the operator-managed CA for client listeners.
 pub fn client_ca_secret(cluster: &str) -> String {
     format!("{cluster}-managed-client-ca")
 }
 
-/// Of the certificate that cert-manager makes for a listener, and of its Secret.
+/// The name of a listener's cert-manager Certificate, and of its Secret.
 pub fn issued(cluster: &str, listener: &str) -> String {
     format!("{cluster}-{listener}-issued")
 }
@@ -194,12 +194,12 @@ pub fn server_host(cluster: &str, namespace: &str, server: &str) -> String {
     format!("{server}.{}.{namespace}.svc", servers_service(cluster))
 }
 
-/// Of the file in the configuration's Secret that a server reads.
+/// The name of a server's file in the configuration Secret.
 pub fn config_file(server: &str) -> String {
     format!("{server}.conf")
 }
 
-/// Of a server's volume claim.
+/// The name of a server's PVC.
 pub fn claim(server: &str) -> String {
     format!("{DATA_VOLUME}-{server}")
 }

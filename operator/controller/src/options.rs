@@ -82,7 +82,8 @@ pub struct Options {
     /// Image of backup and restore Jobs, which must be the operator's own. Default: --broker-image.
     #[arg(long, value_name = "IMAGE")]
     pub job_image: Option<String>,
-    /// Maximum concurrent reconciliations per kind, for each namespace and Cluster. All namespaces of a Cluster get four times as many.
+    /// Maximum concurrent reconciliations per kind, for each namespace and Cluster.
+    /// All namespaces of a Cluster get four times as many.
     #[arg(long, value_name = "NUMBER", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..))]
     pub concurrency: u16,
     /// Maximum rate of status writes that only update counters such as `status.messages`, for all resources together.
@@ -95,7 +96,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Who this replica is.
+    /// This replica's identity in leader election and Events.
     pub fn identity(&self) -> String {
         self.identity
             .clone()

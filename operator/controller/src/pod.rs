@@ -1,4 +1,4 @@
-//! What all pods that the operator creates have in common, and what users add to them. No I/O.
+//! The settings that all of the operator's pods share, and the extensions that users add to them. No I/O.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ pub fn port(name: &str, number: impl Into<i32>) -> ContainerPort {
     }
 }
 
-/// Of the port named `monitor`.
+/// An HTTP probe on the port named `monitor`.
 pub fn probe(path: &str, period_s: i32, failures: i32) -> Probe {
     Probe {
         http_get: Some(HTTPGetAction {
@@ -112,8 +112,10 @@ pub struct Extensions {
 }
 
 impl Extensions {
+    /// Converts the extensions to Kubernetes' types.
+    ///
     /// # Errors
-    /// A message that names the field with a wrong type or an unknown name.
+    /// If a field is unknown or has the wrong type. The message names the field.
     pub fn parse(given: &PodExtensions) -> Result<Extensions, String> {
         Ok(Extensions {
             env: list("env", &given.env)?,
@@ -135,7 +137,7 @@ impl Extensions {
     /// Extends a pod whose first container is the main one.
     ///
     /// # Errors
-    /// A message that names what is there twice. The pod is extended all the same.
+    /// If a name or mount path is missing or used twice. The pod is extended anyway.
     pub fn apply(&self, pod: &mut PodSpec) -> Result<(), String> {
         if let Some(name) = &self.service_account_name {
             pod.service_account_name = Some(name.clone());
@@ -205,7 +207,7 @@ fn overlay<T: Serialize + DeserializeOwned>(base: &mut T, over: &T) {
     for (name, value) in json!(over).as_object().into_iter().flatten() {
         merged[name] = value.clone();
     }
-    // Every field comes from a valid `T`.
+    // This cannot fail, because every field comes from a valid `T`.
     if let Ok(merged) = from_json(&merged) {
         *base = merged;
     }
@@ -225,7 +227,7 @@ where
     given.map_or_else(|| Ok(T::default()), |given| typed(field, given))
 }
 
-/// Kubernetes' types skip unknown fields, so a typo shows as a field that does not survive the round trip.
+/// Parses an object strictly. Kubernetes' types skip unknown fields, so a typo is detected as a field that a round trip drops.
 fn typed<T: Serialize + DeserializeOwned>(field: &str, given: &Object) -> Result<T, String> {
     let mut given = json!(given);
     quote_quantities(&mut given);
@@ -240,12 +242,12 @@ fn typed<T: Serialize + DeserializeOwned>(field: &str, given: &Object) -> Result
     }
 }
 
-/// Through text, which reuses the deserializers that API responses need anyway.
+/// Deserializes through a string, to reuse the deserializers that API responses need anyway.
 fn from_json<T: DeserializeOwned>(value: &Value) -> serde_json::Result<T> {
     serde_json::from_str(&value.to_string())
 }
 
-/// Kubernetes accepts `cpu: 1`, but its Rust types take only strings.
+/// Converts numeric quantities to strings. Kubernetes accepts `cpu: 1`, but its Rust types take only strings.
 fn quote_quantities(container: &mut Value) {
     for path in ["/resources/requests", "/resources/limits"] {
         let amounts = container.pointer_mut(path).and_then(Value::as_object_mut);

@@ -1,4 +1,4 @@
-//! Amounts in the notation of Kubernetes, as far as comparing them needs it.
+//! Parses Kubernetes quantities, as far as is needed to compare them.
 
 const DECIMAL: [(&str, f64); 9] = [
     ("n", 1e-9),
@@ -13,7 +13,7 @@ const DECIMAL: [(&str, f64); 9] = [
 ];
 const BINARY: [&str; 6] = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 
-/// The number that a text stands for.
+/// The numeric value of a quantity.
 pub fn parse(text: &str) -> Option<f64> {
     let (digits, factor) = split(text);
     let is_plain = digits

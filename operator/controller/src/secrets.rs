@@ -1,4 +1,4 @@
-//! Secrets of a Kubernetes cluster as the place where keys are kept.
+//! The key store that is backed by Kubernetes Secrets.
 
 mod ownership;
 mod user;
@@ -24,8 +24,7 @@ use ownership::{SIGNING_KEYS, TOKEN_KEY, entries, is_key_entry, is_key_store};
 pub use ownership::{ACCOUNT_KEY, LEDGER_KEY, MANAGED_BY, OPERATOR_KEY, SYSTEM_KEY};
 pub use user::{ConnectionDetails, SHARED_WITH, UserSecret};
 
-/// Keeps keys in Secrets: those of a cluster of brokers beside it, those of accounts beside them. [`UserSecret`] does
-/// it for users.
+/// Stores keys in Secrets: a Cluster's in its namespace, and an Account's in its own. [`UserSecret`] stores those of Users.
 pub struct Secrets {
     client: Client,
     cluster_namespace: String,
@@ -40,7 +39,7 @@ struct Place {
 }
 
 impl Secrets {
-    /// The keys of one cluster, and of all accounts and users.
+    /// The key store for one Cluster, and for all Accounts and Users.
     pub fn new(client: Client, cluster_namespace: &str, cluster_name: &str) -> Secrets {
         Secrets {
             client,
@@ -75,7 +74,7 @@ impl Secrets {
                 let secret = format!("{}-ledger-{}", self.cluster_name, account.to_lowercase());
                 place(&self.cluster_namespace, secret, LEDGER_KEY)
             }
-            // Where they are unless the User says something else.
+            // The default location, which a User's `secretTemplate` can change.
             Entry::UserCreds { namespace, name } | Entry::UserToken { namespace, name } => place(
                 namespace,
                 name.clone(),
@@ -93,8 +92,8 @@ impl Secrets {
         Api::namespaced(self.client.clone(), &place.namespace)
     }
 
-    /// The Secrets that may hold an entry, the one to write first. If `ACCOUNT-account` is somebody else's, such as a seed
-    /// that was given or restored by hand, the account's other entries go to `ACCOUNT-account-state`.
+    /// The Secrets that may hold an entry, starting with the one to write to. If the operator does not own `ACCOUNT-account`, as
+    /// with a seed that a user provided or restored, the account's other entries go to `ACCOUNT-account-state`.
     async fn locate(&self, entry: &Entry) -> Result<Vec<(Place, Option<core::Secret>)>, String> {
         let get = async |place: Place| {
             let found = self.api(&place).get_opt(&place.secret).await;
@@ -132,8 +131,7 @@ impl Secrets {
         Ok(Some(Secret::new(text.trim_end())))
     }
 
-    /// Creates the Secret, or changes the one that was read just before: nobody's seed is overwritten by one
-    /// that was made at the same time.
+    /// Creates the Secret, or patches the version that was just read, so that a concurrently generated seed is never overwritten.
     async fn write(&self, entry: &Entry, secret: &Secret) -> Result<(), KeyStoreError> {
         let places = self.locate(entry).await;
         let (place, found) = places.map_err(|reason| fail(entry, reason))?.swap_remove(0);
@@ -166,7 +164,7 @@ impl Secrets {
 
     async fn delete(&self, entry: &Entry) -> Result<(), String> {
         for (place, found) in self.locate(entry).await? {
-            // An account's other entries are of no use without its seed.
+            // Removing an account's seed removes its other entries too, which are useless without it.
             let goes = |name: &str| match entry {
                 Entry::AccountSeed { .. } => is_key_entry(name),
                 _ => name == place.key,
@@ -277,7 +275,7 @@ fn new_secret(place: &Place, secret: &Secret) -> core::Secret {
     }
 }
 
-/// Whether an error says that there is nothing of that name.
+/// Whether an error is a Not Found response.
 pub fn is_missing(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 404)
 }

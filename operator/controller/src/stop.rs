@@ -1,12 +1,12 @@
-//! Telling every task that the program ends.
+//! The shutdown signal for all tasks.
 
 use tokio::sync::watch;
 
-/// Says when to stop. Cheap to clone.
+/// Receives the shutdown signal. Cheap to clone.
 #[derive(Clone)]
 pub struct Stop(watch::Receiver<bool>);
 
-/// Makes all its [`Stop`]s stop.
+/// Sends the shutdown signal to all its [`Stop`]s.
 pub struct Stopper(watch::Sender<bool>);
 
 pub fn channel() -> (Stopper, Stop) {
@@ -15,9 +15,9 @@ pub fn channel() -> (Stopper, Stop) {
 }
 
 impl Stop {
-    /// Resolves when it is time, also when the [`Stopper`] is gone.
+    /// Resolves on shutdown, or when the [`Stopper`] is dropped.
     pub async fn wait(mut self) {
-        // An error means that nobody can say it any more.
+        // An error means that the `Stopper` was dropped, which also counts as a shutdown.
         self.0.wait_for(|stop| *stop).await.ok();
     }
 }

@@ -1,9 +1,9 @@
-//! Accounts, users, streams, buckets, object stores and consumers: the kinds that end up on brokers.
+//! The controllers of the kinds that live on brokers: Accounts, Users, Streams, KVBuckets, ObjectStores and Consumers.
 //!
-//! Each kind has a controller, and all take the steps of `reconcile` for one object at a time. `watches` fill the `world`
+//! Each kind has a controller, which runs the steps of the `reconcile` crate for one object at a time. `watches` fill the `world`
 //! and publish the changes that `triggers` map to dependent objects. `object` finds the servers (`placement`, `sites`),
-//! reconciles, and reports the result (`writing`). Beside them, `enforcement` withdraws access that no resource justifies
-//! any more, and `bridges` runs the pods of Bridges.
+//! reconciles, and reports the result (`writing`). In addition, `enforcement` withdraws access that no resource justifies any
+//! more, and `bridges` runs the pods of Bridges.
 
 mod bridges;
 pub(crate) mod clusters;
@@ -48,7 +48,7 @@ use triggers::{Dependent, Feed};
 use watches::Controllers;
 use world::{Guarded, World};
 
-/// What the controllers of all kinds share.
+/// The state that the controllers of all kinds share.
 pub struct Topology {
     context: Arc<Context>,
     world: World,
@@ -56,7 +56,7 @@ pub struct Topology {
     sites: Sites,
     /// The ID of this installation, once it is known.
     owner: OnceCell<OwnerId>,
-    /// For each object, a time and the age of its status then.
+    /// For each object, an instant and the age of its status at that instant.
     written: Mutex<HashMap<ResourceId, (Instant, Duration)>>,
 }
 

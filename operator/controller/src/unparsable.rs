@@ -1,5 +1,5 @@
-//! Objects that the API server accepts and that are not understood here: an amount without end, say, or a word of a
-//! later version. Fields of later versions are passed over. People are told, and nothing here keeps such an object from being deleted.
+//! Handles objects that the API server accepts but the operator cannot parse, such as those with an overflowing quantity or an
+//! unknown enum value. Unknown fields are ignored. The error is reported on the object, and never blocks its deletion.
 
 use api::Reason;
 use api::status::{READY, RECONCILING, STALLED};
@@ -15,7 +15,8 @@ use crate::context::{Context, MANAGER};
 use crate::finalizer::{self, remove_finalizer};
 use crate::secrets::is_missing;
 
-/// Says so in the object's conditions, and once in an Event. One that is being deleted is let go by the finalizer.
+/// Reports the parse error in the object's conditions, and once in an Event.
+/// If the object is being deleted, removes the finalizer instead.
 pub async fn report<K>(
     context: &Context,
     invalid: &InvalidObject,
@@ -29,11 +30,11 @@ where
     let resource = ApiResource::erase::<K>(&());
     let api: Api<DynamicObject> =
         Api::namespaced_with(context.client.clone(), &namespace, &resource);
-    // Without its type, which is what was not understood.
+    // Read the object without its type, since parsing it as that type failed.
     let Some(object) = api.get_opt(&name).await? else {
         return Ok(());
     };
-    // Only Clusters have this field, and it is understood whatever else is not.
+    // Only Clusters have this field. It can be read even if the rest cannot be parsed.
     let is_protected = object.data["spec"]["deletionProtection"] == true;
     if object.metadata.deletion_timestamp.is_some() && !is_protected {
         let is_held = object.finalizers().iter().any(|name| name == finalizer);
@@ -48,7 +49,7 @@ where
         return remove_finalizer(&api, object, finalizer).await;
     }
     match explain(context, &api, &resource, &object, &invalid.error).await {
-        // It was deleted meanwhile.
+        // The object was deleted in the meantime.
         Err(error) if is_missing(&error) => Ok(()),
         outcome => outcome,
     }
@@ -75,7 +76,7 @@ async fn explain(
     if after == before {
         return Ok(());
     }
-    // Merged, not applied: what else was reported stays.
+    // Use a merge patch instead of an apply, so that the rest of the status stays.
     let status: Value = json!({ "conditions": after, "observedGeneration": generation });
     let patch = Patch::Merge(json!({ "status": status }));
     let params = PatchParams {
@@ -102,7 +103,7 @@ mod tests {
     const CLUSTER: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/clusters/main";
     const FINALIZER: &str = "weir.dev/held";
 
-    /// Reads the Cluster as a watch would, and tells what is wrong with it.
+    /// Parses the Cluster as a watch would, and reports the error.
     async fn read_and_report(kubernetes: &Kubernetes) -> Value {
         let found = kubernetes.get(CLUSTER).expect("it exists");
         let found: DeserializeGuard<Cluster> = serde_json::from_value(found).expect("an object");

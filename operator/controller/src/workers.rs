@@ -1,4 +1,4 @@
-//! Works on keys as they become due, with a bounded number of tasks for each [`Lane`].
+//! Processes keys as they become due, with a bounded number of tasks for each [`Lane`].
 
 mod queue;
 

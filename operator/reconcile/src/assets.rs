@@ -1,4 +1,4 @@
-//! Streams, buckets, object stores and consumers: applying plans to them.
+//! Applies plans to assets: streams, buckets, object stores and consumers.
 
 use api::consumer::DeadLetterStatus;
 use api::status::{Moving, ReplicaStatus};
@@ -22,12 +22,12 @@ use crate::status::{Verdict, scheduling};
 use crate::unmanaged::Survey;
 use crate::validate::{Address, ValidatedAsset, complete_consumer, follow_stream_replicas};
 
-/// A new resource whose asset has another owner waits this long for that one to be pruned, before it is Stalled.
+/// How long a new resource waits for the current owner of its asset to be pruned, before it becomes Stalled.
 const RENAME_GRACE: SignedDuration = SignedDuration::from_secs(10);
-/// The field of consumers that has a request of its own.
+/// The consumer field that is changed with a separate request.
 const PAUSE_UNTIL: &str = "pauseUntil";
 
-/// Makes changes to what servers have, as one caller and for one resource.
+/// Changes assets on the servers, as one caller and on behalf of one resource.
 #[derive(Clone, Copy)]
 pub(crate) struct Session<'a> {
     pub(crate) observer: Observer<'a>,
@@ -35,11 +35,11 @@ pub(crate) struct Session<'a> {
     pub(crate) owner: &'a OwnerId,
     pub(crate) lookup: &'a dyn Lookup,
     pub(crate) history: &'a History,
-    /// When the resource was created, on Kubernetes.
+    /// The resource's creation time. Set only on Kubernetes.
     pub(crate) created: Option<Timestamp>,
 }
 
-/// How it went, with what is known about the asset.
+/// The result of reconciling an asset, with its observed status.
 pub(crate) struct Reconciled {
     pub(crate) verdict: Verdict,
     pub(crate) diff: Vec<FieldDiff>,
@@ -56,7 +56,7 @@ impl Reconciled {
     }
 }
 
-/// Makes the server hold an asset.
+/// Creates or updates an asset so that the server matches the desired state.
 pub(crate) async fn reconcile(session: Session<'_>, mut desired: ValidatedAsset) -> Reconciled {
     let kind = desired.id.kind;
     let mirror = desired.config.get("mirror").cloned().unwrap_or_default();
@@ -94,7 +94,7 @@ pub(crate) async fn reconcile(session: Session<'_>, mut desired: ValidatedAsset)
     reconciled
 }
 
-/// An origin that is only out of reach does not count: edge sites are offline by design.
+/// Whether a mirror's origin does not exist. An unreachable origin does not count, because edge sites are offline by design.
 async fn is_origin_missing(session: Session<'_>, mirror: &Value, status: &Status) -> bool {
     if mirror["external"].is_object() {
         let mut errors = status.origins().filter_map(|origin| origin.error.as_ref());
@@ -107,7 +107,7 @@ async fn is_origin_missing(session: Session<'_>, mirror: &Value, status: &Status
     )
 }
 
-/// Does to the server what the deletion of a resource asks for.
+/// Deletes the asset of a deleted resource, unless another resource owns it or takes it over.
 pub(crate) async fn delete(
     session: Session<'_>,
     desired: &ValidatedAsset,
@@ -129,20 +129,20 @@ async fn try_reconcile(
         Seen::Asset(info, Plan::Nothing) => {
             return Ok(settled(session, desired, info, Verdict::Synced));
         }
-        // Only what is true now is acted on.
+        // The listing may be stale, so `act` observes the asset again before it changes anything.
         Seen::Asset(..) => {}
     }
     match act(session, desired).await {
-        // Who was faster is seen now, and has left a mark.
+        // Another writer created the asset first. The second attempt observes it, with that writer's ownership mark.
         Err(error) if error.is_taken() => act(session, desired).await,
         outcome => outcome,
     }
 }
 
-/// What the server has, and what to do about it.
+/// The asset's info from the server, and the plan derived from it.
 enum Seen {
     Asset(Option<Value>, Plan),
-    /// A consumer without its stream.
+    /// The consumer's stream does not exist.
     NoStream(Verdict),
 }
 
@@ -233,7 +233,7 @@ fn settled(
         Some(info) => scheduling::require_active(&desired.config, info, verdict),
         None => verdict,
     };
-    // A stream that is somebody else's is not this resource's to lose.
+    // A stream with another owner is not recorded, so its disappearance is not reported as this resource's loss.
     if !matches!(verdict, Verdict::Conflict(_) | Verdict::Contested(_)) {
         status.sync_mut().last_seen = session.history.record(info.as_ref());
     }
@@ -244,7 +244,7 @@ fn settled(
     }
 }
 
-/// A change that the server accepted and did not make would be tried again for ever.
+/// Stalls the resource if the server accepted a change but did not apply it. Otherwise the change would be retried forever.
 fn confirm(
     desired: &ValidatedAsset,
     info: Option<&Value>,
@@ -303,7 +303,7 @@ impl Session<'_> {
             .resource_of(&config.mark().filter(|mark| mark != self.mark)?)
     }
 
-    /// Whether its owner is gone, or about to be.
+    /// Whether the resource that owns the asset is gone or being deleted.
     fn is_abandoned(&self, found: &Observed) -> bool {
         let is_deleted = |id: &ResourceId| self.lookup.find(id).is_some_and(|it| it.is_deleted());
         self.other_owner(&found.config)
@@ -329,7 +329,7 @@ impl Session<'_> {
         if !sealed {
             return Ok(info);
         }
-        // Servers seal only what exists.
+        // Servers cannot create a sealed stream, so it is sealed with an update.
         self.write(&desired.address, "UPDATE", &config).await
     }
 
@@ -344,7 +344,7 @@ impl Session<'_> {
         if let Address::Consumer { stream, name } = &desired.address
             && diff.iter().any(|found| found.field == PAUSE_UNTIL)
         {
-            // Updates leave a pause alone.
+            // An update request does not change the pause deadline.
             let until = config.get("pause_until").cloned().unwrap_or_default();
             let request = format!("CONSUMER.PAUSE.{stream}.{name}");
             self.call(&request, &json!({ "pause_until": until }))
@@ -399,7 +399,7 @@ fn unsealed(mut config: Map<String, Value>) -> Map<String, Value> {
     config
 }
 
-/// The part of an answer that plans are made of.
+/// Extracts the fields that planning needs from an info response.
 fn observed(info: &Value) -> Observed {
     let empty = Map::new();
     let state = &info["state"];
@@ -490,7 +490,7 @@ fn dead_letter(info: &Value) -> Option<DeadLetterStatus> {
     })
 }
 
-/// A server that stands alone names itself, in some answers and not in others: it leads nobody.
+/// The leader's name, or `None` on a standalone server, which names itself as leader in some responses but not in others.
 fn leader(cluster: &Value) -> Option<String> {
     cluster["name"].as_str()?;
     cluster["leader"].as_str().map(str::to_owned)
@@ -505,7 +505,7 @@ fn replicas(list: &Value) -> Vec<ReplicaStatus> {
     list.as_array().into_iter().flatten().map(replica).collect()
 }
 
-/// What a change of servers waits for, if there is one.
+/// The target servers of a move in progress, and the reason why it has not finished.
 fn moving(desired: &Value) -> Option<Moving> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let desired = desired.as_object()?;

@@ -1,4 +1,4 @@
-//! What servers must know before they start: whom to trust, and the account they talk in.
+//! The configuration that servers need before they start: the trusted operator and the system account.
 
 use std::time::Duration;
 
@@ -14,25 +14,25 @@ use crate::keys::{Entry, KeyStore, KeyStoreError, Secret};
 const OPERATOR_NAME: &str = "weir";
 const SYSTEM_ACCOUNT_NAME: &str = "SYS";
 
-/// The keys that everything else is signed with.
+/// The root keys of a cluster: those of the operator and of the system account.
 #[derive(Clone, Debug)]
 pub struct Roots {
     pub(crate) operator: KeyPair,
     pub(crate) system_account: KeyPair,
 }
 
-/// What goes into the configuration of servers.
+/// The values that go into the server configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bootstrap {
-    /// For `operator`.
+    /// The value of the `operator` option.
     pub operator_token: String,
-    /// For `system_account`.
+    /// The value of the `system_account` option.
     pub system_account: String,
-    /// For `resolver_preload`, under the system account's key.
+    /// The `resolver_preload` entry for the system account's key.
     pub system_account_token: String,
 }
 
-/// Why the roots could not be made.
+/// Why a key could not be loaded, created or used.
 #[derive(Debug, thiserror::Error)]
 pub enum RootsError {
     #[error(transparent)]
@@ -48,7 +48,7 @@ pub enum RootsError {
         "secret {entry} does not exist; create it, or omit keySecretRef to have a key generated"
     )]
     NotGiven { entry: Entry },
-    /// Another key in its place would be another account, without anything in it.
+    /// The account's key is missing. A new key would identify a different, empty account.
     #[error(
         "secret {place} no longer holds the key of account {public_key}: restore it from a backup; or, to \
          start over without the account's streams, delete the Account with deletionPolicy: Delete and \
@@ -60,10 +60,10 @@ pub enum RootsError {
 }
 
 impl Roots {
-    /// Loads the keys, and makes them if there are none yet.
+    /// Loads the keys, and generates those that do not exist yet.
     ///
     /// # Errors
-    /// If they can not be loaded or kept. A damaged key is never replaced.
+    /// If they cannot be loaded or stored. A corrupt key is never replaced.
     pub async fn load(
         store: &dyn KeyStore,
         environment: &Environment,
@@ -76,10 +76,10 @@ impl Roots {
         })
     }
 
-    /// Loads the keys if there are any; makes none.
+    /// Loads the keys if they exist, without generating any.
     ///
     /// # Errors
-    /// If they can not be loaded.
+    /// If they cannot be loaded.
     pub async fn find(store: &dyn KeyStore) -> Result<Option<Roots>, RootsError> {
         Roots::find_at(store, &Entry::OperatorSeed, &Entry::SystemAccountSeed).await
     }
@@ -116,22 +116,22 @@ impl Roots {
         }))
     }
 
-    /// A password that exactly the clusters with these keys know. Clusters of different releases must derive the same one.
+    /// A password that only the clusters with these keys know. Clusters of different releases must derive the same one.
     pub fn gateway_password(&self) -> Secret {
         let (operator, system) = (self.operator.seed(), self.system_account.seed());
         let digest = Sha256::digest(format!("weir gateway password {operator} {system}"));
         Secret::new(data_encoding::HEXLOWER.encode(&digest))
     }
 
-    /// The public key by which servers know who may sign accounts.
+    /// The operator's public key, with which servers verify account JWTs.
     pub fn operator_key(&self) -> String {
         self.operator.public_key()
     }
 
-    /// The same for the same keys and time of issue.
+    /// Signs the operator and system account JWTs. The same keys and issue time give the same result.
     ///
     /// # Errors
-    /// Those of signing.
+    /// If signing fails.
     pub fn bootstrap(&self, now_s: i64) -> Result<Bootstrap, RootsError> {
         let system_account = self.system_account.public_key();
         let mut operator = OperatorClaims::new(&self.operator.public_key());
@@ -147,21 +147,21 @@ impl Roots {
         })
     }
 
-    /// Who asks servers to do something, in the system account.
+    /// The caller for requests in the system account.
     pub fn system_caller(&self) -> Caller {
         Caller::Account(Box::new(self.system_account.clone()))
     }
 
-    /// The account in which servers tell of themselves and are told what to do.
+    /// The key of the system account, in which servers publish events and receive administrative requests.
     pub fn system_account(&self) -> &KeyPair {
         &self.system_account
     }
 }
 
-/// Credentials of a person in the system account, who may ask servers everything, for as long as `lifetime` says.
+/// Issues credentials for an administrator, with full access to the system account. They expire after `lifetime`.
 ///
 /// # Errors
-/// Those of signing.
+/// If signing fails.
 pub fn system_creds(
     account: &KeyPair,
     lifetime: Option<Duration>,
@@ -201,7 +201,7 @@ pub fn backup_creds(
     Ok(Creds { jwt, key }.to_text())
 }
 
-/// Loads a key, and makes it if there is none yet.
+/// Loads a key, or generates it if it does not exist yet.
 pub(crate) async fn load_or_make(
     store: &dyn KeyStore,
     environment: &Environment,
@@ -216,7 +216,7 @@ pub(crate) async fn load_or_make(
         return Err(RootsError::NotGiven { entry });
     }
     let key = KeyPair::from_entropy(kind, environment.entropy());
-    // It must be kept before anything is signed with it.
+    // The key must be stored before anything is signed with it.
     store.save(entry, &Secret::new(key.seed())).await?;
     Ok(key)
 }

@@ -1,4 +1,4 @@
-//! What the operator and `weir up` both do for a Bridge: admit it, keep its state on the brokers, and read its report.
+//! Bridge logic that the operator and `weir up` share: admission, state on the brokers, and status reports.
 
 mod health;
 mod state;
@@ -19,10 +19,10 @@ pub fn account_of(lookup: &dyn Lookup, bridge: &Bridge) -> Option<Box<Account>> 
     }
 }
 
-/// The Account that a valid Bridge may use.
+/// Validates a Bridge and returns the Account that it may use.
 ///
 /// # Errors
-/// Why the Bridge must not run.
+/// If the Bridge must not run.
 pub fn admit(lookup: &dyn Lookup, bridge: &Bridge) -> Result<Box<Account>, Health> {
     if let Some(invalid) = bridge.spec.pipeline.validate().first() {
         return Err(Health::stalled(Reason::InvalidSpec, invalid));
@@ -42,7 +42,7 @@ pub fn admit(lookup: &dyn Lookup, bridge: &Bridge) -> Result<Box<Account>, Healt
     Ok(account)
 }
 
-/// The arguments with which `weir-bridge` enforces a Cluster's policy on the addresses that it learns later.
+/// The arguments that make `weir-bridge` enforce a Cluster's destination policy on addresses that it discovers at run time.
 ///
 /// # Errors
 /// If the policy forbids the Bridge.

@@ -1,4 +1,4 @@
-//! Requests to brokers, and what their answers mean.
+//! Requests to brokers, and the parsing of their responses.
 
 mod nats;
 
@@ -21,37 +21,37 @@ pub use nats::{Servers, Tls};
 /// How long one request may take.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// As whom a request is made.
+/// The identity with which a request is made.
 #[derive(Clone, Debug)]
 pub enum Caller {
-    /// A user of the account that this key belongs to, made for the purpose.
+    /// A user that is generated on demand in the account of this key.
     Account(Box<KeyPair>),
-    /// A user that somebody else has made.
+    /// A user with externally issued credentials.
     Creds(Arc<Creds>),
     /// A username and a password.
     Password(String, Secret),
     Token(Secret),
     /// A user that the servers know by its public key.
     NKey(Box<KeyPair>),
-    /// The login of a command's user.
+    /// The credentials that were passed to a CLI command.
     Given(Credentials),
-    /// Nobody, where servers ask nobody who they are.
+    /// No credentials, for servers that do not require authentication.
     Anonymous,
 }
 
 impl Caller {
-    /// The user of a credentials file.
+    /// Parses a credentials file.
     ///
     /// # Errors
-    /// What is wrong with the text.
+    /// If the text is not a valid credentials file.
     pub fn from_creds(text: &str) -> Result<Caller, identity::creds::Error> {
         Creds::parse(text).map(|creds| Caller::Creds(Arc::new(creds)))
     }
 
-    /// The user of an NKey file: a seed on a line of its own.
+    /// Parses an NKey file, which has a user seed on a line of its own.
     ///
     /// # Errors
-    /// If there is none. The text is not quoted.
+    /// If there is no valid seed. The error does not quote the text.
     pub fn from_seed(text: &str) -> Result<Caller, &'static str> {
         let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
         let key = lines.find(|line| line.starts_with("SU"));
@@ -60,7 +60,7 @@ impl Caller {
         caller.ok_or("no valid user seed, which starts with SU")
     }
 
-    /// What tells callers apart: a public key, or a hash.
+    /// Identifies the caller by its public key, or by a hash of its credentials.
     pub fn id(&self) -> String {
         let hash = |text: String| data_encoding::HEXLOWER.encode(&Sha256::digest(text));
         match self {
@@ -74,8 +74,8 @@ impl Caller {
     }
 }
 
-/// The user as which the operator logs in to an account. It is always the same one: where a service decides who
-/// may log in, the account can say that nobody is asked about this one.
+/// The user as which the operator logs in to an account. Its key is derived from the account's seed and never changes, so the
+/// account can exempt it from an auth callout.
 pub(crate) fn own_user(account: &KeyPair) -> KeyPair {
     let mut hasher = Sha256::new();
     hasher.update("weir user of ");
@@ -93,7 +93,7 @@ pub(crate) fn own_limits() -> UserLimits {
 
 /// A broker cluster to make requests to.
 pub trait Broker: Send + Sync {
-    /// Makes one request, and returns the first answer.
+    /// Sends one request and returns the first response.
     fn request<'a>(
         &'a self,
         caller: &'a Caller,
@@ -102,7 +102,7 @@ pub trait Broker: Send + Sync {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Vec<u8>, RequestError>>;
 
-    /// Makes one request that every server answers, and returns the answers. It waits up to a second for each server that is connected.
+    /// Sends one request to all servers and returns their responses. It waits up to a second for each connected server.
     fn gather<'a>(
         &'a self,
         caller: &'a Caller,
@@ -115,14 +115,14 @@ pub trait Broker: Send + Sync {
         false
     }
 
-    /// Gives up what is kept for an account, when it is deleted.
+    /// Releases the connection of a deleted account.
     fn forget<'a>(&'a self, caller: &'a Caller) -> BoxFuture<'a, ()>;
 }
 
-/// Makes a request whose answer is JSON, with `error` in it if it failed. A body that is null is not sent.
+/// Sends a request and parses its JSON response, which has an `error` field on failure. A null body is not sent.
 ///
 /// # Errors
-/// If nobody answers within 5 s, or the answer is an error or no JSON.
+/// If there is no response within 5 s, or the response is an error or invalid JSON.
 pub async fn call(
     broker: &dyn Broker,
     caller: &Caller,

@@ -1,7 +1,7 @@
-//! Configurations of streams and consumers as servers speak of them, and how two of them differ.
+//! Stream and consumer configurations in the form of the JetStream API, and their comparison.
 //!
-//! One table of fields per kind says what is compared, how it is shown to people and what servers
-//! refuse to change. What no table names is left as the server has it.
+//! A table of fields for each kind specifies which fields are compared, how they are displayed and which changes servers refuse.
+//! A field that is in no table keeps the value that it has on the server.
 
 mod consumer;
 mod stream;
@@ -24,16 +24,16 @@ use crate::owner::{
 pub(crate) use consumer::CONSUMER_FIELDS;
 pub(crate) use stream::{BUCKET_FIELDS, OBJECT_STORE_FIELDS, STREAM_FIELDS};
 
-/// A configuration by the field names of the JetStream API.
+/// A configuration, keyed by the field names of the JetStream API.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Config(pub BTreeMap<String, Value>);
 
-/// What is known about one field.
+/// Describes how one configuration field is compared, displayed and changed.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Field {
-    /// Its name in the JetStream API.
+    /// The field's name in the JetStream API.
     pub(crate) api: &'static str,
-    /// Its name in the resource.
+    /// The field's name in the resource.
     pub(crate) shown: &'static str,
     pub(crate) unit: Unit,
     pub(crate) change: Change,
@@ -43,40 +43,40 @@ pub(crate) struct Field {
 pub(crate) enum Unit {
     Text,
     Flag,
-    /// A flag that the resource words the other way round.
+    /// A flag whose meaning is inverted in the resource.
     Inverse,
     Count,
-    /// A number; nothing and everything below 1 is unlimited.
+    /// A number. An absent value, or one below 1, means unlimited.
     Limit,
-    /// Bytes; nothing and everything below 1 is unlimited.
+    /// A size in bytes. An absent value, or one below 1, means unlimited.
     Bytes,
     Nanos,
-    /// The order has a meaning.
+    /// A list of durations whose order matters.
     NanosList,
-    /// The order has none.
+    /// A list of strings whose order does not matter.
     Texts,
     Time,
-    /// A word; nothing, `none` and `default` are the same.
+    /// An enum value. An absent value, `none` and `default` are equivalent.
     Choice,
     Block,
-    /// Several blocks; their order has no meaning.
+    /// A list of objects whose order does not matter.
     Blocks,
     Labels,
 }
 
-/// What servers do when the field changes.
+/// Which changes of a field servers accept.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Change {
     Free,
-    /// Refused.
+    /// The field is immutable.
     Fixed,
-    /// From `true` back to `false` it is refused.
+    /// The field cannot change from `true` back to `false`.
     OneWay,
-    /// Only its removal is not refused.
+    /// The field can only be removed.
     OnlyRemoved,
-    /// It counts only for something new, so differences do not matter.
+    /// The field applies only at creation, so later differences are ignored.
     AtCreation,
-    /// Refused to and from `workqueue`.
+    /// The field cannot change to or from `workqueue`.
     Retention,
 }
 
@@ -100,7 +100,7 @@ impl Config {
             .iter()
             .map(|(name, value)| (name.clone(), value.clone()));
         let mut config = Config(fields.collect());
-        // Servers tell one filter apart from several.
+        // Servers have one field for a single filter and another for several. Normalize to the latter.
         if let Some(filter) = config.0.remove("filter_subject")
             && filter.as_str().is_some_and(|filter| !filter.is_empty())
         {
@@ -117,24 +117,24 @@ impl Config {
         self.0.get(name)
     }
 
-    /// The owner, if the configuration is marked.
+    /// The ownership mark, if the configuration has one.
     pub(crate) fn mark(&self) -> Option<Mark> {
         self.label(OWNER_KEY).map(Mark::read)
     }
 
-    /// Makes it nobody's.
+    /// Removes the ownership mark.
     pub(crate) fn forget_mark(&mut self) {
         if let Some(Value::Object(labels)) = self.0.get_mut("metadata") {
             labels.remove(OWNER_KEY);
         }
     }
 
-    /// The hash of what was applied last.
+    /// The hash of the configuration that was last applied.
     pub(crate) fn applied(&self) -> Option<&str> {
         self.label(APPLIED_KEY)
     }
 
-    /// Adds to the metadata, which must be set.
+    /// Adds an entry to the metadata. Does nothing unless `metadata` is already set.
     pub(crate) fn set_label(&mut self, key: &str, value: &str) {
         if let Some(Value::Object(labels)) = self.0.get_mut("metadata") {
             labels.insert(key.to_owned(), value.into());
@@ -145,19 +145,19 @@ impl Config {
         self.0.get("metadata")?.get(key)?.as_str()
     }
 
-    /// What identifies the wish, to tell a changed wish from a changed server.
+    /// A hash of the desired configuration, used to distinguish a changed spec from drift on the server.
     pub(crate) fn hash(&self, fields: &'static [Field]) -> String {
         let normal: BTreeMap<_, _> = fields
             .iter()
             .map(|field| (field.api, field.normal(self.0.get(field.api))))
             .collect();
-        // Texts as keys and plain data always become JSON.
+        // Serializing plain data with string keys cannot fail.
         let text = serde_json::to_vec(&normal).unwrap_or_default();
         let hash = Sha256::digest(text);
         data_encoding::HEXLOWER.encode(&hash[..16])
     }
 
-    /// What is sent: this configuration over what the server has, with the owner's mark.
+    /// The configuration to send: this one merged over the server's, with the ownership mark.
     pub(crate) fn marked(
         &self,
         over: Option<&Config>,
@@ -179,7 +179,7 @@ impl Config {
     }
 }
 
-/// The fields in which the server differs from the wish.
+/// The fields in which the observed configuration differs from the desired one.
 pub(crate) fn compare(
     desired: &Config,
     observed: &Config,
@@ -212,7 +212,7 @@ impl Field {
         Field { change, ..self }
     }
 
-    /// The one form of all values that mean the same.
+    /// Normalizes a value, so that equivalent values compare equal.
     fn normal(&self, value: Option<&Value>) -> Value {
         let value = value.unwrap_or(&Value::Null);
         match self.unit {
@@ -287,7 +287,7 @@ impl Difference {
     }
 }
 
-/// Fields of a block that say nothing are as good as absent.
+/// Removes the fields of an object that are null, false, zero or empty, which are equivalent to absent ones.
 fn without_empty(value: &Value) -> Value {
     let Value::Object(fields) = value else {
         return match value {
@@ -314,7 +314,7 @@ fn without_empty(value: &Value) -> Value {
     }
 }
 
-/// Servers write times with as many digits as they like.
+/// Normalizes a timestamp, because servers vary the number of fractional digits.
 fn normalize_time(text: &str) -> String {
     let time = text.parse::<Timestamp>();
     time.map_or_else(|_| text.to_owned(), |time| time.to_string())

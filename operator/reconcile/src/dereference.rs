@@ -1,4 +1,4 @@
-//! Step 1: what a resource points to.
+//! Step 1: resolves the references of a resource.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::keys::Entry;
 use crate::location::Location;
 use crate::set::{Lookup, account_id};
 
-/// What a resource points to.
+/// The resolved references of a resource.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct References {
     pub(crate) place: Place,
@@ -16,7 +16,7 @@ pub(crate) struct References {
     pub(crate) stream: Option<String>,
     /// The accounts that an account imports from, in the order of its imports that name one.
     pub(crate) exporters: Vec<AccountPlace>,
-    /// Public keys of the users that an account's `authorization` names, as far as they are reported.
+    /// The public keys of the users that an account's `authorization` names, for those whose status reports one.
     pub(crate) user_keys: BTreeMap<String, String>,
     pub(crate) max_ack_pending: AckCeilings,
 }
@@ -33,11 +33,11 @@ impl References {
     }
 }
 
-/// The account's ceilings for unacknowledged messages of one consumer.
+/// The account's limits on the unacknowledged messages of one consumer.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct AckCeilings {
     pub(crate) all: Option<u32>,
-    /// By number of replicas, where the account has tiers.
+    /// The limits by number of replicas, if the account has tiers.
     pub(crate) tiers: BTreeMap<u64, u32>,
 }
 
@@ -55,27 +55,27 @@ impl AckCeilings {
         }
     }
 
-    /// For a consumer of this number of replicas.
+    /// The limit for a consumer with this number of replicas.
     pub(crate) fn ceiling(&self, replicas: u64) -> Option<u64> {
         let ceiling = self.all.or_else(|| self.tiers.get(&replicas).copied());
         ceiling.map(u64::from)
     }
 }
 
-/// Where something belongs.
+/// The account or external connection that a resource belongs to.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Place {
     Account(AccountPlace),
-    /// Servers that no Cluster describes.
+    /// External servers, which no Cluster describes.
     Connection,
 }
 
-/// An account, and where its seed is.
+/// An account, and the location of its seed.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AccountPlace {
     pub(crate) id: ResourceId,
     pub(crate) key: Entry,
-    /// What servers call the account, once that was reported. A seed of another key is no longer its own.
+    /// The account's public key, once its status reports one. A stored seed for any other key is then rejected.
     pub(crate) public_key: Option<String>,
 }
 
@@ -93,7 +93,7 @@ impl AccountPlace {
         }
     }
 
-    /// Whether this is the account with that key, or may turn out to be once its given seed is read.
+    /// Whether this is the account with that key. An account with a user-provided seed may match until its key is known.
     pub(crate) fn may_have_key(&self, public_key: &str) -> bool {
         match &self.public_key {
             Some(known) => known == public_key,
@@ -111,7 +111,7 @@ impl AccountPlace {
     }
 }
 
-/// Why a resource points to nothing usable.
+/// Why the references of a resource cannot be resolved.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DereferenceError {
     #[error("{0} does not exist; create it or correct the reference")]
@@ -201,11 +201,11 @@ fn exporters(
     importer: &Account,
 ) -> Result<References, DereferenceError> {
     let mut exporters = Vec::new();
-    // What an account that goes had imported does not matter.
+    // The imports of an account that is being deleted are irrelevant.
     if importer.metadata.deletion_timestamp.is_none() {
         let imports = importer.spec.imports.iter();
         for reference in imports.filter_map(|import| import.account_ref.as_ref()) {
-            // Whether the exporter allows it is decided import by import.
+            // Whether the exporter allows the import is checked later, for each import.
             let id = account_id(namespace, reference);
             let Some(Resource::Account(exporter)) = lookup.find(&id) else {
                 return Err(DereferenceError::NotFound(id));
@@ -239,7 +239,7 @@ fn user_keys(lookup: &dyn Lookup, namespace: &str, account: &Account) -> BTreeMa
     keys.collect()
 }
 
-/// Where the seed of an account is.
+/// The key store entry of an account's seed.
 fn account_key(account: &Account) -> Entry {
     let id = Resource::Account(Box::new(account.clone())).id();
     match account.spec.key_secret_ref.clone() {
@@ -301,7 +301,7 @@ fn stream(
     Ok(Some(stream.stream_name()))
 }
 
-/// What must be the same for two resources of a namespace to be in the same place.
+/// The account and connection of a resource. Two resources of a namespace are in the same place if both are equal.
 fn place<'a>(
     namespace: &str,
     target: (Option<&AccountRef>, Option<&'a Connection>),

@@ -12,7 +12,7 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Those of the operating system.
+    /// The clock and random source of the operating system.
     pub fn system() -> Environment {
         Environment::new(Timestamp::now, rand::random)
     }

@@ -1,4 +1,4 @@
-//! The five steps for one resource. Every driver goes through them.
+//! Takes one resource through the five reconciliation steps. Every driver uses this module.
 
 use api::{FieldDiff, Kind, Reason, Resource, SyncStatus, UserStatus};
 
@@ -19,7 +19,7 @@ use crate::status::{
 };
 use crate::validate::{Approval, Validated, ValidatedAccount, ValidatedAsset, validate};
 
-/// What judging a resource needs.
+/// The dependencies for evaluating a resource.
 #[derive(Clone, Copy)]
 pub(crate) struct Evaluator<'a> {
     pub(crate) lookup: &'a dyn Lookup,
@@ -29,24 +29,24 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) site: Site<'a>,
 }
 
-/// Which servers.
+/// The servers that a resource is reconciled against.
 #[derive(Clone, Copy)]
 pub(crate) enum Site<'a> {
-    /// Those of a cluster whose accounts are signed here.
+    /// The servers of a cluster whose accounts the operator signs.
     Cluster(Registry<'a>),
-    /// Others, as one user.
+    /// External servers, accessed as one user.
     Servers {
         broker: &'a dyn Broker,
         caller: &'a Caller,
     },
 }
 
-/// How it went with one resource.
+/// The result of evaluating one resource.
 struct Evaluation {
     verdict: Verdict,
     diff: Vec<FieldDiff>,
     status: Status,
-    /// Of an Account whose cluster stores MQTT sessions.
+    /// Whether MQTT is available. Set only for an Account whose cluster stores MQTT sessions.
     mqtt: Option<Result<(), MqttUnavailable>>,
 }
 
@@ -70,7 +70,7 @@ impl Evaluation {
     }
 }
 
-/// Reconciles one resource. `before` is what was reported about it last.
+/// Reconciles one resource. `before` is its previously reported status.
 pub(crate) async fn reconcile(
     evaluator: Evaluator<'_>,
     resource: &Resource,
@@ -131,22 +131,22 @@ fn outcome(
     outcome
 }
 
-/// Why a resource can not be brought to any servers.
+/// Why a resource cannot be reconciled against any servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// Until a person changes something.
+    /// The problem lasts until a user changes something.
     Stalled { reason: Reason, message: String },
-    /// For a while.
+    /// The problem is transient.
     Retrying { reason: Reason, message: String },
-    /// Until a resource that it refers to is created.
+    /// A referenced resource has yet to be created.
     Waiting { reason: Reason, message: String },
-    /// Until people let the servers run again.
+    /// The cluster is hibernated.
     Hibernated { message: String },
-    /// It is being deleted, and what it stood for is out of reach for good.
+    /// The resource is being deleted, and its account or asset is permanently unreachable.
     Gone,
 }
 
-/// What is reported of a resource that has no servers.
+/// The outcome for a resource that an obstacle keeps from reaching its servers.
 pub fn blocked_outcome(
     resource: &Resource,
     obstacle: Obstacle,
@@ -172,7 +172,7 @@ impl Evaluator<'_> {
         let inherited = inherit(self.lookup, resource);
         let resource = inherited.as_ref().unwrap_or(resource);
         let references = dereference(self.lookup, resource);
-        // Such a resource cannot be corrected any more, so it must not block its deletion.
+        // A deleted resource can no longer be corrected, so an invalid spec or a missing reference must not block its deletion.
         let may_go = resource.is_deleted()
             && matches!(references, Ok(_) | Err(DereferenceError::NotFound(_)));
         let validated = match references {
@@ -246,7 +246,7 @@ impl Evaluator<'_> {
         }
     }
 
-    /// The account's public key, and a user in it.
+    /// The account's public key, and a caller that can log in to the account.
     async fn login(
         registry: Registry<'_>,
         resource: &Resource,

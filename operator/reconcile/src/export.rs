@@ -1,7 +1,7 @@
-//! What servers have, worded as resources that would adopt it.
+//! Exports the assets on servers as resources that would adopt them.
 //!
-//! Every resource is taken through the steps backwards and forwards: fields that it can not say, and that
-//! would therefore be found to differ, are told.
+//! Each exported resource is validated and compared with the server's configuration again.
+//! Fields that the resource cannot express, and that would therefore show up as drift, are reported.
 
 mod names;
 mod spec;
@@ -19,21 +19,21 @@ use crate::observe::{Freshness, Listings, Observer};
 use crate::validate::{Address, Validated, complete_consumer, validate};
 use names::Names;
 
-/// More pages than any server has.
+/// An upper bound on the pages of one listing.
 const PAGES_MAX: usize = 10_000;
 
-/// Where the resources are to belong.
+/// The account or connection that the exported resources refer to.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Target {
     Account(AccountRef),
     Connection(Box<Connection>),
 }
 
-/// What exported resources have in common.
+/// The settings that all exported resources share.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Export {
     pub target: Target,
-    /// Namespace of the resources; none is written if there is none.
+    /// The namespace of the resources. `None` omits it from the documents.
     pub namespace: Option<String>,
     /// JetStream domain.
     pub domain: Option<String>,
@@ -43,17 +43,17 @@ pub struct Export {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Exported {
     pub kind: Kind,
-    /// Its name on the server.
+    /// The asset's name on the server.
     pub found: String,
     pub document: Value,
-    /// Fields that the resource can not say, by the names that servers have for them.
+    /// The fields that the resource cannot express, by their names in the JetStream API.
     pub lost: Vec<String>,
 }
 
-/// Everything that a caller sees on servers: streams, buckets, object stores and durable consumers.
+/// Exports all streams, buckets, object stores and durable consumers that a caller can see.
 ///
 /// # Errors
-/// If the servers can not be asked.
+/// If a request to the servers fails.
 pub async fn export(
     broker: &dyn Broker,
     caller: &Caller,
@@ -82,7 +82,7 @@ pub async fn export(
         found.push(stream);
         let list = format!("CONSUMER.LIST.{name}");
         for info in pages(observer, &list, "consumers").await? {
-            // Those that clients make for themselves come and go with them.
+            // Ephemeral consumers belong to the clients that created them.
             if info["config"]["durable_name"]
                 .as_str()
                 .unwrap_or_default()
@@ -140,7 +140,7 @@ fn export_stream(export: &Export, config: &Value, names: &mut Names) -> Exported
             _ => spec::object_store(bucket, config),
         };
         let document = export.document(kind, bucket, spec);
-        // What differs from a bucket is a stream that is only called so.
+        // A stream that is named like a bucket but configured differently is exported as a Stream.
         if lost(&document, config, &Value::Null).is_some_and(|lost| lost.is_empty()) {
             return export.named(kind, name, document, Vec::new(), names);
         }
@@ -191,7 +191,7 @@ impl Export {
         })
     }
 
-    /// The document under a name of its own.
+    /// Gives the document a unique name and its namespace.
     fn named(
         &self,
         kind: Kind,
@@ -214,8 +214,7 @@ impl Export {
     }
 }
 
-/// The fields in which the server would be found to differ from a resource; `None` if it is no valid
-/// resource.
+/// The fields in which the server's configuration differs from an exported resource. `None` if the resource is invalid.
 fn lost(document: &Value, config: &Value, stream: &Value) -> Option<Vec<String>> {
     let resource = api::parse_document(document.clone()).ok()?;
     let references = References {

@@ -1,5 +1,7 @@
-//! Renaming a resource in Git creates the new one and prunes the old one. Both stand for one stream or consumer, which
-//! must survive that whatever the deletion policy says.
+//! Finds the resource that takes over an asset after a rename.
+//!
+//! Renaming a resource in Git creates the new one and prunes the old one.
+//! Both describe the same stream or consumer, which must survive the rename regardless of the deletion policy.
 
 use api::{ManagementPolicy, Resource, ResourceId};
 

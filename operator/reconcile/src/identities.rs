@@ -38,7 +38,7 @@ pub(crate) use former::AccountTagCache;
 pub use ledgers::Ledgers;
 pub use passwords::Password;
 
-/// What signing and publishing claims needs.
+/// The dependencies for signing and publishing claims.
 #[derive(Clone, Copy)]
 pub(crate) struct Registry<'a> {
     pub(crate) broker: &'a dyn Broker,
@@ -52,7 +52,7 @@ pub(crate) struct Registry<'a> {
 }
 
 impl Verdict {
-    /// A key store may be away for a while; damage does not heal.
+    /// The verdict for a key error. An unavailable key store is retried; a corrupt or lost key stalls the resource.
     pub(crate) fn of_keys(error: &RootsError) -> Verdict {
         match error {
             RootsError::KeyStore(KeyStoreError::Taken(message)) => {
@@ -75,7 +75,7 @@ impl Registry<'_> {
     }
 }
 
-/// Why claims could not be brought to the servers.
+/// Why claims could not be published to the servers.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]

@@ -1,4 +1,4 @@
-//! Where secrets are kept.
+//! The key store, which holds seeds, tokens and credentials.
 
 mod directory;
 
@@ -8,50 +8,50 @@ use futures::future::BoxFuture;
 
 pub use directory::Directory;
 
-/// Which secret. Names and namespaces are those of resources, so they are safe in paths.
+/// Identifies a secret. Names and namespaces are those of resources, so they are safe in paths.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Entry {
     /// Seed of the key that signs accounts.
     OperatorSeed,
-    /// Seed of the account that servers talk in.
+    /// Seed of the system account.
     SystemAccountSeed,
-    /// Seed of an account: its name on the servers and the key that signs its users.
+    /// Seed of an account. Its key identifies the account on the servers and signs its users.
     AccountSeed { namespace: String, name: String },
-    /// Seeds of keys that sign the account's users in place of its own key, with when they were made.
+    /// Seeds and creation times of the signing keys, which sign the account's users instead of the account key.
     SigningSeeds { namespace: String, name: String },
-    /// A seed that a person has put there: never written, never removed.
+    /// A user-provided seed. It is never written or removed.
     Given {
         namespace: String,
         name: String,
         key: String,
     },
-    /// The account's claims as they were signed last.
+    /// The account's most recently signed JWT.
     AccountToken { namespace: String, name: String },
     /// The credentials issued and revoked in the account of this public key. Stored with the cluster's keys.
     Ledger { account: String },
-    /// A user's seed and claims, as clients read them.
+    /// A user's credentials file, with its seed and JWT.
     UserCreds { namespace: String, name: String },
-    /// A user's claims alone, for clients that have the seed themselves or need none.
+    /// A user's JWT alone, for clients that have their own seed or need none.
     UserToken { namespace: String, name: String },
 }
 
-/// A text that stays out of logs.
+/// A string that is redacted in logs.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
-/// Why a secret could not be read or kept.
+/// Why a secret could not be read or stored.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyStoreError {
     #[error("secret {entry}: {reason}")]
     Failed { entry: Entry, reason: String },
-    /// Something of somebody else is where it belongs. The text says what to do.
+    /// The secret's location is occupied by an object with another owner. The message explains how to resolve that.
     #[error("{0}")]
     Taken(String),
 }
 
-/// Keeps secrets: files for a person's machine, Secrets in Kubernetes.
+/// Stores secrets: in files on a local machine, or in Secrets on Kubernetes.
 ///
-/// What was saved must be there after a crash: a lost seed is a lost account.
+/// A saved secret must survive a crash, because losing a seed means losing its account.
 pub trait KeyStore: Send + Sync {
     fn load<'a>(&'a self, entry: &'a Entry)
     -> BoxFuture<'a, Result<Option<Secret>, KeyStoreError>>;
@@ -62,10 +62,10 @@ pub trait KeyStore: Send + Sync {
         secret: &'a Secret,
     ) -> BoxFuture<'a, Result<(), KeyStoreError>>;
 
-    /// Removing what is not there is fine.
+    /// Removing a missing entry succeeds.
     fn remove<'a>(&'a self, entry: &'a Entry) -> BoxFuture<'a, Result<(), KeyStoreError>>;
 
-    /// Where a person finds the secret: a path, or the name of a Secret.
+    /// The secret's location for display: a path, or the name of a Secret.
     fn place(&self, entry: &Entry) -> String;
 
     /// The Kubernetes namespace that holds the cluster's own entries.
@@ -83,7 +83,7 @@ impl Secret {
         &self.0
     }
 
-    /// Without the line ending that `echo` and editors add.
+    /// The text without the trailing line ending that `echo` and editors add.
     pub fn line(&self) -> &str {
         self.0.trim_end_matches(['\r', '\n'])
     }

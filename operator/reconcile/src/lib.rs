@@ -1,22 +1,21 @@
-//! Makes a broker cluster hold what resources say, and reports how far that got.
+//! Brings a broker cluster to the state that resources describe, and reports the result.
 //!
-//! One pass goes through every resource in steps that are kept apart:
+//! A pass takes every resource through five separate steps:
 //!
-//! 1. dereference: what it points to;
-//! 2. validate: what it wants, completely decided (`validate`);
-//! 3. plan: what to do about the difference to what the server has (`plan`), pure;
-//! 4. apply: requests to the brokers, the only step that changes something;
-//! 5. status: conditions out of all that (`status`), pure.
+//! 1. `dereference` resolves its references;
+//! 2. `validate` builds its complete desired state;
+//! 3. `plan` compares that with the observed state and decides what to do; it is pure;
+//! 4. apply sends the requests to the brokers, and is the only step that changes anything;
+//! 5. `status` derives the conditions; it is pure.
 //!
-//! `evaluate` takes one resource through these steps. [`Reconciler::reconcile_one`] does just that, for drivers
-//! that know when which resource changes; [`Reconciler::reconcile`] is one pass over all of them; a
-//! second one changes nothing. [`External`] does the same with servers that somebody else runs. Brokers, secrets, time
-//! and randomness come from outside ([`Broker`], [`KeyStore`], [`Environment`]).
+//! `evaluate` takes one resource through these steps. [`Reconciler::reconcile_one`] does just that, for drivers that watch
+//! resources for changes. [`Reconciler::reconcile`] is one idempotent pass over all of them. [`External`] reconciles resources
+//! against servers that Weir does not manage. Brokers, secrets, time and randomness are injected ([`Broker`], [`KeyStore`],
+//! [`Environment`]).
 //!
-//! [`Reconciler::enforce`] starts from the brokers' accounts instead, and withdraws what no resource justifies any more.
+//! [`Reconciler::enforce`] starts from the brokers' accounts instead, and withdraws access that no resource justifies any more.
 //!
-//! This crate must not know Kubernetes clients, nor how brokers are started. Start with
-//! [`Reconciler`].
+//! This crate must not depend on Kubernetes clients, or on how brokers are started. Start with [`Reconciler`].
 
 mod assets;
 mod bootstrap;

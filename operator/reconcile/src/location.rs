@@ -1,7 +1,7 @@
-//! Where a resource's stream or consumer is, as recorded on the resource.
+//! The location of a resource's stream or consumer, as recorded in an annotation of the resource.
 //!
-//! Resources are deleted in any order, so a deletion cannot rely on the Account or Stream that the resource refers to.
-//! Whoever may write the resource can forge the record. That is harmless: a deletion removes only what bears the resource's
+//! Resources are deleted in any order, so a deletion cannot rely on the Account or Stream that the resource refers to. Anyone who
+//! may write the resource can forge the record. That is harmless: a deletion removes only assets with the resource's ownership
 //! mark, and an Account that exists still decides who may refer to it.
 
 use api::{AccountRef, Resource};
@@ -13,10 +13,10 @@ pub const LOCATION_ANNOTATION: &str = "weir.dev/location";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Location {
-    /// As `namespace/name`.
+    /// The Cluster, as `namespace/name`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
-    /// This and the rest are what a Consumer takes from its Stream.
+    /// A Consumer inherits this field and the following ones from its Stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     account: Option<AccountRef>,
     #[serde(skip_serializing_if = "Option::is_none")]

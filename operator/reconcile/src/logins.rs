@@ -1,7 +1,7 @@
-//! A Cluster's `logins` as broker configuration. Pure.
+//! Converts a Cluster's `logins` to broker configuration. Pure.
 //!
-//! The keys of a User come from its stored credentials, whose seed proves that whoever wrote them may be that user. So a tenant
-//! can point a login that was assigned to it only at a user whose password it has anyway.
+//! A User's keys come from its stored credentials, whose seed proves that their author may act as that user.
+//! A tenant can therefore redirect a login that was assigned to it only to a user whose password it already has.
 
 use api::cluster::Login;
 use api::{ResourceId, SecretKeyRef};
@@ -12,14 +12,14 @@ use crate::{Password, Secret};
 
 const SECRET_BYTES_MAX: usize = 1024;
 
-/// A stored text, or why there is none.
+/// A stored value, or the reason why it is unavailable.
 pub type Stored = Result<Secret, String>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Logins {
     /// The `logins` option, with its newline, if any entry is usable.
     pub statement: Option<Secret>,
-    /// About each entry that is left out.
+    /// A message for each entry that is omitted.
     pub problems: Vec<String>,
 }
 
@@ -35,7 +35,7 @@ impl Logins {
         for (index, login) in logins.iter().enumerate() {
             let mut entry = || -> Result<Value, String> {
                 let mut entry = presented(login, &secret)?;
-                // Taken even if the rest fails, so that a later entry never gets these clients.
+                // Reserve the identity even if the rest of the entry fails, so that a later entry never matches these clients.
                 if taken.contains(&entry) {
                     return Err("repeats an earlier entry; remove one of them".to_owned());
                 }
@@ -63,7 +63,7 @@ impl Logins {
     }
 }
 
-/// What tells this entry's clients from those of the others.
+/// The part of an entry that identifies its clients: a username, a token, an NKey or anonymous access.
 fn presented(login: &Login, secret: &impl Fn(&SecretKeyRef) -> Stored) -> Result<Value, String> {
     match (&login.username, &login.token_secret_ref, &login.nkey) {
         (Some(name), ..) if name.contains(char::is_control) => {

@@ -1,4 +1,4 @@
-//! What servers have: one stream or consumer at a time, or all streams of an account at once.
+//! Reads the observed state from servers: one stream or consumer at a time, or all streams of an account at once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use crate::broker::{Broker, Caller, RequestError, call};
 use crate::validate::Address;
 
-/// So many questions about single streams within one age are cheaper than a list.
+/// After this many requests for single streams within the maximum age of a listing, all streams are listed instead.
 const REQUESTS_BEFORE_LIST: u32 = 16;
 /// The most pages of one listing. A page holds 256 streams.
 const PAGES_MAX: usize = 64;
 
-/// Asks as one caller within one JetStream domain.
+/// Reads assets as one caller within one JetStream domain.
 #[derive(Clone, Copy)]
 pub(crate) struct Observer<'a> {
     pub(crate) broker: &'a dyn Broker,
@@ -27,34 +27,34 @@ pub(crate) struct Observer<'a> {
     pub(crate) now: Timestamp,
 }
 
-/// How old an answer may be.
+/// How stale an observation may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Freshness {
-    /// As old as a list of all streams may be.
+    /// It may come from a cached listing of all streams.
     Listed,
     Now,
 }
 
-/// Lists of streams, so that comparing thousands of them costs few requests.
+/// Cached stream listings, so that comparing thousands of streams takes few requests.
 pub(crate) struct Listings {
     age_max: Duration,
-    /// By caller and domain; as large as the number of accounts.
+    /// The listings by caller and domain. The map grows with the number of accounts.
     accounts: Mutex<HashMap<(String, String), SharedListing>>,
 }
 
-/// Held while a list is asked for: the others wait for it.
+/// Locked while the listing is requested, so that other tasks wait for the result.
 type SharedListing = Arc<tokio::sync::Mutex<Listing>>;
 
 #[derive(Default)]
 struct Listing {
     since: Option<Timestamp>,
     requests: u32,
-    /// By name, as text: a parsed answer takes several times as much memory.
+    /// Stream infos by name. They are kept as JSON text, because a parsed value takes several times as much memory.
     streams: Option<HashMap<String, Box<str>>>,
 }
 
 impl Listings {
-    /// Lists are used for this long; never if it is zero.
+    /// Listings are cached for `age_max`. Zero disables the cache.
     pub(crate) fn new(age_max: Duration) -> Listings {
         Listings {
             age_max,
@@ -68,7 +68,7 @@ impl Observer<'_> {
         format!("{}.{request}", client::api_prefix(self.domain))
     }
 
-    /// What the server says about an asset, if it has it.
+    /// The server's info for an asset, or `None` if it does not exist.
     pub(crate) async fn info(
         &self,
         address: &Address,
@@ -97,7 +97,7 @@ impl Observer<'_> {
         }
     }
 
-    /// Something about a stream changes: what a list says about it is out of date.
+    /// Removes a stream from the cached listing, because it or one of its consumers is about to change.
     pub(crate) async fn invalidate(&self, address: &Address) {
         let (Address::Stream(stream) | Address::Consumer { stream, .. }) = address;
         let listing = self.listing();
@@ -138,7 +138,7 @@ impl Observer<'_> {
         Ok(found.and_then(|info| serde_json::from_str(info).ok()))
     }
 
-    /// The items in `field` of a paged listing, up to [`PAGES_MAX`].
+    /// The items in `field` of a paged listing, from at most [`PAGES_MAX`] pages.
     pub(crate) async fn list(
         &self,
         request: &str,

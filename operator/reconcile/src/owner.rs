@@ -1,4 +1,4 @@
-//! Marks on the server that say which resource something belongs to.
+//! Ownership marks: metadata on the server that names the resource that an asset belongs to.
 
 use std::fmt;
 
@@ -14,17 +14,17 @@ pub(crate) const DEAD_LETTERS_FROM_KEY: &str = "weir.dev/dead-letters-from";
 pub(crate) const MESSAGE_RATE_KEY: &str = "weir.dev/max-messages-per-second";
 pub(crate) const BYTE_RATE_KEY: &str = "weir.dev/max-bytes-per-second";
 pub(crate) const STALE_READS_KEY: &str = "weir.dev/stale-reads";
-/// Keys that servers write themselves.
+/// The prefix of metadata keys that servers write themselves.
 pub(crate) const SERVER_PREFIX: &str = "_nats.";
-/// Keys that this crate writes.
+/// The prefix of metadata keys that this crate writes.
 pub(crate) const WEIR_PREFIX: &str = "weir.dev/";
 
-/// Tells one installation of Weir from others that use the same brokers: two Kubernetes clusters
-/// may declare streams of the same name and must not fight over them.
+/// Distinguishes one installation of Weir from others that use the same brokers.
+/// Two Kubernetes clusters may declare streams of the same name, and must not overwrite each other's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnerId(String);
 
-/// The owner of one thing on the server, as its mark says.
+/// An ownership mark, which names the resource and the installation that own an asset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark(String);
 
@@ -33,7 +33,7 @@ impl OwnerId {
         OwnerId(installation.to_owned())
     }
 
-    /// The mark of what belongs to a resource of this installation.
+    /// The ownership mark for a resource of this installation.
     pub fn mark(&self, id: &ResourceId) -> Mark {
         Mark(format!("{id}@{}", self.0))
     }

@@ -10,9 +10,9 @@ use hyper_util::rt::TokioExecutor;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-/// How long one answer may take. A broker asks others before it says whether it can be stopped.
+/// The timeout of one request. A broker queries its peers before it reports whether it can be stopped.
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// Longer answers are not read: the longest, for a rebalance, lists a broker's streams.
+/// The size limit of a response. The largest response, for a rebalance, lists a broker's streams.
 const MAX_RESPONSE_BYTES: usize = 32 * 1024 * 1024;
 
 #[derive(Debug, thiserror::Error)]
@@ -27,10 +27,10 @@ pub enum Error {
     NotUnderstood(String),
 }
 
-/// Reads a page whose answer is JSON. `also` is a status that comes with such an answer, besides 200.
+/// Reads a JSON page. `also` is a status code to accept besides 200.
 ///
 /// # Errors
-/// If there is no such answer.
+/// If the request fails, or the response has another status or is invalid.
 pub async fn read<T: DeserializeOwned>(
     address: IpAddr,
     port: u16,
@@ -76,7 +76,7 @@ async fn fetch(address: SocketAddr, path: &str, bytes: usize) -> Result<(u16, Ve
     Ok((status, body.to_bytes().into()))
 }
 
-/// The client's own text names only the step that failed.
+/// Joins the chain of causes, because the HTTP client's own message names only the step that failed.
 fn failed(error: &(dyn std::error::Error + 'static)) -> Error {
     let causes = std::iter::successors(Some(error), |error| error.source());
     let texts: Vec<String> = causes.map(ToString::to_string).collect();
@@ -91,7 +91,7 @@ mod tests {
 
     use super::*;
 
-    /// The request line, and what `read` makes of an answer.
+    /// Serves one response. Returns the request line and the result of `read`.
     async fn exchange(response: &'static str) -> (String, Result<Value, Error>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");

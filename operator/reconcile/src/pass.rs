@@ -1,4 +1,4 @@
-//! Reconciling resources of one broker cluster: one at a time, or all of them in one pass.
+//! Reconciles the resources of one broker cluster: one at a time, or all of them in one pass.
 
 #[cfg(test)]
 mod tests;
@@ -23,7 +23,7 @@ use crate::report::{Outcome, Report, Status};
 use crate::set::{Lookup, ResourceSet};
 use crate::unmanaged::{self, Survey};
 
-/// Makes a broker cluster hold what resources say.
+/// Brings a broker cluster to the state that resources describe.
 pub struct Reconciler {
     broker: Arc<dyn Broker>,
     store: Arc<dyn KeyStore>,
@@ -33,11 +33,11 @@ pub struct Reconciler {
     ledgers: Arc<Ledgers>,
     account_tags: AccountTagCache,
     listings: Listings,
-    /// What passes reported before, for the times in conditions.
+    /// The statuses from the previous pass, which preserve the transition times of conditions.
     reported: Mutex<BTreeMap<ResourceId, SyncStatus>>,
 }
 
-/// Makes servers that no Cluster describes hold what resources say that name them in `connection`.
+/// Reconciles resources against the external servers that they name in `connection`.
 pub struct External {
     broker: Arc<dyn Broker>,
     caller: Caller,
@@ -47,8 +47,8 @@ pub struct External {
 }
 
 impl Reconciler {
-    /// `roots` are those that the servers were told to trust, and `owner` tells this installation
-    /// from others that use the same servers.
+    /// `roots` are the keys that the servers trust. `owner` distinguishes this installation from others that
+    /// use the same servers.
     pub fn new(
         broker: Arc<dyn Broker>,
         store: Arc<dyn KeyStore>,
@@ -69,8 +69,8 @@ impl Reconciler {
         }
     }
 
-    /// Compares many streams with one list that may be this old, instead of asking for each. Nothing is
-    /// changed because of a list: what differs is asked for again.
+    /// Compares streams with a cached listing of at most this age, instead of requesting each one.
+    /// A stream that differs from its spec is requested again before it is changed.
     pub fn with_lists(self, age_max: Duration) -> Reconciler {
         Reconciler {
             listings: Listings::new(age_max),
@@ -83,11 +83,11 @@ impl Reconciler {
         Reconciler { ledgers, ..self }
     }
 
-    /// Records credentials from a release that kept no ledger, so that they are revoked even if their User was removed or
-    /// moved since. Only for key stores that tenants cannot write to.
+    /// Records credentials from a release that kept no ledger, so that they are revoked even if their User was removed or moved
+    /// since. Only for key stores that tenants cannot write to.
     ///
     /// # Errors
-    /// Those of the key store.
+    /// If the key store fails.
     pub async fn adopt(&self, users: &[ResourceId]) -> Result<(), RootsError> {
         let none = ResourceSet::default();
         for user in users {
@@ -97,7 +97,7 @@ impl Reconciler {
     }
 
     /// Withdraws the credentials, imports and quota that no resource justifies any more, in all accounts on the brokers.
-    /// Returns what could not be delivered.
+    /// Returns a message for each restriction that could not be delivered.
     ///
     /// # Errors
     /// If the accounts could not be checked, and no revocation is known to be pending.
@@ -160,13 +160,13 @@ impl Reconciler {
         Ok(UnmanagedList::new(listed.collect()))
     }
 
-    /// Goes through all resources once. A second pass changes nothing, unless somebody else did.
+    /// Reconciles all resources once. A second pass changes nothing, unless the servers were changed in between.
     ///
-    /// Resources must have passed the rules of their kinds; those that carry a deletion timestamp
-    /// are cleaned up, and their outcome tells when they are gone.
+    /// Resources must have passed the validation rules of their kinds.
+    /// Those with a deletion timestamp are cleaned up, and their outcome reports when that is complete.
     pub async fn reconcile(&self, set: &ResourceSet) -> Report {
         let mut report = Report::default();
-        // What depends on others goes first and comes last.
+        // Deleted assets go first and deleted Users and Accounts last, so that nothing is removed before its dependents.
         let (deleted, desired): (Vec<&Resource>, Vec<&Resource>) =
             set.iter().partition(|resource| resource.is_deleted());
         let is_asset = |resource: &&&Resource| resource.kind() > Kind::User;
@@ -183,12 +183,12 @@ impl Reconciler {
         report
     }
 
-    /// Reconciles one resource; `lookup` finds those that it points to.
+    /// Reconciles one resource. `lookup` resolves its references.
     pub async fn reconcile_one(&self, lookup: &dyn Lookup, resource: &Resource) -> Outcome {
         self.reconcile_with(&*self.store, lookup, resource).await
     }
 
-    /// The same with another store of secrets, for a user whose credentials have a place of their own.
+    /// Like [`Self::reconcile_one`] with another key store, for a User whose credentials are stored separately.
     pub async fn reconcile_with(
         &self,
         store: &dyn KeyStore,
@@ -214,7 +214,7 @@ impl Reconciler {
         &*self.broker
     }
 
-    /// The operator's own user in an account, once that has a key.
+    /// The operator's own user in an account. `None` until the account has a key.
     pub(crate) async fn caller(&self, account: &Account) -> Result<Option<Caller>, RootsError> {
         let (none, place) = (ResourceSet::default(), AccountPlace::of(account));
         let key = accounts::key(self.registry(&*self.store, &none), &place).await?;
@@ -246,7 +246,7 @@ impl Reconciler {
     }
 }
 
-/// The resources that remain after a pass, Accounts with their status.
+/// The resources that remain after a pass. Accounts include their new status.
 fn after(set: &ResourceSet, report: &Report) -> ResourceSet {
     let remaining = report.outcomes.iter().filter(|outcome| !outcome.is_gone);
     let remaining = remaining.filter_map(|outcome| {
@@ -261,7 +261,7 @@ fn after(set: &ResourceSet, report: &Report) -> ResourceSet {
     remaining.collect()
 }
 
-/// A consumer whose stream was refused does not come by trying again.
+/// Whether a Consumer's Stream has failed permanently, so that retrying the Consumer cannot help.
 fn has_failed_stream(report: &Report, resource: &Resource) -> bool {
     let Resource::Consumer(consumer) = resource else {
         return false;
@@ -294,7 +294,7 @@ impl External {
         }
     }
 
-    /// Reconciles one resource; `lookup` finds those that it points to.
+    /// Reconciles one resource. `lookup` resolves its references.
     pub async fn reconcile_one(&self, lookup: &dyn Lookup, resource: &Resource) -> Outcome {
         let evaluator = Evaluator {
             lookup,

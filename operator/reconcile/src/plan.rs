@@ -1,4 +1,4 @@
-//! Step 3: what to do about the difference between what is wanted and what is there. Pure.
+//! Step 3: plans how to resolve the difference between the desired and the observed state. Pure.
 
 mod loss;
 #[cfg(test)]
@@ -15,18 +15,18 @@ use crate::validate::ValidatedAsset;
 pub(crate) use loss::Contents;
 pub(crate) use vanished::History;
 
-/// What the server has.
+/// The observed state of an asset.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Observed {
     pub(crate) config: Config,
-    /// What a stream holds; nothing for consumers.
+    /// The stream's contents. Empty for consumers.
     pub(crate) contents: Contents,
 }
 
-/// What to do.
+/// The action to take for an asset.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Plan {
-    /// The server has what is wanted.
+    /// The server already matches the desired state.
     Nothing,
     Create,
     Update {
@@ -34,40 +34,40 @@ pub(crate) enum Plan {
         diff: Vec<FieldDiff>,
     },
     Delete,
-    /// A person has to do something first, or wants it so.
+    /// The change needs a user's action first, or a policy forbids it.
     Blocked {
         reason: Blocked,
         diff: Vec<FieldDiff>,
     },
 }
 
-/// Why something is changed.
+/// The cause of an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Why {
-    /// The resource changed.
+    /// The resource's spec changed.
     SpecChanged,
-    /// Somebody changed the server.
+    /// The asset was changed directly on the server.
     Drift,
-    /// Nobody managed it until now.
+    /// The asset was unmanaged until now.
     Adopted,
 }
 
-/// Why nothing is done although there is something to do. The texts say what to do instead.
+/// Why a needed change is not made. The messages explain how to proceed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Blocked {
-    /// It is somebody else's.
+    /// The asset has another owner, or may not be adopted.
     Conflict(String),
     /// Servers refuse the change.
     Illegal(String),
     /// The change would lose data.
     LosesData(String),
-    /// The management policy does not want it.
+    /// The management policy forbids the change.
     Policy(ManagementPolicy),
-    /// It is not there, and the policy does not want it created.
+    /// The asset does not exist, and the management policy forbids creating it.
     Missing,
 }
 
-/// Decides what to do for an asset that is wanted.
+/// Plans the action for an asset whose resource is not being deleted.
 pub(crate) fn plan(
     desired: &ValidatedAsset,
     observed: Option<&Observed>,
@@ -130,7 +130,7 @@ pub(crate) fn plan(
     }
 }
 
-/// Decides what to do for an asset whose resource is being deleted.
+/// Plans the action for an asset whose resource is being deleted.
 pub(crate) fn plan_deletion(
     desired: &ValidatedAsset,
     observed: Option<&Observed>,
@@ -170,7 +170,7 @@ fn others(desired: &ValidatedAsset, owner: &Mark, own: &Mark) -> String {
     format!("already owned by {owner}, not by {}; {remedy}", desired.id)
 }
 
-/// What servers refuse to change.
+/// A message about the first difference that servers would refuse to apply, if any.
 fn illegal(differences: &[Difference]) -> Option<String> {
     differences
         .iter()
@@ -208,7 +208,7 @@ impl Difference {
         observed.immutable_change(&Scheduling::from_metadata(&self.desired).ok()?)
     }
 
-    /// Pull consumers stay pull consumers, and push consumers push.
+    /// Whether the change converts a pull consumer to a push consumer or the reverse, which servers refuse.
     fn becomes_push(&self) -> bool {
         self.field.api == "deliver_subject" && (self.observed == "" || self.desired == "")
     }

@@ -1,4 +1,4 @@
-//! What one pass did and found.
+//! The results of a reconciliation pass.
 
 use std::time::Duration;
 
@@ -9,39 +9,39 @@ use api::{
 };
 use k8s_openapi::jiff::Timestamp;
 
-/// What one pass did and found, resource by resource.
+/// The results of one pass, for each resource.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
-    /// In the order in which they were reconciled.
+    /// The outcomes, in the order in which the resources were reconciled.
     pub outcomes: Vec<Outcome>,
     /// Revocations and other restrictions that could not be delivered.
     pub unenforced: Vec<String>,
 }
 
-/// What one pass did with one resource.
+/// The result of reconciling one resource.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
     pub id: ResourceId,
-    /// To be written into the resource; conditions and differences are in its common part.
+    /// The status to write to the resource. Its common part has the conditions and the diff.
     pub status: Status,
-    /// What was changed on the server or in the key store.
+    /// The change that was made on the server or in the key store.
     pub action: Option<Action>,
-    /// Why the server does not hold what the resource says, and what to do.
+    /// Why the server does not match the resource, and how to fix that.
     pub error: Option<String>,
-    /// Whether trying again soon may help although nobody changes anything.
+    /// Whether a prompt retry may succeed without any change to the resources.
     pub retry: bool,
     /// Whether the resource is being deleted and nothing is left to do for it.
     pub is_gone: bool,
 }
 
-/// What was changed.
+/// A change that a reconciliation made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Created,
     Updated,
-    /// Somebody had changed the server behind the resource.
+    /// Drift on the server was corrected.
     Corrected,
-    /// Nobody had managed it before.
+    /// A previously unmanaged asset was adopted.
     Adopted,
     /// Credentials were about to expire.
     Renewed,
@@ -61,12 +61,12 @@ pub enum Status {
 }
 
 impl Report {
-    /// Whether the servers hold what every resource says.
+    /// Whether the servers match every resource.
     pub fn is_synced(&self) -> bool {
         self.unenforced.is_empty() && self.outcomes.iter().all(Outcome::is_synced)
     }
 
-    /// Whether trying again soon may help although nobody changes anything.
+    /// Whether a prompt retry may succeed without any change to the resources.
     pub fn needs_retry(&self) -> bool {
         !self.unenforced.is_empty() || self.outcomes.iter().any(|outcome| outcome.retry)
     }
@@ -95,7 +95,8 @@ impl Outcome {
         };
         let end = user.overlap_ends_at.as_ref()?;
         let left = now.duration_until(end.0).try_into().ok();
-        // It may have ended since the reconciliation. After a failure the status is an old one.
+        // The overlap may have ended since the reconciliation, so reconcile at once.
+        // After a failure the status is stale, so do not.
         left.or_else(|| {
             self.sync()
                 .is_true(status::SYNCED)
@@ -109,7 +110,7 @@ impl Outcome {
         self.status.sync()
     }
 
-    /// What differs between the server and the resource.
+    /// The differences between the server and the resource.
     pub fn diff(&self) -> &[FieldDiff] {
         &self.sync().diff
     }
@@ -126,7 +127,7 @@ impl Status {
         mirror.into_iter().chain(sources)
     }
 
-    /// A status that says nothing yet.
+    /// An empty status of this kind.
     pub(crate) fn empty(kind: Kind) -> Status {
         match kind {
             Kind::Account => Status::Account(AccountStatus::default()),
@@ -138,8 +139,8 @@ impl Status {
         }
     }
 
-    /// What identifies somebody stays known while nothing new is known: credentials stay where they are, and an
-    /// account's key is its name on the servers.
+    /// Keeps the previous status of a User or Account if this reconciliation learned no identity.
+    /// The credentials are still in place, and the account's key still identifies it on the servers.
     pub(crate) fn keep_known(&mut self, resource: &Resource) {
         match (self, resource) {
             (Status::User(status), Resource::User(user)) if status.credentials.is_none() => {

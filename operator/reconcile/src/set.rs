@@ -1,4 +1,4 @@
-//! The resources that one installation wants.
+//! The resources of one installation, and lookups among them.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ pub enum Selection<'a> {
     Unsynced(Kind),
 }
 
-/// Where the resources are that others point to, and what their cluster allows. The defaults describe a single cluster
-/// that is open to all.
+/// Resolves references between resources, and provides the policies of their cluster.
+/// The default methods describe a single cluster that allows every namespace.
 pub trait Lookup: Send + Sync {
     fn find(&self, id: &ResourceId) -> Option<Resource>;
 
@@ -96,7 +96,7 @@ impl ResourceSet {
         self.resources.remove(id)
     }
 
-    /// What this set no longer holds of an earlier one, marked as being deleted.
+    /// The resources of an earlier set that this one lacks, marked as being deleted.
     pub fn removed_since(
         &self,
         earlier: &ResourceSet,
@@ -125,7 +125,7 @@ impl Lookup for ResourceSet {
         let kind = match selection {
             Selection::Accounts => Kind::Account,
             Selection::Unsynced(kind) => kind,
-            // Only Kubernetes has a status in which to list what is unmanaged.
+            // Only resources on Kubernetes have a status in which to list unmanaged assets.
             Selection::AssetsOf(_) => return Vec::new(),
         };
         Vec::from_iter(self.iter().filter(|it| it.kind() == kind).cloned())
@@ -150,7 +150,7 @@ impl FromIterator<Resource> for ResourceSet {
     }
 }
 
-/// The id of the account that a resource in a namespace points to.
+/// The ID of the Account that a resource in `namespace` refers to.
 pub fn account_id(namespace: &str, reference: &AccountRef) -> ResourceId {
     ResourceId {
         kind: Kind::Account,

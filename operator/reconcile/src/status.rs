@@ -1,4 +1,4 @@
-//! Step 5: the conditions that tell how far a resource has got. Pure.
+//! Step 5: derives the conditions of a resource from its verdict. Pure.
 
 pub(crate) mod replication;
 pub(crate) mod scheduling;
@@ -16,30 +16,30 @@ use crate::broker::RequestError;
 use crate::plan::Blocked;
 use crate::report::Action;
 
-/// How it went with one resource.
+/// The result of reconciling one resource, from which its conditions are derived.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Verdict {
-    /// The server holds what is wanted.
+    /// The server already matched the desired state.
     Synced,
-    /// It does now.
+    /// The server was changed to match the desired state.
     Changed(Action),
-    /// Nothing more is to be done for a resource that is being deleted.
+    /// The cleanup of a deleted resource is complete.
     Gone(Option<Action>),
-    /// The same, although its policy asked for a deletion. With the cause.
+    /// The resource may go, but the deletion that its policy requires was skipped for the given cause.
     Skipped(String),
-    /// It differs, and the policy wants that only reported.
+    /// The server differs from the spec, and the management policy only reports drift.
     Reported(String),
-    /// It is somebody else's.
+    /// The asset or secret has another owner.
     Conflict(String),
-    /// Another resource of this installation has it, and may be about to be pruned.
+    /// Another resource of this installation owns the asset, and may be about to be pruned.
     Contested(String),
-    /// A person has to change something first.
+    /// A user has to change something first.
     Stalled { reason: Reason, message: String },
-    /// Trying again may help.
+    /// A retry may succeed.
     Retrying { reason: Reason, message: String },
     /// Another resource has yet to be created or changed, which triggers a reconciliation.
     Waiting { reason: Reason, message: String },
-    /// The servers are stopped because people want it so.
+    /// The cluster is hibernated, so its servers are stopped.
     Hibernated(String),
 }
 
@@ -65,7 +65,7 @@ impl Verdict {
         }
     }
 
-    /// For a deleted resource whose stream, consumer or account is out of reach for good.
+    /// The verdict for a deleted resource whose stream, consumer or account is permanently unreachable.
     pub(crate) fn abandoned(resource: &Resource, cause: &impl ToString) -> Verdict {
         match resource.kind() != Kind::User && resource.policies().deletes() {
             true => Verdict::Skipped(format!("nothing was deleted: {}", cause.to_string())),
@@ -110,7 +110,7 @@ impl Verdict {
         }
     }
 
-    /// What a person should read about it.
+    /// The error message for the user, if any.
     pub(crate) fn error(&self) -> Option<&str> {
         match self {
             Verdict::Synced | Verdict::Changed(_) | Verdict::Gone(_) | Verdict::Hibernated(_) => {
@@ -127,7 +127,7 @@ impl Verdict {
     }
 }
 
-/// What a condition says.
+/// The content of a condition, without its generation and transition time.
 struct ConditionState {
     type_: &'static str,
     status: &'static str,
@@ -163,7 +163,7 @@ pub(crate) struct MqttUnavailable {
     pub(crate) message: String,
 }
 
-/// It does not affect `Ready`: most accounts of a cluster may have no use for MQTT.
+/// The `MqttAvailable` condition. It does not affect `Ready`, because most accounts of a cluster may not use MQTT.
 pub(crate) fn mqtt_condition(
     checked: Result<(), MqttUnavailable>,
     generation: Option<i64>,
@@ -187,7 +187,8 @@ pub(crate) fn mqtt_condition(
     state.condition(generation, before, now)
 }
 
-/// It does not affect `Ready`: the consumer keeps delivering, and its dead letters wait.
+/// The `DeadLetterReady` condition. It does not affect `Ready`, because the consumer keeps delivering while
+/// its dead letters wait.
 pub(crate) fn dead_letter_condition(
     error: Option<String>,
     generation: Option<i64>,
@@ -207,7 +208,7 @@ pub(crate) fn dead_letter_condition(
     state.condition(generation, before, now)
 }
 
-/// The common part of the status, after the one that was reported before.
+/// Builds the part of the status that all kinds share. `before` is the previously reported one.
 pub(crate) fn sync_status(
     verdict: &Verdict,
     diff: Vec<FieldDiff>,
@@ -216,7 +217,7 @@ pub(crate) fn sync_status(
     now: Timestamp,
 ) -> SyncStatus {
     let is_synced = matches!(verdict, Verdict::Synced | Verdict::Changed(_));
-    // A time that changes with every look would be written with every look.
+    // Keep the time while nothing changes, or every reconciliation would write the status.
     let was_synced = *verdict == Verdict::Synced
         && before.is_some_and(|before| {
             before.observed_generation == generation && before.is_true(SYNCED)
@@ -238,7 +239,7 @@ pub(crate) fn sync_status(
 
 fn conditions(verdict: &Verdict) -> Vec<ConditionState> {
     let (reason, message) = reason(verdict);
-    // Only the conditions that matter explain themselves.
+    // Only the relevant conditions carry the message.
     let state = |type_, status, matters: bool| ConditionState {
         type_,
         status,

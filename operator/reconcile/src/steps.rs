@@ -1,26 +1,25 @@
-//! Amounts that move all the time, followed in steps: a status is written when there is something to tell, not each
-//! time somebody looks. Pure.
+//! Rounds fluctuating amounts to steps, so that a status is written only after a significant change. Pure.
 
-/// How large steps are.
+/// The step size to which an amount is rounded.
 #[derive(Clone, Copy, Debug)]
 pub struct Steps {
-    /// No step is smaller.
+    /// The minimum step size.
     least: u64,
-    /// A step is about this part of the amount.
+    /// A step is about the amount divided by this number.
     parts: u64,
 }
 
-/// For what is stored.
+/// The steps for storage sizes.
 pub const BYTES: Steps = Steps {
     least: 1 << 20,
     parts: 64,
 };
-/// For what there are a few or many of. Few are told exactly.
+/// The steps for counts. Small counts are reported exactly.
 pub const NUMBERS: Steps = Steps { least: 1, parts: 8 };
 
 impl Steps {
-    /// What to tell of an amount after what was told before. That stays until it is too low, or two steps too
-    /// high, so that what comes and goes changes nothing.
+    /// The value to report for an amount. The previously reported value is kept until it is below the amount or two steps above
+    /// it, so that fluctuations do not change it.
     pub fn follow(self, former: Option<u64>, amount: u64) -> u64 {
         let holds = |former: &u64| {
             let over = former.checked_sub(amount);

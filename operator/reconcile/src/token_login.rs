@@ -1,8 +1,8 @@
-//! A Cluster's `tokenLogin` as broker configuration, and the tokens that each User accepts. Pure.
+//! Converts a Cluster's `tokenLogin` to broker configuration, and derives the tokens that each User accepts. Pure.
 //!
-//! Tenants are kept apart by construction. A User's selector is built from its own namespace: that is part of a ServiceAccount's
-//! subject, and of the name under which brokers know an OIDC issuer. Those names also contain the Cluster's, because the account
-//! JWTs of a super-cluster reach brokers that trust other Kubernetes clusters.
+//! Tenants are isolated by construction. A User's selector is built from its own namespace, which is part of a ServiceAccount's
+//! subject and of the name under which brokers know an OIDC issuer. Issuer names also contain the Cluster's name, because the
+//! account JWTs of a super-cluster reach brokers that trust other Kubernetes clusters.
 
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,7 @@ const SERVICE_ACCOUNT_LIFETIME: Duration = Duration::from_secs(3600);
 /// The issuers that one Cluster trusts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Issuers {
-    /// The Cluster's.
+    /// The Cluster's namespace.
     pub namespace: String,
     pub cluster: String,
     pub spec: TokenLogin,
@@ -34,7 +34,7 @@ pub struct Issuers {
     pub is_on_kubernetes: bool,
 }
 
-/// How the API server signs ServiceAccount tokens.
+/// The issuer and public keys of the API server's ServiceAccount tokens.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceAccountKeys {
     issuer: String,
@@ -45,21 +45,21 @@ pub struct ServiceAccountKeys {
 pub struct Config {
     /// The `token_issuers` option, with its newline; empty if no issuer is usable.
     pub statement: String,
-    /// By the name that brokers report, the field of the Cluster that each issuer comes from.
+    /// The Cluster field that each issuer comes from, by the issuer name that brokers report.
     pub fields: BTreeMap<String, String>,
-    /// About each issuer that is left out.
+    /// A message for each issuer that is omitted.
     pub problems: Vec<String>,
 }
 
-/// The tokens of one User.
+/// The tokens that one User accepts.
 pub(crate) struct UserTokens {
     pub(crate) selector: Selector,
-    /// The audience that they need, or why the Cluster accepts none of them.
+    /// The audience that the tokens need, or why the Cluster accepts none of them.
     pub(crate) audience: Result<String, String>,
 }
 
 impl ServiceAccountKeys {
-    /// From the API server's discovery document and key set.
+    /// Parses the API server's discovery document and key set.
     ///
     /// # Errors
     /// If brokers could not use them.
@@ -81,7 +81,7 @@ impl ServiceAccountKeys {
 }
 
 impl Issuers {
-    /// Brokers keep fetched keys in `cache_dir`, if there is one.
+    /// Builds the broker configuration. Brokers cache fetched keys in `cache_dir`, if it is set.
     pub fn config(&self, keys: Option<&ServiceAccountKeys>, cache_dir: Option<&str>) -> Config {
         let mut desired = Vec::new();
         if let Some((limits, keys)) = self.spec.service_accounts.as_ref().zip(keys) {
@@ -104,7 +104,8 @@ impl Issuers {
             }
         }
         if !entries.is_empty() {
-            // Brokers of 0.1.0 refuse an unknown option, unless it is used as a variable. So they keep running beside newer ones.
+            // Brokers of 0.1.0 refuse an unknown option unless it is used as a variable.
+            // The second line lets them run beside newer ones.
             config.statement = format!(
                 "token_issuers: {}\ntoken_issuers: $token_issuers\n",
                 Value::from(entries)
@@ -113,7 +114,7 @@ impl Issuers {
         config
     }
 
-    /// `None` for a User that does not log in with a token. `namespace` is the User's.
+    /// The tokens that a User in `namespace` accepts. `None` if it does not log in with a token.
     pub(crate) fn tokens_of(&self, namespace: &str, user: &UserSpec) -> Option<UserTokens> {
         if !user.auth_method.is_token() {
             return None;
@@ -194,7 +195,7 @@ impl Issuers {
         with_limits(entry, &limits)
     }
 
-    /// Refuses everything that would keep a broker from starting.
+    /// Builds an OIDC issuer's entry. Rejects any setting that would keep a broker from starting.
     fn oidc_entry(
         &self,
         index: usize,
@@ -261,7 +262,7 @@ fn with_limits(mut entry: Value, limits: &TokenLimits) -> Result<Value, String> 
     Ok(entry)
 }
 
-/// The configuration language lacks JSON's escapes for most control characters.
+/// Whether the text is non-empty and has no control characters, most of which the configuration language cannot escape.
 fn is_line(text: &str) -> bool {
     !text.is_empty() && !text.contains(char::is_control)
 }

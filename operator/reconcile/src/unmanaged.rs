@@ -1,4 +1,4 @@
-//! Finds the streams, consumers and accounts that have no resource, and names those that block one.
+//! Finds the streams, consumers and accounts that have no resource, and identifies assets that block the creation of another.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::validate::{Address, ValidatedAsset};
 /// The most streams of an account whose consumers are listed in one pass.
 const CONSUMER_LISTS_MAX: usize = 256;
 
-/// Tells from the marks on the server what has no resource.
+/// Uses the ownership marks on the server to find assets that have no resource.
 #[derive(Clone, Copy)]
 pub(crate) struct Survey<'a> {
     pub(crate) observer: Observer<'a>,
@@ -63,7 +63,7 @@ impl Survey<'_> {
         Ok(UnmanagedList::new(found))
     }
 
-    /// What is in the way of an asset that the server has refused, for the errors that do not name it.
+    /// Describes the asset that made the server refuse another one, for errors that do not name it.
     pub(crate) async fn blockers(
         self,
         refused: &ValidatedAsset,
@@ -138,7 +138,7 @@ impl Survey<'_> {
             .filter(|id| self.lookup.is_gone(id))
     }
 
-    /// `None` if its resource is in another installation, or in a namespace that is not watched.
+    /// Describes an unmanaged asset. `None` if its resource is in another installation, or in a namespace that is not watched.
     fn unmanaged(self, account: &ResourceId, address: &Address, info: &Value) -> Option<Unmanaged> {
         let former = self.former_owner(info);
         if mark(info).is_some() && former.is_none() {
@@ -191,7 +191,7 @@ pub(crate) fn has_jetstream(account: &Account) -> bool {
     account.spec.jetstream_limits.is_some() || !account.spec.jetstream_tiers.is_empty()
 }
 
-/// `None` for a Consumer whose stream is not known yet.
+/// The address of a resource's asset. `None` for Accounts and Users, and for a Consumer whose stream is not known yet.
 fn address(resource: &Resource) -> Option<Address> {
     Some(match resource {
         Resource::Stream(stream) => Address::Stream(stream.stream_name()),
@@ -218,7 +218,7 @@ fn mark(info: &Value) -> Option<Mark> {
         .map(Mark::read)
 }
 
-/// A consumer without a filter takes every subject.
+/// The subjects or filters in `field`. A consumer without a filter matches every subject.
 fn subjects<'a>(config: &'a Value, field: &str) -> Vec<&'a str> {
     let listed = config[field]
         .as_array()
@@ -237,7 +237,7 @@ fn is_internal_stream(name: &str) -> bool {
     name.starts_with("$MQTT_") || name == bridge_spec::state_stream()
 }
 
-/// Whether it stays without its client, and is not that of a Bridge, a mirror or a source.
+/// Whether a consumer is managed, or is durable and does not belong to a Bridge, a mirror or a source.
 fn is_lasting_consumer(info: &Value) -> bool {
     let config = &info["config"];
     let is_internal =
@@ -258,7 +258,7 @@ fn removal(address: &Address) -> String {
     }
 }
 
-/// One word for a POSIX shell. Clients choose these names.
+/// Quotes a name as one word for a POSIX shell. Names are untrusted, because clients choose them.
 fn quoted(text: &str) -> String {
     match text
         .chars()

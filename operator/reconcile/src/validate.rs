@@ -1,4 +1,4 @@
-//! Step 2: what a resource wants, in a form that can not be wrong by itself.
+//! Step 2: validates a resource and converts it to a complete desired state.
 
 mod account;
 mod bucket;
@@ -21,7 +21,7 @@ pub(crate) use user::{Life, Proof, ValidatedUser, user_limits};
 /// The shortest age and duplicate window that servers accept.
 const SHORTEST: Duration = Duration::from_nanos(100_000_000);
 
-/// What is wrong with a resource although its schema and rules accept it.
+/// A validation error that the resource's schema and CEL rules do not catch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {message}")]
 pub(crate) struct Invalid {
@@ -29,7 +29,7 @@ pub(crate) struct Invalid {
     pub(crate) message: String,
 }
 
-/// A resource with everything decided.
+/// The desired state of a valid resource, with all defaults applied.
 #[derive(Clone, Debug)]
 pub(crate) enum Validated {
     Account(Box<ValidatedAccount>),
@@ -37,12 +37,12 @@ pub(crate) enum Validated {
     Asset(ValidatedAsset),
 }
 
-/// A stream, a bucket or a consumer.
+/// The desired state of a stream, a bucket or a consumer.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ValidatedAsset {
     pub(crate) id: ResourceId,
     pub(crate) place: Place,
-    /// JetStream domain; that of the servers if there is none.
+    /// The JetStream domain. `None` means the servers' own domain.
     pub(crate) domain: Option<String>,
     pub(crate) address: Address,
     pub(crate) config: Config,
@@ -52,10 +52,10 @@ pub(crate) struct ValidatedAsset {
     pub(crate) max_ack_pending: AckCeilings,
 }
 
-/// The table that belongs to an asset.
+/// The field table for an asset's kind.
 pub(crate) type Fields = &'static [Field];
 
-/// Where on the server it is.
+/// Identifies an asset on the server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Address {
     Stream(String),
@@ -71,16 +71,16 @@ impl std::fmt::Display for Address {
     }
 }
 
-/// What a person has allowed to lose data.
+/// The destructive changes that a user has approved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Approval {
-    /// Of the resource: what was allowed once is not allowed again later.
+    /// The resource's generation, so that an approval does not apply to a later change.
     pub(crate) generation: Option<i64>,
-    /// Names of changes.
+    /// The names of the approved changes.
     changes: Vec<String>,
 }
 
-/// Decides everything about a resource.
+/// Validates a resource and builds its desired state.
 pub(crate) fn validate(resource: &Resource, to: References) -> Result<Validated, Invalid> {
     match resource {
         Resource::Account(account) => account::validate(account, to)
@@ -116,12 +116,12 @@ fn invalid(field: &'static str, message: impl Into<String>) -> Invalid {
     }
 }
 
-/// Nanoseconds, 0 if there is none.
+/// A duration in nanoseconds, or 0 if it is unset.
 fn nanos(duration: Option<Duration>) -> u64 {
     duration.map_or(0, Duration::as_nanos)
 }
 
-/// A limit as servers write it.
+/// A limit in the servers' representation, where -1 is unlimited.
 fn limit<N: TryInto<i64>>(limit: Option<N>) -> i64 {
     limit.and_then(|limit| limit.try_into().ok()).unwrap_or(-1)
 }
@@ -130,7 +130,7 @@ pub(crate) fn rates(limits: Option<api::RateLimits>) -> identity::Rates {
     let limits = limits.unwrap_or_default();
     identity::Rates {
         messages: limits.messages.map_or(0, u64::from),
-        // To brokers, 0 is no limit.
+        // Brokers treat 0 as unlimited.
         bytes: limits.bytes.map_or(0, |bytes| bytes.bytes().max(1)),
         api_requests: limits.api_requests.map_or(0, u64::from),
     }
@@ -140,7 +140,7 @@ fn bytes(quantity: Option<Quantity>) -> i64 {
     limit(quantity.map(Quantity::bytes))
 }
 
-/// Message sizes have 32 bits with a sign on servers.
+/// Validates a message size, which servers store as a signed 32-bit integer.
 fn message_bytes(field: &'static str, quantity: Option<Quantity>) -> Result<i64, Invalid> {
     let size = bytes(quantity);
     if size > i64::from(i32::MAX) {
@@ -158,7 +158,7 @@ fn long_enough(field: &'static str, duration: Option<Duration>) -> Result<(), In
     }
 }
 
-/// The duplicate window that servers choose themselves.
+/// The duplicate window that servers use by default.
 fn default_duplicate_window(max_age: Option<Duration>) -> Duration {
     const DEFAULT: Duration = Duration::from_secs(120);
     match max_age {

@@ -1,4 +1,4 @@
-//! The Secrets that the operator has read, until a watch of their metadata reports a change.
+//! Caches the Secrets that the operator has read, until a watch of their metadata reports a change.
 //!
 //! Only metadata is watched, so Secrets that no resource refers to are never fetched.
 
@@ -13,9 +13,9 @@ use kube::runtime::watcher::{self, Event};
 use kube::{Api, ResourceExt};
 use parking_lot::Mutex;
 
-/// Beyond this the cache is emptied. A typical Secret takes 3 KiB.
+/// The cache is emptied when it would exceed this size. A typical Secret takes 3 KiB.
 const BYTES_MAX: usize = 64 << 20;
-/// Counted for each entry beside its body.
+/// The overhead that is counted for each entry, in addition to its body.
 const ENTRY_BYTES: usize = 256;
 
 /// Namespace and name.
@@ -41,7 +41,7 @@ struct State {
 }
 
 enum Entry {
-    /// The read with this number is in flight. A change meanwhile removes the entry, so that its response is not kept.
+    /// The read with this number is in flight. A concurrent change removes the entry, so that the stale response is not cached.
     Reading(u64),
     Read(Reply),
 }
@@ -76,7 +76,7 @@ impl SecretCache {
         }
     }
 
-    /// The cached response, or that of `fetch`. That a Secret does not exist is cached too.
+    /// Returns the cached response, or else that of `fetch`. A Not Found response is cached too.
     pub(super) async fn read<E>(
         &self,
         name: Name,

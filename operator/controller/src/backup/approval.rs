@@ -1,10 +1,11 @@
-//! What a Restore asks approval for. Pure.
+//! The approval that a destructive Restore requires. Pure.
 
 use backups::Plan;
 use sha2::{Digest as _, Sha256};
 
-/// The annotation's value, if the plan replaces streams or loses data. It names the backup, the very streams, what will
-/// remain of them and the losses, so that an old annotation approves nothing else. Live and expired counts keep changing and are left out.
+/// The value of the approval annotation, if the plan replaces streams or loses data. It hashes the backup ID, the identity of
+/// each replaced stream, its restored message count and the losses, so that an old annotation approves nothing else. Live and
+/// expired counts keep changing and are left out.
 pub fn value(backup_id: &str, plan: &Plan) -> Option<String> {
     let replaced = plan.streams.iter().filter_map(|planned| {
         let created = &planned.conflict.as_ref()?.created;
@@ -16,7 +17,7 @@ pub fn value(backup_id: &str, plan: &Plan) -> Option<String> {
     (!terms.is_empty()).then(|| format!("replace-{hash:.10x}"))
 }
 
-/// The totals first, because the end may be cut off.
+/// The text of the approval request. The totals come first, because the end may be truncated.
 pub fn request(plan: &Plan, has_safety_backup: bool) -> String {
     let mut text = format!(
         "It will restore {} streams with {} messages",

@@ -1,4 +1,4 @@
-//! Starts a Job with its plan, and reads how it ended.
+//! Starts a Job with its plan, and reads its result.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,21 +22,21 @@ use crate::pod::{Extensions, container_security_context};
 use crate::secrets::{MANAGED_BY, is_missing};
 
 const CONTAINER: &str = "backup";
-/// On Jobs and plans: the UID of the Backup or Restore.
+/// A label on Jobs and plan Secrets, with the UID of the Backup or Restore.
 const RUN_LABEL: &str = "weir.dev/run";
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(6 * 3600);
 const RETRIES: u32 = 2;
-/// For a restore to put back the stream that it has deleted. Any other work ends at once.
+/// Long enough for a restore to put back a stream that it has deleted. Any other work stops immediately.
 const TERMINATION_GRACE_S: u32 = 600;
-/// How long the log of a finished Job stays.
+/// How long a finished Job, and thus its log, is kept.
 const KEPT_S: u32 = 24 * 3600;
-/// A Secret holds 1 MiB, and the first also has certificates.
+/// The size of one part of a plan. A Secret holds 1 MiB, and the first one also holds certificates.
 const PLAN_PART_BYTES: usize = 768 * 1024;
 const LOG_BYTES_MAX: i64 = 16 * 1024 * 1024;
-/// Of the resource's name in that of a Job, which is a label value and so has at most 63 bytes.
+/// How much of the resource's name goes into a Job's name, which is a label value and so has at most 63 bytes.
 const NAME_BYTES_MAX: usize = 40;
 
-/// Further files beside the plan, by name.
+/// Additional files that are mounted with the plan, by name.
 pub type Files = BTreeMap<&'static str, String>;
 
 /// One Job of a Backup or Restore.
@@ -76,8 +76,8 @@ impl<'a, K: Kind> Stage<'a, K> {
         }
     }
 
-    /// The report of the Job once it has succeeded or left an incomplete or unproved backup for the last time,
-    /// or `None` if it has not been started.
+    /// The Job's report, once it has succeeded or its last attempt has left an incomplete or unverified backup.
+    /// `None` if the Job has not been started.
     pub async fn outcome(&self) -> Result<Option<Report>, Halt> {
         let Some(job) = beside::<Job>(self.context, self.owner)
             .get_opt(&self.name)
@@ -129,7 +129,7 @@ impl<'a, K: Kind> Stage<'a, K> {
         })
     }
 
-    /// The reports of the attempts that failed, the oldest first.
+    /// The reports of the failed attempts, oldest first.
     pub async fn failures(&self) -> kube::Result<Vec<Report>> {
         let pods = self.pods().await?;
         let reports = pods.iter().filter_map(report_of);
@@ -141,7 +141,7 @@ impl<'a, K: Kind> Stage<'a, K> {
         Halt::Running { job, problem }
     }
 
-    /// Returns what there is to say afterwards.
+    /// Creates the Job. Returns the state to report: running, or the reason why it could not be created.
     pub async fn start(&self, plan: &Plan, files: Files) -> Halt {
         match self.create(plan, files).await {
             Ok(()) => self.running(None),
@@ -192,7 +192,7 @@ impl<'a, K: Kind> Stage<'a, K> {
         Ok(secret.and_then(|secret| String::from_utf8(secret.data?.remove(name)?.0).ok()))
     }
 
-    /// Of the pod that succeeded.
+    /// The log of the pod that succeeded.
     pub async fn log(&self) -> Result<String, Halt> {
         let pods = self.pods().await?;
         let succeeded = pods
@@ -215,7 +215,7 @@ impl<'a, K: Kind> Stage<'a, K> {
             .await?)
     }
 
-    /// The oldest first.
+    /// The Job's pods, oldest first.
     async fn pods(&self) -> kube::Result<Vec<Pod>> {
         let of_job = ListParams::default().labels(&format!("job-name={}", self.name));
         let mut pods = beside::<Pod>(self.context, self.owner)
@@ -333,7 +333,7 @@ const S3_KEYS: [(&str, &str); 2] = [
     ("AWS_SECRET_ACCESS_KEY", "secretAccessKey"),
 ];
 
-/// A pod whose Secret or volume is missing would hang until the Job's timeout.
+/// Checks that the referenced Secrets and volume exist. Without them the pod would hang until the Job's timeout.
 pub async fn check_references(
     context: &Context,
     owner: &impl kube::Resource,
@@ -408,7 +408,7 @@ fn trouble_of(pod: &Pod) -> Option<String> {
     waiting.or_else(|| state.terminated.as_ref()?.reason.clone())
 }
 
-/// They hold credentials and keys, and are of no use once the run is over.
+/// Deletes a finished run's plan Secrets, which hold credentials and keys.
 pub async fn delete_plans(context: &Context, owner: &impl kube::Resource) -> kube::Result<()> {
     let secrets = beside::<Secret>(context, owner);
     let of_run =

@@ -1,6 +1,7 @@
-//! The Secrets and manifests of one namespace as the bundle of a backup, and back.
+//! Packs the Secrets and manifests of one namespace into the key bundle of a backup, and restores the Secrets from it.
 //!
-//! A bundle has `index.json`, `secrets/NAME.json` and `resources/KIND-NAME.json`. Only people apply the resources.
+//! A bundle has `index.json`, `secrets/NAME.json` and `resources/KIND-NAME.json`.
+//! The operator never applies the resources; users do.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +30,7 @@ const NAMES_SHOWN_MAX: usize = 20;
 #[derive(Default, Serialize, Deserialize)]
 struct Index {
     namespace: String,
-    /// Names of Secrets.
+    /// The name and role of each Secret.
     secrets: Vec<(String, Role)>,
 }
 
@@ -37,7 +38,7 @@ struct Index {
 #[serde(rename_all = "camelCase")]
 enum Role {
     ClusterKeys,
-    /// With the end of its name, after that of the Cluster.
+    /// A ledger, with the suffix that follows the Cluster's name in its Secret's name.
     Ledger(String),
     StorageKey,
     AccountSeed {
@@ -63,7 +64,7 @@ impl Role {
         }
     }
 
-    /// The entry that an existing Secret must agree in.
+    /// The entry that must be equal in an existing Secret and in the backup.
     fn identity(&self) -> Option<&str> {
         match self {
             Role::ClusterKeys => Some(OPERATOR_KEY),
@@ -139,7 +140,7 @@ pub async fn collect(
                 .filter(|end| end.starts_with("-ledger-"))?;
             Some((secret.clone(), Role::Ledger(end.to_owned())))
         }));
-        // Last, because the Cluster starts as soon as this is restored.
+        // The Cluster's keys come last, because the Cluster starts as soon as they are restored.
         desired.push((names::keys_secret(name), Role::ClusterKeys));
     }
     for (name, _) in &desired {
@@ -177,7 +178,7 @@ async fn add_members<K: Kind + Serialize>(
     bundle: &mut Bundle,
 ) -> kube::Result<Vec<K>> {
     let mut members = list::<K>(context, &target.namespace).await?;
-    // What another resource owns, such as the User of a Bridge, is created by that one again.
+    // Skip resources that another one owns and recreates, such as the User of a Bridge.
     members.retain(|object| {
         !object
             .owner_references()
@@ -300,7 +301,7 @@ pub async fn restore(
     Ok(())
 }
 
-/// The Secrets that the target needs, under the names that it gives them.
+/// The Secrets that the restore target needs, renamed for that target.
 fn secrets_of(bundle: &Bundle, settings: &JobSettings) -> Result<Vec<(Secret, Role)>, String> {
     let index: Index = parse(bundle, INDEX)?;
     let cluster = settings
@@ -362,7 +363,7 @@ fn parse<T: serde::de::DeserializeOwned>(bundle: &Bundle, path: &str) -> Result<
     serde_json::from_str(text).map_err(|error| format!("invalid {path} in the keys: {error}"))
 }
 
-/// A ledger follows a copy to another namespace only if it names its former one, which older ledgers do not.
+/// Adds the source namespace to an older ledger that lacks it. Without it the ledger cannot be relocated to another namespace.
 fn with_origin(ledger: &[u8], namespace: &str) -> serde_json::Result<Vec<u8>> {
     let mut ledger: serde_json::Map<String, Value> = serde_json::from_slice(ledger)?;
     ledger.entry("namespace").or_insert(namespace.into());

@@ -1,18 +1,19 @@
-//! What the operator and a Job tell each other.
+//! The plan that the operator passes to a Job, and the report that the Job returns.
 
 use serde::{Deserialize, Serialize};
 
 /// Where the plan's Secrets, and the Secrets that the resource names, are mounted.
 pub const FILES_PATH: &str = "/etc/weir/backup";
 pub const VOLUME_PATH: &str = "/backups";
-/// The directory of the broker that proves a backup.
+/// The data directory of the scratch broker that verifies a backup by restoring it.
 pub const SCRATCH_PATH: &str = "/scratch";
 pub const REPORT_PATH: &str = "/dev/termination-log";
-/// Kubernetes keeps 4 KiB of a termination message, and divides 12 KiB among a pod's containers. This allows for six.
+/// Kubernetes keeps 4 KiB of a termination message, and divides 12 KiB among a pod's containers.
+/// This size allows for six containers.
 const REPORT_BYTES_MAX: usize = 2048;
 const SHORTENED: &str = "... (the Job's log has the rest)";
 
-/// The plan is the files `plan-0`, `plan-1` and so on, each from a Secret of its own.
+/// The plan is split into the files `plan-0`, `plan-1` and so on, each from its own Secret.
 pub const PLAN_FILE: &str = "plan";
 pub const PASSPHRASE_FILE: &str = "passphrase";
 pub const S3_CA_FILE: &str = "s3-ca.crt";
@@ -22,14 +23,14 @@ pub const KEY_FILE: &str = "tls.key";
 /// A random passphrase, with which a Job encrypts the keys that it returns. They go through its log, because a
 /// termination message is too small and the Job has no access to the Kubernetes API.
 pub const TRANSPORT_FILE: &str = "transport";
-/// Begins each line of those keys.
+/// The prefix of each log line that carries the encrypted keys.
 pub const KEYS_LINE: &str = "encrypted-keys ";
 
 #[derive(Serialize, Deserialize)]
 pub struct Plan {
     pub repository: api::backup::Repository,
     pub server: String,
-    /// Names and credentials.
+    /// The name and credentials of each account.
     pub accounts: Vec<(String, String)>,
     /// Names of the accounts that the Job need not connect to.
     #[serde(default)]
@@ -45,11 +46,12 @@ pub enum Work {
         /// `NAMESPACE/UID` of the Cluster or Account.
         source: String,
         keys: Option<backups::keys::Bundle>,
-        /// Accounts for which no credentials could be made.
+        /// Accounts for which no credentials could be issued.
         #[serde(default)]
         unreachable: Vec<backups::format::Missing>,
     },
-    /// In these two, the spec has the backup that an earlier Job chose, and `""` for the Restore's own namespace.
+    /// In this variant and in `Restore`, the spec names the backup that an earlier Job chose, and `""` means
+    /// the Restore's own namespace.
     FetchKeys(Box<api::backup::RestoreSpec>),
     Restore {
         spec: Box<api::backup::RestoreSpec>,
@@ -73,20 +75,20 @@ pub struct Report {
     pub streams: Option<u64>,
     pub messages: Option<u64>,
     pub written_bytes: Option<u64>,
-    /// The backup was written, but lacks what `error` says.
+    /// The backup was written but is incomplete. `error` lists the missing parts.
     pub is_incomplete: bool,
     /// Whether the backup could be restored, if that was tried.
     pub verified: Option<bool>,
-    /// This attempt restored nothing, and this value approves what `note` says.
+    /// The annotation value that approves the plan in `note`. If it is set, this attempt restored nothing.
     pub approval: Option<String>,
     pub safety_backup_id: Option<String>,
-    /// The backup is good, but retention failed as `note` says.
+    /// The backup succeeded, but retention failed. `note` has the cause.
     pub retention_failed: bool,
     pub note: String,
 }
 
 impl Report {
-    /// As a termination message. The longer text is shortened until it fits.
+    /// Encodes the report as a termination message. The longer of `error` and `note` is truncated until the report fits.
     pub fn encode(mut self) -> serde_json::Result<Vec<u8>> {
         loop {
             let bytes = serde_json::to_vec(&self)?;

@@ -1,4 +1,4 @@
-//! The controller of Restores: first the keys, if they are wanted, then the streams.
+//! The controller of Restores. It restores the keys first, if the spec requests them, and then the streams.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ fn is_approved(restore: &Restore, value: &str) -> bool {
     given.is_some_and(|given| given.split(',').any(|one| one.trim() == value))
 }
 
-/// The spec with the backup that an earlier Job has chosen, since "the latest" may be another one by now.
+/// The spec, pinned to the backup that an earlier Job chose, because the latest backup may be a different one by now.
 fn pinned(restore: &Restore, status: &RunStatus) -> Box<api::backup::RestoreSpec> {
     let mut spec = Box::new(restore.spec.clone());
     spec.backup_id = status.backup_id.clone().or(spec.backup_id);
@@ -142,7 +142,7 @@ async fn restore_keys(
     .await
 }
 
-/// Returns the end of the final message.
+/// Restores the streams. Returns the remarks to append to the final status message.
 async fn restore_streams(
     restore: &Restore,
     context: &Context,
@@ -211,14 +211,14 @@ async fn restore_streams(
     ))
 }
 
-/// An attempt that fails may have replaced streams. One that fails before it has a plan knows nothing of them.
+/// Records failed attempts, because they may have replaced streams. Attempts that failed before planning have nothing to record.
 fn record_failures(status: &mut RunStatus, failures: &[Report]) {
     for report in failures.iter().filter(|it| it.streams.is_some()) {
         run::record(status, report);
     }
 }
 
-/// Later attempts often stop only at what the first one left behind.
+/// Appends the first attempt's error, because later attempts often fail only on the state that it left behind.
 fn with_first_error(message: String, failures: &[Report]) -> String {
     match failures.first().and_then(|report| report.error.as_ref()) {
         Some(error) if !message.contains(error) => {
@@ -237,7 +237,7 @@ async fn await_brokers(context: &Context, target: &Target) -> Result<(), Halt> {
         .as_array()
         .into_iter()
         .flatten();
-    // A new Cluster may answer before it has enough brokers for the streams' replicas.
+    // A new Cluster may respond before it has enough brokers for the streams' replicas.
     if cluster.awaited_restore.is_some()
         && !conditions.any(|found| found["type"] == api::status::READY && found["status"] == "True")
     {
@@ -262,7 +262,7 @@ async fn await_brokers(context: &Context, target: &Target) -> Result<(), Halt> {
     }
 }
 
-/// Lets the Streams of a Cluster that was bootstrapped from this Restore be reconciled.
+/// Marks a Cluster that was bootstrapped from this Restore as restored, so that its Streams are reconciled.
 async fn release_cluster(restore: &Restore, context: &Context) -> kube::Result<()> {
     let Some(reference) = &restore.spec.job.cluster_ref else {
         return Ok(());

@@ -1,4 +1,4 @@
-//! The status of a Backup or Restore, and why one cannot go on.
+//! The status of a Backup or Restore, and the reasons why it cannot proceed.
 
 use std::time::Duration;
 
@@ -19,14 +19,14 @@ use crate::conditions::{self, ConditionState};
 use crate::context::{Context, MANAGER};
 use crate::workers::Action;
 
-/// Pods, Accounts, Users and Secrets are not watched.
+/// The requeue interval. Polling is needed because Pods, Accounts, Users and Secrets are not watched.
 const POLL: Duration = Duration::from_secs(5);
 
 /// Why a run has not completed.
 #[derive(Debug)]
 pub enum Halt {
     At(Phase, Reason, String),
-    /// A Job that has not ended, and why its pod does not start or its last attempt failed.
+    /// The Job has not finished. `problem` is why its pod does not start or why its last attempt failed.
     Running {
         job: String,
         problem: Option<String>,
@@ -37,7 +37,7 @@ pub enum Halt {
 impl From<kube::Error> for Halt {
     fn from(error: kube::Error) -> Halt {
         match error {
-            // Such as a quota or an admission policy, which the resource's owner must hear of.
+            // A rejection, as by a quota or an admission policy, must show in the status for the resource's owner.
             kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422) => {
                 Halt::pending(Reason::RequestRefused, status.message)
             }
@@ -56,7 +56,7 @@ impl Halt {
     }
 }
 
-/// Takes over what a Job has found.
+/// Copies a Job's report into the status.
 pub fn record(status: &mut RunStatus, report: &Report) {
     status.backup_id.clone_from(&report.backup_id);
     let time = report
@@ -66,7 +66,7 @@ pub fn record(status: &mut RunStatus, report: &Report) {
     (status.streams, status.messages) = (report.streams, report.messages);
     status.written_bytes = report.written_bytes;
     status.verified = report.verified;
-    // The first one has all the streams that a restore replaces.
+    // Keep the first safety backup, because it has all the streams that the restore replaces.
     if status.safety_backup_id.is_none() {
         status.safety_backup_id.clone_from(&report.safety_backup_id);
     }
@@ -133,8 +133,8 @@ pub async fn conclude<K: Kind>(
     Ok(Action::requeue(POLL))
 }
 
-/// Writes nothing if the object has changed, so that an outdated copy never undoes a later status. Returns whether it
-/// has written.
+/// Writes the status unless the object has changed, so that a stale copy never overwrites a later status.
+/// Returns whether it wrote.
 pub async fn write_status<K: Kind>(
     context: &Context,
     object: &K,
@@ -155,7 +155,7 @@ pub async fn write_status<K: Kind>(
     }
 }
 
-/// The objects of a kind in the namespace of another.
+/// The API for a kind in the namespace of `object`.
 pub fn beside<K: Kind>(context: &Context, object: &impl kube::Resource) -> Api<K> {
     Api::namespaced(
         context.client.clone(),

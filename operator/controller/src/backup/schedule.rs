@@ -27,12 +27,13 @@ use crate::secrets::{MANAGED_BY, is_missing};
 use crate::stop::Stop;
 use crate::workers::Action;
 
-/// On Backups: the UID of their ScheduledBackup.
+/// A label on Backups, with the UID of their ScheduledBackup.
 const SCHEDULE_LABEL: &str = "weir.dev/schedule";
-/// Backup resources that are kept for each schedule. The repository has its own retention.
+/// How many Backup resources are kept for each schedule. The repository has its own retention.
 const HISTORY: usize = 10;
 const RESYNC: Duration = Duration::from_secs(60);
-/// While backups cannot start. The Accounts and Secrets that they wait for are not watched.
+/// The resync interval while backups cannot start. It is short, because the Accounts and Secrets that they
+/// wait for are not watched.
 const BLOCKED_RESYNC: Duration = Duration::from_secs(5);
 /// A pod may need this long for its volume and image.
 const START_GRACE: SignedDuration = SignedDuration::from_mins(2);
@@ -74,7 +75,7 @@ pub async fn reconcile(scheduled: ScheduledBackup, context: Arc<Context>) -> kub
         )
         .await
     {
-        // As if a Backup were pending: the run stays due, and the deadline for the alert is reported.
+        // Compute the status as if a Backup were pending, so that the run stays due and the alert's deadline is reported.
         runs.push(RunStatus::default());
         let note = format!("cannot create a Backup: {}", chain(&error));
         let refusal = Some((Reason::RequestRefused, note.clone()));
@@ -107,7 +108,7 @@ pub async fn reconcile(scheduled: ScheduledBackup, context: Arc<Context>) -> kub
     Ok(Action::requeue(waits.fold(resync, Duration::min)))
 }
 
-/// The new status, and the time that a Backup is to be created for now. Runs that were missed become one. Pure.
+/// Computes the new status, and the scheduled time of the Backup to create now, if any. Missed runs are merged into one. Pure.
 fn decide(
     scheduled: &ScheduledBackup,
     runs: &[RunStatus],
@@ -209,7 +210,7 @@ fn decide(
     (status, due)
 }
 
-/// How often a backup is to be proved; `None` if never.
+/// How often a backup must be verified, or `None` if never.
 fn verification_period(spec: &ScheduledBackupSpec) -> Option<SignedDuration> {
     let every = spec
         .verify_restore_every
@@ -220,14 +221,14 @@ fn verification_period(spec: &ScheduledBackupSpec) -> Option<SignedDuration> {
         .or(every)
 }
 
-/// Whether a Backup that is created now is to be proved. It starts a little after its time, as did the last one.
+/// Whether a Backup that is created now must be verified. `START_GRACE` allows for the previous one having started a little late.
 fn is_verification_due(spec: &ScheduledBackupSpec, last: Option<&Time>, now: Timestamp) -> bool {
     let is_over =
         |period| last.is_none_or(|last| now.duration_since(last.0) + START_GRACE >= period);
     verification_period(spec).is_some_and(is_over)
 }
 
-/// When the second run is due that should have proved a backup. `after` gives the next run.
+/// The time of the second scheduled run after a verification became due. `after` returns the next run.
 fn verification_deadline(
     spec: &ScheduledBackupSpec,
     status: &ScheduledBackupStatus,
@@ -247,7 +248,7 @@ fn verification_deadline(
     after(due).and_then(after).map(Time)
 }
 
-/// The message of a Backup that cannot start, or whose pod does not.
+/// The status message of a Backup that cannot start, or whose pod does not start.
 fn why_stuck(run: &RunStatus, now: Timestamp) -> Option<&str> {
     let condition = run.conditions.first()?;
     let is_late = now.duration_since(condition.last_transition_time.0) >= START_GRACE;
@@ -269,7 +270,7 @@ fn parse(spec: &ScheduledBackupSpec) -> Result<Schedule, &'static str> {
     }
 }
 
-/// The name depends on the due time only, so a second attempt creates nothing.
+/// Creates the Backup for a due time. Its name depends only on that time, so a retry creates no duplicate.
 async fn create_backup(
     scheduled: &ScheduledBackup,
     context: &Context,
@@ -303,7 +304,7 @@ async fn create_backup(
     }
 }
 
-/// From the store instead of reconciliations, which do not hear of deletions.
+/// Exports metrics from the controller's store, because reconciliations do not see deletions.
 pub async fn export_metrics(
     store: Store<DeserializeGuard<ScheduledBackup>>,
     context: Arc<Context>,

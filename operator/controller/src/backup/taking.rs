@@ -29,7 +29,7 @@ pub async fn reconcile(backup: Backup, context: Arc<Context>) -> kube::Result<Ac
         .map(|created| run::now(&context).duration_since(created.0));
     let is_late = age.is_some_and(|age| age.unsigned_abs() > job::timeout(&backup.spec.backup.job));
     let outcome = match advance(&backup, &context, &mut status).await {
-        // Otherwise it would hold up its schedule for ever.
+        // A Backup that stayed pending would block its schedule forever.
         Err(Halt::At(Phase::Pending, reason, message)) if is_late => {
             Err(Halt::failed(reason, message))
         }
@@ -85,7 +85,7 @@ async fn advance(
         tenants = target.tenants(context).await?;
         tenants.retain(|account| account.public_key().is_some());
     }
-    // Before the tenants are added, whose keys stay in their namespaces.
+    // Collect the keys before the tenants are added, because their keys must stay in their namespaces.
     let keys = match settings.job.passphrase_secret_ref {
         Some(_) => Some(keys::collect(context, &target, is_cluster).await?),
         None => None,
@@ -107,7 +107,7 @@ async fn advance(
     Err(stage.start(&plan, files).await)
 }
 
-/// Why a Backup with these settings could not start now.
+/// Checks whether a Backup with these settings could start now.
 pub async fn check(
     context: &Context,
     owner: &impl kube::Resource,
@@ -131,7 +131,7 @@ async fn find_target(
             format!("the Cluster is waiting for Restore {restore}"),
         ));
     }
-    // The others have never reached the brokers, and hold nothing.
+    // Accounts without a key have never reached the brokers, and hold no data.
     target
         .accounts
         .retain(|account| account.public_key().is_some());

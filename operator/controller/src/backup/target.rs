@@ -1,7 +1,7 @@
-//! The accounts that a Backup or Restore is about, and how its Job reaches them.
+//! The accounts that a Backup or Restore covers, and how its Job reaches them.
 //!
-//! Accounts of other namespaces count only for a Cluster of the resource's own namespace, whose owner has their data
-//! anyway. Their seeds never leave the operator.
+//! Accounts of other namespaces are included only for a Cluster in the resource's own namespace, whose owner has access to their
+//! data anyway. Their seeds never leave the operator.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub struct Target {
     pub namespace: String,
     pub cluster: ClusterView,
     pub accounts: Vec<Account>,
-    /// Of the Cluster or the Account.
+    /// The UID of the Cluster or the Account.
     pub uid: String,
 }
 
@@ -55,7 +55,7 @@ pub fn not_found(what: String) -> Halt {
     )
 }
 
-/// Unless the operator sets the account's limits, the spec does not tell.
+/// Whether an account may have JetStream. The spec is conclusive only if the operator manages the account's limits.
 fn may_have_jetstream(account: &Account) -> bool {
     let spec = &account.spec;
     spec.jetstream_limits.is_some()
@@ -72,7 +72,7 @@ impl Target {
         let local = clusters(context, namespace)
             .list(&ListParams::default())
             .await?;
-        // Otherwise an Account is on the oldest Cluster of its namespace.
+        // An Account that names no Cluster is on the oldest one of its namespace.
         let oldest = local
             .iter()
             .min_by_key(|cluster| cluster.creation_timestamp());
@@ -144,7 +144,7 @@ impl Target {
         Ok(tenants)
     }
 
-    /// What backups call an account.
+    /// The name of an account in backups. It includes the namespace, unless that is the target's.
     pub fn name_of(&self, account: &Account) -> String {
         match account.namespace().filter(|it| *it != self.namespace) {
             Some(namespace) => format!("{namespace}/{}", account.name_any()),
@@ -152,7 +152,7 @@ impl Target {
         }
     }
 
-    /// Removes and returns the accounts whose seed is unusable, so that they do not hold up the others.
+    /// Removes and returns the accounts whose seed is unusable, so that they do not block the others.
     pub async fn set_aside_keyless(
         &mut self,
         context: &Context,

@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::approval;
 use super::plan::{self, Plan, Report, Work};
 
-/// A multiple of 3, so that the lines join to one Base64 text.
+/// A multiple of 3, so that the lines can be concatenated into one Base64 string.
 const KEYS_LINE_BYTES: usize = 3072;
 
 pub async fn run() -> Result<()> {
@@ -89,7 +89,7 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
         }
         Work::FetchKeys(spec) => {
             let manifest = choose(repository, &spec, report).await?.manifest;
-            // No Cluster is to start from a backup whose messages turn out to be corrupt.
+            // Verify first, so that no Cluster starts from a backup whose messages are corrupt.
             backups::verify(repository, &manifest).await?;
             let bundle = keys::open(
                 &repository.keys(&manifest).await?,
@@ -112,7 +112,7 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
             let options = restore_options(&spec, is_backup_named, run_id);
             let disabled = plan.without_jetstream.iter();
             refused.extend(disabled.map(|name| Missing::account(name, "JetStream is not enabled")));
-            // Only those that the backup has streams for matter.
+            // A refused account matters only if the backup has streams for it.
             let mut restore = match Restore::prepare(repository, &chosen, &accounts, &options).await
             {
                 Err(error) if !refused.is_empty() => {
@@ -159,7 +159,7 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
     Ok(())
 }
 
-/// An incomplete or unproved backup is an error, so that the Job tries again.
+/// Takes a backup. An incomplete or unverified one is an error, so that the Job retries.
 async fn back_up(
     repository: &Repository,
     accounts: &[Account],
@@ -314,7 +314,7 @@ fn restore_options(spec: &RestoreSpec, is_backup_named: bool, run_id: String) ->
     }
 }
 
-/// Hands a stream or consumer to the resource of the same name in this installation.
+/// Rewrites the ownership mark of a stream or consumer to the resource of the same name in this installation.
 fn move_owner(metadata: &mut Value, former: &str, namespace: &str, installation: &str) {
     let moved = metadata[reconcile::OWNER_KEY].as_str().and_then(|mark| {
         let (kind, rest) = mark.split_once('@')?.0.split_once('/')?;

@@ -1,4 +1,4 @@
-//! Names the Accounts of the streams in a Cluster's status. Brokers know only their keys.
+//! Adds Account names to the streams in a Cluster's status. Brokers know accounts only by their keys.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use kube::core::DeserializeGuard;
 use crate::context::Context;
 use crate::explain::chain;
 
-/// Accounts are listed only for a key that the previous status did not name. A failure leaves the names out.
+/// Fills in the names. Accounts are listed only if the previous status lacks the name of a key.
+/// If that fails, the names are omitted.
 pub async fn fill(context: &Context, cluster: &Cluster, status: &mut ClusterStatus) {
     let mut before = cluster.status.clone().unwrap_or_default();
     let named = accounts(&mut before).filter_map(|(key, name)| Some((key.clone(), name.take()?)));

@@ -1,4 +1,4 @@
-//! Does what was decided: requests to the Kubernetes API and to the brokers.
+//! Executes the planned actions, as requests to the Kubernetes API and to the brokers.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ use crate::context::{Context, MANAGER};
 use crate::names;
 
 const TOO_MANY_REQUESTS: u16 = 429;
-/// How often a StatefulSet whose pods are rejected tries again.
+/// The interval at which a StatefulSet whose pods are rejected is made to retry.
 const RETRY_REJECTED_S: i64 = 30;
 const MOVE: &str = "$JS.API.ACCOUNT.STREAM.MOVE";
 const EVACUATE: &str = "$JS.API.SERVER.EVACUATE";
@@ -43,7 +43,7 @@ pub struct Actions<'a> {
     cluster: &'a Cluster,
     valid: &'a ValidCluster,
     roots: &'a Roots,
-    /// Connects when something is asked first.
+    /// The brokers. The connection is opened with the first request.
     brokers: Result<Servers, RequestError>,
 }
 
@@ -74,8 +74,8 @@ impl<'a> Actions<'a> {
         }
     }
 
-    /// Has the pod of a server stopped; its StatefulSet makes a new one. Whether it is: not while others are away, by a
-    /// node's drain for example.
+    /// Evicts a server's pod, which its StatefulSet then recreates. Returns false if the disruption budget
+    /// refuses, as during a drain.
     pub async fn restart(&self, server: &Server) -> Result<bool, Error> {
         match evict(&self.pods(), server).await {
             Ok(Eviction::Accepted) => {}
@@ -89,7 +89,7 @@ impl<'a> Actions<'a> {
         Ok(true)
     }
 
-    /// Tells people what was repaired. Events of one reason are counted and keep their first text, so that it is one.
+    /// Emits one Event for all repairs, because Events with the same reason are aggregated and keep their first message.
     pub async fn report_repairs(&self, repaired: &[String]) {
         if !repaired.is_empty() {
             self.event(EventType::Normal, Reason::Repaired, &repaired.join("; "))
@@ -111,7 +111,7 @@ impl<'a> Actions<'a> {
             .await
     }
 
-    /// Has a StatefulSet try again to create its pods. By itself it waits for up to 16 minutes.
+    /// Makes a StatefulSet retry creating its pods. Its own backoff lasts up to 16 minutes.
     pub async fn retry_pods(&self, pool: &str, now: Timestamp) -> Result<(), Error> {
         let name = names::stateful_set(&self.valid.name, pool);
         let round = (now.as_second() / RETRY_REJECTED_S).to_string();
@@ -126,7 +126,7 @@ impl<'a> Actions<'a> {
         self.request(&subject, &json!({ "server": one.from })).await
     }
 
-    /// Fences the lost stores. The Event is the record of what the recovery did.
+    /// Fences the lost stores, and records the effect of the recovery in an Event.
     pub async fn recover_streams(&self, offer: &StreamRecoveryStatus) {
         let body = json!({ "peer_ids": offer.lost_stores });
         let (reason, note) = match self.request(FENCE, &body).await {
@@ -145,7 +145,7 @@ impl<'a> Actions<'a> {
         self.event(EventType::Warning, reason, &note).await;
     }
 
-    /// Has the kubelet update a pod's files.
+    /// Annotates a pod, which makes the kubelet refresh its mounted files.
     pub async fn update_files(
         &self,
         server: &Server,
@@ -159,7 +159,7 @@ impl<'a> Actions<'a> {
         self.annotate(&server.name, &request).await
     }
 
-    /// Remembers of servers that they have caught up since they started.
+    /// Records on their pods that servers have caught up since they started.
     pub async fn note_caught_up(&self, servers: &[(String, String)]) -> Result<(), Error> {
         for (server, started) in servers {
             let noted = json!({ names::CAUGHT_UP_ANNOTATION: started });
@@ -173,7 +173,7 @@ impl<'a> Actions<'a> {
         outcome.map_err(|source| failed("annotating pod", server, source))
     }
 
-    /// Asks a server to read its configuration; whether that may still help.
+    /// Requests a configuration reload. Returns false if the server refuses it and needs a restart.
     pub async fn reload(&self, server: &Server, id: &str, hash: &str) -> Result<bool, Error> {
         let subject = format!("$SYS.REQ.SERVER.{id}.RELOAD");
         match self.request(&subject, &Value::Null).await {
@@ -196,7 +196,7 @@ impl<'a> Actions<'a> {
         }
     }
 
-    /// Moves a change of size on by one step. A refusal becomes part of the plan.
+    /// Advances scaling by one step. If the brokers refuse an evacuation, that is recorded in the plan.
     pub async fn resize(&self, plan: &mut Plan) -> Result<(), Error> {
         for server in &plan.keep {
             let body = json!({ "peer": server, "cancel": true });
@@ -226,7 +226,7 @@ impl<'a> Actions<'a> {
         Ok(())
     }
 
-    /// Deletes claims that nobody needs any more.
+    /// Deletes PVCs that are no longer needed.
     pub async fn delete_claims(&self, names: &[String]) -> Result<(), Error> {
         for name in names {
             match self.claims().delete(name, &DeleteParams::default()).await {
@@ -237,7 +237,8 @@ impl<'a> Actions<'a> {
         Ok(())
     }
 
-    /// Deletes what has the wrong StorageClass. A claim that changed since it was read may be bound now, and stays.
+    /// Deletes a StatefulSet or PVC with the wrong StorageClass. A PVC that changed since it was read may be
+    /// bound now, so it is kept.
     pub async fn delete_obsolete(&self, obsolete: &Obsolete<'_>) -> Result<(), Error> {
         let (name, outcome) = match obsolete {
             Obsolete::StatefulSet(name) => {
@@ -262,13 +263,13 @@ impl<'a> Actions<'a> {
         }
     }
 
-    /// Merges annotations into those of a claim.
+    /// Merges annotations into those of a PVC.
     pub async fn annotate_claim(&self, name: &str, annotations: &Value) -> Result<(), Error> {
         let outcome = annotate(&self.claims(), name, annotations).await;
         outcome.map_err(|source| failed("annotating PVC", name, source))
     }
 
-    /// Says whom claims belong to.
+    /// Sets the owner references of PVCs.
     pub async fn own_claims(&self, owners: &[(String, Vec<OwnerReference>)]) -> Result<(), Error> {
         for (name, owners) in owners {
             let patch = json!({ "metadata": { "ownerReferences": owners } });
@@ -291,7 +292,7 @@ impl<'a> Actions<'a> {
         Ok(())
     }
 
-    /// Has claims ask for more. Why they do not get it.
+    /// Raises the storage requests of PVCs. Returns the reason if they cannot be expanded.
     pub async fn grow_claims(&self, grow: &[Growth]) -> Result<Option<String>, Error> {
         let classes: BTreeSet<&String> = grow.iter().filter_map(|one| one.class.as_ref()).collect();
         for class in classes {
@@ -328,7 +329,8 @@ impl<'a> Actions<'a> {
         Ok(reason)
     }
 
-    /// Whether volumes of a class can grow. Where that can not be read, the API server says it when they should.
+    /// Whether a StorageClass allows expansion. An unreadable class counts as allowing it, since the API
+    /// server checks the patch anyway.
     async fn allows_expansion(&self, class: &str) -> bool {
         let classes: Api<StorageClass> = Api::all(self.context.client.clone());
         match classes.get_opt(class).await {
@@ -385,17 +387,17 @@ where
     }
 }
 
-/// What the API server said to the eviction of a pod.
+/// The API server's response to the eviction of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Eviction {
     Accepted,
-    /// There is no such pod any more.
+    /// The pod no longer exists.
     Gone,
-    /// The cluster's disruption budget does not allow it at present.
+    /// The cluster's disruption budget does not allow the eviction now.
     NotNow,
 }
 
-/// Stops a pod as its disruption budget allows, and never another pod of that name.
+/// Evicts a pod, subject to its disruption budget. A UID precondition protects a replacement pod of the same name.
 async fn evict(pods: &Api<Pod>, server: &Server) -> kube::Result<Eviction> {
     let eviction = policy::Eviction {
         metadata: ObjectMeta {
@@ -424,7 +426,7 @@ async fn evict(pods: &Api<Pod>, server: &Server) -> kube::Result<Eviction> {
     }
 }
 
-/// The brokers behind the clients' Service.
+/// The brokers behind the client Service.
 fn brokers(context: &Context, valid: &ValidCluster) -> Result<Servers, RequestError> {
     let servers = Servers::new(vec![valid.client_url()], context.environment.clone());
     let verifies = valid.spec.listeners.client.tls.as_ref();
@@ -451,7 +453,7 @@ mod tests {
 
     use super::*;
 
-    /// What comes of an eviction that the API server answers so; and what it was asked.
+    /// Evicts a pod from an API server that responds with this status. Returns the result and the request body.
     async fn evicted(code: u16, reason: &str) -> (Eviction, Value) {
         let response =
             json!({ "kind": "Status", "apiVersion": "v1", "reason": reason, "code": code });

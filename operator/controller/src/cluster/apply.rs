@@ -1,7 +1,6 @@
-//! Makes the Kubernetes API hold what was built.
+//! Applies the built objects to the Kubernetes API.
 //!
-//! Server-side apply under one name. What is there already, and was applied as it is now, is not
-//! written again.
+//! It uses server-side apply with one field manager. An object that is already in its desired state is not written again.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Secret, Service, ServiceAccount};
@@ -20,7 +19,7 @@ use crate::context::MANAGER;
 use crate::difference::{APPLIED_ANNOTATION, hash, needs_update};
 use crate::names;
 
-/// What the API server answered about objects that others act on.
+/// The applied objects that later steps need, as the API server returned them.
 pub struct Applied {
     pub stateful_sets: Vec<StatefulSet>,
     pub client_service: Service,
@@ -28,7 +27,7 @@ pub struct Applied {
     pub mqtt_service: Option<Service>,
     pub leafnode_service: Option<Service>,
     pub gateway_service: Option<Service>,
-    /// What somebody had changed or deleted, in sentences.
+    /// A message for each object that was restored after a change or deletion outside the operator.
     pub repaired: Vec<String>,
 }
 
@@ -48,8 +47,8 @@ pub enum Error {
     Taken { kind: String, name: String },
 }
 
-/// Asks cert-manager for certificates, and takes back what nothing needs any more. This comes before everything
-/// else: there is nothing to build of a cluster whose certificates are not there yet.
+/// Applies the cert-manager Certificates, and deletes those that are no longer needed.
+/// This comes first, because a cluster cannot be built until its certificates exist.
 pub async fn issue(
     client: &Client,
     cluster: &ValidCluster,
@@ -68,16 +67,15 @@ pub async fn issue(
     Ok(())
 }
 
-/// Applies all objects. StatefulSets come last, so that pods never start without what they mount, and
-/// the configuration comes before them for the same reason. `is_settled` says whether all of them were there before, with
-/// what the resource says now.
+/// Applies all objects. StatefulSets come last, so that pods never start without the configuration and Secrets that they mount.
+/// `is_settled` means that all objects were already applied for the current spec.
 pub async fn apply(
     client: &Client,
     cluster: &ValidCluster,
     objects: Objects,
     is_settled: bool,
 ) -> Result<Applied, Error> {
-    // Without `..`: a kind that is not applied does not compile.
+    // The pattern has no `..`, so that a new field fails to compile until it is applied here.
     let Objects {
         service_account,
         config,
@@ -98,7 +96,7 @@ pub async fn apply(
     if let Some(account) = service_account {
         to.ensure::<ServiceAccount>(account).await?;
     }
-    // A CA is stored before anybody trusts it. Creating it is no repair: an upgraded Cluster has none yet.
+    // Store a CA before anything trusts it. Its creation is not reported as a repair, because an upgraded Cluster has none yet.
     for (ca, name) in [
         (route_ca, names::route_ca_secret(&cluster.name)),
         (client_ca, names::client_ca_secret(&cluster.name)),
@@ -108,7 +106,7 @@ pub async fn apply(
             None => to.remove::<Secret>(&name).await?,
         }
     }
-    // Before the configuration, whose hash tells servers that there are new ones.
+    // Apply the certificates before the configuration, whose hash signals to servers that they have changed.
     match certificates {
         Some(certificates) => drop(to.ensure(certificates).await?),
         None => {
@@ -170,7 +168,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Creates the object, or corrects what differs.
+    /// Creates the object, or corrects it if it differs.
     async fn ensure<K>(&mut self, mut desired: K) -> Result<K, Error>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -192,7 +190,7 @@ impl<'a> Target<'a> {
                 });
             }
             Some(found) if !needs_update(&desired, found) => return Ok(found.clone()),
-            // It says itself that this was applied.
+            // The annotation shows that this version was applied, so the object was changed afterwards.
             Some(found) if found.annotations().get(APPLIED_ANNOTATION) == Some(&hash) => {
                 Some("changed")
             }
@@ -201,8 +199,8 @@ impl<'a> Target<'a> {
         };
         let params = PatchParams::apply(MANAGER).force();
         let held = match api.patch(&name, &params, &Patch::Apply(&desired)).await {
-            // What somebody added to a list, such as a port, stays with server-side apply and may not go
-            // together with what is wanted. A merge replaces whole lists.
+            // Server-side apply keeps list items that others added, such as a port, and they may conflict with the desired ones.
+            // A merge patch replaces whole lists.
             Err(kube::Error::Api(status)) if status.is_invalid() && found.is_some() => {
                 let params = PatchParams {
                     field_manager: Some(MANAGER.to_owned()),
@@ -220,7 +218,7 @@ impl<'a> Target<'a> {
         Ok(held)
     }
 
-    /// Holds an optional Service, or removes it.
+    /// Applies an optional Service, or deletes it if it is not desired.
     async fn service(
         &mut self,
         desired: Option<Service>,
@@ -235,7 +233,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Removes an object that must not exist, if it is the cluster's.
+    /// Deletes an object that must not exist, if the Cluster owns it.
     async fn remove<K>(&self, name: &str) -> Result<(), Error>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,

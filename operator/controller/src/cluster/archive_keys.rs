@@ -1,13 +1,13 @@
-//! The credentials with which servers reach the storage of old messages.
+//! The credentials with which servers access the message archive.
 
 use k8s_openapi::api::core::v1::Secret;
 
-/// What a Secret holds for the archive; what it lacks is empty.
+/// The archive credentials from a Secret. A missing entry is empty.
 #[derive(Clone, Debug)]
 pub struct ArchiveKeys {
-    /// `accessKeyId`
+    /// The entry `accessKeyId`.
     pub id: String,
-    /// `secretAccessKey`
+    /// The entry `secretAccessKey`.
     pub secret: reconcile::Secret,
 }
 

@@ -17,7 +17,7 @@ use super::certificates::{TlsSecret, text};
 use super::x509;
 
 const LEAF_LIFETIME: Duration = Duration::from_hours(365 * 24);
-/// Replaced after two thirds of this, so no leaf outlives it.
+/// A CA is replaced after two thirds of this lifetime, so no leaf certificate outlives it.
 const CA_LIFETIME: Duration = Duration::from_hours(5 * 365 * 24);
 /// Certificates are backdated for nodes whose clock is behind.
 const CLOCK_SKEW: Duration = Duration::from_hours(24);
@@ -25,9 +25,9 @@ const CLOCK_SKEW: Duration = Duration::from_hours(24);
 const KEY_ENTRY: &str = "ca.key";
 const REQUEST_ENTRY: &str = "rotation-request";
 
-/// What a CA is for.
+/// The parameters of a managed CA and its leaf certificate.
 pub struct Purpose<'a> {
-    /// Part of the CA's subject, so it must not change.
+    /// The CA's role. It is part of the CA's subject, so it must not change.
     pub role: &'static str,
     pub cluster: &'a str,
     /// The Secret that holds the CA.
@@ -39,15 +39,15 @@ pub struct Purpose<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authority {
     key: reconcile::Secret,
-    /// The rotation request that it was created for; empty if none.
+    /// The rotation request that the CA was created for, or empty.
     request: String,
-    /// The brokers' certificate, with that of the CA.
+    /// The brokers' certificate and key, and the CA's certificate.
     pub leaf: TlsSecret,
 }
 
 impl Authority {
-    /// The stored CA and leaf. Each is replaced if it is missing, corrupt or due; the CA also on a new `request`, and the
-    /// leaf if its hosts have changed.
+    /// Loads the stored CA and leaf, and replaces each if it is missing, corrupt or due for renewal.
+    /// The CA is also replaced on a new `request`, and the leaf if its hosts have changed.
     pub fn renew(
         stored: Option<&Secret>,
         purpose: &Purpose<'_>,
@@ -84,7 +84,7 @@ impl Authority {
     }
 
     fn is_current(&self, purpose: &Purpose<'_>, now: Timestamp) -> bool {
-        // As they are read back: an IPv6 address has several spellings.
+        // Normalize IP addresses to the form in which they are read back, because an IPv6 address has several spellings.
         let hosts = purpose.hosts.iter().map(|host| {
             let address = host.parse::<IpAddr>();
             address.map_or_else(|_| host.clone(), |address| address.to_string())
@@ -114,7 +114,7 @@ impl Authority {
         Ok(())
     }
 
-    /// The entries of its Secret.
+    /// The entries of the CA's Secret.
     pub fn data(&self) -> BTreeMap<String, ByteString> {
         let entries = [
             ("ca.crt", self.leaf.authority.as_str()),
@@ -130,7 +130,7 @@ impl Authority {
     }
 }
 
-/// The subject is derived from the key, so a stored key is enough to issue with.
+/// The CA's parameters. The subject is derived from the key, so the stored key alone suffices to issue certificates.
 fn ca_params(purpose: &Purpose<'_>, key: &KeyPair, now: Timestamp) -> CertificateParams {
     let hash = x509::sha256(key.public_key_raw());
     let name = format!("Weir {} CA {hash:.16}", purpose.role);

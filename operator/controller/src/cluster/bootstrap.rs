@@ -63,16 +63,16 @@ pub async fn await_keys(
     })
 }
 
-/// How far the Restore is that a Cluster is bootstrapped from.
+/// The progress of the Restore that a Cluster is bootstrapped from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
-    /// It is still to end, does not exist, or is another Cluster's.
+    /// The Restore has not finished, does not exist, or belongs to another Cluster.
     Awaited,
     Completed,
     Failed,
 }
 
-/// A Restore that has ended does nothing more, so a Cluster that was created again must look for itself.
+/// Reads the Restore's progress. A finished Restore is no longer reconciled, so a recreated Cluster must check it itself.
 async fn progress_for(cluster: &Cluster, name: &str, context: &Context) -> kube::Result<Progress> {
     let namespace = cluster.namespace().unwrap_or_default();
     let restores: Api<DeserializeGuard<Restore>> =

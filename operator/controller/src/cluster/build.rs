@@ -27,10 +27,10 @@ pub use config::sample as sample_config;
 pub use issued::{certificates as issued, hosts};
 pub use stateful_set::check_extensions;
 
-/// Everything that a cluster consists of. What is `None` must not exist.
+/// All objects of a cluster. An object that is `None` must not exist.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Objects {
-    /// `None` if it is the user's, and then left alone.
+    /// `None` if the user manages the ServiceAccount, which is then left unchanged.
     pub service_account: Option<ServiceAccount>,
     pub config: Secret,
     pub certificates: Option<Secret>,
@@ -47,18 +47,17 @@ pub struct Objects {
     pub stateful_sets: Vec<StatefulSet>,
 }
 
-/// Servers that each pool has for now, by the pool's name. While a cluster grows or shrinks these
-/// are not those that the resource says.
+/// The current number of servers in each pool, by pool name. During scaling it differs from the spec.
 pub type Sizes = BTreeMap<String, u16>;
 
-/// What is built, and the hash of each server's configuration.
+/// The built objects, and the hash of each server's configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Built {
     pub objects: Objects,
     pub config_hashes: BTreeMap<String, String>,
 }
 
-/// Builds a cluster. A cluster that hibernates has its configuration and no pods.
+/// Builds a cluster's objects. A hibernated cluster keeps its configuration but has no pods.
 pub fn build(cluster: &ValidCluster, sizes: &Sizes, route_tls: &RouteTls) -> Built {
     let rollout = route_tls.rollout.as_ref();
     let config = config::render(cluster, sizes, rollout);
@@ -100,7 +99,7 @@ pub fn build(cluster: &ValidCluster, sizes: &Sizes, route_tls: &RouteTls) -> Bui
     }
 }
 
-/// Servers of a pool for now.
+/// The current number of servers in a pool.
 fn size(sizes: &Sizes, pool: &ValidPool) -> u16 {
     sizes.get(&pool.name).copied().unwrap_or(pool.replicas)
 }

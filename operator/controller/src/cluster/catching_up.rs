@@ -1,10 +1,11 @@
-//! Servers that miss something since they started: meanwhile nobody may stop another one, a node's drain for example. Pure.
+//! Tracks servers that have not caught up since they started. Until they have, no other server may be evicted, as by a drain.
+//! Pure.
 //!
-//! Under load every server misses something at almost any moment. So it counts whether it ever missed nothing since its
-//! start, which is noted on its pod.
+//! Under load every server lags slightly at almost any moment. A server therefore counts as caught up once it has been current at
+//! any time since its start, which is recorded on its pod.
 //!
-//! There is no time after which others may be stopped all the same: with a node its volume may be gone, and with that
-//! the last complete replica. So a person is told when it takes long, and decides.
+//! There is no timeout after which evictions are allowed anyway: losing a node may lose its volume, and with it the last complete
+//! replica. If catching up takes long, the user is notified and decides.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +16,12 @@ use kube::ResourceExt;
 use super::observe::Observed;
 use crate::names;
 
-/// How far servers have got since they started.
+/// The servers' progress in catching up since they started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CatchingUp {
-    /// Those that miss something, with their start.
+    /// The servers that still lag, with their start times.
     pub still: Vec<(String, Timestamp)>,
-    /// Those that have caught up, with their start, of which that is to be noted.
+    /// The servers that have just caught up, with the start times to record on their pods.
     pub done: Vec<(String, String)>,
 }
 
@@ -93,7 +94,7 @@ mod tests {
             let done = observe(noted, true);
             assert!(!done.is_any());
             let (_, started) = &done.done[0];
-            // Under load it misses something again and again.
+            // Under load the server lags again from time to time.
             assert_eq!(
                 observe(Some(started.as_str()), false),
                 CatchingUp::default()

@@ -1,8 +1,8 @@
-//! Certificates that servers show.
+//! The certificates that servers present.
 //!
-//! People keep them in Secrets of their own, or have cert-manager or `client_ca` make them. Servers mount copies, in one
-//! Secret of the operator's: what servers could not use is never copied, so they keep the last certificates that were
-//! in order, also when they are restarted. The route certificate reaches them through `route_tls` instead.
+//! Users provide them in their own Secrets, or have cert-manager or `client_ca` issue them. Servers mount copies from one Secret
+//! that the operator owns. An unusable certificate is never copied, so servers keep the last valid one, even across restarts. The
+//! route certificate reaches them through `route_tls` instead.
 
 use std::collections::BTreeMap;
 
@@ -26,9 +26,9 @@ use super::validate::Invalid;
 use super::x509;
 use crate::names;
 
-/// As the chart's alert has it.
+/// The longest warning period before a certificate expires. It matches the chart's alert.
 const NOTICE_MAX: SignedDuration = SignedDuration::from_hours(14 * 24);
-/// Who renews by machine does so when a third of the life is left.
+/// The warning period is the lifetime divided by this number. Automatic renewal happens earlier, when a third is left.
 const NOTICE_PART: i64 = 6;
 
 /// A listener that may be encrypted.
@@ -42,58 +42,57 @@ pub enum Listener {
     Gateway,
 }
 
-/// What a Secret of certificates holds; what it lacks is empty.
+/// The contents of a TLS Secret. A missing entry is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSecret {
-    /// The Secret that people named.
+    /// The name of the source Secret.
     pub name: String,
-    /// `tls.crt`: the certificate and those between it and the authority, in PEM.
+    /// `tls.crt`: the certificate and its intermediates, in PEM.
     pub certificate: String,
-    /// `tls.key`
+    /// `tls.key`: the private key.
     pub key: reconcile::Secret,
-    /// `ca.crt`
+    /// `ca.crt`: the CA certificates.
     pub authority: String,
-    /// What servers showed before, and show until they have read this.
+    /// The previous certificate, which servers present until they have loaded this one.
     pub former: String,
 }
 
-/// What each encrypted listener uses.
+/// The certificate of each TLS listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Certificates {
     used: BTreeMap<Listener, TlsSecret>,
-    /// Why a listener keeps the certificate that it has.
+    /// Why a listener keeps its current certificate instead of the desired one.
     pub problem: Option<Invalid>,
-    /// Why cert-manager has none for a listener that has none yet. Until then there can be no servers.
+    /// Why cert-manager has not issued a listener's first certificate. Servers cannot start until it has.
     pub awaited: Option<Invalid>,
     /// The managed CA, if a listener uses it.
     pub client_ca: Option<Authority>,
-    /// When listeners that still show a certificate of an earlier CA switch to that one.
+    /// When each listener that still presents a certificate of an earlier CA switches to the managed CA's.
     pub ca_switch_times: BTreeMap<Listener, Timestamp>,
 }
 
-/// What a listener asks for.
+/// The certificate that a listener's spec requests.
 struct DesiredCertificate {
     secret: String,
-    /// Whether cert-manager makes it.
+    /// Whether cert-manager issues the certificate.
     is_issued: bool,
     verifies: bool,
 }
 
-/// What was found of certificates.
+/// The observed sources of certificates.
 #[derive(Clone, Copy)]
 pub struct Sources<'a> {
-    /// Secrets that hold them, by name.
+    /// The TLS Secrets, by name.
     pub secrets: &'a BTreeMap<String, TlsSecret>,
     pub issuance: &'a Issuance,
-    /// What servers have.
+    /// The certificates that servers currently mount.
     pub kept: &'a BTreeMap<Listener, TlsSecret>,
 }
 
-/// Decides which certificates servers use: those that are meant if they are in order, and those that servers have
-/// otherwise.
+/// Chooses each listener's certificate: the desired one if it is usable, and otherwise the one that servers already have.
 ///
 /// # Errors
-/// A Secret that people named can not be used, and servers have no certificate yet.
+/// If a user-provided Secret is unusable and servers have no certificate yet.
 pub fn choose(
     cluster: &str,
     spec: &ClusterSpec,
@@ -110,7 +109,7 @@ pub fn choose(
             false => None,
         };
         let (secret, problem) = match usable(sources.secrets, &desired, field) {
-            // One that is being made anew is good until then.
+            // A certificate that is being reissued stays usable in the meantime.
             Ok(secret) => (secret, of_issuer),
             Err(problem) => {
                 let problem = of_issuer.unwrap_or(problem);
@@ -135,7 +134,7 @@ pub fn choose(
     Ok(chosen)
 }
 
-/// What servers show that have one and get the next.
+/// The certificate that servers presented before `next`, given the one that they currently mount.
 fn former(kept: Option<&TlsSecret>, next: &TlsSecret) -> String {
     match kept {
         Some(kept) if kept.certificate == next.certificate => kept.former.clone(),
@@ -203,7 +202,7 @@ impl Listener {
         Listener::Gateway,
     ];
 
-    /// The field of the Cluster.
+    /// The path of the listener's TLS settings in the Cluster spec.
     fn field(self) -> &'static str {
         match self {
             Listener::Client => "listeners.client.tls",
@@ -215,7 +214,7 @@ impl Listener {
         }
     }
 
-    /// What it is called in the Cluster; begins the entries of the Secret that servers mount.
+    /// The listener's name in the Cluster. It prefixes the listener's entries in the Secret that servers mount.
     pub fn name(self) -> &'static str {
         match self {
             Listener::Client => "client",
@@ -227,7 +226,7 @@ impl Listener {
         }
     }
 
-    /// The directory of its files in a pod. The route certificate is in the configuration Secret instead.
+    /// The directory of the listener's certificate files in a pod. The route certificate is in the configuration Secret instead.
     pub fn directory(self) -> Option<&'static str> {
         match self {
             Listener::Client => Some(names::CLIENT_TLS_PATH),
@@ -239,17 +238,17 @@ impl Listener {
         }
     }
 
-    /// Whether the spec has a `tls` block for it.
+    /// Whether the spec has a `tls` block for the listener.
     pub fn has_tls(self, spec: &ClusterSpec) -> bool {
         self.is_managed(spec) || self.desired("", spec).is_some()
     }
 
-    /// Whether its certificate comes from the managed client CA.
+    /// Whether the listener's certificate comes from the managed client CA.
     pub fn is_managed(self, spec: &ClusterSpec) -> bool {
         self.of_clients(spec).is_some_and(|tls| tls.managed)
     }
 
-    /// `None` unless its certificate comes from a Secret or an issuer.
+    /// The listener's desired certificate. `None` unless it comes from a Secret or an issuer.
     fn desired(self, cluster: &str, spec: &ClusterSpec) -> Option<DesiredCertificate> {
         let verifies = match self.of_clients(spec) {
             Some(tls) if tls.managed => return None,
@@ -270,7 +269,7 @@ impl Listener {
         })
     }
 
-    /// Who signs its certificate, if the operator has it made.
+    /// The cert-manager issuer of the listener's certificate, if any.
     pub fn issuer(self, spec: &ClusterSpec) -> Option<&IssuerRef> {
         match self {
             Listener::Cluster => spec.listeners.cluster.tls.as_ref()?.issuer_ref.as_ref(),
@@ -292,7 +291,7 @@ impl Listener {
         }
     }
 
-    /// The entry of that Secret with the certificate before, which servers do not mount.
+    /// The entry of the certificates Secret that holds the previous certificate. Servers do not mount it.
     fn former_entry(self) -> String {
         format!("{}-former.crt", self.name())
     }
@@ -313,7 +312,7 @@ impl Certificates {
         self.used.get(&listener)
     }
 
-    /// Has a listener use a certificate in place of the one that servers have.
+    /// Sets a listener's certificate. `kept` is the one that servers currently mount.
     pub fn set(&mut self, listener: Listener, secret: TlsSecret, kept: Option<&TlsSecret>) {
         let former = former(kept, &secret);
         self.used.insert(listener, TlsSecret { former, ..secret });
@@ -336,7 +335,7 @@ impl Certificates {
         entries.collect()
     }
 
-    /// What the Secret that servers mount holds.
+    /// Reads the certificates from the Secret that servers mount.
     pub fn kept(mounted: &Secret) -> BTreeMap<Listener, TlsSecret> {
         let kept = Listener::ALL.into_iter().filter_map(|listener| {
             let [certificate, key, authority] = listener.entries().map(|(key, _)| key);
@@ -351,7 +350,7 @@ impl Certificates {
 }
 
 impl TlsSecret {
-    /// What a Secret of that name holds.
+    /// Reads the standard entries of a TLS Secret.
     pub fn of(name: &str, secret: &Secret) -> TlsSecret {
         TlsSecret::read(secret, name.to_owned(), ["tls.crt", "tls.key", "ca.crt"])
     }
@@ -367,8 +366,8 @@ impl TlsSecret {
         }
     }
 
-    /// How the operator connects to servers that show this. To those that ask for a certificate it shows the
-    /// same one. `None` if it is of an authority that everybody knows.
+    /// The TLS settings with which the operator connects to servers that present this certificate. If they verify clients, the
+    /// operator presents the same certificate. `None` if there is no `ca.crt`, so that the system's CAs apply.
     pub fn to_connect(&self, verifies: bool) -> Option<Tls> {
         (!self.authority.is_empty()).then(|| Tls {
             server_name: None,
@@ -378,8 +377,8 @@ impl TlsSecret {
         })
     }
 
-    /// How long before its end it should have been renewed. People need days; what lives for days only is renewed by
-    /// machines, within hours.
+    /// How long before its expiry the certificate should have been renewed.
+    /// Manual renewal takes days, whereas a certificate that is valid for only days is renewed automatically, within hours.
     pub fn notice(&self) -> SignedDuration {
         let life = CertificateDer::from_pem_slice(self.certificate.as_bytes());
         let life = life.ok().and_then(|certificate| {
@@ -391,13 +390,13 @@ impl TlsSecret {
         part.map_or(NOTICE_MAX, |part| part.min(NOTICE_MAX))
     }
 
-    /// Tells versions apart by their public parts.
+    /// Identifies this version by a hash of its public parts.
     pub fn revision(&self) -> String {
         let public = format!("{}{}", self.certificate, self.authority);
         format!("{:.16}", x509::sha256(public.as_bytes()))
     }
 
-    /// Tells versions apart.
+    /// Identifies this version by a hash that includes the private key.
     pub fn hash(&self) -> [u8; 32] {
         let mut hasher = Sha256::new();
         for text in [&self.certificate, self.key.expose(), &self.authority] {
@@ -407,8 +406,8 @@ impl TlsSecret {
         hasher.finalize().into()
     }
 
-    /// Whether a server could use it, as the server would find out; otherwise why not. Where certificates are
-    /// asked for, it is also shown as a client's: by other servers, and by the operator.
+    /// Checks the certificate as a server would when it loads it. With `verifies` it must also be valid as a client certificate,
+    /// because other servers and the operator present it as one.
     pub fn check(&self, verifies: bool) -> Result<(), String> {
         let chain: Result<Vec<_>, _> =
             CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect();
@@ -437,7 +436,7 @@ impl TlsSecret {
     }
 }
 
-/// Whether a broker could use this as `ca.crt`; otherwise why not.
+/// Checks that a broker could use this as `ca.crt`.
 pub fn check_authority(pem: &str) -> Result<(), String> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
@@ -459,7 +458,7 @@ pub fn text(secret: &Secret, key: &str) -> String {
     String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
 }
 
-/// Whether a client may show it: it says nothing of what it is for, or says this.
+/// Whether the certificate is valid for client authentication: it has no extended key usage, or one that allows it.
 fn is_for_clients(certificate: &CertificateDer<'_>) -> bool {
     let Ok((_, certificate)) = X509Certificate::from_der(certificate) else {
         return false;

@@ -1,5 +1,5 @@
-//! A pool's StorageClass and claim annotations. A StatefulSet's claim template is immutable, so changes to them take
-//! steps of their own. No I/O.
+//! A pool's StorageClass and PVC annotations. Changing them takes extra steps, because a StatefulSet's claim
+//! template is immutable. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -22,11 +22,11 @@ const RESERVED_PREFIXES: [&str; 4] = [
     "volume.beta.kubernetes.io/",
 ];
 
-/// What has to go before a pool can use another StorageClass.
+/// An object that must be deleted before a pool can use another StorageClass.
 #[derive(Debug, PartialEq)]
 pub enum Obsolete<'a> {
     StatefulSet(&'a str),
-    /// It was never bound, and so holds no data.
+    /// A PVC that was never bound, and so holds no data.
     Claim(&'a PersistentVolumeClaim),
 }
 
@@ -51,7 +51,7 @@ pub fn check(pools: &[ValidPool], found: &Found) -> Result<(), String> {
     Ok(())
 }
 
-/// The StatefulSet goes first, or it would create the old claims again. Requires [`check`].
+/// The next object to delete. The StatefulSet goes first, or it would recreate the old PVCs. [`check`] must have passed.
 pub fn obsolete<'a>(pools: &'a [ValidPool], found: &'a Found) -> Option<Obsolete<'a>> {
     pools
         .iter()
@@ -73,7 +73,7 @@ pub fn unbound_pools(pools: &[ValidPool], found: &Found) -> Vec<String> {
     unbound.map(|pool| pool.name.clone()).collect()
 }
 
-/// Those of an existing template, or else the wanted ones: some provisioners read them when a claim is created.
+/// The annotations of the existing claim template, or else the desired ones. Some provisioners read them when a PVC is created.
 pub fn template_annotations(
     found: &Found,
     stateful_set: &str,
@@ -85,7 +85,7 @@ pub fn template_annotations(
     }
 }
 
-/// For each claim whose annotations differ from the wanted ones, a merge patch of them.
+/// A merge patch for each PVC whose annotations differ from the desired ones.
 pub fn annotation_patches(pools: &[ValidPool], found: &Found) -> Vec<(String, Value)> {
     let mut patches = Vec::new();
     for pool in pools {
@@ -141,7 +141,7 @@ pub fn is_bound(claim: &PersistentVolumeClaim) -> bool {
         .is_some_and(|spec| spec.volume_name.is_some())
 }
 
-/// Not bound, and not prepared by the user to bind to existing data.
+/// Whether a PVC is unbound, and was not prepared by the user to bind to existing data.
 fn is_blank(claim: &PersistentVolumeClaim) -> bool {
     let spec = claim.spec.clone().unwrap_or_default();
     let has_source = spec.data_source.is_some() || spec.data_source_ref.is_some();

@@ -45,7 +45,7 @@ pub fn issue(
     let request = cluster.annotations().get(ROTATE_CLIENT_CA_ANNOTATION);
     let request = request.map(String::as_str);
     let mut ca = Authority::renew(found.client_ca.as_ref(), &purpose, request, now)?;
-    // The overlap counts from the leaf's issue, so a listener whose clients first learn of the CA needs a new one.
+    // The overlap counts from the leaf's issue time, so issue a new leaf when a listener's bundle first gets this CA.
     let lacks_ca = |kept: &TlsSecret| !kept.authority.contains(ca.leaf.authority.trim());
     if managed
         .iter()
@@ -78,8 +78,8 @@ pub fn issue(
     Ok(())
 }
 
-/// Until when brokers go on showing `kept`, if that is a valid certificate of another CA and the overlap is not over. The
-/// overlap ends early rather than let it come close to its expiry.
+/// The time until which brokers keep presenting `kept`, if it is a valid certificate of another CA and the overlap has not ended.
+/// The overlap is shortened if `kept` would otherwise come close to its expiry.
 fn switch_time(
     kept: &TlsSecret,
     ca: &Authority,
@@ -96,7 +96,7 @@ fn switch_time(
     end.ok().filter(|end| now < *end)
 }
 
-/// The current CA, after those of the `earlier` ones that a certificate in use needs.
+/// The CA bundle: those `earlier` CAs that a certificate in use still needs, followed by the current CA.
 fn bundle(earlier: &str, in_use: &[&String], current: &str, now: Timestamp) -> String {
     let earlier = earlier.split_inclusive(PEM_END).map(str::trim);
     let needed = earlier.filter(|ca| {

@@ -1,33 +1,33 @@
-//! Brings running servers to their configuration, without a restart where that is possible. Pure.
+//! Brings running servers to their desired configuration, without a restart where possible. Pure.
 //!
-//! A pod's files follow the Secret when the kubelet looks at the pod next; an annotation makes it look
-//! at once. Then the server is asked to reload, until it shows the new configuration's hash. If it says
-//! that it can not, or time runs out, only a restart helps.
+//! The kubelet refreshes a pod's files from the Secret at its next sync, and an annotation triggers that sync at once. The server
+//! then gets reload requests until it reports the new configuration's hash. If it refuses, or the deadline passes, it is
+//! restarted.
 //!
-//! Servers that clients use take turns: what harms the first one does not reach the others.
+//! Ready servers are updated one at a time, so that a harmful configuration does not spread beyond the first.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::fleet::{ConfigState, PodState, Server};
 use super::roll::order;
 
-/// How long files and reload may take. Kubelets look at their pods every minute or two by themselves.
+/// How long the file update and the reload may take. Kubelets also sync their pods every minute or two by themselves.
 const DEADLINE: SignedDuration = SignedDuration::from_secs(180);
 
-/// What one server needs.
+/// The next configuration step for one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sync {
     Nothing,
-    /// Have its files updated.
+    /// Make the kubelet refresh the pod's files.
     UpdateFiles,
-    /// Ask the server with this id to read them.
+    /// Request a reload from the server with this ID.
     Reload {
         id: String,
     },
     Restart,
 }
 
-/// What servers need now. `all_at_once` is for a change without which they cannot reconnect to each other.
+/// The steps that servers need now. `all_at_once` is for a change without which they cannot reconnect to each other.
 pub fn steps(servers: &[Server], all_at_once: bool, now: Timestamp) -> Vec<(&Server, Sync)> {
     let turn = turn(servers, now).map(|server| server.name.as_str());
     let steps = servers.iter().map(|server| (server, sync(server, now)));
@@ -35,7 +35,7 @@ pub fn steps(servers: &[Server], all_at_once: bool, now: Timestamp) -> Vec<(&Ser
         .filter(|(server, step)| match step {
             Sync::Nothing => false,
             Sync::Restart => true,
-            // Nobody uses a server that is not ready, and a new configuration may be what it needs.
+            // An unready server has no clients and may need the new configuration, so it does not wait for its turn.
             Sync::UpdateFiles | Sync::Reload { .. } => {
                 all_at_once || server.pod != PodState::Ready || turn == Some(server.name.as_str())
             }
@@ -43,7 +43,7 @@ pub fn steps(servers: &[Server], all_at_once: bool, now: Timestamp) -> Vec<(&Ser
         .collect()
 }
 
-/// The ready server whose turn it is. Nobody's while one that has the configuration is not well with it.
+/// The ready server to update next. `None` while a server that has the new configuration is unhealthy.
 fn turn(servers: &[Server], now: Timestamp) -> Option<&Server> {
     if servers.iter().any(is_unhealthy) {
         return None;
@@ -142,7 +142,7 @@ mod tests {
         assert_eq!(requested_at(&servers), ["shop-1"]);
         servers[1].config = ConfigState::Current;
         assert_eq!(requested_at(&servers), ["shop-2"]);
-        // The others keep what they have until it is seen that the first is well.
+        // The others keep their configuration until the first server is seen to be healthy.
         servers[1].pod = PodState::Starting;
         assert_eq!(requested_at(&servers), [""; 0]);
         servers[1].pod = PodState::Down;

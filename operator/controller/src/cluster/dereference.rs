@@ -1,4 +1,4 @@
-//! What a Cluster points to and what there is of it already: the only step that reads.
+//! Reads the objects that a Cluster refers to and those that it already owns. This is the only step that reads them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,38 +22,38 @@ use crate::names;
 use crate::pod::PodDefaults;
 use crate::secrets::{OPERATOR_KEY, SYSTEM_KEY, Secrets};
 
-/// What was found.
+/// The referenced and owned objects of a Cluster.
 pub struct Found {
     pub roots: Roots,
     pub bootstrap: Bootstrap,
-    /// Secrets with certificates, by name: those that people named, and those that cert-manager made.
+    /// The TLS Secrets by name, both user-provided and issued by cert-manager.
     pub tls: BTreeMap<String, TlsSecret>,
     pub issuance: Issuance,
-    /// The certificates that servers have.
+    /// The certificates that servers currently mount.
     pub kept_tls: BTreeMap<Listener, TlsSecret>,
     /// The Secrets with the configuration and the managed CAs, if the Cluster owns them.
     pub config: Option<Secret>,
     pub route_ca: Option<Secret>,
     pub client_ca: Option<Secret>,
-    /// What the Secret for encrypted storage holds, if one is named and there.
+    /// The storage encryption keys, if their Secret is named and exists.
     pub storage_keys: Option<StorageKeys>,
-    /// The same for the archive.
+    /// The archive credentials, if their Secret is named and exists.
     pub archive_keys: Option<ArchiveKeys>,
     pub links: References,
     pub pod_defaults: PodDefaults,
     pub logins: reconcile::logins::Logins,
     pub token_login: super::token_login::TokenLogin,
     pub stateful_sets: BTreeMap<String, StatefulSet>,
-    /// Servers that there were when the status was written last.
+    /// The servers that the previous status lists.
     pub members: Vec<String>,
     pub pods: BTreeMap<String, Pod>,
     pub claims: BTreeMap<String, PersistentVolumeClaim>,
-    /// The node that each server runs on, or ran on when it was seen last: a server that is being
-    /// replaced mostly comes back there, and so keeps its configuration.
+    /// The node that each server runs on, or last ran on. A replaced pod usually returns to that node, so its
+    /// configuration stays the same.
     pub nodes: BTreeMap<String, String>,
-    /// Labels of these nodes. Never missing if any tag comes from them.
+    /// The labels of the servers' nodes. Never missing if a server tag depends on them.
     pub node_labels: BTreeMap<String, BTreeMap<String, String>>,
-    /// Those of these nodes that are not ready, or deleted.
+    /// The servers' nodes that are not ready or were deleted.
     pub down_nodes: BTreeSet<String>,
 }
 
@@ -94,7 +94,7 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
     let store = Secrets::new(client.clone(), &namespace, &name);
     let is_new = stateful_sets.is_empty() && claims.is_empty();
     let roots = roots(cluster, is_new, &store, &context.environment).await?;
-    // Tokens of one time of issue are always the same, so that nothing changes without a reason.
+    // A fixed issue time makes the tokens deterministic, so that the configuration does not change needlessly.
     let created = cluster.metadata.creation_timestamp.as_ref();
     let issued_s = created.map_or(0, |time| time.0.as_second());
     let bootstrap = roots.bootstrap(issued_s)?;
@@ -133,7 +133,7 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
     })
 }
 
-/// Names of the Secrets that a cluster is made of: those that people named, and its own.
+/// The names of the Secrets that a Cluster depends on: those that its spec names, and its own.
 pub fn secrets(cluster: &Cluster) -> Vec<String> {
     let name = cluster.name_any();
     let jetstream = &cluster.spec.jetstream;
@@ -163,8 +163,8 @@ pub fn secrets(cluster: &Cluster) -> Vec<String> {
         .collect()
 }
 
-/// The keys that everything else is signed with. They are made for a cluster without servers and volumes, and never in
-/// place of those that these know: nobody could log in any more, and what is stored would be out of reach.
+/// Loads the root keys. They are generated only for a cluster without servers and volumes.
+/// Replacing keys that those trust would lock out every client and make the stored data unreachable.
 async fn roots(
     cluster: &Cluster,
     is_new: bool,
@@ -186,7 +186,7 @@ async fn roots(
         .ok_or_else(|| Error::KeysLost(store.place(&Entry::OperatorSeed)))
 }
 
-/// Gives a new Cluster the keys in a Secret. Afterwards that Secret may be deleted, but not contradict them.
+/// Copies the keys from a Secret to a new Cluster. Afterwards that Secret may be deleted, but must not hold different keys.
 async fn copy_roots(
     cluster: &Cluster,
     secret: &str,
@@ -226,7 +226,7 @@ async fn link_references(
         let account = match api.get_opt(&id.name).await {
             Ok(None) => continue,
             Ok(Some(account)) => account.0.map_err(|invalid| invalid.error),
-            // In a namespace that the operator does not watch.
+            // The Account is in a namespace that the operator does not watch.
             Err(kube::Error::Api(status)) if status.code == 403 => Err(status.message),
             Err(source) => {
                 let what = id.to_string();
@@ -278,7 +278,7 @@ fn nodes(cluster: &Cluster, pods: &[Pod]) -> BTreeMap<String, String> {
     before.chain(now).collect()
 }
 
-/// What was asked of cert-manager, if it is there.
+/// Lists the Cluster's Certificates, or determines why cert-manager is unavailable.
 async fn issuance(
     client: &Client,
     namespace: &str,
@@ -293,7 +293,7 @@ async fn issuance(
         _ => None,
     };
     let why = match refusal {
-        // Where nobody serves the kind there is no reason in the answer, only a code.
+        // If the kind is not installed, the response has only a code and no reason.
         Some((404, _)) => "it is not installed; install it".to_owned(),
         Some((403, message)) => {
             format!(
@@ -348,7 +348,7 @@ async fn owned_secret(
     Ok(found.filter(|found| names::is_owned(&found.metadata, &cluster.name_any(), &uid)))
 }
 
-/// The Secrets that hold certificates, and what servers mount at present.
+/// The source Secrets of certificates, and the certificates that servers currently mount.
 async fn certificates(
     cluster: &Cluster,
     client: &Client,
@@ -382,7 +382,7 @@ impl Found {
         placed.collect()
     }
 
-    /// StatefulSets of pools that the resource says nothing of, and whether they still have servers.
+    /// The StatefulSets of pools that are no longer in the spec, and whether each still has servers.
     pub fn leftover<'a>(&'a self, desired: &'a [&str]) -> impl Iterator<Item = (&'a str, bool)> {
         let others = self.stateful_sets.iter();
         let others = others.filter(|(name, _)| !desired.contains(&name.as_str()));
@@ -394,13 +394,13 @@ impl Found {
         })
     }
 
-    /// The template of claims of a StatefulSet that exists. It is immutable.
+    /// The claim template of an existing StatefulSet. It is immutable.
     pub fn claim_template(&self, stateful_set: &str) -> Option<&PersistentVolumeClaim> {
         let spec = self.stateful_sets.get(stateful_set)?.spec.as_ref()?;
         spec.volume_claim_templates.as_ref()?.first()
     }
 
-    /// The size in that template.
+    /// The storage size in a StatefulSet's claim template.
     pub fn template_size(&self, stateful_set: &str) -> Option<String> {
         let template = self.claim_template(stateful_set)?;
         let requests = template.spec.as_ref()?.resources.as_ref()?;
@@ -416,7 +416,7 @@ mod tests {
 
     use super::*;
 
-    /// Of an API server that always answers the same.
+    /// Calls `issuance` against an API server that always gives this response.
     async fn issuance_where(code: u16, response: String) -> Result<Issuance, Error> {
         let service = tower::service_fn(move |_: http::Request<Body>| {
             let body = Body::from(response.clone().into_bytes());

@@ -17,12 +17,12 @@ use super::validate::ValidCluster;
 use crate::explain::chain;
 use crate::names;
 
-/// Objects whose Events are read in one reconciliation. Conditions name only the first broker that is not ready.
+/// How many objects' Events are read in one reconciliation. Conditions name only the first broker that is not ready.
 const MAX_OBJECTS: usize = 3;
-/// A rejection that lasts this long needs a person.
+/// A rejection that lasts this long needs a user's action.
 const REJECTION_GRACE: SignedDuration = SignedDuration::from_secs(15);
 
-/// Adds what Events say to the troubles of brokers that do not run.
+/// Uses Events to refine the problems of brokers that are not running.
 pub async fn explain(
     client: &Client,
     cluster: &ValidCluster,
@@ -45,7 +45,7 @@ pub async fn explain(
     }
 }
 
-/// What a broker waits for.
+/// The object that a broker waits for.
 enum Subject {
     StatefulSet,
     Claim(String),
@@ -76,7 +76,7 @@ fn subject<'a>(
     }
 }
 
-/// Without them the condition is only less precise, so a failure is no error.
+/// Lists an object's Events. A failure is ignored, because it only makes the condition less precise.
 async fn events(api: &Api<Event>, uid: &str) -> Vec<Event> {
     let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
     match api.list(&params).await {
@@ -88,10 +88,10 @@ async fn events(api: &Api<Event>, uid: &str) -> Vec<Event> {
     }
 }
 
-/// Only the latest Event counts: an older warning may be over.
+/// Derives the problem from the latest Event only, because an older warning may be resolved.
 fn trouble(subject: Subject, events: &[Event], now: Timestamp) -> Option<Trouble> {
     let is_warning = |event: &&Event| event.type_.as_deref() == Some("Warning");
-    // This one is repeated for as long as a claim waits, also between the provisioner's failures.
+    // `ExternalProvisioning` is repeated for as long as a PVC is pending, and would hide the provisioner's failures.
     let relevant = events
         .iter()
         .filter(|event| event.reason.as_deref() != Some("ExternalProvisioning"));
@@ -100,7 +100,7 @@ fn trouble(subject: Subject, events: &[Event], now: Timestamp) -> Option<Trouble
     let message = latest.message.as_deref();
     match (subject, latest.reason.as_deref()?) {
         (Subject::StatefulSet, "FailedCreate") => {
-            // What precedes this names the pod and the StatefulSet again.
+            // Drop the message's prefix, which only repeats the names of the pod and the StatefulSet.
             let cause =
                 message.map(|text| text.split_once(" error: ").map_or(text, |parts| parts.1));
             let since = latest.first_timestamp.as_ref();

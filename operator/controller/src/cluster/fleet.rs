@@ -1,4 +1,4 @@
-//! Every server of a cluster, from all that is known about it. Pure.
+//! Combines pods, StatefulSets and broker reports into the state of each server. Pure.
 
 use std::collections::BTreeMap;
 
@@ -16,25 +16,25 @@ use crate::names;
 
 const REVISION_LABEL: &str = "controller-revision-hash";
 
-/// One server.
+/// The state of one server.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Server {
     pub name: String,
     pub pool: String,
     pub node: Option<String>,
     pub pod: PodState,
-    /// What keeps it from running.
+    /// The problem that keeps the server from running.
     pub trouble: Option<Trouble>,
-    /// The pod's uid, so that never another one of that name is deleted.
+    /// The pod's UID, so that a replacement pod of the same name is never evicted by mistake.
     pub uid: Option<String>,
-    /// Its pod is not what the StatefulSet says now, or its restart was requested.
+    /// The pod does not match the StatefulSet's current revision, or its restart was requested.
     pub outdated: bool,
     pub config: ConfigState,
-    /// It was asked to read the configuration that it should have.
+    /// The pod was annotated to load the desired configuration.
     pub was_offered: bool,
     pub stop_safety: Option<StopSafety>,
     pub leads_meta: bool,
-    /// Its id in the system account.
+    /// The server's ID in the system account.
     pub id: Option<String>,
 }
 
@@ -43,30 +43,30 @@ pub enum PodState {
     #[default]
     Missing,
     Stopping,
-    /// The broker does not run: it is not placed, its image is not there, or it ends again and again.
+    /// The broker is not running: its pod is unscheduled, its image is missing, or it is crash-looping.
     Down,
-    /// It runs and is not ready.
+    /// The broker is running but not ready.
     Starting,
     Ready,
 }
 
-/// Whether a server runs with the configuration that it should have.
+/// Whether a server runs with its desired configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ConfigState {
-    /// It did not say.
+    /// The server did not report its configuration.
     #[default]
     Unknown,
     Current,
     Stale {
-        /// Since when it is asked to read this configuration.
+        /// When the update to the desired configuration was requested.
         requested_at: Option<Timestamp>,
     },
-    /// Stale, and only a restart brings it there.
+    /// The server refused to reload, so it needs a restart.
     Refused,
 }
 
 impl Server {
-    /// What a sentence that says that it is not ready ends with.
+    /// The cause to append to a message that the server is not ready, or an empty string.
     pub fn because(&self) -> String {
         let trouble = self.trouble.as_ref();
         trouble.map_or_else(String::new, |trouble| format!(": {trouble}"))
@@ -168,7 +168,7 @@ fn is_outdated(pod: &Pod, set: &StatefulSet) -> bool {
     is_seen(set) && revision.is_some() && desired.is_some() && revision != desired
 }
 
-/// Whether the controller of StatefulSets has seen the latest change: until then the revision is that of before.
+/// Whether the StatefulSet controller has observed the latest generation. Until then the status has the previous revision.
 pub fn is_seen(set: &StatefulSet) -> bool {
     let seen = set
         .status
@@ -182,7 +182,7 @@ fn has_refused(pod: &Pod, hash: &str) -> bool {
     refused.is_some_and(|refused| refused == hash)
 }
 
-/// Since when the pod is asked to read the configuration with this hash.
+/// When the pod was annotated to load the configuration with this hash.
 fn requested_at(pod: &Pod, hash: &str) -> Option<Timestamp> {
     let annotations = pod.annotations();
     if annotations
@@ -202,7 +202,7 @@ mod tests {
 
     use super::*;
 
-    /// What is said of a broker with this pod, whose last node is `n1`.
+    /// The problem that is reported for a broker with this pod, whose last node is `n1`.
     fn problem(pod: &Value, is_node_down: bool) -> String {
         let mut found = build::tests::found();
         let pod = serde_json::from_value(pod.clone()).unwrap();

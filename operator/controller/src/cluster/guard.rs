@@ -1,5 +1,5 @@
-//! Protection from deletion: a finalizer that stays as long as the resource asks for it, and a label on volumes and keys, by
-//! which the chart's policy has the API server refuse their deletion, too. Without it they would go with their namespace.
+//! Deletion protection. A finalizer holds the Cluster for as long as `deletionProtection` is set. A label on its volumes and keys
+//! makes the chart's admission policy refuse their deletion too; otherwise they would be deleted with their namespace.
 
 pub mod keys;
 
@@ -16,17 +16,17 @@ use crate::names;
 
 pub const FINALIZER: &str = "weir.dev/deletion-protection";
 
-/// With it Kubernetes deletes what belongs to an object before the object, whatever else holds that.
+/// With this finalizer Kubernetes deletes an object's dependents first, regardless of its other finalizers.
 const DEPENDENTS_FIRST: &str = "foregroundDeletion";
 
-/// Sets or takes back the finalizer, and tells people why a deletion waits. Whether the cluster is still to be looked
-/// after: one that is protected is, although somebody has deleted it.
+/// Adds or removes the finalizer, and emits an Event if a deletion is blocked.
+/// Returns whether to keep reconciling the Cluster, which is the case for a protected one even after it was deleted.
 pub async fn guard(cluster: &Cluster, context: &Context) -> kube::Result<bool> {
     let stays = match cluster.metadata.deletion_timestamp {
         Some(_) => is_held(cluster) && cluster.spec.deletion_protection,
         None => true,
     };
-    // A deletion is a new generation.
+    // A deletion increments the generation, so the Event is emitted once.
     let status = cluster.status.as_ref();
     let is_seen = status.and_then(|status| status.observed_generation) == cluster.meta().generation;
     if stays && cluster.metadata.deletion_timestamp.is_some() && !is_seen {
@@ -38,7 +38,7 @@ pub async fn guard(cluster: &Cluster, context: &Context) -> kube::Result<bool> {
             .await;
     }
     let is_protected = cluster.spec.deletion_protection;
-    // Before nobody is left who could take the labels back.
+    // Update the labels before the finalizer is removed, because nothing could remove them afterwards.
     if stays && is_protected || is_held(cluster) && !is_protected {
         label(cluster, context, is_protected).await?;
     }
@@ -47,7 +47,7 @@ pub async fn guard(cluster: &Cluster, context: &Context) -> kube::Result<bool> {
     };
     let namespace = cluster.namespace().unwrap_or_default();
     let api: Api<Cluster> = Api::namespaced(context.client.clone(), &namespace);
-    // With the version, so that a finalizer that somebody else sets meanwhile is not lost.
+    // The resource version ensures that a concurrently added finalizer is not lost.
     let patch = serde_json::json!({ "metadata": {
         "finalizers": finalizers,
         "resourceVersion": cluster.resource_version(),
@@ -65,7 +65,7 @@ pub async fn guard(cluster: &Cluster, context: &Context) -> kube::Result<bool> {
     }
 }
 
-/// Says of volumes and keys whether they are protected.
+/// Adds or removes the protection labels on volumes and keys.
 async fn label(cluster: &Cluster, context: &Context, is_protected: bool) -> kube::Result<()> {
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let is_other = match is_protected {
@@ -90,7 +90,7 @@ async fn label(cluster: &Cluster, context: &Context, is_protected: bool) -> kube
     Ok(())
 }
 
-/// What to tell people if an error shows that the namespace of a protected Cluster is being deleted.
+/// The message to report if an error shows that the namespace of a protected Cluster is being deleted.
 pub fn explain_termination(cluster: &Cluster, error: &str) -> Option<&'static str> {
     let is_held =
         cluster.spec.deletion_protection && error.contains("because it is being terminated");
@@ -131,7 +131,7 @@ fn is_held(cluster: &Cluster) -> bool {
     cluster.finalizers().iter().any(|name| name == FINALIZER)
 }
 
-/// The finalizers that a cluster should have; `None` if it has them.
+/// The desired finalizers of a Cluster, or `None` if it already has them.
 fn finalizers(cluster: &Cluster) -> Option<Vec<String>> {
     let is_deleted = cluster.metadata.deletion_timestamp.is_some();
     let is_desired = cluster.spec.deletion_protection;
@@ -142,7 +142,7 @@ fn finalizers(cluster: &Cluster) -> Option<Vec<String>> {
         _ => true,
     };
     let mut desired: Vec<String> = found.iter().filter(|name| keeps(name)).cloned().collect();
-    // None can be added any more when it is deleted.
+    // Finalizers cannot be added to an object that is being deleted.
     if is_desired && !is_deleted && !is_held(cluster) {
         desired.push(FINALIZER.to_owned());
     }
@@ -174,7 +174,7 @@ mod tests {
         let deleted = [DEPENDENTS_FIRST, FINALIZER];
         assert_eq!(after(true, true, &deleted), all(&[FINALIZER]));
         assert_eq!(after(false, true, &deleted), all(&[DEPENDENTS_FIRST]));
-        // It was not held in time.
+        // The Cluster was deleted before it got the finalizer.
         assert_eq!(after(true, true, &[DEPENDENTS_FIRST]), None);
     }
 }

@@ -1,7 +1,7 @@
-//! Certificates that cert-manager makes and renews, for listeners that name an issuer.
+//! Certificates that cert-manager issues and renews, for listeners that name an issuer.
 //!
-//! The operator asks for a Certificate, an object of cert-manager's. What comes of it is a Secret of the same
-//! name, which is used like one that people named.
+//! The operator creates a cert-manager Certificate. That produces a Secret of the same name, which is used
+//! like a user-provided one.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::validate::Invalid;
 
-/// As much of cert-manager's object as matters here.
+/// The subset of cert-manager's Certificate that the operator uses.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "cert-manager.io",
@@ -63,17 +63,17 @@ pub struct CertificateCondition {
     pub message: String,
 }
 
-/// What there is of cert-manager.
+/// The availability of cert-manager, and the cluster's Certificates.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Issuance {
     /// The cluster's Certificates, by name.
     Served(BTreeMap<String, Certificate>),
-    /// Nothing can be asked for: why not.
+    /// cert-manager is unavailable, for this reason.
     Missing(String),
 }
 
 impl Issuance {
-    /// Why the Certificate of that name is not in order, if it is not.
+    /// Why the Certificate of this name is not ready. `None` if it is.
     pub fn problem(&self, name: &str, field: &'static str) -> Option<Invalid> {
         let certificates = match self {
             Issuance::Served(certificates) => certificates,
@@ -98,7 +98,7 @@ impl Issuance {
         })
     }
 
-    /// Certificates that nothing asks for any more.
+    /// The Certificates that are no longer desired.
     pub fn leftover(&self, desired: &[Certificate]) -> Vec<String> {
         let Issuance::Served(found) = self else {
             return Vec::new();

@@ -1,7 +1,7 @@
-//! What leafnode remotes and gateways refer to: Accounts and Secrets. Pure.
+//! Resolves the Accounts and Secrets that leafnode remotes and gateways refer to. Pure.
 //!
-//! A remote whose references are unusable never blocks the rest of the Cluster: its Account gets a key only once the
-//! brokers run. Its files are in the configuration Secret, so adding one does not change the pods.
+//! A remote with unusable references never blocks the rest of the Cluster, because its Account gets a key only once the brokers
+//! run. A remote's files are in the configuration Secret, so adding one does not change the pods.
 
 pub mod state;
 #[cfg(test)]
@@ -37,7 +37,7 @@ const GATEWAY_USER: &str = "weir";
 #[derive(Default)]
 pub struct References {
     pub secrets: BTreeMap<String, Secret>,
-    /// By the remote's name: its Account, or why that cannot be read.
+    /// Each remote's Account, or why that cannot be read, by the remote's name.
     pub accounts: BTreeMap<String, Result<Account, String>>,
 }
 
@@ -45,18 +45,18 @@ pub struct References {
 #[derive(Clone, Debug)]
 pub struct Remote {
     pub spec: LeafnodeRemote,
-    /// `None` if brokers are not given this remote.
+    /// `None` if the remote is left out of the brokers' configuration.
     pub resolved: Option<Resolved>,
     pub problem: Option<Problem>,
 }
 
-/// What brokers need to connect.
+/// The account and files with which brokers connect to a remote.
 #[derive(Clone, Debug)]
 pub struct Resolved {
     /// Public key of the local account.
     pub account: String,
     entries: Entries,
-    /// Begins the file names. It changes with their content, which makes brokers reconnect at a reload.
+    /// The prefix of the file names. It changes with their content, which makes brokers reconnect on a reload.
     prefix: String,
 }
 
@@ -87,8 +87,10 @@ pub fn secrets(spec: &ClusterSpec) -> Vec<String> {
     of_remotes.chain(of_gateway).cloned().collect()
 }
 
+/// The gateway login, or `None` if the Cluster has no gateway.
+///
 /// # Errors
-/// The named Secret is missing or incomplete.
+/// If the named Secret is missing or incomplete.
 pub fn gateway_login(spec: &ClusterSpec, found: &Found) -> Result<Option<Login>, Invalid> {
     let field = "gateway.credentialsSecretName";
     let Some(gateway) = &spec.gateway else {
@@ -114,7 +116,8 @@ pub fn gateway_login(spec: &ClusterSpec, found: &Found) -> Result<Option<Login>,
     }
 }
 
-/// Fails with the name of a missing entry. The line ending that `kubectl create secret --from-file` keeps is dropped.
+/// Reads a username and a password, or fails with the name of a missing entry.
+/// It drops the line ending that `kubectl create secret --from-file` keeps.
 fn login(secret: &Secret) -> Result<Login, &'static str> {
     let entry = |key| match text(secret, key).trim_end_matches(['\r', '\n']) {
         "" => Err(key),
@@ -158,7 +161,7 @@ fn resolve(
         );
         return Err(Problem::new(Reason::DuplicateRemote, message));
     }
-    // Files are never kept for other addresses or Secrets: credentials go only where they were meant to.
+    // The hash ties the files to these addresses and Secrets, so that kept credentials are never sent to another address.
     let origin = hash(&(&spec.urls, &spec.credentials_secret_name, &spec.tls));
     let stem = format!("{}{}.{origin}.", names::REMOTE_FILES, spec.name);
     let used = earlier.iter().flat_map(|other| &other.resolved);
@@ -227,7 +230,7 @@ fn account_key(
     key.ok_or_else(|| Problem::new(Reason::AccountNotReady, format!("{id} has no key yet")))
 }
 
-/// What the remote's Secrets hold, if brokers could use it.
+/// Reads and validates the entries of a remote's Secrets.
 fn entries(
     spec: &LeafnodeRemote,
     found: &References,
@@ -329,13 +332,13 @@ impl Resolved {
         self.entries.get(name).map(reconcile::Secret::expose)
     }
 
-    /// Where brokers find an entry, if there is one.
+    /// The path of an entry in the brokers' pods, if the entry exists.
     pub fn path(&self, name: &str) -> Option<String> {
         let path = format!("{}/{}{name}", names::CONFIG_PATH, self.prefix);
         self.entries.contains_key(name).then_some(path)
     }
 
-    /// Its part of the configuration Secret.
+    /// The remote's entries for the configuration Secret.
     pub fn files(&self) -> impl Iterator<Item = (String, ByteString)> {
         self.entries.iter().map(|(name, value)| {
             let content = ByteString(value.expose().as_bytes().to_vec());

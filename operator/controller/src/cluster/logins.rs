@@ -1,5 +1,5 @@
-//! Reads what a Cluster's `logins` point to. An entry that cannot be used is left out and reported, so that no tenant can hold
-//! up the Cluster.
+//! Reads the Users and Secrets that a Cluster's `logins` refer to.
+//! An unusable entry is omitted and reported, so that no tenant can block the Cluster.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,13 @@ use super::validate::ValidCluster;
 use crate::conditions::ConditionState;
 
 const CREDS_KEY: &str = "user.creds";
-/// Problems that the condition spells out.
+/// How many problems the condition lists.
 const NAMED_MAX: usize = 8;
 
+/// Reads and resolves the Cluster's logins.
+///
 /// # Errors
-/// If the API server fails. Leaving entries out then would disconnect their clients.
+/// If the API server fails. Omitting entries in that case would disconnect their clients.
 pub async fn read(cluster: &Cluster, client: &Client) -> kube::Result<Logins> {
     let (namespace, logins) = (
         cluster.namespace().unwrap_or_default(),
@@ -40,7 +42,7 @@ pub async fn read(cluster: &Cluster, client: &Client) -> kube::Result<Logins> {
     }))
 }
 
-/// The names of the Secrets beside the Cluster that hold passwords and tokens.
+/// The names of the Secrets in the Cluster's namespace that hold passwords and tokens.
 pub fn secrets(cluster: &Cluster) -> impl Iterator<Item = String> {
     let named = cluster.spec.logins.iter().filter_map(Login::secret);
     named.map(|reference| reference.name.clone())
@@ -49,7 +51,7 @@ pub fn secrets(cluster: &Cluster) -> impl Iterator<Item = String> {
 async fn creds(client: &Client, id: &ResourceId, cluster: &str) -> kube::Result<Stored> {
     let api: Api<DeserializeGuard<User>> = Api::namespaced(client.clone(), &id.namespace);
     let user = visible(api.get_opt(&id.name).await)?.and_then(|user| user.0.ok());
-    // One answer for all of these, since the User may be in a namespace that the Cluster's owner cannot see.
+    // All these cases get the same message, because the User may be in a namespace that the Cluster's owner cannot see.
     let is_here = |user: &User| {
         user.status
             .as_ref()
@@ -79,7 +81,7 @@ async fn entry(client: &Client, namespace: &str, reference: &SecretKeyRef) -> ku
     Ok(text.map(reconcile::Secret::new).ok_or_else(missing))
 }
 
-/// What is in a namespace that the operator does not watch counts as missing.
+/// Treats an object in a namespace that the operator does not watch as missing.
 fn visible<K>(found: kube::Result<Option<K>>) -> kube::Result<Option<K>> {
     match found {
         Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),

@@ -1,10 +1,10 @@
-//! When servers may be restarted. Pure.
+//! Maintenance windows, during which servers may be restarted. Pure.
 
 use api::cluster::{MaintenanceWindow, Weekday};
 use k8s_openapi::jiff::Timestamp;
 
 const DAY_S: i64 = 24 * 3600;
-/// Days from a Monday to 1970-01-01.
+/// The weekday of 1970-01-01, counted from Monday.
 const EPOCH_WEEKDAY: i64 = 3;
 const WEEK: [Weekday; 7] = [
     Weekday::Monday,
@@ -16,19 +16,19 @@ const WEEK: [Weekday; 7] = [
     Weekday::Sunday,
 ];
 
-/// A window that is in order.
+/// A validated maintenance window.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// Days of a week, from Monday.
+    /// The weekdays on which the window opens, starting with Monday.
     days: [bool; 7],
-    /// Seconds of the day.
+    /// The start, in seconds after midnight.
     start_s: i64,
-    /// At most a day.
+    /// The duration, at most a day.
     duration_s: i64,
 }
 
 impl Window {
-    /// `None` if it has no such time of day, or lasts longer than a day or not at all.
+    /// `None` if the start is not a valid time of day, or the duration is zero or longer than a day.
     pub fn new(spec: &MaintenanceWindow) -> Option<Window> {
         let (hours, minutes) = spec.start.split_once(':')?;
         let (hours, minutes): (i64, i64) = (hours.parse().ok()?, minutes.parse().ok()?);
@@ -44,7 +44,7 @@ impl Window {
 
     fn is_open(&self, now_s: i64) -> bool {
         let today = now_s.div_euclid(DAY_S);
-        // One that began yesterday can still be open.
+        // A window that opened yesterday can still be open.
         [today, today - 1].iter().any(|day| {
             let begun_s = now_s - (day * DAY_S + self.start_s);
             let weekday = (day + EPOCH_WEEKDAY).rem_euclid(7);
@@ -57,7 +57,7 @@ impl Window {
     }
 }
 
-/// Whether one of the windows is open; without windows it is always time.
+/// Whether any window is open. Without windows, restarts are always allowed.
 pub fn is_open(windows: &[Window], now: Timestamp) -> bool {
     windows.is_empty() || windows.iter().any(|window| window.is_open(now.as_second()))
 }

@@ -9,18 +9,18 @@ use kube::{Api, Client};
 use super::dereference::Error;
 use crate::names;
 
-/// By the node's name.
+/// The state of nodes, by node name.
 #[derive(Debug, Default)]
 pub struct Nodes {
     pub labels: BTreeMap<String, BTreeMap<String, String>>,
-    /// Those that are not ready, or deleted.
+    /// The nodes that are not ready or were deleted.
     pub down: BTreeSet<String>,
 }
 
 /// Reads the nodes with these names.
 ///
 /// # Errors
-/// If they cannot be read and `serverTags` needs their labels. Nothing else waits for nodes.
+/// If they cannot be read and `serverTags` needs their labels. Otherwise a failure is ignored.
 pub async fn read(
     cluster: &Cluster,
     client: &Client,
@@ -59,7 +59,7 @@ fn is_ready(node: &Node) -> bool {
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-/// A node does not move, so the zone in the status stays true while the node cannot be read.
+/// A node's zone from the previous status. Nodes do not move, so it stays valid while the node cannot be read.
 fn last_known(cluster: &Cluster, node: &str) -> Option<BTreeMap<String, String>> {
     let mut members = cluster.status.iter().flat_map(|status| &status.members);
     let member = members.find(|member| member.node.as_deref() == Some(node))?;

@@ -1,4 +1,4 @@
-//! What the brokers say about themselves and each other.
+//! Reads the brokers' monitoring pages, on which they report about themselves and each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,34 +15,34 @@ use super::recovery::{LISTED_STREAMS_MAX, Reports};
 use super::token_login::IssuerReport;
 use crate::names;
 
-/// What was heard.
+/// The observed state of the brokers.
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
-    /// By the server's name; servers that did not answer are missing.
+    /// Each server's report, by name. Servers that did not respond are missing.
     pub servers: BTreeMap<String, ServerReport>,
-    /// What relies on each server, also on those that did not answer.
+    /// Whether each server is safe to stop, including those that did not respond.
     pub stop_safety: BTreeMap<String, StopSafety>,
-    /// Servers that have a pod, and that the others say are none of theirs.
+    /// Servers that have a pod but are not members, according to the brokers.
     pub non_members: BTreeSet<String>,
     pub meta_leader: Option<String>,
-    /// Servers that the cluster counts on and that are away.
+    /// Members of the meta group that are offline.
     pub offline: Vec<String>,
-    /// Each server's own view of the quorum. Brokers of the first release have none.
+    /// Each server's own view of the quorum. Brokers of the first release report none.
     pub quorum: Reports,
 }
 
-/// What one server says about itself.
+/// One server's report about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServerReport {
-    /// Its id in the system account.
+    /// The server's ID in the system account.
     pub id: String,
-    /// The configuration that it has read.
+    /// The hash of the configuration that it has loaded.
     pub config: Option<String>,
     /// The revision of the route certificates that it has loaded.
     pub route_tls: Option<String>,
-    /// When the certificates end that its listeners show.
+    /// The expiry times of the certificates that its listeners present.
     pub certificate_ends: BTreeMap<Listener, Timestamp>,
-    /// Bytes of messages in its files.
+    /// The size of the messages in its file store.
     pub stored_bytes: Option<u64>,
     pub leafnode_remotes: Vec<RemoteReport>,
     pub gateways: Vec<RemoteReport>,
@@ -53,9 +53,9 @@ pub struct ServerReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct RemoteReport {
-    /// Of a gateway.
+    /// The gateway's name. Empty for a leafnode remote.
     pub name: String,
-    /// Of a leafnode remote.
+    /// The leafnode remote's local account. Empty for a gateway.
     pub account: String,
     pub urls: Vec<String>,
     pub connected: bool,
@@ -69,16 +69,16 @@ struct Links {
     remotes: Vec<RemoteReport>,
 }
 
-/// What relies on a server: the page `safez`.
+/// The page `safez`, which reports whether a server is safe to stop.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct StopSafety {
-    /// Every replicated stream and the meta group go on without it.
+    /// Every replicated stream and the meta group keep their quorum without the server.
     pub safe: bool,
-    /// It has everything that the leaders of its groups have.
+    /// The server has caught up with the leaders of all its groups.
     pub current: bool,
     pub evacuating: bool,
-    /// Its disk has no room.
+    /// The server's disk is full.
     pub full: bool,
     pub replicas: u64,
     pub leaders: u64,
@@ -115,7 +115,7 @@ struct Varz {
     token_issuers: Vec<IssuerReport>,
 }
 
-/// What a listener shows, if it encrypts.
+/// A listener's certificate, if it uses TLS.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Certificate {
@@ -158,7 +158,7 @@ const PORT: u16 = names::MONITOR_PORT as u16;
 const UNAVAILABLE: u16 = 503;
 const NOT_FOUND: u16 = 404;
 
-/// Asks all servers that have an address.
+/// Queries all servers whose pod has an address.
 pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observed {
     let addresses: BTreeMap<&String, IpAddr> = pods
         .iter()
@@ -205,7 +205,7 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
         let address = addresses.get(server).copied();
         address.filter(|_| observed.servers.contains_key(server))
     };
-    // The leader knows first who is a member; who was removed may never hear of it.
+    // Query the leader first: it learns of membership changes first, and a removed server may never learn of its removal.
     let leader = observed.meta_leader.as_ref().and_then(address_of);
     let requests = pods.keys().map(|server| {
         let first = leader.into_iter().chain(address_of(server));
@@ -253,13 +253,13 @@ impl Varz {
     }
 }
 
-/// The cluster has no such server.
+/// The server is not a member of the cluster.
 struct NotMember;
 
-/// Asks the first of them, and the next if that one does not answer.
+/// Queries the first address, and the second if that fails.
 async fn stop_safety(server: &str, requests: &[IpAddr]) -> Option<Result<StopSafety, NotMember>> {
     let path = format!("/safez?server={server}");
-    // One that knows the server but cannot tell is no reason to ask all others.
+    // Try at most two brokers, so that one that knows the server but has no result does not cause requests to all the others.
     for address in requests.iter().take(2) {
         match pages::read(*address, PORT, &path, UNAVAILABLE).await {
             Ok(stop_safety) => return Some(Ok(stop_safety)),
@@ -271,7 +271,8 @@ async fn stop_safety(server: &str, requests: &[IpAddr]) -> Option<Result<StopSaf
 }
 
 impl Observed {
-    /// Forgets a leader that hears no majority: it still calls itself the leader on other pages.
+    /// Reads the quorum reports, and discards a leader that has lost its majority but still calls itself the
+    /// leader on other pages.
     async fn check_quorum(&mut self, addresses: &BTreeMap<&String, IpAddr>) {
         let path = &format!("/quorumz?streams={LISTED_STREAMS_MAX}");
         let responding = addresses
@@ -291,8 +292,8 @@ impl Observed {
         }
     }
 
-    /// Asks for the meta group's leader, and for all its servers, which only the leader knows. Whether
-    /// they are known now.
+    /// Reads the meta group's leader and members from one broker. Returns whether it listed the members,
+    /// which only the leader does.
     async fn read_meta_group(&mut self, address: IpAddr) -> bool {
         let page: Result<Jsz, _> = pages::read(address, PORT, "/jsz", 200).await;
         let Some(meta) = page.ok().and_then(|page| page.meta_cluster) else {

@@ -1,8 +1,8 @@
-//! Options that people add to the servers' configuration in its own words: `configOverrides`; and whether servers would
-//! start with all that a Cluster says. Pure.
+//! Applies `configOverrides`, the raw options that users add to the servers' configuration, and checks that servers would start
+//! with the complete configuration. Pure.
 //!
-//! Each is put into the block where it belongs, and the result is read as a broker would. What the operator decides
-//! is compared with what it was without them: so it does not matter by which of its names an option is called.
+//! Each option is inserted into its block, and the result is parsed as a broker would parse it. The options that the operator
+//! manages are compared with and without the overrides, so it does not matter which alias of an option an override uses.
 
 use std::io;
 use std::path::Path;
@@ -19,10 +19,10 @@ use super::validate::{Invalid, ValidCluster};
 use super::{build, route_tls};
 use crate::names;
 
-/// Where the configuration seems to be while it is checked.
+/// The file name under which the configuration is parsed for the check.
 const FILE: &str = "weir.conf";
 
-/// Options that are not yet written.
+/// The overrides that have not been written yet.
 pub struct Overrides(Map<String, Value>);
 
 impl Overrides {
@@ -30,8 +30,8 @@ impl Overrides {
         Overrides(spec.config_overrides.clone())
     }
 
-    /// What is to be added to a block that the operator writes, as statements. What is left belongs into the block
-    /// around it.
+    /// Removes the overrides for a block that the operator writes, and returns them as statements.
+    /// The remaining overrides belong to the enclosing block.
     pub fn take(&mut self, block: &[&str]) -> Vec<String> {
         let mut options = &mut self.0;
         for name in block {
@@ -60,7 +60,7 @@ impl Overrides {
     }
 }
 
-/// Options that are not for people to set here: their usual name, what to do instead, and their value.
+/// An option that cannot be overridden: its usual name, the alternative to suggest, and a function that extracts its value.
 type Decided = (&'static str, &'static str, fn(&Options) -> String);
 
 const DECIDED: &[Decided] = &[
@@ -113,7 +113,7 @@ const DECIDED: &[Decided] = &[
         "operator, resolver, accounts and authorization",
         "use Account and User resources instead; remove them",
         |options| {
-            // Only how long logging in may take is nobody else's.
+            // Only the authorization timeout may be overridden.
             let authorization = Authorization {
                 timeout: None,
                 has_block: false,
@@ -304,7 +304,7 @@ const DECIDED: &[Decided] = &[
     ),
 ];
 
-/// What of encryption has fields.
+/// The TLS options that have their own fields in the Cluster spec.
 fn certificates(tls: Option<&Tls>) -> String {
     let shown = tls.map(|tls| {
         let files = (&tls.cert_file, &tls.key_file, &tls.ca_file);
@@ -314,10 +314,10 @@ fn certificates(tls: Option<&Tls>) -> String {
     format!("{shown:?}")
 }
 
-/// The same cluster, if brokers could run with what it says, and the operator with such brokers.
+/// Returns the cluster if brokers could start with its configuration and the operator could still manage them.
 ///
 /// # Errors
-/// What is wrong, and what to do.
+/// If the configuration is invalid or overrides a managed option.
 pub fn checked(cluster: ValidCluster) -> Result<ValidCluster, Invalid> {
     let mut plain = cluster.clone();
     plain.spec.config_overrides.clear();
@@ -342,10 +342,10 @@ pub fn checked(cluster: ValidCluster) -> Result<ValidCluster, Invalid> {
     }
 }
 
-/// Reads a configuration as a server would whose certificates are in place.
+/// Parses a configuration as a server would, assuming that its certificate files exist.
 ///
 /// # Errors
-/// What the server would not understand.
+/// If the server would reject the configuration.
 pub fn read(text: &str) -> Result<Options, Problems> {
     let source = Source {
         read_file: &|path: &Path| match path {
@@ -375,7 +375,7 @@ fn is_certificate(path: &Path) -> bool {
             .any(|file| path == Path::new(names::CONFIG_PATH).join(file))
 }
 
-/// Without places in a file that people have not written.
+/// Joins the reasons without their positions, which refer to a generated file that users have not seen.
 fn reasons(problems: &Problems) -> String {
     let reasons: Vec<&str> = problems
         .0

@@ -1,8 +1,8 @@
 //! Evens out the number of stream replicas per broker, on request. Brokers balance leadership by themselves.
 //!
-//! A move names only the broker to leave; the meta leader picks the eligible one that spreads the stream best, and of
-//! these the one with the fewest replicas. So a replica is moved only if that spreads it better, or as well onto a broker
-//! with at least two fewer, which makes every move an improvement.
+//! A move names only the source broker. The meta leader picks the eligible target that spreads the stream best, and among equals
+//! the one with the fewest replicas. A replica is therefore moved only if that improves the stream's spread, or keeps it and the
+//! target has at least two fewer replicas. Every move is thus an improvement.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use super::validate::ValidCluster;
 use super::{observe, pages};
 use crate::names;
 
-/// Moves that may be refused in one reconciliation before the rebalance ends.
+/// How many moves may be refused in one reconciliation before the rebalance ends.
 const MAX_REFUSALS: usize = 16;
 const MOVE_IN_PROGRESS: u64 = 10124;
 const STREAMS_PAGE: &str = "/jsz?streams=true&config=true&limit=65536";
@@ -72,12 +72,12 @@ struct Group {
     desired: Option<Value>,
 }
 
-/// Where replicas are.
+/// The placement of all stream replicas.
 #[derive(Default)]
 struct Layout {
     /// The tags of each broker.
     brokers: BTreeMap<String, Vec<String>>,
-    /// By account and name.
+    /// The streams, by account and name.
     streams: BTreeMap<(String, String), Stream>,
     unique_tag: Option<String>,
 }
@@ -91,7 +91,7 @@ struct Stream {
     is_moving: bool,
 }
 
-/// One replica that is to leave a broker.
+/// The move of one replica off a broker.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Move<'a> {
     pub account: &'a str,
@@ -136,7 +136,7 @@ async fn step(actions: &Actions<'_>, layout: &Layout, progress: &mut RebalanceSt
         return format!("waiting for the replicas of stream {name} to move");
     }
     let loads = layout.loads();
-    // A broker that lacks space is passed over, so that replicas could otherwise move in circles.
+    // Bound the number of moves. The leader skips brokers that lack space, so replicas could otherwise move in circles.
     let moves_left = loads
         .values()
         .sum::<usize>()
@@ -217,7 +217,7 @@ impl Layout {
         loads
     }
 
-    /// All moves that help: those off the fullest broker first, and of these the smallest stream.
+    /// All moves that improve the balance, ordered by the fullest source broker and then by the smallest stream.
     fn moves(&self) -> Vec<Move<'_>> {
         let loads = self.loads();
         let mut moves = Vec::new();
@@ -243,7 +243,7 @@ impl Layout {
         moves.into_iter().map(|(_, one)| one).collect()
     }
 
-    /// The overlap of a stream once its replica on `from` is on `to`.
+    /// The overlap that a stream would have after its replica moved from `from` to `to`.
     fn overlap(&self, stream: &Stream, from: &str, to: &str) -> Overlap {
         let holders = stream.holders.iter().map(String::as_str);
         let after = holders.filter(|holder| *holder != from).chain([to]);
@@ -251,7 +251,7 @@ impl Layout {
         Overlap::of(tags.map(|tags| Location::of(tags)))
     }
 
-    /// The brokers' requirements, except free space.
+    /// Whether `to` meets the brokers' placement requirements for the replica, apart from free space.
     fn may_take(&self, to: &str, stream: &Stream, from: &str) -> bool {
         let tags = |broker: &str| self.brokers.get(broker).into_iter().flatten();
         let has = |tag: &str| tags(to).any(|own| own.eq_ignore_ascii_case(tag));
@@ -259,7 +259,7 @@ impl Layout {
             tag.strip_prefix('!')
                 .map_or_else(|| has(tag), |tag| !has(tag))
         };
-        // Brokers do not spread a stream that asks for one value, such as a zone.
+        // The unique tag does not apply to a stream whose placement requests one of its values, such as a zone.
         let unique_tag = self.unique_tag.as_ref().filter(|prefix| {
             let prefix = prefix.to_ascii_lowercase();
             !stream
@@ -289,7 +289,8 @@ mod tests {
 
     use super::*;
 
-    /// Brokers with a tag and their streams. Stream `SSD` asks for the tag `ssd`; longer names are larger streams.
+    /// Builds a layout from brokers with a tag and their streams. Stream `SSD` requires the tag `ssd`; longer
+    /// names are larger streams.
     fn layout(brokers: &[(&str, &str, &[&str])]) -> Layout {
         let mut layout = Layout::default();
         for (broker, tag, streams) in brokers {

@@ -21,20 +21,20 @@ use super::fleet::{ConfigState, Server};
 use crate::conditions::whole_seconds;
 use crate::difference::hash;
 
-/// Streams of each kind that the status lists.
+/// How many kept and how many lost streams the status lists.
 pub const LISTED_STREAMS_MAX: usize = 100;
-/// Hex digits that tell the approvals of one Cluster apart.
+/// The length of the hash that distinguishes the approvals of one Cluster, in hex digits.
 const APPROVAL_DIGITS: usize = 8;
 
 /// One broker's page `quorumz`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Report {
-    /// Its store's node ID. Empty while JetStream is off.
+    /// The node ID of the broker's store. Empty while JetStream is off.
     pub peer: String,
     pub cluster_id: String,
     pub fenced: Vec<String>,
-    /// It is the meta leader and hears a majority.
+    /// The broker is the meta leader and is in contact with a majority.
     pub leads: bool,
     pub meta_index: u64,
     pub members: Vec<Member>,
@@ -64,7 +64,7 @@ pub struct Stream {
     pub last_ts: Option<String>,
 }
 
-/// By the broker's name.
+/// The reports by broker name.
 pub type Reports = BTreeMap<String, Report>;
 
 /// The part of the status that drives a recovery.
@@ -122,8 +122,8 @@ impl State {
         }
     }
 
-    /// Whether a reload has failed to do a broker's part: it was refused, or left JetStream off. No quorum is
-    /// left that a restart could break.
+    /// Whether a broker needs a restart because it refused the reload or JetStream stayed off.
+    /// There is no quorum left that a restart could break.
     pub fn needs_restart(&self, server: &Server, is_unreloaded: bool, reports: &Reports) -> bool {
         let is_off = reports
             .get(&server.name)
@@ -131,7 +131,7 @@ impl State {
         self.is_rebuilding() && (is_unreloaded || is_off && server.config == ConfigState::Current)
     }
 
-    /// The state after what the brokers report now.
+    /// Computes the next state from the brokers' current reports.
     pub fn next(
         mut self,
         cluster: &Cluster,
@@ -155,7 +155,7 @@ impl State {
         }
         let leader = leader_of(id, reports);
         match &mut self.recovery {
-            // The offer stands while the survivor restarts.
+            // Withdraw the offer only once there is a leader or another cluster, so that it stays while the survivor restarts.
             Some(offer)
                 if offer.phase == RecoveryPhase::AwaitingApproval
                     && (leader.is_some() || offer.cluster_id != *id) =>
@@ -174,8 +174,8 @@ impl State {
         self
     }
 
-    /// Another cluster takes the place of the known one only once no volume of that is left, or if the known one has no
-    /// streams and a survivor has.
+    /// Updates the cluster ID. Another cluster replaces the known one only if no volume of the known one is left, or if the known
+    /// one has no streams and a survivor of the other has some.
     fn follow_cluster_id(&mut self, servers: &[Server], reports: &Reports) {
         let Some(leader) = reports.values().find(|report| report.leads) else {
             return;
@@ -278,8 +278,8 @@ fn is_replicated(leader: &Report, servers: &[Server]) -> bool {
     leader.under_replicated == 0 && servers.iter().all(has_joined)
 }
 
-/// A recovery is offered only if the quorum could not return even with every broker that is silent. A volume
-/// counts as lost when its broker runs with another store.
+/// Offers a recovery only if the quorum could not return even if every unresponsive broker came back.
+/// A volume counts as lost when its broker runs with another store.
 fn offer(id: &str, reports: &Reports) -> Option<RecoveryStatus> {
     if leader_of(id, reports).is_some() {
         return None;

@@ -1,8 +1,7 @@
-//! Which server is restarted next, if any. Pure.
+//! Decides which server to restart next, if any. Pure.
 //!
-//! One at a time: as long as one is away, starts, or catches up, no other is touched. A server that is
-//! down already and would be restarted anyway comes first, so that a roll to a broken version ends
-//! when the version is repaired.
+//! Servers restart one at a time: while one is down, starting or catching up, no other is restarted. A server that is already
+//! down and needs a restart comes first, so that a rollout of a broken version can finish once the version is fixed.
 
 use std::collections::BTreeSet;
 
@@ -13,12 +12,12 @@ use super::trouble::Trouble;
 #[cfg(test)]
 mod tests;
 
-/// What to do now.
+/// The next step of a rolling restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// Every server is up to date.
     Done,
-    /// Not now: the server that keeps the others waiting, and why.
+    /// The rollout waits for this server, for the given reason.
     Wait {
         server: String,
         why: String,
@@ -26,20 +25,20 @@ pub enum Decision {
     Restart {
         server: String,
     },
-    /// Not before the next maintenance window.
+    /// The restart waits for the next maintenance window.
     Later {
         server: String,
     },
 }
 
-/// How careful to be.
+/// The safety rules for restarts.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// A server is restarted only if every replicated stream goes on without it.
+    /// A server is restarted only if every replicated stream keeps its quorum without it.
     pub require_quorum: bool,
 }
 
-/// Decides. `config` are servers that only a restart brings to their configuration.
+/// Decides the next step. `config` has the servers that need a restart to load their configuration.
 pub fn decide(servers: &[Server], config: &BTreeSet<String>, rules: Rules) -> Decision {
     let waiting: Vec<&Server> = servers
         .iter()
@@ -67,7 +66,7 @@ pub fn decide(servers: &[Server], config: &BTreeSet<String>, rules: Rules) -> De
         let is_only_one = servers
             .iter()
             .all(|other| other.name == server.name || other.pod == PodState::Ready);
-        // One that runs without becoming ready gives nothing that stopping it would take away.
+        // Stopping a server that runs but never becomes ready loses nothing.
         let goes_on = server
             .stop_safety
             .as_ref()
@@ -85,7 +84,7 @@ pub fn decide(servers: &[Server], config: &BTreeSet<String>, rules: Rules) -> De
         }
         return wait(server, &format!("it is not ready{}", server.because()));
     }
-    // Nobody is left who could go on without it: all wait for the one that is restarted.
+    // With fewer than three servers no restart keeps the quorum, so the safety checks are skipped.
     let is_alone = servers.len() < 3;
     if !is_alone && let Some(blocked) = catching_up(servers) {
         return blocked;
@@ -93,7 +92,8 @@ pub fn decide(servers: &[Server], config: &BTreeSet<String>, rules: Rules) -> De
     next(&waiting, is_alone || !rules.require_quorum)
 }
 
-/// What comes before the restart of a server. One that is down is missed by nobody, and may be what all else waits for.
+/// Postpones a restart until a scale-down has finished and a maintenance window is open.
+/// A server that is down is restarted at once, because it serves no clients and may be blocking everything else.
 pub fn postponed(server: &Server, next: &Next, is_time: bool) -> Option<Decision> {
     if server.pod == PodState::Down {
         return None;
@@ -108,7 +108,7 @@ pub fn postponed(server: &Server, next: &Next, is_time: bool) -> Option<Decision
     (!is_time).then_some(Decision::Later { server })
 }
 
-/// A server that misses something, or does not say.
+/// A decision to wait for the first server that lags or whose replication status is unknown.
 fn catching_up(servers: &[Server]) -> Option<Decision> {
     servers.iter().find_map(|server| match &server.stop_safety {
         None => Some(wait(server, "its replication status is unknown")),
@@ -117,7 +117,7 @@ fn catching_up(servers: &[Server]) -> Option<Decision> {
     })
 }
 
-/// The meta group's leader comes last, so that it moves once; otherwise the last server comes first.
+/// Picks the server with the highest ordinal. The meta leader comes last, so that leadership moves only once.
 fn next(waiting: &[&Server], anyway: bool) -> Decision {
     let Some(server) = waiting.iter().max_by(|a, b| order(a).cmp(&order(b))) else {
         return Decision::Done;
@@ -133,7 +133,7 @@ fn next(waiting: &[&Server], anyway: bool) -> Decision {
     }
 }
 
-/// Streams that keep a server from being stopped, without numbers that change all the time.
+/// Names the streams that keep a server from being stopped. It omits numbers, which would change the status constantly.
 pub fn blockers(stop_safety: &super::observe::StopSafety) -> String {
     const SHOWN: usize = 3;
     let names: Vec<&str> = stop_safety

@@ -36,13 +36,13 @@ pub struct RouteTls {
     pub desired: TlsSecret,
     /// The managed CA, unless the Cluster brings its own certificate.
     pub authority: Option<Authority>,
-    /// What brokers are configured with now. `None` only while a plaintext Cluster awaits its migration.
+    /// The brokers' current certificates. `None` only while a plaintext Cluster awaits its migration.
     pub rollout: Option<Rollout>,
     /// Why `desired` is not rolled out.
     pub rejected: Option<String>,
     /// Brokers that have yet to load `rollout`.
     pub pending: Vec<String>,
-    /// Every broker that answers requires a pinned certificate.
+    /// Every broker that responds requires a pinned certificate.
     pub is_enforced: bool,
 }
 
@@ -103,7 +103,7 @@ impl Inputs<'_> {
             return self.first(desired, is_usable);
         };
         if !rollout.presents(desired) && self.verify(&rollout.presented()).is_err() {
-            // Brokers cannot connect with what they have, so there is nothing to stay compatible with.
+            // Brokers cannot connect with their current certificate, so there is no compatibility to preserve.
             rollout.cut_over(desired, request);
         } else if self.pending(&rollout).is_empty() {
             rollout.advance(is_usable.then_some(desired), request);
@@ -111,7 +111,7 @@ impl Inputs<'_> {
         Some(rollout)
     }
 
-    /// The first step for running brokers without a stored one: an earlier operator configured them, or the
+    /// The first step for running brokers that have no stored rollout, because an earlier operator configured them or the
     /// configuration Secret was lost.
     fn first(&self, desired: &TlsSecret, is_usable: bool) -> Option<Rollout> {
         let request = self.request();
@@ -125,15 +125,15 @@ impl Inputs<'_> {
         let kept = kept.filter(|kept| kept.check(true).is_ok());
         Some(
             match kept.or(self.valid.certificates.of(Listener::Cluster)) {
-                // Its issuer may be shared, so it is never trusted without pins.
+                // A supplied certificate's issuer may be shared, so it is never trusted without pins.
                 Some(supplied) => Rollout::adopt(supplied, request),
                 None => Rollout::unpinned(desired, request),
             },
         )
     }
 
-    /// Whether the rolling update is complete and all brokers are healthy. Until then routes stay plaintext, so
-    /// that the update can be rolled back to an operator that knows nothing else.
+    /// Whether the rolling update is complete and all brokers are healthy. Until then routes stay plaintext, so that the update
+    /// can be rolled back to an operator that supports only plaintext routes.
     fn is_stable(&self) -> bool {
         let Some(status) = &self.cluster.status else {
             return false;

@@ -1,9 +1,9 @@
-//! How many servers each pool has now, on the way to what the resource says. Pure.
+//! Decides how many servers each pool has now, on the way to the size in the spec. Pure.
 //!
-//! New servers are added at once, with empty volumes: one that left long ago must not come back with
-//! what it held then, for the others have removed it. A server leaves alone, the last of its pool first:
-//! from the first step on it gets no streams, also if it has none, then the brokers count on it no longer,
-//! then it stops, and only when its pod is gone the next one leaves.
+//! New servers are added at once, with empty volumes. A server that was removed earlier must not return with its old data,
+//! because it is no longer a member. Servers are removed one at a time, the last of a pool first. Each is evacuated, even if it
+//! is empty, so that it gets no new streams; then it is removed from the meta group; then it is stopped. The next one starts only
+//! when its pod is gone.
 
 use std::collections::BTreeSet;
 
@@ -20,21 +20,21 @@ use crate::names;
 #[cfg(test)]
 mod tests;
 
-/// On StatefulSets: how many servers there are, also while none of them runs.
+/// An annotation on StatefulSets with the number of servers, which applies even while none is running.
 pub const SERVERS_ANNOTATION: &str = "weir.dev/servers";
-/// The zones, and so the brokers, that a quorum needs to survive the loss of one.
+/// How many zones, and thus brokers, a quorum needs to survive the loss of one.
 const ZONES_NEEDED: usize = 3;
 
-/// What there is, and what comes next.
+/// The current pool sizes and the next scaling step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     pub sizes: Sizes,
     pub next: Next,
-    /// Servers that left, and that the brokers still count on.
+    /// Servers that were scaled away but are still members of the meta group.
     pub forget: Vec<String>,
-    /// Servers that must not be evacuated any more.
+    /// Servers whose evacuation must be cancelled.
     pub keep: Vec<String>,
-    /// Claims of servers that left, whose names are needed again.
+    /// The PVCs of removed servers, which must be deleted because their names are needed again.
     pub clear: Vec<String>,
 }
 
@@ -43,21 +43,20 @@ pub enum Next {
     Nothing,
     /// Servers are being added.
     Growing,
-    /// Have this server's replicas moved to others.
+    /// Move this server's replicas to other servers.
     Evacuate {
         server: String,
     },
-    /// Nothing is on this server: have the brokers count on it no longer. Before it stops, since two servers
-    /// decide nothing without each other.
+    /// Remove this empty server from the meta group. That must precede its stop, because a group of two has no quorum without it.
     Remove {
         server: String,
     },
-    /// It goes on by itself: the server, and what it waits for.
+    /// The scale-down waits for this server, and continues by itself.
     Wait {
         server: String,
         why: String,
     },
-    /// The server stays, and why.
+    /// This server cannot be removed, for the given reason.
     Refused {
         server: String,
         why: String,
@@ -86,7 +85,7 @@ pub fn plan(cluster: &ValidCluster, found: &Found, observed: &Observed) -> Plan 
         sizes.insert(pool.name.clone(), size);
     }
     let next = match leaving {
-        // Their data stay on their volumes, and nobody could take them over.
+        // A hibernated cluster does not scale, because no server is running that could take over the data.
         _ if cluster.spec.hibernated => Next::Nothing,
         None if grows => Next::Growing,
         None => Next::Nothing,
@@ -122,7 +121,7 @@ pub fn plan(cluster: &ValidCluster, found: &Found, observed: &Observed) -> Plan 
     }
 }
 
-/// What keeps a server from leaving; `None` if nothing does.
+/// The next step toward removing a server, or `None` if its pod can be deleted.
 fn leave(cluster: &ValidCluster, server: &str, sizes: &Sizes, observed: &Observed) -> Option<Next> {
     let total: u16 = sizes.values().sum();
     let server = server.to_owned();
@@ -131,8 +130,8 @@ fn leave(cluster: &ValidCluster, server: &str, sizes: &Sizes, observed: &Observe
             "it is the last broker; to stop it and keep its data, set hibernated: true".to_owned();
         return Some(Next::Refused { server, why });
     }
-    // It never joined, or was removed: nothing is on it that the others know of. Brokers that can not say
-    // so would call every server a stranger.
+    // A server that never joined, or was removed, holds no data that the others know of.
+    // Brokers without the `safez` page would make every server look like that, so require at least one result.
     let knows_members = observed.meta_leader.is_some() && !observed.stop_safety.is_empty();
     if knows_members && observed.non_members.contains(&server) {
         return None;
@@ -160,7 +159,7 @@ fn leave(cluster: &ValidCluster, server: &str, sizes: &Sizes, observed: &Observe
         let why = "its stream replicas are moving to other brokers".to_owned();
         return Some(Next::Wait { server, why });
     }
-    // Of two servers neither is ever dispensable, until one is removed.
+    // With two servers neither is ever safe to stop, until one is removed.
     if stop_safety.safe || total == 2 {
         return Some(Next::Remove { server });
     }
@@ -186,7 +185,7 @@ fn lost_zone(cluster: &ValidCluster, sizes: &Sizes) -> Option<String> {
     present.find(|zone| covered.len() < ZONES_NEEDED && !covered.contains(zone))
 }
 
-/// A server that left and is not gone yet.
+/// A removed server whose pod or membership still exists.
 fn stopping(
     cluster: &ValidCluster,
     sizes: &Sizes,
@@ -199,8 +198,8 @@ fn stopping(
         .or_else(|| forgotten(cluster, sizes, observed).into_iter().next())
 }
 
-/// Servers that a pool has, running or not. Those of a StatefulSet that somebody deleted come back with it, also those
-/// that are to leave: they have to leave properly.
+/// The number of servers in a pool, running or not. If the StatefulSet was deleted, all previous members return with it,
+/// including those that are being scaled away, so that they are removed properly.
 fn servers_of(pool: &ValidPool, found: &Found) -> Option<u16> {
     let Some(set) = found.stateful_sets.get(&pool.stateful_set) else {
         let ordinals = found.members.iter();
@@ -213,7 +212,7 @@ fn servers_of(pool: &ValidPool, found: &Found) -> Option<u16> {
     noted.or_else(|| running.and_then(|running| running.try_into().ok()))
 }
 
-/// Servers to be added whose claims are still there from before they left.
+/// The servers to add whose PVCs still exist from before their removal.
 fn old_claims(pool: &ValidPool, has: u16, found: &Found) -> Vec<String> {
     let added = (has..pool.replicas).map(|ordinal| names::server(&pool.stateful_set, ordinal));
     added
@@ -221,14 +220,14 @@ fn old_claims(pool: &ValidPool, has: u16, found: &Found) -> Vec<String> {
         .collect()
 }
 
-/// Whether the brokers say that they count on the server no longer.
+/// Whether the brokers confirm that the server is no longer a member.
 fn has_left(server: &str, observed: &Observed) -> bool {
     observed.meta_leader.is_some()
         && !observed.stop_safety.contains_key(server)
         && !observed.offline.iter().any(|offline| offline == server)
 }
 
-/// Servers of this cluster that are away for good and still counted.
+/// Servers that were scaled away but are still offline members of the meta group.
 fn forgotten(cluster: &ValidCluster, sizes: &Sizes, observed: &Observed) -> Vec<String> {
     let away = observed.offline.iter();
     away.filter(|server| has_no_place(cluster, sizes, server))
@@ -236,7 +235,7 @@ fn forgotten(cluster: &ValidCluster, sizes: &Sizes, observed: &Observed) -> Vec<
         .collect()
 }
 
-/// Whether a server is of one of these pools, and one more than they have.
+/// Whether a server belongs to one of the pools but has an ordinal beyond its size.
 fn has_no_place(cluster: &ValidCluster, sizes: &Sizes, server: &str) -> bool {
     cluster.pools.iter().any(|pool| {
         let size = sizes.get(&pool.name).copied().unwrap_or_default();
@@ -244,7 +243,7 @@ fn has_no_place(cluster: &ValidCluster, sizes: &Sizes, server: &str) -> bool {
     })
 }
 
-/// Servers whose evacuation is wanted no longer.
+/// Servers that are being evacuated but are no longer leaving.
 fn kept(observed: &Observed, leaving: Option<&str>) -> Vec<String> {
     let evacuating = observed
         .stop_safety

@@ -21,12 +21,12 @@ use crate::difference::hash;
 use crate::names;
 
 pub const ATTEMPT_ANNOTATION: &str = "weir.dev/respread";
-/// After an attempt that failed, other free nodes lead to another one no sooner than this.
+/// After a failed attempt, a different set of free nodes triggers another attempt only after this delay.
 const RETRY_AFTER: SignedDuration = SignedDuration::from_hours(1);
-/// Further nodes are not considered.
+/// The maximum number of nodes that are considered.
 const MAX_NODES: u32 = 500;
 
-/// The restart of a broker for the sake of another node.
+/// An attempt to move a broker to another node by restarting it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
     /// The UID of the pod to replace.
@@ -34,7 +34,7 @@ pub struct Attempt {
     /// A hash of the nodes that were free.
     nodes: String,
     at_s: i64,
-    /// The rebalance that asked for it.
+    /// The rebalance request that triggered the attempt.
     request: Option<String>,
 }
 

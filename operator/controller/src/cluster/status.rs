@@ -1,4 +1,4 @@
-//! What is reported about a cluster. [`compute`] is pure; [`report`] writes it.
+//! The status of a Cluster. [`compute`] is pure; [`report`] writes it.
 
 mod condition_states;
 mod endpoints;
@@ -28,7 +28,7 @@ use crate::conditions::{self, ConditionState};
 use crate::context::{Context, MANAGER};
 use crate::names;
 
-/// Everything that the status is made of.
+/// The inputs from which the status is computed.
 pub struct Situation<'a> {
     pub valid: &'a ValidCluster,
     pub servers: &'a [Server],
@@ -42,9 +42,9 @@ pub struct Situation<'a> {
     pub applied: &'a Applied,
     pub observed: &'a Observed,
     pub catching_up: &'a CatchingUp,
-    /// Claims whose volumes grow.
+    /// The PVCs that are being expanded.
     pub growing: &'a [String],
-    /// Why volumes do not grow.
+    /// Why volumes cannot be expanded.
     pub not_growing: Option<String>,
     pub config_hash: Option<String>,
     pub operator_key: String,
@@ -68,7 +68,7 @@ impl Situation<'_> {
     }
 }
 
-/// Whether all objects of a cluster were there when it was looked after last, with what it says now.
+/// Whether the last reconciliation applied all of the Cluster's objects for its current spec.
 pub fn is_settled(cluster: &Cluster) -> bool {
     let status = cluster.status.as_ref();
     status.is_some_and(|status| {
@@ -145,7 +145,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
     }
 }
 
-/// The status of a cluster that nothing can be done about.
+/// The status of a Cluster that cannot progress without a user's action.
 pub fn stalled(cluster: &Cluster, reason: Reason, message: &str, now: Timestamp) -> ClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
     let states = vec![
@@ -157,7 +157,7 @@ pub fn stalled(cluster: &Cluster, reason: Reason, message: &str, now: Timestamp)
     status
 }
 
-/// The status of a cluster whose specification is wrong. Nothing is changed until it is right.
+/// The status of a Cluster with an invalid spec. Nothing is changed until the spec is corrected.
 pub fn invalid(cluster: &Cluster, invalid: &Invalid, now: Timestamp) -> ClusterStatus {
     let (reason, message) = (invalid.reason(), invalid.to_string());
     let mut status = stalled(cluster, reason, &message, now);
@@ -168,12 +168,12 @@ pub fn invalid(cluster: &Cluster, invalid: &Invalid, now: Timestamp) -> ClusterS
     status
 }
 
-/// The status of a cluster that could not be looked after, and will be tried again.
+/// The status of a Cluster whose reconciliation failed and will be retried.
 pub fn failing(cluster: &Cluster, message: &str, now: Timestamp) -> ClusterStatus {
     waiting(cluster, Reason::Failed, message, now)
 }
 
-/// The status of a cluster that can not be looked after yet.
+/// The status of a Cluster whose reconciliation is waiting for something.
 pub fn waiting(cluster: &Cluster, reason: Reason, message: &str, now: Timestamp) -> ClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
     let generation = cluster.metadata.generation;
@@ -186,7 +186,7 @@ pub fn waiting(cluster: &Cluster, reason: Reason, message: &str, now: Timestamp)
             "no manual action required",
         ),
     ];
-    // What was true of an older generation, or never said, can not be relied on.
+    // A `Ready` condition from an older generation, or a missing one, is not valid for this generation.
     if status.observed_generation != generation {
         states.push(ConditionState::new(
             api::status::READY,
@@ -199,7 +199,7 @@ pub fn waiting(cluster: &Cluster, reason: Reason, message: &str, now: Timestamp)
     status
 }
 
-/// The status of a cluster that is left alone.
+/// The status of a Cluster whose reconciliation is paused.
 pub fn paused(cluster: &Cluster, now: Timestamp) -> ClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
     let (reason, message) = (
@@ -210,7 +210,7 @@ pub fn paused(cluster: &Cluster, now: Timestamp) -> ClusterStatus {
         ConditionState::new(api::status::RECONCILING, false, reason, message),
         ConditionState::new(api::status::STALLED, false, reason, message),
     ];
-    // What was true of an older generation says nothing about this one.
+    // A `Ready` condition from an older generation is not valid for this one.
     if status.observed_generation != cluster.metadata.generation {
         states.push(ConditionState {
             type_: api::status::READY,
@@ -234,10 +234,10 @@ fn keep_others(
     status.observed_generation = generation;
 }
 
-/// Writes a status that differs from the one before, and tells people what changed.
+/// Writes the status if it has changed, and emits Events for the changed conditions.
 ///
 /// # Errors
-/// Those of the API server.
+/// If a request to the API server fails.
 pub async fn report(
     cluster: &Cluster,
     context: &Context,
@@ -247,7 +247,7 @@ pub async fn report(
     if before == status {
         return Ok(());
     }
-    // The enforcement of accounts writes that field.
+    // `topology::enforcement` owns this field.
     let status = ClusterStatus {
         unmanaged: None,
         ..status
@@ -265,7 +265,7 @@ pub async fn report(
         .patch_status(&cluster.name_any(), &params, &Patch::Apply(&patch))
         .await
     {
-        // It was deleted meanwhile.
+        // The Cluster was deleted in the meantime.
         Err(kube::Error::Api(status)) if status.is_not_found() => return Ok(()),
         outcome => drop(outcome?),
     }
@@ -280,7 +280,7 @@ pub async fn report(
     Ok(())
 }
 
-/// What people are told: that everything is in order, what is being done, and what is wrong.
+/// The changed conditions that deserve an Event: readiness, work in progress and problems.
 fn notable_changes<'a>(
     before: &[Condition],
     after: &'a [Condition],
@@ -293,7 +293,7 @@ fn notable_changes<'a>(
     let is_true = |conditions: &[Condition], type_: &str| {
         of(conditions, type_).is_some_and(|(status, _)| status == "True")
     };
-    // Servers that a roll or a change of size takes away are missed by nobody.
+    // Servers are expected to be unready during a rolling update or scaling, so that is no reason for a warning.
     let is_changing = [api::cluster::UPGRADING, api::cluster::RESIZING]
         .iter()
         .any(|type_| is_true(after, type_));
@@ -344,7 +344,7 @@ fn notable_changes<'a>(
     after.iter().filter(is_new).filter_map(event).collect()
 }
 
-/// What is left of a roll or an evacuation, and since when.
+/// The servers that a rolling update or an evacuation has yet to handle, and the time of its last progress.
 fn update(
     before: &ClusterStatus,
     situation: &Situation<'_>,
@@ -364,7 +364,7 @@ fn update(
     let goes_on = former.filter(|former| former.waiting.iter().all(is_left));
     let since = goes_on.and_then(|former| former.last_progress_time.clone());
     if let Decision::Later { .. } = situation.roll {
-        // The time until a window opens is no lack of progress.
+        // Waiting for a maintenance window does not count toward the progress deadline.
         return Some(UpdateStatus {
             waiting,
             last_progress_time: None,
@@ -391,7 +391,7 @@ fn certificates(situation: &Situation<'_>) -> Vec<CertificateStatus> {
     used.collect()
 }
 
-/// When the first of the servers' certificates ends.
+/// The earliest expiry among the certificates that servers present on a listener.
 fn certificate_end(situation: &Situation<'_>, listener: Listener) -> Option<Timestamp> {
     let servers = situation.observed.servers.values();
     let ends = servers.filter_map(|report| report.certificate_ends.get(&listener).copied());

@@ -1,13 +1,13 @@
-//! The keys that servers encrypt with what they store.
+//! The keys with which servers encrypt their stored data.
 
 use k8s_openapi::api::core::v1::Secret;
 
-/// What a Secret holds for encrypted storage.
+/// The contents of the storage encryption Secret.
 #[derive(Clone, Debug)]
 pub struct StorageKeys {
-    /// Empty if there is none, or one that is no text.
+    /// The current key. Empty if the entry is missing or not valid UTF-8.
     pub key: reconcile::Secret,
-    /// The key before this one, while servers may still have it.
+    /// The previous key, while servers may still have data that is encrypted with it.
     pub previous: Option<reconcile::Secret>,
 }
 

@@ -1,7 +1,7 @@
-//! Brings the API server's ServiceAccount keys into the brokers' configuration, and reports whether brokers can verify tokens.
+//! Copies the API server's ServiceAccount keys into the brokers' configuration, and reports whether brokers can verify tokens.
 //!
-//! Brokers never ask the API server, so logins outlast its outage. The last keys are also stored beside the configuration: a
-//! failure to read them changes nothing.
+//! Brokers never contact the API server, so logins keep working during its outage.
+//! The last known keys are also stored in the configuration Secret, so a failure to fetch them changes nothing.
 
 use api::Reason;
 use api::cluster::{Cluster, TOKEN_LOGIN_READY};
@@ -16,18 +16,18 @@ use crate::explain::chain;
 use crate::names;
 
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
-/// The `jwks_uri` in the discovery document may be an address outside the cluster.
+/// A fixed path, because the `jwks_uri` in the discovery document may be an address outside the cluster.
 const JWKS_PATH: &str = "/openid/v1/jwks";
-/// In the Secret with the configuration.
+/// The entry of the configuration Secret that holds the last known keys.
 const KEYS_FILE: &str = "service-account-keys.json";
-/// Problems that the condition spells out.
+/// How many problems the condition lists.
 const NAMED_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default)]
 pub struct TokenLogin {
     pub config: Config,
     keys: Option<ServiceAccountKeys>,
-    /// Why the keys are not the API server's current ones.
+    /// Why the API server's current keys could not be fetched.
     read_error: Option<String>,
 }
 
@@ -40,7 +40,7 @@ pub struct IssuerReport {
     error: Option<String>,
 }
 
-/// `config` is the Secret with the present configuration.
+/// Fetches the keys and builds the issuers' configuration. `config` is the current configuration Secret.
 pub async fn read(cluster: &Cluster, client: &Client, config: Option<&Secret>) -> TokenLogin {
     let issuers = Issuers {
         namespace: cluster.namespace().unwrap_or_default(),
@@ -77,7 +77,7 @@ fn stored(config: Option<&Secret>) -> Option<ServiceAccountKeys> {
 }
 
 impl TokenLogin {
-    /// The entry for the Secret with the configuration.
+    /// The entry for the configuration Secret.
     pub fn file(&self) -> Option<(String, ByteString)> {
         let json = serde_json::to_vec(self.keys.as_ref()?).ok()?;
         Some((KEYS_FILE.to_owned(), ByteString(json)))
@@ -152,10 +152,10 @@ impl TokenLogin {
     }
 }
 
-/// A broker that answers.
+/// A broker that responded.
 pub struct Broker<'a> {
     pub name: &'a str,
-    /// It has loaded the configuration that it should have.
+    /// The broker has loaded its desired configuration.
     pub is_current: bool,
     pub issuers: &'a [IssuerReport],
 }
@@ -169,7 +169,7 @@ mod tests {
 
     use super::*;
 
-    /// Reads from an API server that has this key, or else refuses.
+    /// Calls `read` against an API server that has this key, or that refuses the request if it is `None`.
     async fn read_where(key_id: Option<&'static str>, config: Option<&Secret>) -> TokenLogin {
         let service = tower::service_fn(move |request: http::Request<Body>| {
             let key = json!({"kty": "RSA", "kid": key_id, "n": "AQAB", "e": "AQAB"});

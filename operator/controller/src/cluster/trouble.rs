@@ -1,4 +1,4 @@
-//! What keeps a server's pod from running, as Kubernetes says. Pure.
+//! Derives from a pod's status why its server is not running. Pure.
 
 use api::Reason;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
@@ -6,15 +6,15 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::names;
 
-/// Registries may answer with whole pages.
+/// Reasons are truncated, because a registry may respond with a whole page.
 const MAX_REASON_CHARACTERS: usize = 512;
-/// What a kubelet that waits before it tries again puts before the reason.
+/// The prefix that the kubelet puts before the original error during an image pull backoff.
 const LAST_ATTEMPT: &str = "ErrImagePull: ";
 const CRASH_LOOP: &str = "CrashLoopBackOff";
 /// How long an autoscaler may take to replace a node.
 const NEW_NODE_GRACE: SignedDuration = SignedDuration::from_mins(5);
 
-/// What keeps a pod from running.
+/// A problem that keeps a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Trouble {
     #[error("pod is unschedulable: {0}")]
@@ -26,27 +26,27 @@ pub enum Trouble {
     #[error("{}; raise resources.limits.memory", oom_kill(.limit.as_deref()))]
     OutOfMemory {
         limit: Option<String>,
-        /// Kubernetes delays its restarts by now.
+        /// The pod is in CrashLoopBackOff.
         repeatedly: bool,
     },
     #[error("it has no pod")]
     NoPod,
-    /// By a ResourceQuota or an admission policy, for example.
+    /// The pod was rejected, for example by a ResourceQuota or an admission policy.
     #[error("its pod cannot be created: {message}")]
     Rejected {
         message: String,
-        /// For longer than a quota takes to notice that the previous pod is gone.
+        /// The rejection has lasted longer than a quota takes to notice that the previous pod is gone.
         lasts: bool,
     },
     #[error("PVC {claim} is not bound: {why}")]
     NoVolume { claim: String, why: String },
-    /// It needs a Secret or volume that is missing, for example.
+    /// The pod cannot start, for example because a Secret or volume is missing.
     #[error("pod cannot start: {0}")]
     CannotStart(String),
-    /// A sidecar or init container.
+    /// A sidecar or init container is failing.
     #[error("container {name} is failing: {why}")]
     Container { name: String, why: String },
-    /// Kubernetes replaces no pod of a StatefulSet while it might still be running.
+    /// The pod's node is down. Kubernetes does not replace a StatefulSet's pod while it might still be running.
     #[error(
         "its node {0} is not ready; bring the node back or, once you are sure that it is powered off, release its pods \
          with `kubectl taint node {0} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`"
@@ -64,7 +64,7 @@ pub enum Trouble {
 }
 
 impl Trouble {
-    /// `None` if Kubernetes has nothing to complain about yet.
+    /// `None` if Kubernetes reports no problem yet.
     pub fn of(pod: &Pod) -> Option<Trouble> {
         let status = pod.status.as_ref()?;
         let mut conditions = status.conditions.iter().flatten();
@@ -79,8 +79,7 @@ impl Trouble {
         own.or_else(|| others.find_map(Trouble::of_other))
     }
 
-    /// The trouble of a pod that is not ready, and whose present or last node is down. What a dead node last reported of
-    /// its containers is out of date.
+    /// The problem of an unready pod whose current or last node is down. The container statuses from a dead node are stale.
     pub fn with_node_down(pod: &Pod, node: &str) -> Option<Trouble> {
         let node = node.to_owned();
         let is_scheduled = pod.spec.as_ref().is_some_and(|it| it.node_name.is_some());
@@ -94,7 +93,7 @@ impl Trouble {
         }
     }
 
-    /// Whether a node is down, and a person has to decide what becomes of it.
+    /// Whether a node is down, and a user has to decide what to do about it.
     pub fn awaits_node(&self, now: Timestamp) -> bool {
         match self {
             Trouble::NodeDown(_) => true,
@@ -141,7 +140,7 @@ impl Trouble {
         Some(Trouble::Container { name, why })
     }
 
-    /// The reason of `Stalled`, if this does not pass without a person.
+    /// The reason for `Stalled`, if the problem needs a user's action.
     pub fn stalls(&self) -> Option<Reason> {
         match self {
             Trouble::Rejected {
@@ -187,7 +186,7 @@ pub fn oom_kill(limit: Option<&str>) -> String {
     }
 }
 
-/// The same words while it is tried and while the next attempt is waited for.
+/// Normalizes a message, so that it is the same during an image pull and during the backoff after it.
 pub fn reason(message: Option<&str>) -> String {
     let message = message.unwrap_or("no reason reported by Kubernetes");
     let reason = match message.split_once(LAST_ATTEMPT) {

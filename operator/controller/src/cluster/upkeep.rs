@@ -17,7 +17,7 @@ use crate::explain::chain;
 use crate::names;
 
 impl Pass<'_> {
-    /// Completes the troubles of brokers, and marks those to restart as outdated. Returns the progress of a rebalance.
+    /// Diagnoses brokers that are not running, and marks those to restart as outdated. Returns the progress of a rebalance.
     pub(super) async fn upkeep(
         &self,
         actions: &Actions<'_>,
@@ -66,7 +66,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Requests name pods by UID, so that they lapse with the pod and can stay in place.
+    /// Marks the servers whose restart was requested. Requests name pods by UID, so they expire with the pod and need no cleanup.
     fn mark_requested(&self, servers: &mut [Server]) {
         let listed = self.cluster.annotations().get(RESTART_ANNOTATION);
         for server in servers {
@@ -111,7 +111,7 @@ impl Pass<'_> {
         )
         .await;
         let next = next.unwrap_or_else(|error| {
-            // `ServersApart` reports the shared node, and nothing else should wait for this.
+            // `ServersApart` already reports the shared node, and this failure must not block the reconciliation.
             tracing::warn!(error = chain(&error), "cannot look for a free node");
             None
         });

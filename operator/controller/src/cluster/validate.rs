@@ -1,4 +1,4 @@
-//! What a Cluster wants, completely decided. Pure.
+//! Validates a Cluster and converts it to a complete desired state. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,39 +24,39 @@ use crate::names;
 use crate::pod::{Extensions, PodDefaults};
 use crate::quantity;
 
-/// More replicas than this in one cluster are a mistake.
+/// A cluster with more servers than this is assumed to be a mistake.
 const MAX_SERVERS: u16 = 64;
 
-/// The single input of what is built.
+/// The desired state of a Cluster, from which all its objects are built.
 #[derive(Clone, Debug)]
 pub struct ValidCluster {
     pub name: String,
     pub namespace: String,
     pub owner: OwnerReference,
     pub image: String,
-    /// With the pull Secrets that this Cluster's pods get.
+    /// The installation's pod settings, with the pull Secrets that this Cluster's pods get.
     pub pod_defaults: PodDefaults,
     pub extensions: Extensions,
     pub pools: Vec<ValidPool>,
     pub bootstrap: Bootstrap,
     pub certificates: Certificates,
-    /// What servers encrypt with what they store.
+    /// The keys with which servers encrypt their stored data.
     pub storage_keys: Option<StorageKeys>,
-    /// How they reach the archive, unless the nodes' role lets them.
+    /// The archive credentials. `None` if there is no archive, or if the nodes' role grants access.
     pub archive_keys: Option<ArchiveKeys>,
     pub remotes: Vec<Remote>,
     pub gateway_login: Option<Login>,
     pub logins: reconcile::logins::Logins,
     pub token_login: super::token_login::TokenLogin,
-    /// When servers may be restarted; always if there are none.
+    /// The maintenance windows. If there are none, servers may be restarted at any time.
     pub windows: Vec<Window>,
-    /// StatefulSets of pools that are gone, without servers.
+    /// The StatefulSets of removed pools, which have no servers left.
     pub leftover: Vec<String>,
-    /// What is said about all servers alike.
+    /// The Cluster's spec, for the settings that apply to all servers.
     pub spec: ClusterSpec,
-    /// Where clients were told to connect when the status was written last.
+    /// The endpoints from the previous status.
     pub endpoints: Endpoints,
-    /// The forced recovery, as the status has stored it.
+    /// The state of a forced recovery, from the stored status.
     pub recovery: super::recovery::State,
     /// The default of `listeners.mqtt.waitForStreams`.
     pub mqtt_waits_by_default: bool,
@@ -66,27 +66,27 @@ pub struct ValidCluster {
     pub node_labels: BTreeMap<String, BTreeMap<String, String>>,
 }
 
-/// Servers that are alike.
+/// A group of servers with identical settings.
 #[derive(Clone, Debug)]
 pub struct ValidPool {
     pub name: String,
     pub stateful_set: String,
-    /// As many as the resource says.
+    /// The number of servers in the spec.
     pub replicas: u16,
     pub tags: Vec<String>,
     pub node_selector: BTreeMap<String, String>,
     pub tolerations: Vec<Toleration>,
     pub resources: ResourceRequirements,
     pub storage: Storage,
-    /// What the volume of each has at least.
+    /// The smallest capacity among the servers' volumes, and at most the size in the spec.
     pub volume: api::Quantity,
-    /// The size in the template of claims, which can not change once the StatefulSet exists.
+    /// The size in the claim template, which is immutable once the StatefulSet exists.
     pub template_size: String,
-    /// Its annotations, likewise.
+    /// The annotations in the claim template, which are immutable too.
     pub template_annotations: Option<BTreeMap<String, String>>,
 }
 
-/// Why nothing can be done until a person changes something.
+/// Why a Cluster cannot be reconciled as specified.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     #[error("Secret {name} does not exist; create it with {entries}, or remove {field}")]
@@ -113,7 +113,7 @@ pub enum Invalid {
     NotIssued {
         name: String,
         why: String,
-        /// Whether it has failed.
+        /// Whether the issuance has failed.
         has_failed: bool,
     },
     #[error(
@@ -151,7 +151,7 @@ pub enum Invalid {
 }
 
 impl Invalid {
-    /// For conditions and Events.
+    /// The reason for conditions and Events.
     pub fn reason(&self) -> Reason {
         match self {
             Invalid::NoSecret { .. } => Reason::SecretNotFound,
@@ -170,7 +170,7 @@ impl Invalid {
         }
     }
 
-    /// Whether waiting helps.
+    /// Whether the problem may resolve without a user's action.
     pub fn is_transient(&self) -> bool {
         matches!(
             self,
@@ -182,8 +182,10 @@ impl Invalid {
     }
 }
 
+/// Validates a Cluster and builds its desired state.
+///
 /// # Errors
-/// What a person has to change.
+/// If the spec, or an object that it refers to, is invalid.
 pub fn validate(
     cluster: &Cluster,
     found: &Found,
@@ -440,8 +442,8 @@ impl ValidCluster {
         zone.filter(|zone| !zone.is_empty())
     }
 
-    /// A server's tags: those of all servers, of its pool, and from its node's labels. Then its zone and node, unless these
-    /// name one. They are plain tags, so that brokers of every release accept them.
+    /// A server's tags: those of all servers, of its pool, and from its node's labels. Tags for its zone and node follow, unless
+    /// the others already include them. They are plain tags, so that brokers of every release accept them.
     pub fn tags(&self, pool: &ValidPool, server: &str) -> Vec<String> {
         let configured = self.spec.server_tags.clone().unwrap_or_default();
         let labels = self.node_labels.get(server);
@@ -472,13 +474,13 @@ impl ValidCluster {
         tags
     }
 
-    /// Where clients inside Kubernetes connect.
+    /// The client URL inside Kubernetes.
     pub fn client_url(&self) -> String {
         let (name, namespace) = (&self.name, &self.namespace);
         self.client_url_at(&format!("{name}.{namespace}.svc"))
     }
 
-    /// Where clients connect to a host that leads to a server.
+    /// The client URL for a given host.
     pub fn client_url_at(&self, host: &str) -> String {
         self.url(Listener::Client, host, names::CLIENT_PORT)
     }
@@ -497,14 +499,14 @@ impl ValidCluster {
         format!("{service}.{}.svc", self.namespace)
     }
 
-    /// Where clients inside Kubernetes that speak WebSocket connect, if they may.
+    /// The WebSocket URL inside Kubernetes, if that listener is enabled.
     pub fn websocket_url(&self) -> Option<String> {
         self.spec.listeners.websocket.as_ref()?;
         let host = format!("{}.{}.svc", self.websocket_service(), self.namespace);
         Some(self.websocket_url_at(&host))
     }
 
-    /// Where clients that speak WebSocket connect to a host that leads to a server.
+    /// The WebSocket URL for a given host.
     pub fn websocket_url_at(&self, host: &str) -> String {
         let scheme = match self.certificates.of(Listener::WebSocket) {
             Some(_) => "wss",
@@ -513,7 +515,7 @@ impl ValidCluster {
         format!("{scheme}://{host}:{}", names::WEBSOCKET_PORT)
     }
 
-    /// The Service that leads clients that speak WebSocket to a server.
+    /// The name of the Service for WebSocket clients.
     pub fn websocket_service(&self) -> String {
         match self.has_websocket_service() {
             true => names::websocket_service(&self.name),
@@ -521,7 +523,7 @@ impl ValidCluster {
         }
     }
 
-    /// Whether clients that speak WebSocket have a Service of their own.
+    /// Whether WebSocket clients have a separate Service.
     pub fn has_websocket_service(&self) -> bool {
         let websocket = self.spec.listeners.websocket.as_ref();
         websocket.is_some_and(|websocket| websocket.expose.is_some())

@@ -1,4 +1,4 @@
-//! Volumes that grow, and those that nobody needs any more. Pure.
+//! Decides which PVCs to expand, which to delete and which need other owners. Pure.
 
 use std::collections::BTreeMap;
 
@@ -12,29 +12,28 @@ use super::validate::ValidCluster;
 use crate::names;
 use crate::quantity;
 
-/// What to do about claims.
+/// The changes to make to PVCs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Changes {
     pub grow: Vec<Growth>,
-    /// Claims of servers that left, whose data are elsewhere.
+    /// The PVCs of removed servers, whose data has moved to other servers.
     pub delete: Vec<String>,
-    /// Claims with other owners than they should have, and those: with one of them being the Cluster, they are
-    /// deleted with it.
+    /// The PVCs whose owner references must change, each with its desired owners. A PVC that the Cluster owns is deleted with it.
     pub owners: Vec<(String, Vec<OwnerReference>)>,
-    /// Claims that asked for more and have not got it yet.
+    /// The PVCs whose expansion was requested and has not finished.
     pub growing: Vec<String>,
 }
 
-/// A claim that should ask for more.
+/// A PVC that must be expanded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Growth {
     pub claim: String,
     pub size: String,
-    /// The storage class, which may not allow it.
+    /// The StorageClass, which may not allow expansion.
     pub class: Option<String>,
 }
 
-/// What every server's volume has at least: less than it should while volumes grow, or if they can not.
+/// The smallest capacity among the servers' volumes, and at most `desired`. It is lower until all volumes have been expanded.
 pub fn least(
     claims: &BTreeMap<String, PersistentVolumeClaim>,
     stateful_set: &str,
@@ -49,7 +48,7 @@ pub fn least(
     })
 }
 
-/// `counted` says whether the brokers still count on a server.
+/// `counted` returns whether a server is still a member of the cluster.
 pub fn changes(
     cluster: &ValidCluster,
     sizes: &Sizes,
@@ -94,7 +93,7 @@ pub fn changes(
             });
             continue;
         }
-        // A claim that has no volume yet gets one of the right size.
+        // An unbound PVC has no capacity yet, and will get a volume of the right size.
         let has = capacity(claim).and_then(|amount| quantity::parse(&amount.0));
         if requested_bytes
             .zip(has)
@@ -106,7 +105,7 @@ pub fn changes(
     changes
 }
 
-/// With the Cluster among them, or without it; `None` if that is so.
+/// The owner references with the Cluster added or removed, according to `is_bound`. `None` if they are already correct.
 fn other_owners(
     cluster: &OwnerReference,
     found: &[OwnerReference],
@@ -117,7 +116,7 @@ fn other_owners(
         return None;
     }
     let others = found.iter().filter(|owner| !is_cluster(owner)).cloned();
-    // Without controlling them: the StatefulSet would leave claims alone that something else controls.
+    // The Cluster must not be the controller, because the StatefulSet ignores PVCs that have another one.
     let owner = is_bound.then(|| OwnerReference {
         controller: None,
         block_owner_deletion: None,
@@ -131,7 +130,7 @@ fn requested(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
     resources.requests.as_ref()?.get("storage")
 }
 
-/// What a bound claim has.
+/// The capacity of a bound PVC.
 fn capacity(claim: &PersistentVolumeClaim) -> Option<&Quantity> {
     claim.status.as_ref()?.capacity.as_ref()?.get("storage")
 }
@@ -149,7 +148,7 @@ mod tests {
         let claims = BTreeMap::from([
             ("data-shop-0".to_owned(), claim("20Gi")),
             ("data-shop-1".to_owned(), claim("10Gi")),
-            // Of a server that left.
+            // The PVC of a removed server.
             ("data-shop-3".to_owned(), claim("1Gi")),
             ("data-shop-fast-0".to_owned(), claim("1Gi")),
         ]);

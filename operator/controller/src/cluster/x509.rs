@@ -18,7 +18,7 @@ use x509_parser::prelude::FromDer;
 
 use super::certificates::TlsSecret;
 
-/// In lower case hex.
+/// The SHA-256 hash, in lower-case hex.
 pub fn sha256(bytes: &[u8]) -> String {
     format!("{:x}", Sha256::digest(bytes))
 }
@@ -33,7 +33,7 @@ pub fn is_due(pem: &str, now: Timestamp) -> bool {
     validity(pem).is_none_or(|(start, end)| now.as_second() >= end - (end - start) / 3)
 }
 
-/// Whether brokers that dial these hosts would accept the certificate; otherwise why not.
+/// Checks that brokers that dial these hosts would accept the certificate.
 pub fn verify(tls: &TlsSecret, hosts: &[String], now: Timestamp) -> Result<(), String> {
     let (chain, authorities) = (decode(&tls.certificate), decode(&tls.authority));
     let (leaf, intermediates) = chain.split_first().ok_or("tls.crt is empty")?;
@@ -60,7 +60,7 @@ pub fn verify(tls: &TlsSecret, hosts: &[String], now: Timestamp) -> Result<(), S
     let now = UnixTime::since_unix_epoch(Duration::from_secs(now.as_second().unsigned_abs()));
     let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
     verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, algorithms.all)
-        // The library's text may hold the current time, which would change the status on every pass.
+        // The library's message may contain the current time, which would change the status on every pass.
         .map_err(|_| "no valid chain to ca.crt for server authentication".to_owned())
 }
 
@@ -81,7 +81,7 @@ pub fn hosts(pem: &str) -> Option<BTreeSet<String>> {
     })?
 }
 
-/// Start and end, in Unix seconds.
+/// The start and end of a certificate's validity, in Unix seconds.
 pub fn validity(pem: &str) -> Option<(i64, i64)> {
     inspect(pem, |certificate| {
         let validity = certificate.validity();

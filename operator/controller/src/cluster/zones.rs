@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::recovery::Reports;
 use crate::conditions::ConditionState;
 
-/// Streams that the condition's message names.
+/// How many streams the condition's message names.
 const NAMED_MAX: usize = 5;
 
 /// A part of the page `quorumz`.

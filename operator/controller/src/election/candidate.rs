@@ -1,4 +1,4 @@
-//! What a replica does about the Lease that it sees. Pure.
+//! Decides whether a replica may acquire or renew the Lease that it observes. Pure.
 
 use std::time::Duration;
 
@@ -6,22 +6,22 @@ use k8s_openapi::api::coordination::v1::LeaseSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 
-/// A replica that wants to lead.
+/// A replica that competes for leadership.
 pub struct Candidate {
     identity: String,
     lease: Duration,
-    /// Whether it takes the Lease from others.
+    /// Whether it takes the Lease even from another holder.
     is_forceful: bool,
-    /// The Lease of another replica as it was seen last, and when it was first seen so.
+    /// Another replica's Lease as it was last observed, and when that version was first observed.
     seen: Option<(LeaseSpec, Duration)>,
 }
 
-/// What to do about a Lease.
+/// The action to take on a Lease.
 #[derive(Debug, PartialEq)]
 pub enum Step {
-    /// It is another replica's.
+    /// Another replica holds the Lease.
     Wait,
-    /// Write this. It is granted if the write succeeds.
+    /// Write this spec. The Lease is acquired or renewed if the write succeeds.
     Write(LeaseSpec),
 }
 
@@ -35,7 +35,7 @@ impl Candidate {
         }
     }
 
-    /// One that waits for nobody.
+    /// A candidate that takes the Lease without waiting for it to expire.
     pub fn forceful(identity: String, lease: Duration) -> Candidate {
         Candidate {
             is_forceful: true,
@@ -47,7 +47,7 @@ impl Candidate {
         spec.holder_identity.as_deref() == Some(self.identity.as_str())
     }
 
-    /// `now` is the time since the candidate began.
+    /// Decides the next action. `now` is the time since the candidate started.
     pub fn step(&mut self, found: Option<&LeaseSpec>, now: Duration) -> Step {
         let Some(found) = found else {
             return Step::Write(self.taken(None));
@@ -66,7 +66,7 @@ impl Candidate {
         Step::Wait
     }
 
-    /// Whether another replica's Lease did not change for as long as it lasts.
+    /// Whether another replica's Lease has stayed unchanged for its whole duration.
     fn has_expired(&mut self, found: &LeaseSpec, now: Duration) -> bool {
         let lasts = found.lease_duration_seconds.and_then(|s| s.try_into().ok());
         let lasts = lasts.map_or(self.lease, Duration::from_secs);
@@ -97,7 +97,7 @@ impl Candidate {
 }
 
 impl Step {
-    /// The same with the times that people and other tools read.
+    /// Adds the wall-clock times, which only users and other tools read.
     pub fn at(self, now: Timestamp) -> Step {
         let Step::Write(mut spec) = self else {
             return self;

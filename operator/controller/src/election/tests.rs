@@ -20,7 +20,7 @@ fn at(second: i64) -> Timestamp {
     Timestamp::from_second(second).expect("a time")
 }
 
-/// What the candidate writes; `None` if it waits.
+/// The spec that the candidate writes, or `None` if it waits.
 fn written(step: Step, second: i64) -> Option<LeaseSpec> {
     match step.at(at(second)) {
         Step::Write(spec) => Some(spec),
@@ -57,7 +57,7 @@ fn a_lease_that_is_renewed_is_left_alone() {
 fn a_lease_that_is_not_renewed_is_taken_after_its_time_as_seen_from_here() {
     let mut other = Candidate::new("a".into(), LEASE);
     let mut candidate = Candidate::new("b".into(), LEASE);
-    // The other's clock is far behind; that must not matter.
+    // The other replica's clock is far behind, which must not matter.
     let lease = written(other.step(None, seconds(0)), -1_000_000).expect("it is free");
     assert_eq!(candidate.step(Some(&lease), seconds(50)), Step::Wait);
     assert_eq!(candidate.step(Some(&lease), seconds(64)), Step::Wait);
@@ -130,7 +130,7 @@ async fn a_leader_stops_in_time_if_the_api_server_hangs() {
     let mut election = Election::new(client, "default", "lease", "a".into());
     election.renew_deadline = Duration::from_millis(100);
     election.win().await;
-    // Well before a request is given up.
+    // Leadership must end well before the request times out.
     let lost = timeout(super::REQUEST_TIMEOUT / 2, election.lose());
     lost.await.expect("it stops");
 }

@@ -32,7 +32,7 @@ pub(super) fn entries(secret: &Secret) -> impl Iterator<Item = &str> {
     secret.data.iter().flatten().map(|(name, _)| name.as_str())
 }
 
-/// Whether the operator created a Secret and keeps keys in it. The label alone does not tell: Users' Secrets have it too.
+/// Whether the operator created a Secret to store keys in. The label alone is not enough, because Users' Secrets have it too.
 pub(super) fn is_key_store(secret: &Secret) -> bool {
     let is_managed = secret
         .labels()

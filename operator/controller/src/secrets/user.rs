@@ -1,7 +1,7 @@
-//! The Secret of a User: clients read their credentials in it, and the operator keeps the user's key there.
+//! The Secret of a User, from which clients read their credentials and in which the operator stores the user's key.
 //!
-//! What it should look like is built without the API server. It is applied as a whole, so that what the User says no
-//! longer goes.
+//! The desired Secret is built without the API server. It is applied as a whole, so that entries that the User no longer
+//! specifies are removed.
 
 use std::collections::BTreeMap;
 
@@ -33,25 +33,25 @@ const PASSWORD_KEY: &str = "password";
 const MQTT_URL_KEY: &str = "mqtt-url";
 const MQTT_CA_KEY: &str = "mqtt-ca.crt";
 const DEFAULT_TYPE: &str = "Opaque";
-/// Names the User in a Secret into which an earlier release also wrote keys. It replaces the owner reference, by which
-/// Kubernetes would delete the keys along with the User. A Restore sets it too, for a User that may not exist yet.
+/// Names the User in a Secret into which an earlier release also wrote keys. It replaces the owner reference, which would make
+/// Kubernetes delete the keys along with the User. A Restore sets it too, for a User that may not exist yet.
 pub const SHARED_WITH: &str = "weir.dev/shared-with-user";
 /// No Secret has this resource version, so applying it creates one or fails with a conflict.
 const CREATE_ONLY: &str = "1";
 
-/// What a User's Secret says beside the credentials.
+/// The connection details that a User's Secret holds in addition to the credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConnectionDetails {
-    /// Where to connect, separated by commas.
+    /// The server URLs, separated by commas.
     pub url: String,
-    /// Who signs the servers' certificates, in PEM.
+    /// The CAs of the servers' certificates, in PEM.
     pub authorities: Option<String>,
     pub mqtt_url: Option<String>,
-    /// Who signs the MQTT listener's certificate, in PEM.
+    /// The CAs of the MQTT listener's certificate, in PEM.
     pub mqtt_authorities: Option<String>,
 }
 
-/// Keeps the credentials of one User in its Secret, and leaves everything else to another store.
+/// Stores the credentials of one User in its Secret, and delegates all other entries to another store.
 pub struct UserSecret<'a> {
     others: &'a Secrets,
     api: Api<core::Secret>,
@@ -59,7 +59,7 @@ pub struct UserSecret<'a> {
     found: Mutex<Found>,
 }
 
-/// What the Secret should look like, but for the credentials.
+/// The desired Secret, apart from the credentials.
 struct Plan {
     namespace: String,
     name: String,
@@ -69,18 +69,18 @@ struct Plan {
     owner: OwnerReference,
 }
 
-/// What there is, as it was read or written last.
+/// The User's Secrets, as they were last read or written.
 struct Found {
     current: Option<core::Secret>,
-    /// The User's Secret of another name that it had before.
+    /// The User's previous Secret, if its name has changed.
     former: Option<core::Secret>,
 }
 
 impl Secrets {
-    /// The Secret of a User.
+    /// Reads the Secret of a User.
     ///
     /// # Errors
-    /// Those of the API server.
+    /// If a request to the API server fails.
     pub async fn of_user(
         &self,
         user: &User,
@@ -108,12 +108,12 @@ impl Secrets {
 }
 
 impl UserSecret<'_> {
-    /// Brings the credentials that there are to the Secret that the User asks for now, and that into its form.
+    /// Moves existing credentials to the Secret that the User now names, and updates that Secret to match its template.
     ///
     /// # Errors
-    /// Why that is not possible, and what to do.
+    /// If a Secret cannot be written or deleted.
     pub async fn tidy(&self) -> Result<(), String> {
-        // Whose Secret is in the way is told when the credentials are read.
+        // A conflicting Secret is reported when the credentials are read.
         let Ok(found) = self.credentials() else {
             return Ok(());
         };
@@ -134,10 +134,10 @@ impl UserSecret<'_> {
         current.is_some_and(|secret| self.plan.owns(secret) && holds_keys(secret))
     }
 
-    /// Removes what is the User's.
+    /// Removes the User's Secrets, or only its entries from a shared one.
     ///
     /// # Errors
-    /// Those of the API server.
+    /// If a request to the API server fails.
     pub async fn remove_all(&self) -> Result<(), String> {
         let found = {
             let mut found = self.found.lock();
@@ -150,7 +150,7 @@ impl UserSecret<'_> {
         Ok(())
     }
 
-    /// The credentials that there are and what they are called; or whose Secret is in their place.
+    /// The stored credentials and the name of their entry. Fails if the Secret has another owner.
     fn credentials(&self) -> Result<Option<(&'static str, ByteString)>, KeyStoreError> {
         let found = self.found.lock();
         if let Some(current) = &found.current
@@ -169,7 +169,7 @@ impl UserSecret<'_> {
         }))
     }
 
-    /// Makes the Secret hold these credentials, if it does not yet.
+    /// Applies the Secret with these credentials, unless it is already up to date.
     async fn ensure(&self, key: &'static str, credentials: ByteString) -> Result<(), String> {
         let mut desired = self.plan.build(key, credentials);
         if self.is_shared() {
@@ -195,7 +195,7 @@ impl UserSecret<'_> {
                     self.plan.name
                 ));
             }
-            // Only what was read just before is changed.
+            // The resource version makes the write fail if the Secret has changed since it was read.
             desired.metadata.resource_version = current.metadata.resource_version;
             params = params.force();
         } else {
@@ -222,7 +222,7 @@ impl UserSecret<'_> {
     }
 }
 
-/// Whether a Secret has keys that are no copies made by `extraKeys`.
+/// Whether a Secret holds keys of an Account or a Cluster. Copies of the User's entries made by `extraKeys` do not count.
 fn holds_keys(secret: &core::Secret) -> bool {
     let value = |name: &str| secret.data.as_ref()?.get(name);
     let own = [
@@ -248,12 +248,13 @@ impl Plan {
             template,
             method: user.spec.auth_method,
             connection_details: connection_details.clone(),
-            // What the API server has, has an id.
+            // An object from the API server always has a UID.
             owner: user.owner_ref(&()).unwrap_or_default(),
         }
     }
 
-    /// A User that was restored from a backup has another id than its Secret says.
+    /// Whether the Secret belongs to this User. Owners are matched by name, because a User that was restored
+    /// from a backup has a new UID.
     fn owns(&self, secret: &core::Secret) -> bool {
         let mut owners = secret.owner_references().iter();
         secret.annotations().get(SHARED_WITH) == Some(&self.owner.name)
@@ -265,7 +266,8 @@ impl Plan {
             })
     }
 
-    /// Restores drop owner references. The credentials still name their User, so no User takes another's Secret.
+    /// Whether to adopt a Secret whose owner reference a restore has dropped.
+    /// The credentials still name their User, so no User adopts another's Secret.
     fn adopts(&self, secret: &core::Secret) -> bool {
         let is_orphan = secret.owner_references().is_empty()
             && !secret.annotations().contains_key(SHARED_WITH)
@@ -345,7 +347,7 @@ fn key_of(entry: SecretEntry) -> &'static str {
     }
 }
 
-/// What a user's entry is called in its Secret; nothing for those of others.
+/// The name of a user entry in the User's Secret. `None` for other entries.
 pub(super) fn key(entry: &Entry) -> Option<&'static str> {
     match entry {
         Entry::UserCreds { .. } => Some(CREDS_KEY),
@@ -368,7 +370,7 @@ impl KeyStore for UserSecret<'_> {
         };
         let found = self.credentials().map(|found| {
             let (_, ByteString(bytes)) = found.filter(|(key, _)| *key == desired)?;
-            // What is no text is damaged, and made anew.
+            // A value that is not UTF-8 is corrupt and counts as missing, so that it is reissued.
             let text = String::from_utf8(bytes).ok()?;
             Some(Secret::new(text.trim_end()))
         });
@@ -394,7 +396,7 @@ impl KeyStore for UserSecret<'_> {
             return self.others.remove(entry);
         };
         async move {
-            // What has taken the entry's place stays.
+            // Keep the Secret if the other form of credentials has replaced this entry.
             if matches!(self.credentials(), Ok(Some((key, _))) if key != desired) {
                 return Ok(());
             }

@@ -1,7 +1,7 @@
-//! Bridges. Each owns a User, a Deployment of one pod and, for an HTTP source, a Service.
+//! The controller of Bridges. Each Bridge owns a User, a Deployment of one pod and, for an HTTP source, a Service.
 //!
-//! `run` decides whether the pod may run and applies what `build` makes of the Bridge; `owned` writes only objects that
-//! are the Bridge's. `observe` asks the pod, `status` decides what is written, and `deletion` cleans up.
+//! `run` decides whether the pod may run, and applies the objects from `build`; `owned` writes only objects that the Bridge owns.
+//! `observe` queries the pod, `status` decides when to write the status, and `deletion` cleans up.
 
 mod build;
 mod deletion;
@@ -44,13 +44,14 @@ use crate::unparsable;
 use crate::workers::Action;
 use owned::Owned;
 
-/// How often a Bridge is looked at although nothing happened: pods and Secrets do not announce everything.
+/// The resync interval of a Bridge. Polling is needed because not all changes of pods and Secrets cause a watch event.
 const SETTLED: Duration = Duration::from_secs(30);
 const UNSETTLED: Duration = Duration::from_secs(5);
-/// Each Bridge adds this to both, once they are exceeded, which bounds the rate of requests and status writes.
+/// The time allotted to each Bridge. With many Bridges the total replaces the resync intervals, which bounds
+/// the rate of requests and status writes.
 const TURN: Duration = Duration::from_millis(500);
 
-/// Why a Bridge's pod must not run, or could not be looked after.
+/// Why a Bridge's pod must not run, or why its reconciliation failed.
 enum Halt {
     Stop(Health),
     Failed(kube::Error),
@@ -65,7 +66,7 @@ impl From<Health> for Halt {
 impl From<kube::Error> for Halt {
     fn from(error: kube::Error) -> Halt {
         match &error {
-            // The pod of an earlier spec must not outlive a refusal of the new one.
+            // If the new spec is rejected, the pod of the previous spec must stop.
             kube::Error::Api(status) if matches!(status.code, 400 | 403 | 413 | 422) => {
                 Halt::Stop(Health::stalled(Reason::ApplyFailed, chain(&error)))
             }
@@ -126,7 +127,7 @@ async fn reconcile(
     let bridge = match &object.0 {
         Ok(bridge) => bridge,
         Err(invalid) => {
-            // It could not be checked against its Cluster's restrictions any more.
+            // Stop the pod, because a Bridge that cannot be parsed cannot be checked against its Cluster's restrictions.
             let unread = Bridge {
                 metadata: invalid.metadata.clone(),
                 spec: api::BridgeSpec::default(),
@@ -160,7 +161,7 @@ struct Reconciliation<'a> {
     topology: &'a Topology,
     bridge: &'a Bridge,
     owned: Owned<'a>,
-    /// How long it takes until every Bridge has had its turn.
+    /// The time allotted to reconciling every Bridge once.
     round: Duration,
 }
 
@@ -183,7 +184,7 @@ impl Reconciliation<'_> {
         self.report(&health, reading).await
     }
 
-    /// Writes status and Event if they are due, and says when to look again.
+    /// Writes the status and an Event if they are due. Returns when to reconcile again.
     async fn report(&self, health: &Health, reading: Option<Reading>) -> kube::Result<Action> {
         let context = &self.topology.context;
         let period = SETTLED.max(self.round);
@@ -219,7 +220,7 @@ impl Reconciliation<'_> {
         context.event(&about, type_, reason, note).await;
     }
 
-    /// Fails if somebody else changed the Bridge meanwhile.
+    /// Adds or removes the finalizer. Fails if the Bridge was changed concurrently.
     async fn set_finalizer(&self, is_desired: bool) -> kube::Result<()> {
         let found = self.bridge.finalizers().iter().map(String::as_str);
         let others = found.filter(|name| *name != FINALIZER);

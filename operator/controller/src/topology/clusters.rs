@@ -1,4 +1,5 @@
-//! What topology needs to know about Clusters: where their brokers are, and whether they stay.
+//! The parts of a Cluster that the topology controllers need: how to reach its brokers, its policies, and
+//! whether it is being deleted.
 
 use api::bridge::BridgePolicy;
 use api::cluster::{MqttListener, NamespaceQuota};
@@ -11,46 +12,46 @@ use serde_json::Value;
 
 use crate::names;
 
-/// A Cluster, read only as far as it matters here.
+/// A Cluster as a dynamic object, so that only the relevant fields have to be parsed.
 pub type ClusterObject = DynamicObject;
 
-/// Clients' port of every broker.
+/// The client port of every broker.
 const CLIENT_PORT: u16 = 4222;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterView {
     pub namespace: String,
     pub name: String,
-    /// Whether connections of clients are encrypted.
+    /// Whether client connections use TLS.
     pub encrypts: bool,
-    /// Whether clients must show certificates.
+    /// Whether clients must present certificates.
     pub verifies: bool,
-    /// Changes with the certificates whose CAs Users' Secrets carry.
+    /// The revisions of the certificates whose CAs are copied into Users' Secrets.
     pub certificate_revisions: Vec<String>,
     mqtt: Option<MqttListener>,
-    /// Replicas of the accounts' MQTT streams, if it stores such streams.
+    /// The replica count of the accounts' MQTT streams, if the Cluster stores such streams.
     pub mqtt_replicas: Option<u16>,
     pub is_hibernated: bool,
-    /// The Restore that it is bootstrapped from, until that has completed.
+    /// The Restore that the Cluster is bootstrapped from, until that has completed.
     pub awaited_restore: Option<String>,
-    /// Whether it is, or was created to be, part of a super-cluster.
+    /// Whether the Cluster is part of a super-cluster, or was created to join one.
     pub shares_accounts: bool,
-    /// Whether its brokers go with it.
+    /// Whether the Cluster is being deleted without deletion protection, so that its brokers will go too.
     pub is_deleted: bool,
     pub created: Option<Timestamp>,
-    /// Other namespaces whose accounts it takes.
+    /// The other namespaces whose Accounts the Cluster allows.
     allowed_namespaces: Vec<String>,
     quotas: Value,
     bridges: Value,
     token_login: Value,
-    /// Its `status.unmanaged`.
+    /// The Cluster's `status.unmanaged`.
     pub unmanaged: Value,
-    /// For Events.
+    /// The reference for Events about the Cluster.
     pub reference: ObjectReference,
 }
 
 impl ClusterView {
-    /// How Clusters are asked for.
+    /// The API resource of Clusters.
     pub fn resource() -> ApiResource {
         let kind = GroupVersionKind::gvk(api::GROUP, api::VERSION, "Cluster");
         ApiResource::from_gvk(&kind)
@@ -95,13 +96,13 @@ impl ClusterView {
         }
     }
 
-    /// Whether accounts of a namespace may be on its brokers.
+    /// Whether the Cluster allows Accounts of a namespace.
     pub fn allows(&self, namespace: &str) -> bool {
         let mut allowed = self.allowed_namespaces.iter();
         self.namespace == namespace || allowed.any(|name| name == "*" || name == namespace)
     }
 
-    /// As `namespace/name`.
+    /// The Cluster's `namespace/name`.
     pub fn id(&self) -> String {
         format!("{}/{}", self.namespace, self.name)
     }
@@ -125,7 +126,7 @@ impl ClusterView {
         }
     }
 
-    /// A policy that cannot be read allows nothing.
+    /// The Cluster's policy for Bridges. A policy that cannot be parsed allows nothing.
     pub fn bridge_policy(&self) -> BridgePolicy {
         let read = serde_json::from_value::<Option<BridgePolicy>>(self.bridges.clone());
         let closed = BridgePolicy {
@@ -134,7 +135,7 @@ impl ClusterView {
         read.map_or(closed, Option::unwrap_or_default)
     }
 
-    /// Where MQTT clients of this Kubernetes cluster connect, if they may.
+    /// The MQTT URL inside Kubernetes, if that listener is enabled.
     pub fn mqtt_url(&self) -> Option<String> {
         let host = format!("{}.{}.svc", names::mqtt_service(&self.name), self.namespace);
         Some(names::mqtt_url(self.mqtt.as_ref()?, &host))
@@ -144,7 +145,7 @@ impl ClusterView {
         self.mqtt.as_ref().is_some_and(|mqtt| mqtt.tls.is_some())
     }
 
-    /// Where clients of this Kubernetes cluster connect: the Service of the brokers.
+    /// The client URL inside Kubernetes, which points to the brokers' Service.
     pub fn url(&self) -> String {
         let scheme = if self.encrypts { "tls" } else { "nats" };
         format!(
@@ -168,7 +169,7 @@ fn certificate_revisions(object: &ClusterObject) -> Vec<String> {
     revisions.map(str::to_owned).collect()
 }
 
-/// What of a Cluster is of interest to those who wait for it.
+/// The fields of a Cluster whose changes trigger the reconciliation of dependent resources.
 pub fn interest(object: &ClusterObject) -> Value {
     let conditions = object.data["status"]["conditions"].as_array();
     let ready = conditions.into_iter().flatten();

@@ -27,7 +27,7 @@ use crate::workers::{self, Action, Lane};
 /// Time between passes when nothing changes, and after a pass that failed.
 const INTERVAL: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_secs(5);
-/// Lets the stores see a change, and changes that come together share a pass.
+/// A delay that lets the stores catch up with a change, and batches changes into one pass.
 const DEBOUNCE: Duration = Duration::from_secs(1);
 const MAX_CHANGES_PER_PASS: usize = 4096;
 
@@ -72,7 +72,7 @@ pub async fn run(topology: Arc<Topology>, stop: Stop) {
     }
 }
 
-/// Returns whether there is nothing to retry soon.
+/// Runs one pass on a Cluster. Returns false if it should be retried soon.
 async fn enforce(topology: &Topology, cluster: ClusterView) -> bool {
     if cluster.is_deleted {
         return true;

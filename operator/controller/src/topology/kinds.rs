@@ -1,4 +1,4 @@
-//! What the controllers of all six kinds need to know about each.
+//! A common interface to the six topology kinds.
 
 use api::{
     Account, AccountRef, Consumer, KVBucket, Kind, ObjectStore, Resource, ResourceId, Stream, User,
@@ -10,12 +10,12 @@ use serde::Serialize;
 
 use crate::drive::Driven;
 
-/// What an object belongs to.
+/// The resource or connection that an object belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Parent {
-    /// An Account, which is its own parent; or the Stream of a Consumer that names no account.
+    /// An Account, or the Stream of a Consumer that names no account. An Account is its own parent.
     Resource(ResourceId),
-    /// Servers that no Cluster describes.
+    /// External servers, which no Cluster describes.
     Connection,
 }
 
@@ -25,13 +25,13 @@ impl Parent {
     }
 }
 
-/// A kind whose objects are brought to brokers.
+/// A kind whose objects are reconciled against brokers.
 pub trait Topological: Driven + kube::Resource<Scope = NamespaceResourceScope> + Serialize {
     const KIND: Kind;
 
     fn into_resource(self) -> Resource;
 
-    /// Does not copy the object, so it can be asked of all of them.
+    /// The object's parent. This does not clone the object, so it is cheap enough to call on all of them.
     fn parent(&self) -> Parent;
 
     fn resource_id(&self) -> ResourceId {

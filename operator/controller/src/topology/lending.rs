@@ -1,4 +1,4 @@
-//! Which Secrets a resource may send to a server of its author's choice.
+//! Decides which Secrets a resource may send to a server that its author chooses.
 
 use api::Reason;
 use k8s_openapi::api::core::v1::Secret;
@@ -9,7 +9,7 @@ use crate::secrets::MANAGED_BY;
 
 const TOKEN_TYPE: &str = "kubernetes.io/service-account-token";
 
-/// The reason of a condition, and its message, unless the Secret is the author's own.
+/// A condition's reason and message, if the Secret belongs to the operator or to a ServiceAccount.
 pub(super) fn refusal(secret: &Secret) -> Option<(Reason, String)> {
     let is_managed = secret
         .labels()
@@ -24,7 +24,7 @@ pub(super) fn refusal(secret: &Secret) -> Option<(Reason, String)> {
     })
 }
 
-/// A User's credentials are made for logging in, so a `connection` may use them.
+/// Whether an entry holds a User's credentials. Those are meant for logging in, so a `connection` may use them.
 pub(super) fn is_login(secret: &Secret, key: &str) -> bool {
     let mut owners = secret.owner_references().iter();
     matches!(key, "user.creds" | "user.jwt" | "username" | "password")

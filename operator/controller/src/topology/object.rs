@@ -1,4 +1,4 @@
-//! One object: its servers, the steps, and what is written about it.
+//! Reconciles one object: finds its servers, runs the steps, and writes the result.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,15 +25,15 @@ use crate::secrets::{ConnectionDetails, Secrets, is_missing};
 use crate::unparsable;
 use crate::workers::Action;
 
-/// How often servers are compared with resources although nothing happened.
+/// The interval at which resources are compared with servers even if nothing has changed.
 const RESYNC: Duration = Duration::from_secs(60);
-/// So many objects of a kind are compared in a second at most: with thousands of them it takes longer until
-/// each has its turn, and those that changed do not wait behind them.
+/// The maximum rate of resyncs for one kind. With thousands of objects the interval grows, so that changed
+/// objects do not queue behind resyncs.
 const RESYNCS_A_SECOND: u32 = 20;
-/// Users whose credentials expire soon are looked at this often at most.
+/// The shortest resync interval, for Users whose credentials expire soon.
 const RESYNC_MIN: Duration = Duration::from_secs(5);
 
-/// Why an object is to be tried again.
+/// Why a reconciliation must be retried.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{0}")]
@@ -42,7 +42,7 @@ pub enum Error {
     Kubernetes(#[from] kube::Error),
 }
 
-/// Brings one object to its servers.
+/// Reconciles one object against its servers.
 pub async fn reconcile<K: Topological>(
     topology: Arc<Topology>,
     object: Arc<DeserializeGuard<K>>,
@@ -65,7 +65,7 @@ pub async fn reconcile<K: Topological>(
         object,
     };
     match reconciliation.run().await {
-        // It was deleted meanwhile.
+        // The object was deleted in the meantime.
         Err(Error::Kubernetes(error)) if is_missing(&error) => Ok(Action::await_change()),
         outcome => outcome,
     }
@@ -116,7 +116,7 @@ impl<K: Topological> Reconciliation<'_, K> {
         let Some(finalizers) = writing::finalizers(&self.resource, false) else {
             return Ok(Action::await_change());
         };
-        // A policy that changed after the deletion is a way out.
+        // Check the policy again, because changing it to `Retain` after the deletion unblocks the resource.
         let outcome = if writing::needs_cleanup(&self.resource) {
             self.outcome().await?
         } else {
@@ -199,7 +199,7 @@ impl<K: Topological> Reconciliation<'_, K> {
         Ok(outcome)
     }
 
-    /// Removes keys that nothing accepts any more.
+    /// Removes the keys of a resource whose brokers are gone.
     async fn forget_keys(&self) -> Result<(), Error> {
         let secrets = Secrets::new(self.topology.context.client.clone(), "", "");
         let removed = match &self.resource {
@@ -207,7 +207,7 @@ impl<K: Topological> Reconciliation<'_, K> {
                 let secret = secrets.of_user(user, &ConnectionDetails::default()).await?;
                 secret.remove_all().await
             }
-            // A seed that was given is never removed, whatever its Secret is called.
+            // A user-provided seed is never removed, whatever its Secret is called.
             Resource::Account(account) if account.spec.key_secret_ref.is_none() => {
                 let ResourceId {
                     namespace, name, ..
@@ -222,7 +222,7 @@ impl<K: Topological> Reconciliation<'_, K> {
         removed.map_err(Error::NotYet)
     }
 
-    /// Writes status and event, if there is something new to say.
+    /// Writes the status and emits Events, if anything has changed.
     async fn report(&self, outcome: &Outcome) -> Result<(), Error> {
         let id = self.resource.id();
         let event = writing::event(self.resource.sync_status(), outcome);
@@ -248,7 +248,7 @@ impl<K: Topological> Reconciliation<'_, K> {
                 .written
                 .lock()
                 .insert(id, (Instant::now(), Duration::ZERO));
-            // What could not be asked says nothing about it.
+            // After an error the status has no observations, so it says nothing about a move.
             if outcome.error.is_none() {
                 moved = writing::moved(&old["status"], &new);
             }
@@ -268,7 +268,7 @@ impl<K: Topological> Reconciliation<'_, K> {
         Ok(())
     }
 
-    /// A namespace that is being deleted takes no Events, so the Cluster gets one too.
+    /// Reports a skipped deletion on the Cluster too, because a terminating namespace accepts no Events.
     async fn report_skipped(&self, cause: &str) {
         let id = Location::recorded(&self.resource).and_then(|it| it.cluster);
         if let Some(cluster) =
@@ -287,7 +287,7 @@ impl<K: Topological> Reconciliation<'_, K> {
         }
     }
 
-    /// The time since the status was written. After a start it is random, so that the next writes are spread.
+    /// The time since the status was written. After the operator starts it is random, which spreads the next writes.
     fn status_age(&self, id: &ResourceId, interval: Duration) -> Duration {
         let mut written = self.topology.written.lock();
         let (known_at, age) = written.entry(id.clone()).or_insert_with(|| {
@@ -311,7 +311,7 @@ impl<K: Topological> Reconciliation<'_, K> {
             .map(drop)
     }
 
-    /// Fails if somebody else changed the object meanwhile: the next look sees that.
+    /// Patches the finalizers and the location. Fails on a concurrent change, which the next reconciliation sees.
     async fn patch_metadata(
         &self,
         finalizers: Option<Vec<String>>,
@@ -333,7 +333,7 @@ impl<K: Topological> Reconciliation<'_, K> {
             .map(drop)
     }
 
-    /// Before credentials must be renewed, and otherwise now and then.
+    /// The delay until the next resync. It is shorter for credentials that expire soon, so that they are renewed in time.
     fn resync_delay(&self, outcome: &Outcome) -> Duration {
         let expires = match &outcome.status {
             Status::User(user) => user.expires_at.as_ref(),
@@ -343,7 +343,7 @@ impl<K: Topological> Reconciliation<'_, K> {
             let objects = self.topology.world.count(K::KIND);
             let turn = Duration::from_secs(1) / RESYNCS_A_SECOND;
             let round = turn.saturating_mul(u32::try_from(objects).unwrap_or(u32::MAX));
-            // Objects that were reconciled together drift apart.
+            // Jitter spreads out objects that were reconciled together.
             return RESYNC.max(round.mul_f64(rand::random_range(0.5..1.5)));
         };
         let now: Timestamp = self.topology.context.environment.now();

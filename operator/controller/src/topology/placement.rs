@@ -46,7 +46,7 @@ impl Placement<'_> {
         let cluster = match topology.world.cluster_of(&account) {
             Ok(cluster) if cluster.is_deleted && is_deleted => return Err(Obstacle::Gone),
             Ok(cluster) => cluster,
-            // Nothing may be held up by brokers that are gone for good, or let nobody in.
+            // Brokers that are permanently gone, or no longer admit the account, must not block a deletion.
             Err(
                 NoCluster::NotFound { .. } | NoCluster::None { .. } | NoCluster::NotAllowed { .. },
             ) if is_deleted => {
@@ -73,7 +73,8 @@ impl Placement<'_> {
                 return Err(retrying(Reason::StillUsed, message));
             }
         }
-        // Credentials are made and removed without brokers; these are told who lost them.
+        // Credentials are issued and removed without brokers. Only a revocation, or an account that they do
+        // not know yet, needs them.
         let needs_brokers = match self.resource {
             Resource::User(user) if is_deleted => {
                 user.spec.deletion_policy == DeletionPolicy::Delete
@@ -84,7 +85,7 @@ impl Placement<'_> {
         if cluster.is_hibernated && needs_brokers {
             return Err(hibernated(&cluster));
         }
-        // An empty stream would take publishes, and the restore could then not replace it.
+        // An empty stream would accept publishes, and the restore could then not replace it.
         if let Some(restore) = &cluster.awaited_restore
             && self.resource.kind() > Kind::User
             && !is_deleted
@@ -105,7 +106,7 @@ impl Placement<'_> {
         site.map(|site| Site::Cluster(Box::new(cluster), site))
     }
 
-    /// Where a stream, bucket or consumer is about to be. `None` while its references lead nowhere.
+    /// The location to record for a stream, bucket or consumer. `None` while its references cannot be resolved.
     pub fn location(&self) -> Option<Location> {
         let world = &self.topology.world;
         let stream = match reconcile::stream_id(self.resource) {
@@ -140,7 +141,7 @@ impl Placement<'_> {
             .filter(|it| is_orphan && !it.is_deleted && it.allows(&account.namespace))
     }
 
-    /// What an account that is not known means, or a Stream that a Consumer would take it from.
+    /// The obstacle for a resource whose Account is unavailable, or for a Consumer whose Stream is.
     fn no_account(&self) -> Obstacle {
         let namespace = self.resource.id().namespace;
         let reference = self.resource.target().0;

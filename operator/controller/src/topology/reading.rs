@@ -1,4 +1,4 @@
-//! Waits until everything that is watched was read once.
+//! Waits until every watch has completed its initial list.
 
 use std::hash::Hash;
 
@@ -7,15 +7,15 @@ use futures::future::{BoxFuture, join};
 use kube::runtime::reflector::{Lookup, Store};
 use tokio::sync::watch;
 
-/// How many stores have not seen all objects yet.
+/// The number of stores that have not completed their initial list.
 #[derive(Clone, Default)]
 pub struct Unread(watch::Sender<usize>);
 
 impl Unread {
-    /// Counts a store until it has seen all objects. To be run in place of what fills it.
+    /// Counts a store until its initial list is complete. Run the returned future instead of `filling`, which fills the store.
     ///
-    /// A store wakes only the last of those that wait for it, and its controller is one of them. So nobody else may wait
-    /// for it but this, which is polled together with the controller: whoever is woken, both go on.
+    /// A store wakes only its most recent waiter, and its controller is one of the waiters.
+    /// So only this future may also wait for it: it is polled together with the controller, and both proceed whichever is woken.
     pub fn count<K>(
         &self,
         store: Store<K>,
@@ -28,17 +28,17 @@ impl Unread {
         self.0.send_modify(|stores| *stores += 1);
         let unread = self.0.clone();
         let reading = async move {
-            // A store without its writer belongs to a program that ends.
+            // This fails only if the store's writer was dropped, which happens at shutdown.
             store.wait_until_ready().await.ok();
             unread.send_modify(|stores| *stores -= 1);
         };
         join(filling, reading).map(|_| ()).boxed()
     }
 
-    /// Waits until there are none.
+    /// Waits until every store has completed its initial list.
     pub async fn none(&self) {
         let mut unread = self.0.subscribe();
-        // It can not fail: what it hears from is here.
+        // This cannot fail, because `self` holds the sender.
         unread.wait_for(|stores| *stores == 0).await.ok();
     }
 }

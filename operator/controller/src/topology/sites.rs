@@ -1,4 +1,4 @@
-//! Servers that resources are brought to: those of Clusters, and those that a resource names itself.
+//! Sites are the servers that resources are reconciled against: a Cluster's brokers, or external servers that a resource names.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use crate::explain::chain;
 use crate::names;
 use crate::secrets::{ConnectionDetails, Secrets};
 
-/// How old a list of streams may be when resources are compared with it.
+/// The maximum age of a cached stream listing.
 const LISTS_AGE: Duration = Duration::from_secs(15);
-/// How long keys and certificates are used before they are looked at again.
+/// How long cached keys and certificates are used before they are read again.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
-/// Servers that resources name themselves; beyond it those that were not used for longest are forgotten.
+/// How many external sites are cached. Beyond that the least recently used one is dropped.
 const MAX_EXTERNALS: usize = 256;
 
 /// The sites that are in use.
@@ -34,7 +34,7 @@ pub struct Sites {
     client: Client,
     environment: Environment,
     clusters: Mutex<HashMap<(String, String), Arc<ClusterSite>>>,
-    /// By Cluster. They outlast its sites, of which several can be in use at once.
+    /// The ledgers of each Cluster. They outlive its sites, several of which can be in use at once.
     ledgers: Mutex<HashMap<(String, String), Arc<Ledgers>>>,
     externals: Mutex<HashMap<(String, Connection), Arc<ExternalSite>>>,
     /// Replaces the brokers of every Cluster.
@@ -47,7 +47,7 @@ pub struct ClusterSite {
     pub reconciler: Reconciler,
     pub secrets: Arc<Secrets>,
     pub connection_details: ConnectionDetails,
-    /// What the site was made of; another one is made when it differs.
+    /// The inputs that the site was built from. It is rebuilt when they change.
     inputs: SiteInputs,
     refreshed_at: Mutex<Instant>,
     was_silent: AtomicBool,
@@ -61,7 +61,7 @@ impl ClusterSite {
     }
 }
 
-/// Servers that a resource names itself.
+/// External servers that a resource names in `connection`.
 pub struct ExternalSite {
     pub external: External,
     inputs: (String, Option<Tls>),
@@ -71,7 +71,7 @@ pub struct ExternalSite {
 #[derive(PartialEq)]
 struct SiteInputs {
     connection_details: ConnectionDetails,
-    /// How the operator's connections are encrypted.
+    /// The TLS settings of the operator's connections.
     tls: Option<Tls>,
     has_mqtt_certificate: bool,
     certificate_revisions: Vec<String>,
@@ -91,7 +91,7 @@ impl Sites {
         }
     }
 
-    /// The brokers of a Cluster. Connections are made when they are needed.
+    /// The site of a Cluster's brokers. Connections are opened on demand.
     pub async fn cluster(
         &self,
         cluster: &ClusterView,
@@ -121,7 +121,7 @@ impl Sites {
         Ok(site)
     }
 
-    /// Servers that a resource names itself.
+    /// The site of the external servers that a resource names.
     pub async fn external(
         &self,
         resource: &Resource,
@@ -160,7 +160,7 @@ impl Sites {
         Ok(site)
     }
 
-    /// Ends the connections of Clusters that are gone.
+    /// Drops the sites and ledgers of deleted Clusters, which closes their connections.
     pub fn keep(&self, exists: impl Fn(&str, &str) -> bool) {
         let mut clusters = self.clusters.lock();
         clusters.retain(|(namespace, name), _| exists(namespace, name));
@@ -303,7 +303,7 @@ impl Sites {
         Ok(Caller::Password(username, line(read(password).await?)))
     }
 
-    /// Those that the brokers show to clients: what people named may not be in order.
+    /// The certificates that the brokers actually present. The Secrets that the spec names may be unusable.
     async fn certificates(
         &self,
         cluster: &ClusterView,
@@ -355,7 +355,7 @@ impl Sites {
     }
 }
 
-/// Changes with the credentials, also when a key gets a new JWT.
+/// A value that changes with the credentials, even if the same key only gets a new JWT.
 fn fingerprint(caller: &Caller) -> String {
     match caller {
         Caller::Creds(creds) => caller.id() + &creds.jwt,
@@ -363,7 +363,6 @@ fn fingerprint(caller: &Caller) -> String {
     }
 }
 
-/// Who starts the brokers makes their keys, once.
 fn no_certificates(cluster: &ClusterView) -> Obstacle {
     let message = format!(
         "brokers of Cluster {} have no certificates yet",

@@ -9,7 +9,7 @@ use super::clusters::ClusterView;
 use super::kinds::Topological;
 use super::world::World;
 
-/// Reads the Cluster again for every answer, so that a long pass never enforces outdated rules.
+/// Reads the Cluster again for every query, so that a long pass never enforces outdated rules.
 pub struct Tenancy<'a> {
     pub world: &'a World,
     pub cluster: &'a ClusterView,

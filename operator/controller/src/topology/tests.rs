@@ -1,4 +1,4 @@
-//! Reconciliations against an API server that exists in memory only. Their servers are unreachable, or those of `brokers`.
+//! Reconciliations against an in-memory API server. Their NATS servers are either unreachable or those of `brokers`.
 
 mod any_order;
 mod brokers;
@@ -24,7 +24,7 @@ use reconcile::account_id;
 const STREAM: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/streams/orders";
 const USER: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/users/web";
 
-/// Nobody listens there.
+/// A connection to a port on which nothing listens.
 const NOWHERE: &str = "connection: {servers: ['nats://127.0.0.1:1']}";
 
 pub(super) fn document(kind: &str, name: &str, spec: &str) -> Value {
@@ -217,7 +217,7 @@ async fn nothing_waits_for_brokers_that_are_gone_for_good() {
         freed["metadata"]["finalizers"],
         json!(["another.dev/finalizer"])
     );
-    // A user's credentials go with it.
+    // A User's credentials are removed with it.
     let user = document("User", "web", "accountRef: {name: shop}");
     secret::save(&kubernetes, &user, "creds")
         .await

@@ -1,4 +1,4 @@
-//! Which objects are reconciled because others have changed.
+//! Maps changes to the dependent objects that must be reconciled.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const BATCH_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// Of a Cluster or of whether its brokers can be reached, by `namespace/name`.
+    /// A Cluster or the reachability of its brokers has changed. The value is its `namespace/name`.
     Cluster(String),
     Object {
         id: ResourceId,
@@ -44,17 +44,17 @@ impl Change {
     }
 }
 
-/// Changes that came together.
+/// A batch of changes.
 #[derive(Debug, Default)]
 pub struct Changes {
-    /// Some were missed.
+    /// Some changes were missed, so everything counts as changed.
     pub is_everything: bool,
     pub clusters: HashSet<String>,
     pub accounts: HashSet<ResourceId>,
     streams: HashSet<ResourceId>,
     /// The parents of streams, buckets and consumers whose resources are gone.
     removed_from: HashSet<Parent>,
-    /// The parents of those that are new or changed.
+    /// The parents of streams, buckets and consumers that are new or changed.
     changed_in: HashSet<Parent>,
 }
 
@@ -96,7 +96,7 @@ impl Default for Feed {
 
 impl Feed {
     pub fn publish(&self, change: Change) {
-        // It fails only without subscribers.
+        // Sending fails only if there are no subscribers.
         self.0.send(change).ok();
     }
 
@@ -145,14 +145,14 @@ pub fn is_affected<K: Dependent>(world: &World, object: &K, changes: &Changes) -
     let is_of_account = || matches!(world.resolve(object.parent()), Some(Parent::Resource(id)) if changes.accounts.contains(&id));
     !changes.clusters.is_empty() && is_of_cluster()
         || !changes.accounts.is_empty() && K::KIND != Kind::Account && is_of_account()
-        // What was in its way may be free now.
+        // A removed resource may have been the cause of a stalled one's conflict.
         || !changes.removed_from.is_empty() && object.true_condition(STALLED).is_some()
         || object.depends_on(world, changes)
 }
 
 /// The dependencies of a kind, beyond those that all have.
 pub trait Dependent: Topological {
-    /// The part of an object that matters to others.
+    /// The fields of an object whose changes trigger the reconciliation of others.
     fn interest(&self) -> Value {
         json!([
             self.meta().generation,
@@ -179,7 +179,8 @@ impl Dependent for Account {
         ])
     }
 
-    /// It lists its unmanaged assets. It may also import from another Account, or wait for its share of their quota.
+    /// An Account depends on its assets, because it lists the unmanaged ones.
+    /// It also depends on Accounts that it imports from or shares a quota with.
     fn depends_on(&self, world: &World, changes: &Changes) -> bool {
         let has_unmanaged = self
             .status

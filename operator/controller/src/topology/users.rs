@@ -1,4 +1,4 @@
-//! Users: their Secrets, and revoking their credentials when the Account no longer leads to a Cluster.
+//! Reconciles Users with their Secrets, and revokes their credentials even if the Account no longer leads to a Cluster.
 
 use api::{DeletionPolicy, Reason, User};
 use k8s_openapi::api::core::v1::Secret;
@@ -15,7 +15,7 @@ use super::sites::ClusterSite;
 use super::tenancy::Tenancy;
 use super::world::NoCluster;
 
-/// How long an undelivered revocation holds up the deletion of a namespace.
+/// How long an undelivered revocation may block the deletion of a namespace.
 const NAMESPACE_DELETION_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
 
 /// Reconciles a User with its own Secret as the key store.
@@ -58,7 +58,7 @@ pub async fn reconcile(
     Ok(outcome)
 }
 
-/// Revokes what is due although an obstacle keeps the User from its Cluster. Returns an outcome while that is unfinished.
+/// Performs due revocations although an obstacle keeps the User from its Cluster. Returns an outcome while they are unfinished.
 pub async fn revoke_despite(
     topology: &Topology,
     user: &User,
@@ -141,7 +141,7 @@ fn accepting(topology: &Topology, user: &User) -> Vec<ClusterView> {
     }
 }
 
-/// Whether a deleted User stops holding up its namespace and leaves the revocation to the Cluster's ledger.
+/// Whether a deleted User stops blocking its namespace's deletion and leaves the revocation to the Cluster's ledger.
 pub async fn defers_revocation(topology: &Topology, user: &User) -> bool {
     let now = topology.context.environment.now();
     let deleted = user.metadata.deletion_timestamp.as_ref();
@@ -164,8 +164,8 @@ pub async fn defers_revocation(topology: &Topology, user: &User) -> bool {
     true
 }
 
-/// Whether the API server refuses new Secrets because their namespace is being deleted. A dry run tells, which spares the
-/// operator cluster-wide RBAC on Namespaces.
+/// Whether the API server refuses new Secrets because their namespace is being deleted.
+/// A dry run shows that, so the operator needs no cluster-wide RBAC on Namespaces.
 async fn is_terminating(topology: &Topology, namespace: &str) -> bool {
     let secrets: Api<Secret> = Api::namespaced(topology.context.client.clone(), namespace);
     let mut probe = Secret::default();

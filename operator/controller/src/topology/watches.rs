@@ -1,4 +1,4 @@
-//! Fills the stores of the world, and publishes the changes that matter to other objects.
+//! Fills the stores of the `World`, and publishes the changes that affect other objects.
 
 use std::collections::HashMap;
 
@@ -18,7 +18,7 @@ use super::triggers::{Change, Dependent, Feed};
 use crate::context::Context;
 use crate::stop::Stop;
 
-/// One for each watched namespace.
+/// The controllers of a kind, one for each watched namespace.
 pub type Controllers<K> = Vec<Controller<DeserializeGuard<K>>>;
 
 pub fn controllers<K: Dependent>(context: &Context, feed: &Feed) -> Controllers<K> {
@@ -26,7 +26,7 @@ pub fn controllers<K: Dependent>(context: &Context, feed: &Feed) -> Controllers<
         let (store, writer) = reflector::store();
         let (feed, mut seen) = (feed.clone(), Seen::default());
         let objects = watcher(api, Config::default())
-            // They would take most of the store's memory.
+            // Managed fields would take most of the store's memory.
             .modify(|object| object.meta_mut().managed_fields = None)
             .reflect(writer)
             .inspect_ok(move |event| {
@@ -76,12 +76,12 @@ pub fn clusters(
     context.watched_as(&resource).into_iter().map(watch).unzip()
 }
 
-/// For each object, the part that matters to others, as it was last seen.
+/// For each object, the last seen value of the fields that affect other objects.
 #[derive(Default)]
 struct Seen(HashMap<(Option<String>, String), String>);
 
 impl Seen {
-    /// The object of an event that deletes it or changes that part.
+    /// The event's object, if the event deletes it or changes the fields that `interest` selects.
     fn changed<'a, K: Resource>(
         &mut self,
         event: &'a Event<K>,

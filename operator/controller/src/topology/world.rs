@@ -1,4 +1,4 @@
-//! What is known of the Kubernetes cluster without asking: the objects that are watched.
+//! The cache of watched objects, which serves lookups without API requests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::clusters::ClusterView;
 use super::kinds::{Parent, Topological};
 use super::reading::Unread;
 
-/// A store of objects, those that are not understood included.
+/// A store of objects, including those that cannot be parsed.
 pub type Guarded<K> = Store<DeserializeGuard<K>>;
 
 /// The objects of all kinds. One store for each watched namespace.
@@ -28,12 +28,12 @@ pub struct World {
     pub object_stores: Vec<Guarded<ObjectStore>>,
     pub consumers: Vec<Guarded<Consumer>>,
     pub clusters: Vec<Store<super::clusters::ClusterObject>>,
-    /// Those that are watched; all if there are none.
+    /// The watched namespaces. Empty means all.
     pub namespaces: Vec<String>,
     pub unread: Unread,
 }
 
-/// Why the cluster of an account is not known.
+/// Why an Account's Cluster cannot be determined.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoCluster {
     #[error("Cluster {namespace}/{name} does not exist; create it or correct clusterRef")]
@@ -78,7 +78,8 @@ impl World {
         }
         let found = self.clusters().filter(|found| found.namespace == namespace);
         let mut found: Vec<ClusterView> = found.collect();
-        // Earlier releases did not record the Cluster. Their account came when there was no other, so it is on the oldest.
+        // Earlier releases did not record the Cluster. An existing account was created when there was only
+        // one, so it is on the oldest.
         found.sort_by_key(|cluster| cluster.created);
         let is_one_chosen = found.len() == 1 || is_known(account);
         match found.into_iter().next() {
@@ -88,7 +89,7 @@ impl World {
         }
     }
 
-    /// The cluster that an account of a namespace points to.
+    /// The Cluster that an Account of namespace `of` refers to.
     fn cluster_named(&self, reference: &ClusterRef, of: String) -> Result<ClusterView, NoCluster> {
         let namespace = reference.namespace.clone().unwrap_or_else(|| of.clone());
         let name = reference.name.clone();
@@ -120,7 +121,7 @@ impl World {
         Some(format!("{namespace}/{name}"))
     }
 
-    /// The servers that an object waits for: its Cluster, or its namespace for all connections there. `None` until that is known.
+    /// The worker group of an object: its Cluster, or its namespace if it uses a `connection`. `None` until that is known.
     pub fn group_of<K: Topological>(&self, object: &K) -> Option<String> {
         match self.resolve(object.parent())? {
             Parent::Resource(account) => self.host_of(&account),
@@ -149,7 +150,7 @@ impl World {
         Some(ClusterView::of(&found))
     }
 
-    /// Whether there is such an object, understood or not.
+    /// Whether the object exists, even if it cannot be parsed.
     pub fn has(&self, id: &ResourceId) -> bool {
         match id.kind {
             Kind::Account => get(&self.accounts, id).is_some(),
@@ -161,7 +162,7 @@ impl World {
         }
     }
 
-    /// The account that a resource belongs to, or is.
+    /// The Account that a resource belongs to, or the resource itself if it is an Account.
     pub fn account_of(&self, resource: &Resource) -> Option<Account> {
         let found = match resource {
             Resource::Account(account) => return Some((**account).clone()),
@@ -225,7 +226,7 @@ fn select<K: Topological>(stores: &[Guarded<K>], filter: impl Fn(&K) -> bool) ->
         .collect()
 }
 
-/// Whether the brokers have heard of an account: until then they let nobody of it in.
+/// Whether an account has been published to the brokers. Until then they admit none of its users.
 pub fn is_known(account: &Account) -> bool {
     let status = account.status.as_ref();
     status.is_some_and(|status| status.public_key.is_some())

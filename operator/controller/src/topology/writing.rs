@@ -1,4 +1,4 @@
-//! What is written back to Kubernetes, decided without it: statuses, finalizers, events.
+//! Decides which statuses, finalizers and Events to write to Kubernetes. No I/O.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use serde_json::Value;
 
 use crate::finalizer::FINALIZER;
 
-/// The least time between a status write and one that only updates counters, or replaces the report of a change.
+/// The minimum delay before a status write that only updates counters, or that replaces the report of a change.
 pub const QUIET_MIN: Duration = Duration::from_secs(50);
 
-/// Counters. Whatever they say about a resource's health is in its conditions too.
+/// The status fields that are counters. Anything that they imply about a resource's health is in its conditions too.
 const STATISTICS: [&str; 18] = [
     "deadLetter",
     "scheduling",
@@ -34,7 +34,7 @@ const STATISTICS: [&str; 18] = [
     "usage",
     "lastSyncTime",
 ];
-/// Reasons that tell of a change that was made.
+/// The reasons that report a change.
 const CHANGES: [Reason; 5] = [
     Reason::Created,
     Reason::Updated,
@@ -48,7 +48,7 @@ pub fn needs_cleanup(resource: &Resource) -> bool {
     resource.kind() == Kind::User || resource.policies().deletes()
 }
 
-/// The finalizers a resource should have; `None` if it has them.
+/// The desired finalizers of a resource, or `None` if it already has them.
 pub fn finalizers(resource: &Resource, is_desired: bool) -> Option<Vec<String>> {
     let found = resource.metadata().finalizers.clone().unwrap_or_default();
     let has = found.iter().any(|name| name == FINALIZER);
@@ -60,7 +60,7 @@ pub fn finalizers(resource: &Resource, is_desired: bool) -> Option<Vec<String>> 
     Some(others.chain(ours).collect())
 }
 
-/// How often the counters of each of so many objects are written, at a rate for all together.
+/// The interval between counter updates of one object, so that all objects together stay within the write rate.
 pub fn counter_interval(objects: usize, writes_per_second: u16) -> Duration {
     let all = Duration::from_secs(objects as u64).checked_div(writes_per_second.into());
     all.unwrap_or(Duration::MAX).max(QUIET_MIN)
@@ -83,7 +83,7 @@ pub fn is_due(old: &Value, new: &Value, age: Duration, counter_interval: Duratio
     if !is_confirmation(old, new) || without(&was, &STATISTICS) != without(&is, &STATISTICS) {
         return true;
     }
-    // `Created` stays true, so among many objects it is not worth a write of its own. A diff must go.
+    // With many objects, replacing a reason such as `Created` is not worth its own write. A stale diff must still be cleared.
     match old["diff"].is_null() && counter_interval > QUIET_MIN {
         true => was != is && age >= counter_interval,
         false => age >= QUIET_MIN,
@@ -113,8 +113,7 @@ fn is_confirmation(old: &Value, new: &Value) -> bool {
     reason(old).is_some_and(|it| CHANGES.contains(&it)) && reason(new) == Some(Reason::Synced)
 }
 
-/// What people who look at the resource should be told: a reason and a sentence. Nothing if it was told
-/// before.
+/// The Event to emit for an outcome: its type, reason and note. `None` if there is nothing new to report.
 pub fn event(
     before: Option<&SyncStatus>,
     outcome: &Outcome,
@@ -146,15 +145,15 @@ pub fn event(
     (!is_known).then_some((EventType::Warning, reason, message))
 }
 
-/// What people should be told of a stream that changes servers, out of two statuses: that it begins, has to wait, or is
-/// over.
+/// The Event for a stream that moves between servers, derived from two statuses: the move has started, is
+/// blocked or has finished.
 pub fn moved(old: &Value, new: &Value) -> Option<(EventType, Reason, String)> {
     let (before, now) = (&old["moving"], &new["moving"]);
     if now.is_null() {
         let note = "replicas finished moving to the target servers".to_owned();
         return (!before.is_null()).then_some((EventType::Normal, Reason::Moved, note));
     }
-    // Each step of one move is in the status.
+    // Later steps of the same move appear only in the status.
     if !before.is_null() && before["servers"] == now["servers"] {
         return None;
     }

@@ -1,16 +1,16 @@
-//! Decides which key is worked on next. Pure.
+//! The work queue, which decides which key is processed next. Pure.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::time::Instant;
 
-/// A group may run as many keys as this many of its lanes.
+/// A group's worker limit, as a multiple of the lane limit.
 const LANES_PER_GROUP: usize = 4;
 
 /// Keys that share workers. Lanes of different groups never wait for each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Lane {
-    /// What can be slow for all its keys at once, such as the brokers of a Cluster.
+    /// The shared dependency that can slow down all of the lane's keys at once, such as the brokers of a Cluster.
     pub group: String,
     pub namespace: String,
 }
@@ -18,30 +18,30 @@ pub struct Lane {
 /// Why a key is due, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Priority {
-    /// Its object has changed.
+    /// The key's object has changed.
     Changed,
-    /// Something that it depends on has changed.
+    /// One of the object's dependencies has changed.
     Triggered,
     /// A periodic check or a retry.
     Timer,
 }
 
-/// Holds each key at most once, so it is as large as the number of objects. A key never runs twice at a time.
+/// Holds each key at most once, so its size is bounded by the number of objects. A key never runs twice concurrently.
 pub struct Queue<Key> {
     lane_limit: usize,
     states: HashMap<Key, State>,
     timers: BTreeMap<(Instant, u64), Key>,
-    /// Only those with waiting or running keys.
+    /// The lanes that have waiting or running keys.
     lanes: HashMap<Lane, Backlog<Key>>,
     running_by_group: HashMap<String, usize>,
-    /// Numbers the requests in their order.
+    /// A counter that numbers requests in arrival order.
     tickets: u64,
 }
 
 enum State {
     Delayed((Instant, u64)),
     Waiting(Lane, (Priority, u64)),
-    /// With the request that arrived meanwhile.
+    /// The key is running. The second field is a request that arrived in the meantime.
     Running(Lane, Option<(Lane, Priority)>),
 }
 
@@ -62,7 +62,7 @@ impl<Key: Clone + Eq + Hash> Queue<Key> {
         }
     }
 
-    /// Makes a key due. One that is waiting keeps its place, unless this is more urgent.
+    /// Makes a key due. A key that is already waiting keeps its place, unless this request is more urgent.
     pub fn request(&mut self, key: Key, lane: Lane, priority: Priority) {
         let mut place = (priority, self.ticket());
         match self.states.remove(&key) {

@@ -1,4 +1,4 @@
-//! Whether a bridge moves messages, and why not.
+//! The health of a bridge: whether it moves messages, and if not, why.
 
 use std::net::SocketAddr;
 
@@ -25,14 +25,14 @@ const OTHER_REASON: Reason = Reason::BridgeError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     Running,
-    /// It recovers by itself once the cause is gone.
+    /// The bridge recovers by itself once the cause is gone.
     Waiting,
-    /// A resource has to be changed.
+    /// The bridge cannot run until a resource is changed.
     Stalled,
     Paused,
 }
 
-/// What the condition `Ready` says.
+/// The content of a Bridge's `Ready` condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
     pub state: State,
@@ -71,8 +71,8 @@ impl Health {
     }
 }
 
-/// A bridge's report, reduced to what the API server accepts and a terminal can show. Far systems word its errors, and
-/// a tenant may choose the image.
+/// A bridge's report, sanitized so that the API server accepts it and a terminal can show it.
+/// The report is untrusted: its error texts come from remote systems, and a tenant may choose the image.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
     pub health: Health,
@@ -84,10 +84,10 @@ pub struct Reading {
     pub gaps: Vec<BridgeGap>,
 }
 
-/// Asks a `weir-bridge` for its report.
+/// Requests the status report of a `weir-bridge`.
 ///
 /// # Errors
-/// If it gives none.
+/// If there is no valid response.
 pub async fn read(monitor: SocketAddr) -> Result<Reading, pages::Error> {
     let report: Report = pages::read_at_most(monitor, "/status", 200, REPORT_BYTES_MAX).await?;
     Ok(report.into())

@@ -1,4 +1,4 @@
-//! What a bridge has on the brokers and is not permitted to manage itself.
+//! Manages the state that a bridge has on the brokers but is not permitted to create or delete itself.
 
 use api::{Account, Bridge, Reason};
 use bridge_spec::{STATE_BUCKET, state_stream, state_stream_config};
@@ -14,7 +14,7 @@ impl Reconciler {
     /// Creates the state bucket of a valid Bridge, with at least as many replicas as its stream has.
     ///
     /// # Errors
-    /// Why the bridge cannot work yet.
+    /// If the bridge cannot work yet.
     pub async fn prepare_bridge(&self, account: &Account, bridge: &Bridge) -> Result<(), Health> {
         let pipeline = &bridge.spec.pipeline;
         let Some(stream) = pipeline.stream() else {
@@ -53,7 +53,7 @@ impl Reconciler {
         }
         let caller = match self.caller(account).await {
             Ok(Some(caller)) => caller,
-            // Nobody can reach what the account holds.
+            // Without the account's key, its data is unreachable.
             Ok(None) | Err(RootsError::Lost { .. }) => return Ok(()),
             Err(error) => return Err(error.to_string()),
         };

@@ -24,45 +24,45 @@ use known::KnownServers;
 use pool::{Failure, Pool};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A server whose node is lost says nothing. It is left after three of these.
+/// A server on a lost node does not close its connections. The client disconnects after three unanswered pings.
 const PING_EVERY: Duration = Duration::from_secs(5);
-/// Connections are idle most of the time, and reconnect as long as they are kept.
+/// The longest delay between reconnect attempts. A pooled connection keeps reconnecting, although it is mostly idle.
 const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(5);
-/// Tokens are made anew for every connection, so they need not live long.
+/// A new JWT is signed for every connection, so its lifetime can be short.
 const TOKEN_LIFE_S: i64 = 24 * 3600;
 const USER_NAME: &str = "weir";
-/// How long a server that is known to be there is waited for.
+/// How long to wait for the response of a server that is known to be active.
 const EXPECTED_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long one is waited for that may have joined a moment ago.
+/// How long to wait for a further response, from a server that may have just joined.
 const EXTRA_RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
-/// More than any cluster has servers.
+/// An upper bound on the number of servers in a cluster.
 const RESPONSES_MAX: usize = 256;
 
 /// The servers of a broker cluster, and the open connections to them.
 pub struct Servers {
-    /// Without credentials, which each caller has.
+    /// The connection settings. Credentials come from each caller instead.
     login: Login,
     tls: Option<ClientConfig>,
     environment: Environment,
     pool: Pool<Client>,
 }
 
-/// How servers and client prove who they are. Texts are in PEM.
+/// The TLS settings with which servers and client authenticate each other. Certificates and keys are in PEM.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
-    /// Who signs the servers' certificates.
+    /// The CAs that sign the servers' certificates.
     pub authorities: String,
-    /// Certificates that the servers have from here. They are accepted also when they have ended: who gives servers the next
-    /// ones has to reach them.
+    /// The certificates that the operator gave to the servers. They are accepted even after they expire, because the operator
+    /// must still reach the servers to renew them.
     pub presented: String,
-    /// The client's certificate and key, for servers that ask for one.
+    /// The client's certificate and key, for servers that require one.
     pub identity: Option<(String, crate::Secret)>,
     /// The name to verify instead of the host in the URL, as behind a port forward.
     pub server_name: Option<String>,
 }
 
 impl Servers {
-    /// URLs such as `nats://127.0.0.1:4222` or `tls://broker:4222`. Nothing is connected yet.
+    /// Takes URLs such as `nats://127.0.0.1:4222` or `tls://broker:4222`. Does not connect yet.
     pub fn new(urls: Vec<String>, environment: Environment) -> Servers {
         Servers::with_login(
             Login {
@@ -74,7 +74,7 @@ impl Servers {
         .0
     }
 
-    /// The servers that a command's user has named, and that user.
+    /// Splits the login of a CLI command into the servers and the caller.
     pub fn with_login(mut login: Login, environment: Environment) -> (Servers, Caller) {
         let caller = match std::mem::take(&mut login.credentials) {
             credentials if credentials.is_empty() => Caller::Anonymous,
@@ -92,7 +92,7 @@ impl Servers {
     /// Uses these certificates instead of the system's.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// If a certificate or key is invalid.
     pub fn with_tls(mut self, tls: &Tls) -> Result<Servers, String> {
         self.tls = Some(client_config(tls)?);
         Ok(self)
@@ -113,7 +113,7 @@ impl Servers {
         &self.login
     }
 
-    /// The login and the TLS settings for a connection of its own.
+    /// The credentials and TLS settings for a connection outside the pool.
     pub fn options(&self, caller: &Caller) -> ConnectOptions {
         let options = match caller {
             Caller::Account(account) => self.signing(account),
@@ -232,13 +232,13 @@ impl Broker for Servers {
     }
 
     fn forget<'a>(&'a self, caller: &'a Caller) -> BoxFuture<'a, ()> {
-        // A connection ends when nobody holds it any more.
+        // The connection closes when its last handle is dropped.
         self.pool.remove(&caller.id());
         futures::future::ready(()).boxed()
     }
 }
 
-/// How many servers the connected one knows, itself included. 1 if it does not say.
+/// The number of active servers according to the connected one, itself included. 1 if it does not report a number.
 async fn active_servers(client: &Client) -> usize {
     let subject = format!("$SYS.REQ.SERVER.{}.STATSZ", client.server_info().server_id);
     let count = async {
@@ -300,7 +300,7 @@ fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
         .map_err(|error| format!("certificate: {error}"))
 }
 
-/// Proves to be a user of an account.
+/// Authenticates a connection as a user of an account.
 struct Signer {
     account: KeyPair,
     user: KeyPair,

@@ -7,24 +7,24 @@ use api::Kind;
 /// The longest name of a resource.
 const LENGTH_MAX: usize = 253;
 
-/// Names that are given already.
+/// The resource names that are already in use.
 #[derive(Default)]
 pub(super) struct Names(BTreeSet<(Kind, String)>);
 
 impl Names {
-    /// The name, or one like it that no other resource of the kind has.
+    /// Reserves the name for a resource of this kind, with a numeric suffix if it is taken.
     pub(super) fn unused(&mut self, kind: Kind, name: &str) -> String {
         let numbered = (2..).map(|number| format!("{name}-{number}"));
         let mut names = std::iter::once(name.to_owned()).chain(numbered);
         let unused = names.find(|name| !self.0.contains(&(kind, name.clone())));
-        // There are more numbers than resources.
+        // The sequence of candidates is infinite, so one is always found.
         let unused = unused.unwrap_or_default();
         self.0.insert((kind, unused.clone()));
         unused
     }
 }
 
-/// A name of something on a server in small letters, digits and dashes.
+/// Converts an asset's name to lower-case letters, digits and dashes.
 pub(super) fn resource_name(name: &str) -> String {
     let letters = name
         .chars()

@@ -1,4 +1,4 @@
-//! Configurations of servers in the words of resources. What a resource would say by default is left out.
+//! Converts server configurations to resource specs. Fields with default values are omitted.
 
 use api::consumer::Scheduling;
 use api::{Duration, Quantity};
@@ -10,12 +10,12 @@ use crate::owner::{
     WEIR_PREFIX,
 };
 
-/// The window of servers that are told none.
+/// The servers' default duplicate window.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
 const ACK_WAIT_NS: u64 = 30_000_000_000;
 const MAX_WAITING: i64 = 512;
 
-/// A configuration that is read, and the block that is written from it.
+/// Builds one object of a spec from a server configuration.
 struct SpecBuilder<'a> {
     config: &'a Value,
     block: Map<String, Value>,
@@ -47,7 +47,7 @@ impl<'a> SpecBuilder<'a> {
         self.config[api].as_i64().unwrap_or_default()
     }
 
-    /// A number above 0.
+    /// The field's value, if it is a number above 0.
     fn positive(&self, api: &str) -> Option<u64> {
         self.config[api].as_u64().filter(|number| *number > 0)
     }
@@ -80,7 +80,7 @@ impl<'a> SpecBuilder<'a> {
         self.set(field, nanos);
     }
 
-    /// A word, unless it is the default.
+    /// Copies an enum value, unless it is the default.
     fn choice(&mut self, api: &str, field: &str, default: &str) {
         if let Some(word) = self.config[api].as_str().filter(|word| *word != default) {
             self.set(field, camel(word));
@@ -411,7 +411,7 @@ fn priority(config: &Value) -> Map<String, Value> {
     builder.block
 }
 
-/// `by_start_time` as resources write it.
+/// Converts a value such as `by_start_time` to the camel case that resources use.
 fn camel(word: &str) -> String {
     let mut parts = word.split('_');
     let first = parts.next().unwrap_or_default().to_owned();

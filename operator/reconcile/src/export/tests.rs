@@ -6,7 +6,7 @@ use futures::future::{BoxFuture, ready};
 
 use super::*;
 
-/// Answers lists with what it is given.
+/// A broker that responds to list requests with the given items.
 struct Lists {
     streams: Vec<Value>,
     consumers: Vec<Value>,
@@ -68,7 +68,7 @@ fn exported(streams: Vec<Value>, consumers: Vec<Value>) -> Vec<Exported> {
     block_on(super::export(&broker, &Caller::Anonymous, &export, now)).expect("it answers")
 }
 
-/// As servers answer for a stream with nothing but a name.
+/// A server's info for a stream that has only a name.
 fn plain(name: &str, changes: Value) -> Value {
     let mut config = json!({
         "name": name, "subjects": [name], "retention": "limits", "max_consumers": -1,

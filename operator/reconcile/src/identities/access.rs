@@ -5,7 +5,7 @@ use api::{Account, DeletionPolicy, Resource, ResourceId, User};
 use super::ledger::Ledger;
 use crate::set::{Lookup, account_id};
 
-/// The Account of this name, unless it now stands for another key or is on another cluster.
+/// The Account of this name, unless it now has another key or is on another cluster.
 pub(super) fn account(resources: &dyn Lookup, id: &ResourceId, key: &str) -> Option<Box<Account>> {
     let Resource::Account(account) = resources.find(id)? else {
         return None;
@@ -14,8 +14,8 @@ pub(super) fn account(resources: &dyn Lookup, id: &ResourceId, key: &str) -> Opt
     (is_same && !resources.is_elsewhere(&account)).then_some(account)
 }
 
-/// Whether the cluster no longer allows the account's namespace, or the Account has left for another cluster. This one would
-/// not learn of its later revocations.
+/// Whether the cluster no longer allows the account's namespace, or the Account has moved to another cluster.
+/// After a move, this cluster would not learn of the account's later revocations.
 pub(super) fn is_suspended(resources: &dyn Lookup, ledger: &Ledger) -> bool {
     let account = ledger.account();
     let has_left = |id: &ResourceId| matches!(resources.find(id), Some(Resource::Account(it)) if resources.is_elsewhere(&it));
@@ -52,7 +52,7 @@ pub(super) fn review_users(resources: &dyn Lookup, key: &str, ledger: &mut Ledge
     }
 }
 
-/// Revokes what a User may no longer have. Returns whether it may have credentials at all.
+/// Revokes the credentials that a User may no longer have. Returns whether it may have credentials at all.
 pub(super) fn review_user(
     resources: &dyn Lookup,
     key: &str,

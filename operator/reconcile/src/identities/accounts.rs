@@ -1,4 +1,4 @@
-//! Claims of accounts: signed by the operator, kept by the servers.
+//! Account claims, which the operator signs and the servers store.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ use crate::set::Selection;
 use crate::status::Verdict;
 use crate::validate::{Approval, Exporter, ValidatedAccount, export_kind};
 
-/// How it went, with what is known about the account.
+/// The result of reconciling an account, with its observed status.
 pub(crate) struct Reconciled {
     pub(crate) verdict: Verdict,
     pub(crate) diff: Vec<FieldDiff>,
@@ -33,7 +33,7 @@ pub(crate) struct Reconciled {
 }
 
 impl Reconciled {
-    /// Nothing was done, and no claims were looked at.
+    /// The result of a reconciliation that stopped before it compared any claims.
     fn not_begun(verdict: Verdict) -> Reconciled {
         Reconciled {
             verdict,
@@ -44,22 +44,22 @@ impl Reconciled {
     }
 }
 
-/// The claims that an account has already.
+/// The existing claims of an account.
 struct Earlier {
-    /// Those that were signed last.
+    /// The claims that were last signed, from the key store.
     kept: Option<AccountClaims>,
-    /// Those that the servers have.
+    /// The claims that the servers have.
     served: Option<AccountClaims>,
 }
 
-/// What an account imports, as claims say it.
+/// An account's imports, in the form of JWT claims.
 enum Imports {
     Known(Vec<Import>),
-    /// Somebody who exports has no key yet.
+    /// This exporting Account has no key yet.
     Awaiting(ResourceId),
 }
 
-/// Makes the servers hold the claims of an account.
+/// Publishes the desired claims of an account to the servers.
 pub(crate) async fn reconcile(registry: Registry<'_>, desired: &ValidatedAccount) -> Reconciled {
     match try_reconcile(registry, desired).await {
         Ok(reconciled) => reconciled,
@@ -104,7 +104,7 @@ async fn try_reconcile(
     registry.name_resource(&mut claims, id);
     let served = earlier.served.as_ref();
     claims.body.limits.management_user = match served {
-        // The spec does not mention it, so its absence is no drift.
+        // The spec has no such field, so a different value on the server is not drift.
         Some(served) if !may_change => served.body.limits.management_user.clone(),
         _ => own_user(&key).public_key(),
     };
@@ -201,7 +201,7 @@ async fn add_imports(
     Ok((refusal, unexported))
 }
 
-/// Lowers the limits to what is left of the namespace's quota. Returns a refusal if they did not fit.
+/// Lowers the limits to the remainder of the namespace's quota. Returns a stalled verdict if they did not fit.
 async fn apply_quota(
     registry: Registry<'_>,
     quota: &NamespaceQuota,
@@ -221,7 +221,7 @@ async fn apply_quota(
     Ok(excess.map(|why| Verdict::stalled(Reason::QuotaExceeded, &why)))
 }
 
-/// The keys that sign the account's users, renewed if it is their time.
+/// The keys that sign the account's users, rotated if a rotation is due.
 async fn ring(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
@@ -235,7 +235,7 @@ async fn ring(
     }
 }
 
-/// Brings claims to the servers, if these have others and that is allowed; and what the difference was.
+/// Publishes the claims if the servers have different ones and the policy allows it. Returns the verdict and the diff.
 async fn publish(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
@@ -248,7 +248,7 @@ async fn publish(
     let is_trusted = |served: &AccountClaims| served.issuer == registry.roots.operator.public_key();
     let kept = earlier.kept.as_ref();
     if diff.is_empty() && served.is_some_and(is_trusted) {
-        // The copy beside the seed carries revocations along when the account is restored on other brokers.
+        // Update the copy that is stored with the seed. It preserves revocations when the account is restored on other brokers.
         if kept.is_some_and(|kept| kept.body.revocations != claims.body.revocations) {
             keep_token(registry, &desired.place.id, registry.sign(claims, None)?).await?;
         }
@@ -269,7 +269,7 @@ async fn publish(
     })
 }
 
-/// Claims that are on the servers are not all that was wanted while somebody whom they should name has no key.
+/// Turns a successful verdict into a retry while a resource that `authorization` names has no key.
 fn require_authorization_keys(verdict: Verdict, without_key: Option<ResourceId>) -> Verdict {
     match (without_key, verdict) {
         (Some(id), Verdict::Synced | Verdict::Changed(_)) => {
@@ -301,7 +301,7 @@ async fn imports(
     Ok(Imports::Known(imports))
 }
 
-/// Does to the servers what the deletion of an account asks for.
+/// Deletes an account from the servers, if its deletion policy requires that.
 pub(crate) async fn delete(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
@@ -323,7 +323,7 @@ pub(crate) async fn delete(
     outcome.unwrap_or_else(|error| error.verdict())
 }
 
-/// Another Account that stands for the same account, as after a rename.
+/// Another Account with the same key, as after a rename.
 fn heir(registry: Registry<'_>, place: &AccountPlace) -> Option<ResourceId> {
     let accounts = registry.resources.select(Selection::Accounts);
     accounts.iter().find_map(|resource| {
@@ -345,7 +345,7 @@ async fn try_delete(
     desired: &ValidatedAccount,
 ) -> Result<Option<Action>, Error> {
     let key = load(registry.store, &desired.place.key).await?;
-    // It can be deleted without its seed, and must not take another one along whose seed is in its place.
+    // Prefer the reported key: the seed may be gone, or may have been replaced by that of an account that must not be deleted.
     let known = desired.place.public_key.clone();
     let account = match known.or_else(|| key.as_ref().map(KeyPair::public_key)) {
         Some(account) => account,
@@ -354,7 +354,7 @@ async fn try_delete(
             None => return Ok(None),
         },
     };
-    // The account can come back: with a seed that was given, or from a broker that is down now.
+    // Revoke all users first, because the account can return: through a user-provided seed, or from a broker that is down now.
     let mut open = registry.open_ledger(&account).await?;
     if let Some(served) = registry.lookup(&account).await? {
         open.ledger.revocations.absorb(&served);
@@ -382,7 +382,7 @@ async fn try_delete(
         let caller = Caller::Account(Box::new(key));
         registry.broker.forget(&caller).await;
     }
-    // The token goes first: a seed without a token is found again, the reverse is not.
+    // Remove the token first: a retry finds a seed without a token, but not a token without a seed.
     let mut entries = vec![
         token_entry(&desired.place.id),
         signing::entry(&desired.place.id),
@@ -400,7 +400,7 @@ async fn try_delete(
     Ok(Some(Action::Deleted))
 }
 
-/// The public key of an account, which is known without its seed once it was reported.
+/// The public key of an account. Once the status reports it, the seed is not needed.
 pub(super) async fn public_key(
     registry: Registry<'_>,
     account: &AccountPlace,
@@ -411,7 +411,7 @@ pub(super) async fn public_key(
     }
 }
 
-/// The key of an account, if it has one; an error if it had one and has it no more.
+/// The key of an account, or `None` if it has none yet. Fails if the key that its status reports is lost.
 pub(crate) async fn key(
     registry: Registry<'_>,
     account: &AccountPlace,
@@ -429,16 +429,16 @@ pub(crate) async fn key(
     }
 }
 
-/// What signs the users of an account.
+/// The key that signs the users of an account.
 pub(crate) struct UserSigner {
     pub(crate) key: KeyPair,
-    /// Further keys whose users the servers accept.
+    /// The account's other signing keys, whose users the servers also accept.
     pub(crate) others: Ring,
     /// The account's public key.
     pub(crate) account: String,
 }
 
-/// Who signs the account's users, once the servers know the key.
+/// The signer of the account's users. `None` until the servers know its key.
 pub(crate) async fn user_signer(
     registry: Registry<'_>,
     account: &AccountPlace,
@@ -462,7 +462,7 @@ pub(crate) async fn user_signer(
     }))
 }
 
-/// The key of an account, which is made if it never had one.
+/// The key of an account. It is generated if the account never had one.
 async fn key_for(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
@@ -476,7 +476,7 @@ async fn key_for(
         return Err(RootsError::Lost { place, public_key }.into());
     }
     if desired.signing.is_some() {
-        // Before there is a key of its own, so that this one never signs a user.
+        // Create the signing key before the account key, so that the account key never signs a user.
         signing::keep(registry, &desired.place.id, desired.signing, None).await?;
     }
     let seed = &desired.place.key;
@@ -484,13 +484,13 @@ async fn key_for(
     Ok(Some(key))
 }
 
-/// The claims that were signed last.
+/// The claims that were last signed, from the key store.
 pub(super) async fn kept_claims(
     registry: Registry<'_>,
     id: &ResourceId,
 ) -> Result<Option<AccountClaims>, RootsError> {
     let token = registry.store.load(&token_entry(id)).await?;
-    // A damaged token is only a copy; it is signed again.
+    // The stored token is only a copy, so a corrupt one is ignored and signed again.
     Ok(token.and_then(|token| AccountClaims::decode(token.expose()).ok()))
 }
 

@@ -1,4 +1,4 @@
-//! Who decides about an account's users: names of resources become keys.
+//! Resolves the resource names in an account's auth callout settings to public keys.
 
 use api::account::{ANY_ACCOUNT, Authorization};
 use api::{Kind, ResourceId};
@@ -10,14 +10,14 @@ use crate::bootstrap::RootsError;
 use crate::broker::own_user;
 use crate::validate::ValidatedAccount;
 
-/// What claims say, as far as keys are known.
+/// The auth callout claims, with the keys that are known so far.
 pub(super) struct Resolved {
     pub(super) claims: ExternalAuthorization,
-    /// A resource that was named and has no key yet. Until it has one its users are not let in.
+    /// A referenced resource that has no key yet. Its users are not admitted until it has one.
     pub(super) without_key: Option<ResourceId>,
 }
 
-/// `key` is that of the account that says it.
+/// `key` is the key of the account that has these settings.
 pub(super) async fn resolve(
     registry: Registry<'_>,
     account: &ValidatedAccount,

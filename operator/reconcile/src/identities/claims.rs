@@ -1,4 +1,4 @@
-//! Whether claims of an account say the same. Pure.
+//! Compares and hashes account claims. Pure.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use identity::jwt::AccountClaims;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-/// Field by field, in the names of claims.
+/// The fields in which two claims differ, by their names in the JWT.
 pub(super) fn differences(
     desired: &AccountClaims,
     served: Option<&AccountClaims>,
@@ -16,7 +16,7 @@ pub(super) fn differences(
         let mut fields = BTreeMap::new();
         if let Some(claims) = claims {
             fields.insert("name".to_owned(), claims.name.clone());
-            // Claims are plain data, which always becomes JSON.
+            // Serializing plain data cannot fail.
             let body = serde_json::to_value(&claims.body).unwrap_or_default();
             flatten("", &body, &mut fields);
         }
@@ -56,7 +56,7 @@ fn flatten(path: &str, value: &Value, into: &mut BTreeMap<String, String>) {
     }
 }
 
-/// What identifies the content of claims, whenever they were signed.
+/// A hash of the content of claims, independent of when they were signed.
 pub(super) fn hash(claims: &AccountClaims) -> String {
     let mut fields = BTreeMap::from([("name".to_owned(), claims.name.clone())]);
     flatten(

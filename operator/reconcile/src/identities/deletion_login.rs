@@ -53,7 +53,7 @@ pub(crate) async fn deletion_login(
     Ok(Some(DeletionLogin { account, caller }))
 }
 
-/// False too for an account that the brokers do not know. Neither would respond to JetStream requests.
+/// Whether the account has JetStream on the brokers. If it does not, or is unknown to them, JetStream requests get no response.
 pub(super) async fn has_jetstream(registry: Registry<'_>, account: &str) -> Result<bool, Error> {
     let limits = registry
         .lookup(account)

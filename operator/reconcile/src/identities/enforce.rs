@@ -1,7 +1,7 @@
-//! Takes away on the brokers what accounts may no longer have: credentials, imports and quota.
+//! Withdraws the credentials, imports and quota that accounts on the brokers may no longer have.
 //!
-//! It amends the claims that the brokers hold and needs only the operator's key. So it also reaches accounts whose resource
-//! is deleted, invalid, only observed or without its seed.
+//! Enforcement amends the claims that the brokers hold and needs only the operator's key.
+//! It therefore also covers accounts whose resource is deleted, invalid or only observed, or whose seed is lost.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use identity::jwt::AccountClaims;
 use super::ledgers::OpenLedger;
 use super::{Error, Registry, access, imports, quota};
 
-/// Enforces the rules on every account of the cluster. Returns what could not be enforced.
+/// Enforces the rules on every account of the cluster. Returns a message for each failure.
 pub(crate) async fn sweep(registry: Registry<'_>) -> Result<Vec<String>, Error> {
     let mut failures = Vec::new();
     let mut namespaces = BTreeSet::new();
@@ -32,7 +32,7 @@ pub(crate) async fn sweep(registry: Registry<'_>) -> Result<Vec<String>, Error> 
     Ok(failures)
 }
 
-/// Records revocations while the brokers are unreachable, and names the accounts that wait for them.
+/// Records revocations while the brokers are unreachable. Returns a message for each account with pending revocations.
 async fn record_offline(registry: Registry<'_>, error: Error) -> Result<Vec<String>, Error> {
     let mut failures = Vec::new();
     for key in registry.ledgers.cached_keys() {
@@ -56,7 +56,7 @@ async fn review(registry: Registry<'_>, open: &mut OpenLedger) -> Result<(), Err
     Ok(registry.commit(open).await?)
 }
 
-/// Returns the account's namespace, if it has or had a resource.
+/// Enforces the rules on one account. Returns its namespace, if it has or had a resource.
 async fn sweep_account(registry: Registry<'_>, key: &str) -> Result<Option<String>, Error> {
     let mut open = registry.open_ledger(key).await?;
     let Some(id) = registry.own_resource_of(key).await? else {
@@ -109,14 +109,14 @@ pub(super) async fn deliver(registry: Registry<'_>, open: &mut OpenLedger) -> Re
     amend(registry, open, |_| {}).await
 }
 
-/// Delivers the revocations and a further change, and checks that every broker that answers holds the result.
+/// Delivers the revocations and a further change, and checks that every broker that responds holds the result.
 pub(super) async fn amend(
     registry: Registry<'_>,
     open: &mut OpenLedger,
     change: impl FnOnce(&mut AccountClaims),
 ) -> Result<(), Error> {
     let served = registry.lookup_all(&open.key).await?;
-    // Brokers admit nobody to an account that they do not know, and get the revocations along with it.
+    // Brokers that do not know the account admit none of its users, and receive the revocations when it is published.
     if let Some(newest) = served.last() {
         for claims in &served {
             open.ledger.revocations.absorb(claims);

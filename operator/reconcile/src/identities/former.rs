@@ -1,7 +1,7 @@
-//! Accounts that servers know, and whose keys nobody has here: volumes that are restored without their Secrets have such. A
-//! new key for one of their resources would be another account of the same name, without anything in it.
+//! Finds the resource that an account on the servers was created for, even if its key is not in the key store.
 //!
-//! A tag in the claims of each account names the resource that they were signed for.
+//! This happens when volumes are restored without their Secrets. Generating a new key for the resource would create a second,
+//! empty account of the same name. To prevent that, a tag in each account's claims names its resource.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +12,15 @@ use super::ledger::parse_id;
 use super::{Error, Registry};
 use crate::broker::RequestError;
 
-/// Begins the tag.
+/// The prefix of the resource tag.
 const RESOURCE: &str = "weir-resource:";
 
-/// The tags of accounts that were looked up, by public key. As large as the number of accounts.
+/// The resource tags of accounts that were looked up, by public key. It has at most one entry for each account.
 #[derive(Default)]
 pub(crate) struct AccountTagCache(tokio::sync::Mutex<BTreeMap<String, Option<String>>>);
 
 impl Registry<'_> {
-    /// Says in claims for which resource they are signed.
+    /// Tags claims with the resource that they are signed for.
     pub(super) fn name_resource(&self, claims: &mut AccountClaims, id: &ResourceId) {
         claims.tags.push(self.tag(id));
     }
@@ -55,8 +55,8 @@ impl Registry<'_> {
         }))
     }
 
-    /// The same, if this cluster's rules apply to the account. In a super-cluster a tag alone does not show that: another
-    /// cluster may have signed it.
+    /// Like [`Self::resource_of`], but only if this cluster's rules apply to the account.
+    /// In a super-cluster a tag does not prove that, because another cluster may have signed it.
     pub(super) async fn own_resource_of(&self, key: &str) -> Result<Option<ResourceId>, Error> {
         match self.resources.shares_accounts() {
             true => self.recorded_resource_of(key).await,

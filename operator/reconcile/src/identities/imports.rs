@@ -1,4 +1,4 @@
-//! Which imports an account may have. Only the operator signs accounts, so an import that it leaves out does not exist.
+//! Decides which imports an account may have. Only the operator signs accounts, so an import that it omits has no effect.
 
 use api::account::{Export, Importer};
 use api::{Account, ManagementPolicy, ResourceId};
@@ -8,7 +8,7 @@ use super::{Error, Registry, access};
 use crate::set::account_id;
 use crate::validate::export_kind;
 
-/// The account that wants to import.
+/// The importing account.
 #[derive(Clone, Copy)]
 pub(super) struct Applicant<'a> {
     pub(super) id: &'a ResourceId,
@@ -20,12 +20,13 @@ pub(super) struct Applicant<'a> {
 #[derive(PartialEq)]
 pub(super) enum Decision {
     Allowed,
-    /// Nothing exports it yet. It is left out, because it would get a restricted export the moment that is added.
+    /// No export matches the import yet. It is omitted, because it would gain access to a restricted export
+    /// as soon as one is added.
     Dormant,
     Refused(String),
 }
 
-/// Decides by the exporter's key, however the resource named it.
+/// Decides whether an import is allowed. The exporter is identified by its key, whether the spec has a key or a reference.
 pub(super) async fn decide(
     registry: Registry<'_>,
     applicant: Applicant<'_>,

@@ -1,6 +1,6 @@
 //! The record of an account's credentials: which are valid, for which User, and which are revoked. Pure.
 //!
-//! It is stored with the cluster's keys, so revoking needs nothing that a tenant can delete: no seed, Secret or resource.
+//! The ledger is stored with the cluster's keys, so a revocation depends on no seed, Secret or resource that a tenant can delete.
 
 use std::collections::BTreeMap;
 
@@ -14,26 +14,26 @@ use super::quota::Overuse;
 use super::revocations::{RevocationList, last_end, later_end};
 
 const FORMAT_VERSION: u64 = 1;
-/// Together with the revocation list this fits into a Kubernetes Secret.
+/// The size limit of the holders. Together with the revocation list, they must fit into a Kubernetes Secret.
 const MAX_HOLDER_BYTES: usize = 800 * 1024;
 /// Upper bounds of encoded sizes, without the User's name.
 const HOLDER_BYTES: usize = 48;
 const GRANT_BYTES: usize = 144;
-/// Replaced credentials of one User that are valid at the same time. One more rotation revokes the oldest.
+/// How many replaced credentials of one User can be valid at the same time. A further rotation revokes the oldest.
 const MAX_OVERLAPS: usize = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Ledger {
-    /// Where the ledger was stored, on Kubernetes.
+    /// The Kubernetes namespace in which the ledger was stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     namespace: Option<String>,
     /// The Account, as `namespace/name`.
     account: Option<String>,
-    /// By `namespace/name` of the User.
+    /// The Users, by `namespace/name`.
     holders: BTreeMap<String, Holder>,
     pub(super) revocations: RevocationList,
-    /// Usage that exceeds the account's limits. It counts against the namespace's quota in their place.
+    /// Usage that exceeds the account's limits. It counts against the namespace's quota instead of those limits.
     pub(super) overuse: Overuse,
     #[serde(skip_serializing_if = "PasswordList::is_empty")]
     pub(super) passwords: PasswordList,
@@ -43,7 +43,7 @@ pub(super) struct Ledger {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Holder {
-    /// The oldest first. All but the last are in their overlap.
+    /// The User's credentials, oldest first. All but the last have been replaced and are in their rotation overlap.
     pub(super) grants: Vec<Grant>,
     /// Whether the latest credentials outlive the User.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -53,19 +53,19 @@ pub(super) struct Holder {
     pending: bool,
 }
 
-/// The tokens of one key up to an issue time.
+/// The tokens that were issued for one key, up to an issue time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Grant {
     pub(super) key: String,
     #[serde(rename = "iat")]
     pub(super) issued_s: i64,
-    /// When the last of them expires, if ever.
+    /// When the last of the tokens expires, if ever.
     #[serde(rename = "exp", default, skip_serializing_if = "Option::is_none")]
     pub(super) end_s: Option<i64>,
-    /// Fingerprint of permissions that none of them exceeds.
+    /// The fingerprint of permissions that none of the tokens exceeds.
     #[serde(rename = "perm")]
     pub(super) permissions: String,
-    /// When the overlap ends, once they are replaced.
+    /// When the rotation overlap ends. Set once the tokens are replaced.
     #[serde(rename = "due", default, skip_serializing_if = "Option::is_none")]
     due_s: Option<i64>,
 }
@@ -117,12 +117,12 @@ impl Ledger {
             version: FORMAT_VERSION,
             ledger: self,
         };
-        // Plain data, which always becomes JSON.
+        // Serializing plain data cannot fail.
         serde_json::to_string(&versioned).unwrap_or_default()
     }
 
-    /// Records where the ledger is stored. If it was copied there from another namespace, so were that namespace's Account
-    /// and Users, whose credentials would otherwise be revoked.
+    /// Records the namespace in which the ledger is stored. If the ledger was copied from another namespace, that namespace's
+    /// Account and Users are moved with it. Their credentials would otherwise be revoked.
     pub(super) fn relocate(&mut self, namespace: &str) {
         let former = self.namespace.replace(namespace.to_owned());
         let Some(former) = former.filter(|former| former != namespace) else {
@@ -201,7 +201,7 @@ impl Ledger {
         self.cutoff(user, &token.subject) >= Some(token.issued_at_s)
     }
 
-    /// Records the current credentials. Those of another key must have been retired.
+    /// Records the current credentials. Credentials with another key must have been retired first.
     pub(super) fn record(&mut self, user: &ResourceId, grant: Grant) {
         let grants = &mut self.holder(user).grants;
         match grants.last_mut() {
@@ -215,7 +215,7 @@ impl Ledger {
 
     /// Starts the overlap of the current credentials.
     pub(super) fn retire(&mut self, user: &ResourceId, now_s: i64, overlap_s: i64) {
-        // Two entries for the same tokens would be ambiguous.
+        // A token user gets no overlap, because two entries for the same tokens would be ambiguous.
         let has_none = self.is_full() || self.is_token_user(user);
         let overlaps = if has_none { 0 } else { MAX_OVERLAPS };
         for (age, grant) in self.holder(user).grants.iter_mut().rev().enumerate() {
@@ -230,7 +230,7 @@ impl Ledger {
         self.end_overlaps(user, now_s, overlap_s);
     }
 
-    /// Revokes credentials whose overlap is over, and lets no other last longer than `longest_s` from now.
+    /// Revokes credentials whose overlap has ended, and shortens other overlaps to at most `longest_s` from now.
     pub(super) fn end_overlaps(&mut self, user: &ResourceId, now_s: i64, longest_s: i64) {
         let holder = self.holders.entry(name_of(user)).or_default();
         let latest_s = now_s.saturating_add(longest_s);
@@ -257,7 +257,7 @@ impl Ledger {
 
     /// Revokes all of a User's credentials, except the latest if its deletion policy retains them.
     pub(super) fn release(&mut self, user: &ResourceId, now_s: i64) {
-        // Nothing was handed out that could be retained.
+        // A token user was given no credentials, so there are none to retain.
         let is_token_user = self.is_token_user(user);
         let holder = self.holder(user);
         if holder.retain && !is_token_user {
@@ -268,7 +268,7 @@ impl Ledger {
         }
     }
 
-    /// Whether the User's latest key stands for an issuer's tokens.
+    /// Whether the User's latest key represents logins with an issuer's tokens.
     fn is_token_user(&self, user: &ResourceId) -> bool {
         let latest = self.grants(user).last();
         latest.is_some_and(|grant| self.passwords.has_selector(&grant.key))

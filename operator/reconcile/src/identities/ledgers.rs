@@ -11,14 +11,14 @@ use super::ledger::Ledger;
 use crate::bootstrap::RootsError;
 use crate::keys::{Entry, KeyStoreError, Secret};
 
-/// What all reconcilers of one cluster must share. As large as the number of its accounts.
+/// The ledger cache and locks, which all reconcilers of one cluster must share. It has one entry for each account.
 #[derive(Default)]
 pub struct Ledgers {
     cache: Mutex<BTreeMap<String, Arc<Ledger>>>,
     locks: Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>,
 }
 
-/// The exclusive right to change an account's ledger and claims.
+/// A locked ledger. Its holder has the exclusive right to change the account's ledger and claims.
 pub(super) struct OpenLedger {
     /// The account's public key.
     pub(super) key: String,
@@ -28,7 +28,7 @@ pub(super) struct OpenLedger {
 }
 
 impl Ledgers {
-    /// Locks an account by its key, or a namespace's quota by its name. The namespace is locked first.
+    /// Locks an account by its key, or a namespace's quota by its name. To hold both, lock the namespace first.
     pub(super) async fn lock(&self, name: &str) -> OwnedMutexGuard<()> {
         let lock = {
             let mut locks = self.locks.lock();
@@ -51,7 +51,7 @@ impl Ledgers {
 }
 
 impl Registry<'_> {
-    /// A snapshot, which takes no lock. Empty if there is no ledger.
+    /// Reads a snapshot of a ledger without locking it. The snapshot is empty if there is no ledger.
     pub(super) async fn read_ledger(&self, key: &str) -> Result<Arc<Ledger>, RootsError> {
         if let Some(ledger) = self.ledgers.cache.lock().get(key) {
             return Ok(Arc::clone(ledger));
@@ -64,7 +64,7 @@ impl Registry<'_> {
         let mut ledger = ledger.map_err(|reason| KeyStoreError::Failed { entry, reason })?;
         self.relocate(&mut ledger);
         let mut cache = self.ledgers.cache.lock();
-        // A commit in the meantime is newer.
+        // If a commit filled the cache during the load, its version is newer.
         let cached = cache.entry(key.to_owned()).or_insert(Arc::new(ledger));
         Ok(Arc::clone(cached))
     }
@@ -80,7 +80,7 @@ impl Registry<'_> {
         })
     }
 
-    /// Makes changes durable, if there are any.
+    /// Saves the ledger if it has changed.
     pub(super) async fn commit(&self, open: &mut OpenLedger) -> Result<(), RootsError> {
         open.ledger.revocations.compact(self.now_s());
         let Ledger {

@@ -10,7 +10,7 @@ use crate::broker::{Caller, call};
 use crate::status::MqttUnavailable;
 use crate::validate::ValidatedAccount;
 
-/// What the brokers have, as far as they told.
+/// The state that the brokers reported. A field is `None` if its request failed.
 #[derive(Clone, Copy, Default)]
 struct Found {
     /// Replicas of the session stream, if it exists.
@@ -18,14 +18,14 @@ struct Found {
     info: Option<Counts>,
 }
 
-/// Of the account, or of the tier in question.
+/// The usage of the account, or of the relevant tier.
 #[derive(Clone, Copy)]
 struct Counts {
     streams: i64,
     storage: i64,
 }
 
-/// Checks the limits that an account was granted. A new stream would have `replicas`.
+/// Checks the limits that an account was granted. `replicas` is the replica count that a new session stream would have.
 pub(crate) async fn check(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
@@ -143,7 +143,7 @@ mod tests {
         let tiers = json!({"tiered_limits": {"R1": {"disk_storage": 99}}});
         let required = json!({"disk_storage": 99, "max_bytes_required": true});
         let full = json!({"disk_storage": 99, "streams": 2});
-        // Without the stream, and once it exists with one replica.
+        // Each case has the expected result before the stream exists, and after it exists with one replica.
         for (limits, before, after) in [
             (json!({}), "JetStreamDisabled", "JetStreamDisabled"),
             (json!({"mem_storage": 9}), "NoFileStorage", "NoFileStorage"),

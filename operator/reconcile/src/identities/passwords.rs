@@ -16,15 +16,15 @@ use crate::keys::Secret;
 
 /// Marks the token of a user whose seed is used as a password.
 pub(super) const TAG: &str = "weir-password";
-/// Encoded size of an account's list beyond which it takes no further User.
+/// The encoded size beyond which an account's list accepts no new User.
 const MAX_BYTES: usize = 256 * 1024;
-/// The same for Users that it has, whose rotations overlap. With a full revocation list, the account's JWT stays below the
-/// default maximum payload.
+/// The size limit for rotations of Users that are already listed.
+/// Even with a full revocation list, the account's JWT stays below the default maximum payload.
 const MAX_BYTES_WITH_OVERLAPS: usize = 320 * 1024;
-/// A public key as JSON, with its punctuation.
+/// The size of a public key in JSON, including punctuation.
 const KEY_BYTES: usize = 60;
 
-/// What a client puts into its username and password fields.
+/// The username and password with which a client logs in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Password {
     pub username: String,
@@ -32,7 +32,7 @@ pub struct Password {
 }
 
 impl Password {
-    /// From the text of a credentials file, if it is that of a User with `authMethod: Password`.
+    /// Extracts the login from a credentials file. `None` unless it belongs to a User with `authMethod: Password`.
     pub fn of(creds: &str) -> Option<Password> {
         let Creds { jwt, key } = Creds::parse(creds).ok()?;
         let token = UserClaims::decode(&jwt).ok().filter(is_password)?;
@@ -51,7 +51,7 @@ pub(super) fn is_password(token: &UserClaims) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct PasswordList {
-    /// By public key.
+    /// The users by public key.
     users: BTreeMap<String, PasswordUser>,
     /// Whether the brokers have yet to confirm an entry.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -82,7 +82,7 @@ impl PasswordList {
         self.bytes() - replaced + bytes(&entry(token, selector)) <= limit
     }
 
-    /// Lists a token that was signed here and says what its User does.
+    /// Lists a token. It must have been signed by the operator and match its User's spec.
     pub(super) fn insert(&mut self, token: &UserClaims, selector: Option<&Selector>) {
         let entry = entry(token, selector);
         if self.users.get(&token.subject) != Some(&entry) {
@@ -105,7 +105,8 @@ impl PasswordList {
         users.map(|(key, user)| (key.as_str(), user.name.as_str()))
     }
 
-    /// Takes over what only the brokers have, as after the loss of a ledger. Never pass claims that a tenant could have written.
+    /// Adds the entries that only the brokers have, as after the loss of a ledger.
+    /// Never pass claims that a tenant could have written.
     pub(super) fn absorb(&mut self, served: &AccountClaims) {
         for (key, user) in &served.body.password_users {
             self.users
@@ -114,7 +115,7 @@ impl PasswordList {
         }
     }
 
-    /// Drops the entries that admit nobody any more.
+    /// Drops the entries that are revoked or expired.
     pub(super) fn prune(&mut self, revocations: &RevocationList, now_s: i64) {
         self.users.retain(|key, user| {
             let is_over = |end_s: i64| now_s > end_s.saturating_add(CLOCK_SKEW_S);
@@ -139,7 +140,7 @@ fn entry(token: &UserClaims, selector: Option<&Selector>) -> PasswordUser {
 }
 
 fn bytes(user: &PasswordUser) -> usize {
-    // Claims are plain data, which always becomes JSON.
+    // Serializing plain data cannot fail.
     KEY_BYTES + serde_json::to_vec(user).unwrap_or_default().len()
 }
 

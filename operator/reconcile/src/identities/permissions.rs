@@ -3,14 +3,14 @@
 use identity::jwt::{Permission, UserLimits};
 use sha2::{Digest, Sha256};
 
-/// Equal for equal permissions and limits. Stored in ledgers.
+/// A hash of permissions and limits. It is stored in ledgers.
 pub(super) fn fingerprint(limits: &UserLimits) -> String {
-    // Claims are plain data, which always becomes JSON.
+    // Serializing plain data cannot fail.
     let text = serde_json::to_vec(limits).unwrap_or_default();
     data_encoding::BASE64URL_NOPAD.encode(&Sha256::digest(text)[..9])
 }
 
-/// Whether `new` certainly allows everything that `old` does. A change in doubt counts as narrowing.
+/// Whether `new` certainly allows everything that `old` does. If that is uncertain, the change counts as narrowing.
 pub(super) fn includes(new: &UserLimits, old: &UserLimits) -> bool {
     let number = |new: i64, old: i64| new < 0 || (0..=new).contains(&old);
     // A token without permissions has the account's defaults, which may be narrower or wider.
@@ -18,7 +18,7 @@ pub(super) fn includes(new: &UserLimits, old: &UserLimits) -> bool {
         && subjects(&new.publish, &old.publish)
         && subjects(&new.subscribe, &old.subscribe)
         && new.responses == old.responses
-        // Beside a response permission, an empty allow list allows nothing else.
+        // With a response permission, an empty allow list permits only responses.
         && (new.responses.is_none() || new.publish.allow.is_empty() == old.publish.allow.is_empty())
         && list(&new.src, &old.src)
         && list(&new.allowed_connection_types, &old.allowed_connection_types)
@@ -34,7 +34,7 @@ fn uses_defaults(limits: &UserLimits) -> bool {
     limits.publish == none && limits.subscribe == none && limits.responses.is_none()
 }
 
-/// An empty list allows everything.
+/// Whether the list `new` allows everything that `old` does. An empty list allows everything.
 fn list<T: PartialEq>(new: &[T], old: &[T]) -> bool {
     new.is_empty() || !old.is_empty() && old.iter().all(|item| new.contains(item))
 }
@@ -46,7 +46,7 @@ fn subjects(new: &Permission, old: &Permission) -> bool {
             wide.any(|wide| subject::is_subset(narrow.as_bytes(), wide.as_bytes()))
         })
     };
-    // A rule with a queue takes precedence over others, so adding one can narrow.
+    // A rule with a queue group takes precedence over other rules, so adding one can narrow the permissions.
     let rules = [&new.allow, &new.deny, &old.allow, &old.deny];
     if rules.into_iter().flatten().any(|rule| rule.contains(' ')) {
         return new == old;
@@ -59,7 +59,7 @@ fn subjects(new: &Permission, old: &Permission) -> bool {
 mod tests {
     use super::*;
 
-    /// Another fingerprint would revoke all credentials at an upgrade.
+    /// A changed fingerprint would revoke all credentials during an upgrade.
     #[test]
     fn the_fingerprint_is_stable() {
         assert_eq!(fingerprint(&UserLimits::unlimited()), "hi_ta9yAdxaf");

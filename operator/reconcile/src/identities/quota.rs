@@ -14,7 +14,7 @@ use super::{Error, Registry, access};
 
 /// An amount of each of [`RESOURCES`].
 pub(super) type Amounts = [u64; 7];
-/// The same for the first four. Rates cannot be in use beyond their limit.
+/// An amount of each of the first four [`RESOURCES`]. The others are rates, whose usage cannot exceed the limit.
 pub(super) type Overuse = [u64; 4];
 
 const RESOURCES: [&str; 7] = [
@@ -30,7 +30,7 @@ const FILE: usize = 0;
 const MEMORY: usize = 1;
 const STREAMS: usize = 2;
 const CONNECTIONS: usize = 3;
-/// The first of the three rates.
+/// The index of the first of the three rates.
 const RATES: usize = 4;
 const UNLIMITED: u64 = u64::MAX;
 
@@ -38,12 +38,12 @@ const UNLIMITED: u64 = u64::MAX;
 pub(super) struct Share {
     pub(super) key: String,
     pub(super) granted: Amounts,
-    /// Whether its limits on the brokers are higher.
+    /// Whether the account's limits on the brokers exceed `granted`.
     pub(super) is_exceeded: bool,
     overuse: Overuse,
 }
 
-/// Divides a quota by the limits that accounts have now. Where it does not suffice, older Accounts come first and
+/// Divides a quota according to the accounts' current limits. If it does not suffice, older Accounts are served first and
 /// retained accounts last.
 pub(super) async fn shares(
     registry: Registry<'_>,
@@ -80,7 +80,7 @@ pub(super) async fn shares(
     Ok(shares)
 }
 
-/// The most that an account may have: what the others leave, and at least its present share.
+/// The most that an account may have: the quota that other accounts leave unused, and at least its current share.
 pub(super) fn available(quota: &NamespaceQuota, shares: &[Share], key: &str) -> Amounts {
     let own = shares.iter().find(|share| share.key == key);
     from_fn(|at| {
@@ -123,7 +123,7 @@ pub(super) fn clamp(limits: &mut OperatorLimits, mut left: Amounts) {
         .zip(&left[RATES..])
     {
         if *left != UNLIMITED {
-            // To brokers a rate of zero is no limit.
+            // Brokers treat a rate of zero as unlimited.
             *rate = rate_amount(*rate).min(*left).max(1);
         }
     }
@@ -132,7 +132,7 @@ pub(super) fn clamp(limits: &mut OperatorLimits, mut left: Amounts) {
     for (replicas, tier) in tiers.chain([(1, &mut limits.jetstream)]) {
         take(&mut tier.disk_storage, replicas, &mut left[FILE]);
         take(&mut tier.mem_storage, replicas, &mut left[MEMORY]);
-        // To brokers a limit of zero streams is no limit.
+        // Brokers treat a limit of zero streams as unlimited, so the tier is disabled instead.
         if left[STREAMS] == 0 || !tier.is_enabled() {
             *tier = JetStreamLimits::default();
         } else {
@@ -142,8 +142,8 @@ pub(super) fn clamp(limits: &mut OperatorLimits, mut left: Amounts) {
     limits.tiered_limits.retain(|_, tier| tier.is_enabled());
 }
 
-/// What an account uses beyond its new limits, so that lowering them frees no quota while the data remain. `info` is the
-/// answer to `$JS.API.INFO`; without one, the old limits count as used.
+/// The usage that exceeds an account's new limits. Recording it ensures that lowering limits frees no quota while the data
+/// remains. `info` is the response to `$JS.API.INFO`; without it, the old limits count as used.
 pub(super) fn overuse(
     info: Option<&Value>,
     before: Overuse,
@@ -164,7 +164,7 @@ pub(super) fn overuse(
     from_fn(|at| if used[at] > limits[at] { used[at] } else { 0 })
 }
 
-/// What limits count against a quota.
+/// The amounts that these limits count against a quota.
 fn charge(limits: &OperatorLimits) -> Amounts {
     let [messages, bytes, api_requests] = rate_amounts(limits.rate_limits);
     let mut sum = [0, 0, 0, amount(limits.conn), messages, bytes, api_requests];
@@ -221,7 +221,7 @@ fn rate_amount(rate: u64) -> u64 {
     if rate == 0 { UNLIMITED } else { rate }
 }
 
-/// A tier's limit counts each stream once, a quota every replica.
+/// The replica count of a tier. A tier's limit counts each stream once, whereas a quota counts every replica.
 fn replicas(tier: &str) -> u64 {
     let replicas = tier.strip_prefix('R').and_then(|count| count.parse().ok());
     replicas.unwrap_or(1).max(1)

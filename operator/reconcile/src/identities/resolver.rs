@@ -27,12 +27,12 @@ impl Registry<'_> {
             .request(&system, &subject, Vec::new(), REQUEST_TIMEOUT);
         match decode(&request.await?) {
             Some(claims) => Ok(Some(claims)),
-            // That broker may have started with an empty volume.
+            // The responding broker may have started with an empty volume, so query all of them.
             None => Ok(self.lookup_all(key).await?.pop()),
         }
     }
 
-    /// An account's claims on every broker that answers and has any, the newest last.
+    /// An account's claims from every broker that responds and has any, newest last.
     pub(super) async fn lookup_all(&self, key: &str) -> Result<Vec<AccountClaims>, RequestError> {
         let (system, subject) = (self.roots.system_caller(), lookup_subject(key));
         let responses = self.broker.gather(&system, &subject, Vec::new()).await?;
@@ -41,8 +41,8 @@ impl Registry<'_> {
         Ok(all)
     }
 
-    /// Signs claims as newer than those they replace: of two tokens from the same second, a broker that missed the update
-    /// could spread the older one.
+    /// Signs claims with a later issue time than those they replace. If both tokens had the same time, a broker that missed the
+    /// update could spread the older one.
     pub(super) fn sign(
         &self,
         claims: &AccountClaims,

@@ -1,4 +1,4 @@
-//! Deleting an account takes its streams along. Those that their own resource said to retain need an approval.
+//! Deletes the streams of a deleted account. This needs an approval if a stream's own resource had `deletionPolicy: Retain`.
 
 use api::{APPROVE_ANNOTATION, Reason};
 use data_encoding::HEXLOWER;
@@ -16,8 +16,8 @@ use crate::validate::Approval;
 /// A page holds 256 streams.
 const MAX_PAGES: usize = 256;
 
-/// Deletes the streams of an account that is being deleted, which nothing could reach afterwards. Returns a verdict if
-/// that needs an approval.
+/// Deletes the streams of an account that is being deleted, because they would be unreachable afterwards.
+/// Returns a verdict if that needs an approval.
 pub(super) async fn delete_streams(
     registry: Registry<'_>,
     place: &AccountPlace,
@@ -68,7 +68,8 @@ async fn first_retained(
     Ok(pager.missing.pop())
 }
 
-/// A managed stream that outlives its resource had `Retain`: with `Delete` it would be gone too.
+/// Whether a stream has messages that its resource retains. A managed stream that outlived its resource had `Retain`, because
+/// `Delete` would have removed it.
 fn is_retained(registry: Registry<'_>, info: &Value) -> bool {
     let mark = info["config"]
         .as_object()

@@ -1,8 +1,8 @@
 //! An account's revocation list. Pure.
 //!
-//! An entry stays until the last token of its key has expired. A tag in the user's token, and later one in the account's,
-//! says when that is. Beyond [`MAX_REVOCATIONS`] the oldest entries are merged into one that covers every key, so the list
-//! is bounded and no revoked token ever becomes valid again.
+//! An entry stays until the last token of its key has expired. That time is recorded in a tag of the user's token, and after the
+//! revocation in a tag of the account's. Beyond [`MAX_REVOCATIONS`] the oldest entries are merged into one that covers every key,
+//! so the list is bounded and no revoked token ever becomes valid again.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 
 /// Keeps an account's token below half of the default maximum payload.
 const MAX_REVOCATIONS: usize = 2048;
-/// Begins the tag of a user's token that says when its last one expires, in Unix seconds.
+/// The prefix of the user token tag that records when the key's last token expires, in Unix seconds.
 const LAST_END: &str = "weir-last-end:";
-/// Begins the tag of an account that says the same of a revoked key: `PREFIX USER:SECONDS`.
+/// The prefix of the account tag that records when a revoked key's last token expires: `PREFIX USER:SECONDS`.
 const REVOKED: &str = "weir-revoked:";
-/// How far clocks may differ.
+/// The tolerated clock skew.
 pub(super) const CLOCK_SKEW_S: i64 = 3600;
 const EVERY_KEY: &str = "*";
 /// The cutoff of a suspended account. It also covers tokens that the holder of the account's seed postdates.
@@ -46,12 +46,12 @@ impl RevocationList {
         of(key).max(of(EVERY_KEY))
     }
 
-    /// Tokens issued up to this time should be renewed: merging is half a list away from covering them.
+    /// Tokens issued up to this time should be renewed, because a merge would revoke them after another half list of revocations.
     pub(super) fn renewal_cutoff(&self) -> Option<i64> {
         self.cutoff_leaving(MAX_REVOCATIONS / 2)
     }
 
-    /// Adds the revocations of earlier claims. A suspension is not one of them.
+    /// Adds the revocations of earlier claims, except for a suspension.
     pub(super) fn absorb(&mut self, claims: &AccountClaims) {
         let ends = claims.tags.iter().filter_map(|tag| {
             let (key, end_s) = tag.strip_prefix(REVOKED)?.split_once(':')?;
@@ -86,7 +86,7 @@ impl RevocationList {
     pub(super) fn write(&self, claims: &mut AccountClaims, is_suspended: bool) {
         let mut entries = self.0.clone();
         if is_suspended {
-            // Marked as expired, so that an operator that knows no suspension lifts it too.
+            // The entry is marked as expired, so that an older operator without support for suspensions also removes it.
             entries.insert(EVERY_KEY.to_owned(), (SUSPENDED, Some(0)));
         }
         claims.tags.retain(|tag| !tag.starts_with(REVOKED));
@@ -98,7 +98,7 @@ impl RevocationList {
         }
     }
 
-    /// The earliest time that at most `count` entries are later than, if there are more.
+    /// The earliest cutoff that leaves at most `count` later entries. `None` if the list has no more than `count`.
     fn cutoff_leaving(&self, count: usize) -> Option<i64> {
         let index = self.0.len().checked_sub(count + 1)?;
         let mut times: Vec<i64> = self.0.values().map(|(until_s, _)| *until_s).collect();
@@ -111,14 +111,14 @@ pub(super) fn later_end(one: Option<i64>, other: Option<i64>) -> Option<i64> {
     one.zip(other).map(|(one, other)| one.max(other))
 }
 
-/// Notes in a token when the last one of its key expires: this one, or an earlier one at `earlier_s`.
+/// Tags a token with the latest expiry among its key's tokens: its own, or `earlier_s` of a previous token.
 pub(super) fn note_last_end(claims: &mut UserClaims, earlier_s: Option<i64>) {
     if let Some(last_s) = later_end(claims.expires_at_s, earlier_s) {
         claims.tags.push(format!("{LAST_END}{last_s}"));
     }
 }
 
-/// When the last token of a key expires; `None` if one never does, or nobody knows.
+/// When the last token of a key expires. `None` if one never expires, or if the time is unknown.
 pub(super) fn last_end(claims: &UserClaims) -> Option<i64> {
     let mut tags = claims.tags.iter();
     tags.find_map(|tag| tag.strip_prefix(LAST_END)?.parse().ok())

@@ -9,17 +9,17 @@ use super::passwords::is_password;
 use super::permissions::{fingerprint, includes};
 use crate::validate::user_limits;
 
-/// What the key store has for a User.
+/// The state of a User's token in the key store.
 #[derive(Clone, Copy)]
 pub(super) enum Stored<'a> {
     Token(&'a UserClaims),
-    /// Deleted, corrupt, or of another account.
+    /// The token is deleted, corrupt or from another account.
     Missing,
-    /// The store could not be read, which is no reason to rotate.
+    /// The store could not be read. This must not trigger a rotation.
     Unknown,
 }
 
-/// Whether a Kubernetes object has never reported credentials. Resources from files have no status that would tell.
+/// Whether a Kubernetes object has never reported credentials. Always false for resources from files, which have no status.
 pub(super) fn is_new(user: &User) -> bool {
     user.metadata.uid.is_some() && user.public_key().is_none()
 }
@@ -46,7 +46,7 @@ pub(super) fn track(
         Stored::Unknown => false,
     };
     if is_new(user) && matches!(stored, Stored::Missing) {
-        // They are those of a deleted User of the same name.
+        // Any credentials in the ledger belong to a deleted User of the same name.
         ledger.release(id, now_s);
     } else if ledger.current(id).is_some_and(is_replaced) {
         ledger.retire(id, now_s, user.spec.rotation_overlap_s());
@@ -56,7 +56,7 @@ pub(super) fn track(
     }
 }
 
-/// Gives up the current key where a new token for it would not do, because its seed is, or would become, a password.
+/// Discards the current key if its seed is, or would become, a password. Issuing a new token for the same key would not suffice.
 pub(super) fn replace_password(
     ledger: &mut Ledger,
     (id, user): (&ResourceId, &User),
@@ -73,7 +73,7 @@ pub(super) fn replace_password(
     }
 }
 
-/// Revokes tokens that allow more than the User does now, and retires those that would last longer.
+/// Revokes tokens that allow more than the User's spec does now, and retires those that would outlast its `expiresAfter`.
 pub(super) fn restrict(
     ledger: &mut Ledger,
     (id, user): (&ResourceId, &User),
@@ -86,7 +86,7 @@ pub(super) fn restrict(
     let held = token.map(|token| fingerprint(&token.body.limits));
     let mut is_narrowed = token.is_some_and(|token| !includes(&limits, &token.body.limits));
     for grant in &mut ledger.holder(id).grants {
-        // Without the token, nothing shows that a change only widens.
+        // Without the token, a change cannot be proven to only widen the permissions.
         is_narrowed |= grant.permissions != desired && Some(&grant.permissions) != held.as_ref();
         grant.permissions.clone_from(&desired);
     }

@@ -1,7 +1,7 @@
-//! Keys that sign an account's users in place of its own one, and that take turns.
+//! Rotating signing keys, which sign an account's users instead of the account key.
 //!
-//! A new key is kept before the servers hear of it, and signs users only after they did. The one before
-//! is accepted for a while longer, so that clients can read their new credentials.
+//! A new key is stored before it is published to the servers, and signs users only after that.
+//! The previous key stays valid for an overlap period, so that clients have time to read their new credentials.
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +15,7 @@ use crate::bootstrap::RootsError;
 use crate::keys::{Entry, Secret};
 use crate::validate::{Rotation, Signing};
 
-/// Keys of one account, the oldest first.
+/// The signing keys of one account, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ring {
     keys: Vec<Signer>,
@@ -24,12 +24,12 @@ pub(crate) struct Ring {
 #[derive(Clone, Debug)]
 struct Signer {
     key: KeyPair,
-    /// Seconds since 1970.
+    /// The creation time, in Unix seconds.
     created_s: i64,
 }
 
 impl Ring {
-    /// Keys with when they were made, the oldest first.
+    /// Takes keys with their creation times, oldest first.
     #[cfg(test)]
     pub(crate) fn of<const N: usize>(keys: [(KeyPair, i64); N]) -> Ring {
         let keys = keys.into_iter();
@@ -40,7 +40,7 @@ impl Ring {
         }
     }
 
-    /// The keys as claims of the account name them.
+    /// The keys in the form of account claims.
     pub(crate) fn claims(&self) -> Vec<SigningKey> {
         let keys = self.keys.iter();
         keys.map(|signer| SigningKey::Plain(signer.key.public_key()))
@@ -51,7 +51,7 @@ impl Ring {
         self.keys.is_empty()
     }
 
-    /// The newest key that the servers have heard of.
+    /// The newest key that the servers know.
     pub(crate) fn signer(&self, served: Option<&AccountClaims>) -> Option<&KeyPair> {
         let known = self.keys.iter().rev().map(|signer| &signer.key);
         known.into_iter().find(|key| names(served, key))
@@ -62,8 +62,8 @@ impl Ring {
         keys.any(|signer| signer.key.public_key() == public_key)
     }
 
-    /// Makes a key if the last one has signed for long enough, and drops those whose time is over: not
-    /// before the servers have heard of their successor. Whether anything changed.
+    /// Generates a key if the newest one is due for rotation. Drops keys whose overlap has ended, but only once the servers know
+    /// their successor. Returns whether anything changed.
     fn rotate(
         &mut self,
         rotation: Option<Rotation>,
@@ -95,7 +95,7 @@ impl Ring {
         is_due || before != self.keys.len()
     }
 
-    /// A line for each key: its seed, and when it was made.
+    /// Encodes one line for each key, with its seed and creation time.
     fn to_text(&self) -> String {
         let lines = self.keys.iter();
         let lines = lines.map(|signer| format!("{} {}\n", signer.key.seed(), signer.created_s));
@@ -107,7 +107,7 @@ impl Ring {
             let (seed, made) = line.split_once(' ').unwrap_or((line, ""));
             Ok(Signer {
                 key: KeyPair::from_seed(seed)?,
-                // Of a key that nobody knows the age of the turn is over.
+                // A key of unknown age is due for rotation.
                 created_s: made.trim().parse().unwrap_or_default(),
             })
         });
@@ -125,8 +125,8 @@ fn names(served: Option<&AccountClaims>, key: &KeyPair) -> bool {
     named.any(|named| matches!(named, SigningKey::Plain(named) if *named == public_key))
 }
 
-/// The keys that the account's claims should name; kept, with a new one if it is time for it. An account
-/// that asks for none any more keeps those that it has: users are signed with them.
+/// Rotates and stores the account's signing keys, and returns those that its claims should list.
+/// An account whose spec no longer requests signing keys keeps the existing ones, because they have signed its users.
 pub(crate) async fn keep(
     registry: Registry<'_>,
     account: &ResourceId,
@@ -147,7 +147,7 @@ pub(crate) async fn keep(
     Ok(ring)
 }
 
-/// The keys that there are.
+/// Loads the account's signing keys without changing them.
 pub(crate) async fn load(registry: Registry<'_>, account: &ResourceId) -> Result<Ring, RootsError> {
     let entry = entry(account);
     let Some(text) = registry.store.load(&entry).await? else {

@@ -1,7 +1,7 @@
 //! Users that log in with an issuer's token. Pure.
 //!
-//! Such a user has a JWT whose seed is thrown away. The account's JWT lists its claims beside the password users, with the selector
-//! of its tokens, so it is revoked like any other user. A tag in its JWT identifies that selector.
+//! Such a user has a JWT whose seed is discarded. The account's JWT lists the user's claims and token selector among the password
+//! users, so it is revoked like any other user. A tag in the user's JWT identifies the selector.
 
 use api::{Reason, ResourceId};
 use identity::jwt::UserClaims;
@@ -17,7 +17,7 @@ use crate::token_login::UserTokens;
 const TAG_PREFIX: &str = "weir-token:";
 
 pub(super) fn tag(selector: &Selector) -> String {
-    // Plain data, which always becomes JSON.
+    // Serializing plain data cannot fail.
     let digest = Sha256::digest(serde_json::to_vec(selector).unwrap_or_default());
     format!(
         "{TAG_PREFIX}{}",
@@ -29,7 +29,7 @@ pub(super) fn tag_of(jwt: &UserClaims) -> Option<&String> {
     jwt.tags.iter().find(|tag| tag.starts_with(TAG_PREFIX))
 }
 
-/// Gives up the current key if it stands for other tokens than the User's, or for none. That disconnects its clients.
+/// Discards the current key if its token selector differs from the User's. That disconnects the key's clients.
 pub(super) fn replace(
     ledger: &mut Ledger,
     id: &ResourceId,
@@ -48,7 +48,7 @@ pub(super) fn replace(
     }
 }
 
-/// Why a User's tokens cannot be listed.
+/// The verdict for a User whose tokens cannot be accepted, if any.
 pub(super) fn obstacle(
     registry: Registry<'_>,
     ledger: &Ledger,
@@ -58,7 +58,7 @@ pub(super) fn obstacle(
     if let Err(why) = &tokens.audience {
         return Some(Verdict::stalled(Reason::IssuerNotTrusted, why));
     }
-    // The User that is listed keeps its logins, which a second entry would make ambiguous.
+    // A second entry for the same tokens would make logins ambiguous, so the User that is already listed keeps them.
     let is_own = |key: &str| ledger.grants(id).iter().any(|grant| grant.key == key);
     let rival = registry.ledgers.cached().into_iter().find_map(|other| {
         let mut users = other.passwords.with_selector(&tokens.selector);

@@ -1,4 +1,4 @@
-//! How much accounts use: told in steps, for what comes and goes is not worth a status.
+//! Account usage. It is rounded to steps, so that small fluctuations do not cause status updates.
 
 use api::Quantity;
 use api::account::AccountUsage;
@@ -10,8 +10,8 @@ use crate::broker::{Caller, call};
 use crate::steps::{BYTES, NUMBERS};
 use crate::validate::ValidatedAccount;
 
-/// What is told of an account's usage after what was told before. What servers do not tell stays as it was: it is no
-/// reason to call the account anything but well.
+/// The usage to report, given the previously reported one. A value that the servers do not return stays unchanged, and does not
+/// affect the account's conditions.
 pub(crate) async fn follow(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
@@ -21,7 +21,7 @@ pub(crate) async fn follow(
         return before.cloned();
     };
     let account = key.public_key();
-    // First, because its connection's subscription is counted below.
+    // Request this first, because the subscription of its connection is counted below.
     let jetstream = match desired.has_jetstream() {
         true => jetstream(registry, key).await,
         false => None,
@@ -30,11 +30,11 @@ pub(crate) async fn follow(
     Some(rounded_usage(before, clients, jetstream.as_ref()))
 }
 
-/// Connections and subscriptions on all servers.
+/// The numbers of connections and subscriptions, summed over all servers.
 async fn clients(registry: Registry<'_>, account: &str) -> Option<(u64, u64)> {
     let subject = format!("$SYS.REQ.ACCOUNT.{account}.STATZ");
     let system = registry.roots.system_caller();
-    // So that servers without any answer, too.
+    // Makes servers respond even if the account has no clients on them.
     let all = json!({ "include_unused": true }).to_string().into_bytes();
     let responses = registry.broker.gather(&system, &subject, all).await.ok()?;
     let mut sum = (0, 0);
@@ -50,7 +50,7 @@ async fn clients(registry: Registry<'_>, account: &str) -> Option<(u64, u64)> {
     Some(sum)
 }
 
-/// The answer to `$JS.API.INFO` in an account.
+/// The response to `$JS.API.INFO` in an account.
 pub(super) async fn jetstream(registry: Registry<'_>, key: KeyPair) -> Option<Value> {
     let caller = Caller::Account(Box::new(key));
     let response = call(registry.broker, &caller, "$JS.API.INFO", &Value::Null);

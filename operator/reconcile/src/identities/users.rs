@@ -1,4 +1,4 @@
-//! Credentials of users: signed by their accounts, kept for clients, unknown to servers.
+//! User credentials. Their account signs them and the key store holds them for clients; servers do not store them.
 
 #[cfg(test)]
 mod tests;
@@ -27,16 +27,16 @@ use crate::status::Verdict;
 use crate::token_login::UserTokens;
 use crate::validate::{Life, Proof, ValidatedUser};
 
-/// What clients hold.
+/// The credentials that a client holds.
 #[derive(Clone)]
 struct Credentials {
     jwt: String,
-    /// The key that belongs to the token, where it was made here.
+    /// The token's key pair, if the operator generated it.
     key: Option<KeyPair>,
 }
 
-/// Revokes what a User may no longer have, then issues or removes its credentials. `desired` is an error if none can be
-/// issued, which never prevents a revocation.
+/// Revokes the credentials that a User may no longer have, then issues or removes its credentials.
+/// `desired` is an error if none can be issued, which never prevents a revocation.
 pub(crate) async fn reconcile(
     registry: Registry<'_>,
     (id, user): (&ResourceId, &User),
@@ -98,7 +98,7 @@ async fn try_reconcile(
     };
     if open.ledger.is_pending(id)
         && let Err(error) = enforce::deliver(registry, &mut open).await
-        // Retain is the way out of a deletion that waits. The ledger keeps the revocation.
+        // With `Retain`, a deletion does not wait for the brokers. The revocation stays pending in the ledger.
         && !(is_deleted && user.spec.deletion_policy == DeletionPolicy::Retain)
     {
         let message =
@@ -126,7 +126,7 @@ async fn try_reconcile(
     })
 }
 
-/// The public key of the account in which a User has credentials, or is to get them.
+/// The public key of the account in which a User has or will get credentials.
 async fn account_key(
     registry: Registry<'_>,
     account: &ResourceId,
@@ -192,7 +192,7 @@ async fn provide_for_tokens(
     if let Some(verdict) = tokens::obstacle(registry, &open.ledger, &desired.id, tokens) {
         return Ok(plain(verdict));
     }
-    // A narrowed User gets a new key, so that its clients are disconnected.
+    // A User whose permissions were narrowed gets a new key, so that its clients are disconnected.
     let is_current = is_current && open.ledger.current(&desired.id).is_some();
     let desired = (desired, Some(&tokens.selector));
     let (verdict, mut status) = provide(registry, open, desired, kept, is_current).await?;
@@ -200,7 +200,7 @@ async fn provide_for_tokens(
     Ok((verdict, status))
 }
 
-/// Makes the key store hold valid credentials.
+/// Ensures that the key store holds valid credentials.
 async fn provide(
     registry: Registry<'_>,
     open: &mut OpenLedger,
@@ -241,7 +241,7 @@ async fn provide(
     let mut kept = kept.filter(|_| is_current);
     if matches!(desired.proof, Proof::Password | Proof::Token) {
         let token = kept.as_ref().and_then(Credentials::claims);
-        // A password that is issued again would outlive its expiry, so it is replaced.
+        // Reissuing the same password would extend its validity, so a password that is due for renewal is replaced.
         let keeps = token.filter(|token| desired.life.is_none_or(|life| lasts(token, life, now_s)));
         let key = keeps.as_ref().map_or("", |token| &token.subject);
         if !has_capacity(
@@ -263,7 +263,7 @@ async fn provide(
     ))
 }
 
-/// Whether a token expires within the life that its User asks for, and is not yet due for renewal.
+/// Whether a token expires within the User's configured lifetime, and is not yet due for renewal.
 fn lasts(token: &UserClaims, life: Life, now_s: i64) -> bool {
     let left_s = token.expires_at_s.map(|end_s| end_s - now_s);
     left_s.is_some_and(|left_s| left_s > life.renew_before_s && left_s <= life.expires_after_s)
@@ -292,12 +292,12 @@ fn too_many_passwords(desired: &ValidatedUser) -> (Verdict, UserStatus) {
 pub(crate) async fn adopt(registry: Registry<'_>, id: &ResourceId) -> Result<(), RootsError> {
     let stored = stored(registry, id).await?;
     let token = stored.iter().flatten().find_map(Credentials::claims);
-    // A copy under another name is not a User of its own.
+    // Credentials that were copied under another name do not belong to this User.
     let Some(token) = token.filter(|token| token.name == id.name) else {
         return Ok(());
     };
     let mut open = registry.open_ledger(account_of(&token)).await?;
-    // Once it names its Account, an unknown User was deleted, and its credentials may be retained on purpose.
+    // If the ledger already names its Account, a User that it lacks was deleted, and its credentials may be retained on purpose.
     if open.ledger.account().is_none()
         && !open.ledger.knows(id)
         && !open.ledger.is_superseded(id, &token)
@@ -329,7 +329,7 @@ fn plain(verdict: Verdict) -> (Verdict, UserStatus) {
     (verdict, UserStatus::default())
 }
 
-/// Removes the credentials.
+/// Removes a User's credentials from the key store.
 async fn remove(registry: Registry<'_>, id: &ResourceId) -> Verdict {
     let removed = async {
         let mut was_there = false;
@@ -348,7 +348,7 @@ async fn remove(registry: Registry<'_>, id: &ResourceId) -> Verdict {
     }
 }
 
-/// What is to be done about kept credentials.
+/// Whether stored credentials are still valid or must be reissued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Validity {
     Valid,
@@ -368,7 +368,7 @@ fn check_validity(
         return Validity::Issue(Action::Updated);
     }
     if claims.issuer != signer.key.public_key() {
-        // Signed by a key whose turn was before, or that will be the account's no more.
+        // A renewal, if the issuer is a previous signing key or the account key, which no longer signs users.
         let is_former = claims.issuer == signer.account || signer.others.has(&claims.issuer);
         return Validity::Issue(match is_former {
             true => Action::Renewed,
@@ -385,7 +385,7 @@ fn check_validity(
         };
     };
     match claims.expires_at_s {
-        // The life was shortened, or there was none.
+        // The lifetime was shortened, or the token had no expiry.
         Some(expires) if expires > now_s + life.expires_after_s => Validity::Issue(Action::Updated),
         None => Validity::Issue(Action::Updated),
         Some(expires) if now_s >= expires - life.renew_before_s => Validity::Issue(Action::Renewed),
@@ -393,7 +393,7 @@ fn check_validity(
     }
 }
 
-/// Signs credentials and keeps them in place of those that there are. The user stays the same one if it can.
+/// Signs and stores new credentials in place of the existing ones. The user keeps its public key if possible.
 async fn issue(
     registry: Registry<'_>,
     open: &mut OpenLedger,
@@ -412,7 +412,7 @@ async fn issue(
         Proof::Bearer | Proof::Token => {
             let is_same = kept.is_some_and(|kept| kept.proves(&desired.proof));
             let same = former.clone().filter(|_| is_same);
-            // Nobody needs the seed.
+            // The seed is not needed, so it is discarded.
             (same.unwrap_or_else(|| make().public_key()), None)
         }
     };
@@ -423,7 +423,7 @@ async fn issue(
         registry.commit(open).await?;
     }
     let revoked_s = open.ledger.cutoff(&desired.id, &user);
-    // A key that comes back at once is not taken for the one that was revoked.
+    // Issue after the revocation cutoff, so that a new token for a just-revoked key is valid.
     let issued_s = revoked_s.map_or(now_s, |until_s| now_s.max(until_s.saturating_add(1)));
     let mut claims = claims_of(desired, signer, &user, now_s);
     claims.tags.extend(selector.map(tokens::tag));
@@ -435,7 +435,7 @@ async fn issue(
     }
     let earlier_end_s = match (same, &desired.proof) {
         (Some(same), _) => same.last_end(),
-        // The key may have had tokens that nobody here knows of.
+        // A user-provided key may have had tokens that the operator does not know of.
         (None, Proof::OwnKey(_)) => None,
         (None, _) => Some(now_s),
     };
@@ -446,7 +446,7 @@ async fn issue(
         key,
     };
     save(registry, &desired.id, &issued).await?;
-    // After a crash here, the next reconciliation records what it finds stored.
+    // After a crash here, the next reconciliation records the stored credentials.
     claims.issued_at_s = issued_s;
     open.ledger.record(&desired.id, Grant::of(&claims));
     if is_password(&claims) || selector.is_some() {
@@ -467,14 +467,14 @@ fn claims_of(desired: &ValidatedUser, signer: &UserSigner, user: &str, now_s: i6
     claims
 }
 
-/// What must be the same for credentials to be still right.
+/// The claims that must match the spec for credentials to be up to date.
 fn content(claims: &UserClaims) -> (&str, &str, &UserLimits) {
     let body = &claims.body;
     (&claims.name, &body.issuer_account, &body.limits)
 }
 
 impl Credentials {
-    /// What the token says; `None` if it is damaged, or another user's.
+    /// The token's claims. `None` if the token is corrupt or belongs to another key.
     fn claims(&self) -> Option<UserClaims> {
         let claims = UserClaims::decode(&self.jwt).ok()?;
         let fits = |key: &KeyPair| claims.subject == key.public_key();
@@ -489,12 +489,12 @@ impl Credentials {
         }
     }
 
-    /// When the last token that the user ever had ends, if that is known.
+    /// When the last token that the user ever had expires, if that is known.
     fn last_end(&self) -> Option<i64> {
         revocations::last_end(&self.claims()?)
     }
 
-    /// Whether clients can prove with this what they should.
+    /// Whether these credentials suit the authentication method.
     fn proves(&self, proof: &Proof) -> bool {
         let token = match self.key {
             Some(_) if self.claims().as_ref().is_some_and(is_password) => {
@@ -512,7 +512,7 @@ impl Credentials {
     }
 }
 
-/// Damaged credentials are of no use to anybody, so new ones are made.
+/// Loads a User's credentials. Corrupt credentials count as missing, so that new ones are issued.
 async fn kept(
     registry: Registry<'_>,
     id: &ResourceId,
@@ -527,19 +527,19 @@ async fn kept(
     })
 }
 
-/// The public key of a user that has credentials, where resources have no status that tells it.
+/// The public key from a User's stored credentials, for resources that have no status to report it.
 pub(super) async fn kept_key(
     registry: Registry<'_>,
     id: &ResourceId,
 ) -> Result<Option<String>, RootsError> {
     let found = stored(registry, id).await?;
     let mut claims = found.iter().flatten().filter_map(Credentials::claims);
-    // What has the place of this user's credentials may be another one's.
+    // The entry for this User may hold another User's credentials.
     let own = claims.find(|claims| claims.name == id.name);
     Ok(own.map(|claims| claims.subject))
 }
 
-/// Credentials with a key, and a token alone.
+/// Loads both forms of a User's credentials: the credentials file with a key, and the bare token.
 async fn stored(
     registry: Registry<'_>,
     id: &ResourceId,

@@ -14,16 +14,16 @@ use super::{Entry, KeyStore, KeyStoreError, Secret};
 const FILE_MODE: u32 = 0o600;
 const FOLDER_MODE: u32 = 0o700;
 
-/// Keeps each secret in a file below a folder.
+/// Stores each secret in a file below a directory.
 ///
-/// The files are small and local, so that reading them does not hold other tasks up.
+/// The files are small and local, so blocking reads do not delay other tasks.
 #[derive(Clone, Debug)]
 pub struct Directory {
     root: PathBuf,
 }
 
 impl Directory {
-    /// Uses a folder, and creates it when something is saved.
+    /// The directory is created when the first secret is saved.
     pub fn new(root: impl Into<PathBuf>) -> Directory {
         Directory { root: root.into() }
     }
@@ -68,7 +68,7 @@ impl Directory {
         }
     }
 
-    /// Writes beside the old file and renames, so that a crash leaves one of the two.
+    /// Writes a temporary file and renames it, so that a crash leaves either the old or the new content.
     fn write(&self, entry: &Entry, secret: &Secret) -> io::Result<()> {
         let path = self.path(entry);
         let folder = path.parent().unwrap_or(&self.root);
@@ -83,7 +83,7 @@ impl Directory {
             .truncate(true)
             .mode(FILE_MODE)
             .open(&temporary)?;
-        // A file left by a crash keeps the mode that it had.
+        // A temporary file left by a crash would keep its previous mode.
         file.set_permissions(Permissions::from_mode(FILE_MODE))?;
         file.write_all(secret.expose().as_bytes())?;
         file.write_all(b"\n")?;

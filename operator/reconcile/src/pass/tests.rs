@@ -1,4 +1,4 @@
-//! Whole passes against a broker that exists in memory only.
+//! Tests of whole passes against an in-memory broker.
 
 mod broker;
 mod causes;
@@ -63,7 +63,7 @@ impl World {
         }
     }
 
-    /// Forgets all that is only in memory.
+    /// Drops all in-memory state.
     fn restart(&mut self) {
         self.reconciler = Reconciler::new(
             Arc::clone(&self.broker) as Arc<dyn Broker>,
@@ -231,7 +231,7 @@ fn installations_that_share_servers_leave_each_others_streams_alone() {
     let refused = reconcile(&second, &stream("2d"));
     assert!(refused.sync().is_true(CONFLICT), "{refused:?}");
     assert_eq!(refused.action, None);
-    // Nothing was changed that the first one would have to correct.
+    // The second installation changed nothing that the first would have to correct.
     assert_eq!(reconcile(&first, &stream("1d")).action, None);
 }
 
@@ -377,14 +377,14 @@ fn many_streams_are_compared_with_one_list() {
     world.broker.requests();
     let report = world.pass(&set);
     assert!(report.is_synced() && report.changed().count() == 0);
-    // The account's claims and usage, some streams one by one, pages of two up to the first that is not full, and the
+    // The requests are: the account's claims and usage, some streams one by one, pages of two until one is not full, and the
     // enforcement's list and claims.
     assert_eq!(world.broker.requests(), 3 + 15 + 21 + 2);
     world.broker.meddle("s39", "max_age", 5.into());
     world.clock.fetch_add(1000, Ordering::Relaxed);
     let report = world.pass(&set);
     assert_eq!(actions(&report), [(Kind::Stream, Action::Corrected)]);
-    // The list is not asked about what was changed meanwhile.
+    // A stream that was changed in the meantime is not read from the listing.
     assert_eq!(actions(&world.pass(&set)), []);
 }
 
@@ -425,7 +425,7 @@ fn accounts_use_what_others_export() {
          spec:\n  exports: [{subject: orders.>}]\n  \
          mappings: [{subject: old, destinations: [{subject: new}]}]\n",
     );
-    // The key of the one that exports is made later.
+    // The exporter's key is generated later.
     assert!(world.pass(&set).needs_retry());
     let report = world.pass(&set);
     assert!(report.is_synced(), "{report:?}");
@@ -470,7 +470,7 @@ fn a_service_decides_about_an_account_as_soon_as_there_is_one() {
             world.broker.claims(&key).body.authorization,
         )
     };
-    // Nobody but the operator is let in until the service can log in.
+    // Only the operator is admitted until the service can log in.
     let (is_synced, claims) = served(&world.pass(&set));
     assert!(!is_synced);
     assert_eq!(claims.auth_users.len(), 1);

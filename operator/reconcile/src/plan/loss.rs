@@ -8,20 +8,20 @@ use sha2::{Digest, Sha256};
 use crate::config::Difference;
 use crate::validate::ValidatedAsset;
 
-/// Bytes of a hash that tell the changes of one resource apart.
+/// The length of the hash that distinguishes the changes of one resource.
 const NAME_BYTES: usize = 4;
 
-/// What a stream holds.
+/// The message statistics of a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Contents {
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
     pub(crate) subjects: u64,
-    /// When the oldest message was kept, in nanoseconds since 1970.
+    /// When the oldest message was stored, in Unix nanoseconds.
     pub(crate) first_time_ns: Option<i128>,
 }
 
-/// What would lose data now.
+/// The first difference that would delete messages if it were applied now.
 pub(super) fn find<'a>(
     differences: &'a [Difference],
     contents: &Contents,
@@ -31,7 +31,7 @@ pub(super) fn find<'a>(
     differences.find(|found| loses(found, contents, now_ns))
 }
 
-/// Why a change waits, and how to allow it.
+/// A message that explains why a change is blocked and how to approve it.
 pub(super) fn explain(loss: &Difference, change: &str) -> String {
     let FieldDiff {
         field,
@@ -44,8 +44,8 @@ pub(super) fn explain(loss: &Difference, change: &str) -> String {
     )
 }
 
-/// By which a person allows a change: everything that differs, in one generation of the resource. It begins with letters, so
-/// that it is a text in YAML, too.
+/// The name with which a user approves a change. It covers all differences and one generation of the resource.
+/// It begins with letters, so that YAML parses it as a string.
 pub(super) fn name_of_change(desired: &ValidatedAsset, differences: &[Difference]) -> String {
     let shown: Vec<FieldDiff> = differences.iter().map(Difference::shown).collect();
     let change = json!([desired.id.to_string(), desired.approval.generation, shown]);
@@ -60,7 +60,7 @@ fn loses(found: &Difference, contents: &Contents, now_ns: i128) -> bool {
     match found.field.api {
         "max_msgs" => exceeds(contents.messages, found),
         "max_bytes" => exceeds(contents.bytes, found),
-        // All messages but one of each other subject may have the same subject.
+        // Assume the worst case: one subject has all messages, except one for each other subject.
         "max_msgs_per_subject" => {
             let others = contents.subjects.saturating_sub(1);
             exceeds(contents.messages.saturating_sub(others), found)
@@ -70,7 +70,7 @@ fn loses(found: &Difference, contents: &Contents, now_ns: i128) -> bool {
             let limit = i128::from(found.desired.as_i64().unwrap_or_default());
             limit > 0 && age.is_some_and(|age| age > limit)
         }
-        // Messages that no consumer wants would go.
+        // Interest retention would delete the messages that no consumer is interested in.
         "retention" => found.desired == "interest",
         _ => false,
     }

@@ -8,7 +8,7 @@ use crate::validate::{Validated, complete_consumer, validate};
 
 const NOW_NS: i128 = 1_800_000_000_000_000_000;
 
-/// A validated asset out of a document with these lines of spec.
+/// A validated asset from a document with these lines of spec.
 fn asset(kind: &str, metadata: &str, spec: &str) -> ValidatedAsset {
     let spec = spec.replace('\n', "\n  ");
     let yaml = format!(
@@ -46,7 +46,7 @@ fn mark_of(desired: &ValidatedAsset) -> Mark {
     OwnerId::new("here").mark(&desired.id)
 }
 
-/// What the server has after an asset was applied, with some fields changed behind its back.
+/// The observed state after an asset was applied, with some fields changed directly on the server.
 fn applied(desired: &ValidatedAsset, change: Value) -> Observed {
     let mut sent = desired
         .config
@@ -295,7 +295,7 @@ fn changes_that_lose_data_wait_for_approval() {
             assert!(matches!(plan, Plan::Update { .. }), "{plan:?}");
         }
         assert_eq!(name(&approve(7, "'true'")), pending);
-        // The same change at another time, and another change at the same time.
+        // The name differs for the same change in another generation, and for another change in the same generation.
         assert_ne!(name(&approve(8, &pending)), pending);
         let mut other = observed.clone();
         other["description"] = "by hand".into();

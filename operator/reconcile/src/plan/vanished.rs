@@ -1,4 +1,4 @@
-//! Streams that existed and are gone. Recreating one would hide the loss, and block its restore.
+//! Detects streams that existed and have disappeared. Recreating such a stream would hide the loss and block its restore.
 
 use api::status::SeenStream;
 use api::{APPROVE_ANNOTATION, Resource};
@@ -8,15 +8,15 @@ use sha2::{Digest, Sha256};
 
 use crate::validate::{Address, ValidatedAsset};
 
-/// Bytes of a hash that tell the locations, or the streams, of one resource apart.
+/// The length of the hashes that distinguish the locations, or the streams, of one resource.
 const HASH_BYTES: usize = 4;
 
-/// What is known of a resource's stream from earlier passes.
+/// The record of a resource's stream from earlier passes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     /// `None` for consumers, and for memory streams, which a restart of a standalone server removes.
     location: Option<String>,
-    /// Only at that location: a resource that is pointed elsewhere starts anew.
+    /// The stream that was last seen at `location`. A resource that now points elsewhere has no history.
     seen: Option<SeenStream>,
 }
 
@@ -44,7 +44,7 @@ impl History {
         }
     }
 
-    /// What to remember of the server's description of the stream.
+    /// The record to keep in the status, derived from the server's stream info.
     pub(crate) fn record(&self, info: Option<&Value>) -> Option<SeenStream> {
         Some(SeenStream {
             location: self.location.clone()?,

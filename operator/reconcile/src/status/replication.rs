@@ -10,7 +10,7 @@ use crate::report::Status;
 
 const ORIGINS_SHOWN_MAX: usize = 5;
 
-/// Adds `Replicating`, and passes a failure on to `Ready`. That stays true while any source works, because some of a hub's
+/// Adds `Replicating`, and propagates a failure to `Ready`. `Ready` stays true while any source works, because some of a hub's
 /// edge sites are always offline.
 pub(crate) fn report(status: &mut Status, before: Option<&SyncStatus>, now: Timestamp) {
     let total = status.origins().count();

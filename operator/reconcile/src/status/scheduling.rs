@@ -15,7 +15,7 @@ const IGNORED: &str = "the server ignores spec.scheduling and delivers without o
 const RATE_IGNORED: &str =
     "the server ignores the delivery rate in spec.scheduling; it needs Weir 0.3.0 or later";
 
-/// From a consumer's info.
+/// Extracts the scheduling status from a consumer's info.
 pub(crate) fn status(info: &Value) -> Option<SchedulingStatus> {
     let found = info.get("scheduling").filter(|found| found.is_object())?;
     let count = |name: &str| found[name].as_u64().unwrap_or_default();
@@ -34,14 +34,14 @@ pub(crate) fn status(info: &Value) -> Option<SchedulingStatus> {
     })
 }
 
-/// The API server stores no fractions, so a status with one would differ at every reconciliation.
+/// Truncates a time to seconds. The API server drops fractions, so the status would otherwise differ at every reconciliation.
 fn whole_seconds(time: &str) -> Option<Time> {
     let seconds = time.parse::<Timestamp>().ok()?.as_second();
     Timestamp::from_second(seconds).ok().map(Time)
 }
 
-/// Replaces a verdict that would make the Consumer ready while its `scheduling` has no effect. nats-server and Weir 0.1.0
-/// store the settings as plain metadata, so only the consumer's info tells.
+/// Replaces a verdict that would make the Consumer ready while its `scheduling` has no effect.
+/// nats-server and Weir 0.1.0 store the settings as plain metadata, so only the consumer's info shows whether they are active.
 pub(crate) fn require_active(desired: &Config, info: &Value, verdict: Verdict) -> Verdict {
     let metadata = desired.get("metadata").unwrap_or(&Value::Null);
     let keys = Scheduling::KEYS

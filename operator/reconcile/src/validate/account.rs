@@ -1,4 +1,4 @@
-//! Accounts: the claims they should have.
+//! Validates Accounts and builds their desired claims.
 
 use std::collections::BTreeMap;
 
@@ -13,43 +13,42 @@ use identity::jwt;
 use super::{Invalid, bytes, invalid, limit};
 use crate::dereference::{AccountPlace, References};
 
-/// Users must have read new credentials before another key takes its turn.
+/// The shortest rotation interval. Clients need time to read their new credentials before the next rotation.
 const MIN_ROTATION_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
 pub(crate) struct ValidatedAccount {
-    /// What it is called, and where its seed is.
+    /// The account's ID, and the location of its seed.
     pub(crate) place: AccountPlace,
-    /// What servers show.
+    /// The name that servers display.
     pub(crate) display_name: String,
-    /// Without keys and revocations, which are not the resource's to say, and without imports, which
-    /// need keys.
+    /// The claims from the spec. Keys, revocations and imports are added later.
     pub(crate) claims: jwt::Account,
-    /// Imports without the exporter's key, and where that is known from.
+    /// The imports, without their exporters' keys. Each is paired with the source of that key.
     pub(crate) imports: Vec<(jwt::Import, Exporter)>,
     pub(crate) policies: Policies,
-    /// Who decides about its users; names of others become keys later.
+    /// The auth callout settings. The resource names in them are resolved to keys later.
     pub(crate) authorization: Option<Authorization>,
-    /// Keys of users that it names, as far as they are known.
+    /// The known public keys of the users that `authorization` names.
     pub(crate) user_keys: BTreeMap<String, String>,
-    /// Keys that sign its users in place of its own.
+    /// The settings for signing keys, which sign users instead of the account key.
     pub(crate) signing: Option<Signing>,
 }
 
-/// Keys that sign an account's users; whether they take turns.
+/// The settings for an account's signing keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Signing {
     pub(crate) rotation: Option<Rotation>,
 }
 
-/// How long a key signs, and how long the one before it is still accepted.
+/// How long a key signs, and how long its predecessor is still accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rotation {
     pub(crate) every_s: i64,
     pub(crate) overlap_s: i64,
 }
 
-/// Who exports what an account imports.
+/// The account that an import comes from.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Exporter {
     Key(String),
@@ -281,7 +280,7 @@ fn default_permissions(permissions: Option<&Permissions>) -> jwt::DefaultPermiss
     }
 }
 
-/// Permissions to publish, to subscribe and to respond, as claims word them.
+/// The publish, subscribe and response permissions, in the form of JWT claims.
 pub(super) fn claims(
     permissions: Option<&Permissions>,
 ) -> (

@@ -1,4 +1,4 @@
-//! Buckets: streams configured just as the clients of NATS configure them.
+//! Validates KVBuckets. A bucket is a stream that is configured exactly as NATS clients configure it.
 
 use api::kv_bucket::BucketSource;
 use api::{Duration, KVBucket, Resource};
@@ -46,7 +46,7 @@ fn config(bucket: &KVBucket, name: &str) -> Result<Config, Invalid> {
     }
     let mut config = Config::default();
     config.set("name", bucket.stream_name());
-    // A mirror has the subjects of its bucket.
+    // A mirror has no subjects of its own. Its messages keep those of the origin bucket.
     let subjects = match spec.mirror {
         Some(_) => Vec::new(),
         None => vec![format!("$KV.{name}.>")],
@@ -93,7 +93,7 @@ fn config(bucket: &KVBucket, name: &str) -> Result<Config, Invalid> {
     Ok(config)
 }
 
-/// Values that are copied into a bucket of another name get its subjects.
+/// The configuration of a mirror or source. With `into`, subjects are rewritten to those of that bucket.
 fn source(from: &BucketSource, into: Option<&str>) -> Value {
     let transforms = into.map(|into| {
         let subjects = |bucket: &str| format!("$KV.{bucket}.>");

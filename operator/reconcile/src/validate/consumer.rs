@@ -1,4 +1,4 @@
-//! Consumers.
+//! Validates Consumers and builds their desired configuration.
 
 use api::consumer::{AckPolicy, ConsumerType, DeliverPolicy, PriorityPolicy, ReplayPolicy};
 use api::{Consumer, Duration, Resource};
@@ -11,7 +11,7 @@ use crate::owner::DEAD_LETTER_STREAM_KEY;
 
 const DEFAULT_ACK_WAIT: Duration = Duration::from_secs(30);
 const DEFAULT_MAX_WAITING: u32 = 512;
-/// What servers ask of consumers that streams copy through.
+/// The heartbeat that servers require of consumers through which mirrors and sources replicate.
 const FLOW_CONTROL_HEARTBEAT: Duration = Duration::from_secs(1);
 const DEFAULT_PINNED_TTL: Duration = Duration::from_secs(120);
 
@@ -131,7 +131,7 @@ fn set_ack(config: &mut Config, consumer: &Consumer) -> Result<(), Invalid> {
     let is_waited_for = matches!(ack.policy, AckPolicy::Explicit | AckPolicy::All);
     let wait = match (is_waited_for, backoff.first()) {
         (false, _) => Duration::ZERO,
-        // Servers take the first step.
+        // Servers use the first backoff step as the ack wait.
         (_, Some(first)) => *first,
         (_, None) => ack.wait.unwrap_or(DEFAULT_ACK_WAIT),
     };
@@ -190,7 +190,7 @@ pub(crate) fn follow_stream_replicas(desired: &mut Config, found: &Config, strea
     }
 }
 
-/// Fills in what servers derive from the stream and the account.
+/// Fills in the defaults that servers derive from the stream and the account.
 pub(crate) fn complete(asset: &mut ValidatedAsset, stream: &Config) {
     const DEFAULT_MAX_ACK_PENDING: u64 = 1000;
     let limits = stream.0.get("consumer_limits");

@@ -1,4 +1,4 @@
-//! Object stores: streams configured just as the clients of NATS configure them.
+//! Validates ObjectStores. A store is a stream that is configured exactly as NATS clients configure it.
 
 use api::{ObjectStore, Resource};
 use serde_json::json;
@@ -35,7 +35,7 @@ fn config(store: &ObjectStore, name: &str) -> Result<Config, Invalid> {
     long_enough("ttl", spec.ttl)?;
     let mut config = Config::default();
     config.set("name", store.stream_name());
-    // Parts of objects, and what is known about them.
+    // The subjects for object chunks and for object metadata.
     let subjects = [format!("$O.{name}.C.>"), format!("$O.{name}.M.>")];
     config.set("subjects", subjects.to_vec());
     config.set("description", spec.description.clone().unwrap_or_default());

@@ -1,4 +1,4 @@
-//! Streams.
+//! Validates Streams and builds their desired configuration.
 
 use api::cluster::MQTT_STREAM;
 use api::stream::{
@@ -49,7 +49,7 @@ fn config(stream: &Stream) -> Result<Config, Invalid> {
     let mut config = Config::default();
     let name = stream.stream_name();
     let subjects = match spec.subjects.as_slice() {
-        // A mirror has those of its stream, and a stream of copies needs none.
+        // A mirror keeps the subjects of its origin, and a stream with sources needs none of its own.
         [] if spec.mirror.is_some() || !spec.sources.is_empty() => Vec::new(),
         [] => vec![name.clone()],
         subjects => subjects.to_vec(),
@@ -95,7 +95,7 @@ fn config(stream: &Stream) -> Result<Config, Invalid> {
         spec.sources.iter().map(source).collect::<Vec<Value>>(),
     );
     if spec.sealed {
-        // Sealing does this on the server.
+        // Servers set these fields when they seal a stream.
         config.set("max_age", 0);
         config.set("discard", "new");
         config.set("deny_delete", true);
@@ -159,7 +159,7 @@ fn set_permissions(config: &mut Config, stream: &Stream) -> Result<(), Invalid> 
     config.set("allow_rollup_hdrs", allow.rollup);
     config.set("allow_msg_ttl", allow.message_ttl);
     config.set("mirror_direct", allow.mirror_direct);
-    // Older servers refuse to hear of these.
+    // Older servers reject these fields, so they are sent only when true.
     let newer = |is_allowed: bool| is_allowed.then_some(true);
     config.set("allow_msg_counter", newer(allow.counters));
     config.set("allow_atomic", newer(allow.atomic_publish));
@@ -192,7 +192,7 @@ fn source(source: &StreamSource) -> Value {
         "subject_transforms": transforms.collect::<Vec<Value>>(),
         "external": external(source.domain.as_deref(), source.external.as_ref()),
     });
-    // Older servers refuse to hear of it.
+    // Older servers reject this field, so it is sent only when set.
     if let Some(consumer) = &source.consumer {
         config["consumer"] = json!({
             "name": consumer.name,
@@ -234,7 +234,7 @@ pub(super) fn placement(placement: Option<&Placement>) -> Value {
     }
 }
 
-/// The default is not said: older servers do not know the field.
+/// The default is omitted, because older servers do not know the field.
 pub(super) fn compression(compression: Compression) -> Option<&'static str> {
     match compression {
         Compression::None => None,

@@ -97,7 +97,7 @@ fn user_specs_become_claims() {
     assert_eq!(limits["allowed_connection_types"], types);
 }
 
-/// Only a stream that copies reads such a consumer, at its own pace.
+/// Only a mirror or source reads such a consumer, at its own pace.
 #[test]
 fn consumers_that_others_copy_through_are_paced() {
     let spec = "streamName: S\ntype: Push\nack: {policy: flowControl}\npush: {subject: to}";
@@ -116,7 +116,7 @@ fn consumers_that_others_copy_through_are_paced() {
     assert!(sources[1].get("consumer").is_none());
 }
 
-/// Clients of NATS make just this.
+/// NATS clients create exactly this configuration.
 #[test]
 fn buckets_are_configured_as_clients_do() {
     let spec = "history: 5\nttl: 1m\nmaxBytes: 1Mi\nmaxValueSize: 2Ki\nlimitMarkerTTL: 30s";
@@ -134,7 +134,7 @@ fn buckets_are_configured_as_clients_do() {
     assert_eq!(json!(bucket.config.0), expected);
 }
 
-/// Clients of NATS make just this.
+/// NATS clients create exactly this configuration.
 #[test]
 fn copies_of_buckets_are_configured_as_clients_do() {
     let mirror = asset(
@@ -154,7 +154,7 @@ fn copies_of_buckets_are_configured_as_clients_do() {
     assert_eq!(copy.0["sources"][0]["subject_transforms"], transforms);
 }
 
-/// Clients of NATS make just this.
+/// NATS clients create exactly this configuration.
 #[test]
 fn object_stores_are_configured_as_clients_do() {
     let store = asset("ObjectStore", "ttl: 1h\nmaxBytes: 1Mi\ncompression: s2").config;

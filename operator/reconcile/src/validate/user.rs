@@ -1,4 +1,4 @@
-//! Users: the claims they should have, and how long.
+//! Validates Users, and builds their desired claims and credential lifetime.
 
 use api::user::{AuthMethod, ConnectionType, TimeRange};
 use api::{Duration, Resource, ResourceId, User, UserSpec};
@@ -9,11 +9,11 @@ use super::account::claims;
 use super::{Invalid, bytes, invalid, limit};
 use crate::dereference::{AccountPlace, Place, References};
 
-/// Credentials are renewed when this part of their life is left, unless the resource says more.
+/// Unless `rotateBefore` is set, credentials are renewed when their lifetime divided by this number remains.
 const RENEWAL_DIVISOR: u64 = 3;
-/// Shorter lives would be over before clients have read the new credentials.
+/// Credentials with a shorter lifetime would expire before clients have read them.
 const SHORTEST_LIFE: Duration = Duration::from_secs(60);
-/// The longest name or value of a claim. They go into the account's JWT.
+/// The size limit of a claim's name or value. Claims are stored in the account's JWT.
 const CLAIM_BYTES_MAX: usize = 512;
 
 #[derive(Clone, Debug)]
@@ -26,16 +26,16 @@ pub(crate) struct ValidatedUser {
     pub(crate) overlap_s: i64,
 }
 
-/// What clients prove with that they are the user, beside its claims.
+/// How a client proves that it is the user, in addition to the user's JWT.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Proof {
-    /// A key that is made here, and given to them.
+    /// A key that the operator generates and gives to the client.
     Key,
-    /// A key that they have already; its public key.
+    /// The client's own key, identified by this public key.
     OwnKey(String),
-    /// Nothing.
+    /// No proof: the JWT is a bearer token.
     Bearer,
-    /// The seed of a key that is made here, as a password.
+    /// A password, which is the seed of a key that the operator generates.
     Password,
     /// The token of a trusted issuer.
     Token,
@@ -127,7 +127,7 @@ fn connection_types(types: &[ConnectionType]) -> Vec<String> {
     types.iter().map(|type_| name(type_).to_owned()).collect()
 }
 
-/// Claims have seconds, too.
+/// Appends the seconds that claims require to times of the form `HH:MM`.
 fn time_range(range: &TimeRange) -> jwt::TimeRange {
     let whole = |time: &str| match time.len() {
         5 => format!("{time}:00"),

@@ -1,8 +1,7 @@
-//! The servers' configuration, in nats-server's language. It holds keys, so that it is a Secret.
+//! The servers' configuration, in nats-server's syntax. It contains keys, so it is stored in a Secret.
 //!
-//! Each server has a file of its own with all it needs. The hash of the file, and of certificates
-//! that it names, is in the server's metadata: what a running server shows there tells which
-//! configuration it has read.
+//! Each server has its own complete file. A hash of the file and of the certificates that it names is in the server's metadata,
+//! so a running server reports which configuration it has loaded.
 
 mod links;
 
@@ -22,7 +21,7 @@ use super::super::validate::{ValidCluster, ValidPool};
 use super::{Sizes, metadata, servers};
 use crate::names;
 
-/// Hashes are compared by people too, so they are short. 64 bits tell all versions apart.
+/// Hashes are short, because users compare them too. 64 bits suffice to distinguish all versions.
 const HASH_BYTES: usize = 8;
 
 /// One server's configuration.
@@ -57,7 +56,7 @@ pub fn render(
         .iter()
         .map(|(pool, server)| {
             let mut text = String::new();
-            // Writing to a text does not fail.
+            // Writing to a `String` cannot fail.
             write(&mut text, cluster, pool, server, &routes, pins.as_deref()).ok();
             let hash = hash(&format!("{text}{revision}"), cluster);
             let key = names::CONFIG_METADATA;
@@ -72,7 +71,7 @@ pub fn render(
         .collect()
 }
 
-/// What one server would read, but for routes to the others.
+/// The configuration of one server, without routes to the others.
 pub fn sample(cluster: &ValidCluster) -> String {
     let mut text = String::new();
     if let Some(pool) = cluster.pools.first() {
@@ -83,7 +82,7 @@ pub fn sample(cluster: &ValidCluster) -> String {
     text
 }
 
-/// The certificates that servers show, if any connection is encrypted.
+/// The Secret with the servers' certificates, if any listener uses TLS.
 pub fn certificates(cluster: &ValidCluster) -> Option<Secret> {
     let data = cluster.certificates.data();
     (!data.is_empty()).then(|| opaque(cluster, &names::certificates_secret(&cluster.name), data))
@@ -196,7 +195,7 @@ fn write(
         let certificates = format!(
             "cert_file: \"{path}/{CERTIFICATE_FILE}\", key_file: \"{path}/{KEY_FILE}\", ca_file: \"{path}/{CA_FILE}\", verify: true"
         );
-        // Last, so that it takes precedence over `configOverrides`.
+        // The pins come last, so that they take precedence over `configOverrides`.
         tls_options.push(format!("pinned_certs: {}", serde_json::json!(pins)));
         write_tls(out, "  ", certificates, tls_options)?;
     }
@@ -205,8 +204,8 @@ fn write(
     write_more(out, "", more.take(&[]))
 }
 
-/// Whether servers tell clients of no other servers. All that they know unless people say more are names inside Kubernetes,
-/// which clients outside can not use.
+/// Whether servers hide the other servers' addresses from clients.
+/// Unless `advertise` is set, those addresses are internal to Kubernetes, and clients outside cannot use them.
 fn hides_addresses(listeners: &Listeners) -> bool {
     let websocket = listeners.websocket.as_ref();
     let websocket = websocket.and_then(|websocket| websocket.expose.as_ref());
@@ -232,7 +231,7 @@ fn write_tls(
     writeln!(out, "{indent}tls {{ {} }}", options.join(", "))
 }
 
-/// Whom servers trust, and where they keep accounts.
+/// Writes the trusted operator, the system account and the account resolver.
 fn write_trust(out: &mut String, cluster: &ValidCluster) -> fmt::Result {
     let trust = &cluster.bootstrap;
     let accounts = quoted(&format!("{}/accounts", names::DATA_PATH));
@@ -334,7 +333,7 @@ fn write_jetstream(
     more: &mut Overrides,
 ) -> fmt::Result {
     let jetstream = &cluster.spec.jetstream;
-    // The rest is for logs of groups, which are not counted as data of streams.
+    // By default a tenth of the volume is left for Raft logs, which do not count as stream data.
     let file_store = jetstream
         .file_store
         .map_or_else(|| pool.volume.bytes() / 10 * 9, |size| size.bytes());
@@ -424,7 +423,7 @@ fn write_archive(out: &mut String, cluster: &ValidCluster) -> fmt::Result {
     writeln!(out, "  }}")
 }
 
-/// What a server tells clients as its address.
+/// The address that a server advertises to clients.
 fn advertised(expose: Option<&Expose>, host: &str, port: i32) -> String {
     let configured = expose.and_then(|expose| expose.advertised(port));
     configured.unwrap_or_else(|| format!("{host}:{port}"))
@@ -442,7 +441,7 @@ fn certificate(path: &str) -> String {
     format!("cert_file: \"{path}/tls.crt\", key_file: \"{path}/tls.key\"")
 }
 
-/// In a unit that the language knows; it has no days.
+/// Formats a duration in a unit that the configuration syntax supports. It has no unit for days.
 fn time(duration: api::Duration) -> String {
     let nanos = duration.as_nanos();
     match nanos % 1_000_000_000 {

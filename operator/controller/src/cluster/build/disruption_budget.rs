@@ -1,4 +1,4 @@
-//! Others, such as a node's drain, may stop one server at a time, and none while one catches up.
+//! The PodDisruptionBudget. It lets a node drain or another eviction stop one server at a time, and none while one catches up.
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -9,7 +9,7 @@ use super::{Objects, metadata};
 use crate::names;
 
 impl Objects {
-    /// Lets nobody stop a server that is ready.
+    /// Forbids the eviction of any ready server.
     pub fn forbid_disruption(&mut self) {
         let budget = self.disruption_budget.as_mut();
         if let Some(spec) = budget.and_then(|budget| budget.spec.as_mut()) {
@@ -27,7 +27,7 @@ pub fn disruption_budget(cluster: &ValidCluster) -> PodDisruptionBudget {
                 match_labels: Some(names::selector(&cluster.name)),
                 ..LabelSelector::default()
             }),
-            // A server that is down already must not keep a node from being drained.
+            // A server that is already down must not block a node drain.
             unhealthy_pod_eviction_policy: Some("AlwaysAllow".to_owned()),
             ..PodDisruptionBudgetSpec::default()
         }),

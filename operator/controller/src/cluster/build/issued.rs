@@ -1,4 +1,4 @@
-//! What cert-manager is asked for: a certificate for each listener that names an issuer.
+//! The cert-manager Certificates: one for each listener that names an issuer.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -11,10 +11,10 @@ use super::super::validate::ValidCluster;
 use super::metadata;
 use crate::names;
 
-/// The usual domain of Kubernetes clusters. Names in others have to be said in `dnsNames`.
+/// The default Kubernetes cluster domain. Names in other domains must be listed in `dnsNames`.
 const DOMAIN: &str = "cluster.local";
 
-/// Those that must exist.
+/// The desired Certificates.
 pub fn certificates(cluster: &ValidCluster) -> Vec<Certificate> {
     let listeners = Listener::ALL.into_iter();
     listeners
@@ -38,7 +38,7 @@ fn certificate(cluster: &ValidCluster, listener: Listener) -> Option<Certificate
         KeyType::Rsa3072 => ("RSA", 3072),
         KeyType::Rsa4096 => ("RSA", 4096),
     };
-    // In the form in which Go writes a duration, so that it is read back unchanged.
+    // Format the duration as Go does, so that it is read back unchanged.
     let seconds = settings.duration.map(|duration| duration.as_secs());
     let duration = seconds.map(|s| format!("{}h{}m{}s", s / 3600, s / 60 % 60, s % 60));
     Some(Certificate {
@@ -49,7 +49,8 @@ fn certificate(cluster: &ValidCluster, listener: Listener) -> Option<Certificate
             duration,
             dns_names,
             ip_addresses: addresses,
-            // Servers show theirs to each other, and the operator shows that of the clients' listener.
+            // Client auth is needed, because servers present their certificates to each other and the
+            // operator presents the client listener's.
             usages: usages.map(str::to_owned).to_vec(),
             private_key: PrivateKey {
                 algorithm: algorithm.to_owned(),
@@ -62,7 +63,7 @@ fn certificate(cluster: &ValidCluster, listener: Listener) -> Option<Certificate
     })
 }
 
-/// Where a listener is found: names and addresses, in a fixed order.
+/// The DNS names and IP addresses of a listener, sorted.
 pub fn hosts(cluster: &ValidCluster, listener: Listener) -> BTreeSet<String> {
     let namespace = &cluster.namespace;
     let servers = format!(

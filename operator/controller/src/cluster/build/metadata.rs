@@ -1,4 +1,4 @@
-//! What all objects of a cluster say about themselves.
+//! The metadata that all objects of a cluster share.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 

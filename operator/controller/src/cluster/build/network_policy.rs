@@ -1,4 +1,4 @@
-//! Routes are for the cluster's own servers only.
+//! The NetworkPolicy. It restricts the route port to the cluster's own servers.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::names;
 
 /// Istio's ambient mode tunnels all traffic to this port.
 const AMBIENT_TUNNEL_PORT: i32 = 15008;
-/// It also rewrites the source of kubelet probes to these.
+/// Istio's ambient mode rewrites the source address of kubelet probes to these.
 const AMBIENT_PROBE_SOURCES: [&str; 2] = [
     "169.254.7.127/32",
     "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128",
@@ -98,7 +98,7 @@ fn rule(port: i32, from: Option<Vec<NetworkPolicyPeer>>) -> NetworkPolicyIngress
     }
 }
 
-/// Such pods in all namespaces.
+/// A peer that selects these pods in all namespaces.
 fn everywhere(pods: LabelSelector) -> NetworkPolicyPeer {
     NetworkPolicyPeer {
         namespace_selector: Some(LabelSelector::default()),

@@ -1,12 +1,12 @@
-//! Brokers ask nothing of the Kubernetes API, so their account has no token.
+//! The brokers' ServiceAccount. Brokers do not use the Kubernetes API, so no token is mounted.
 
 use k8s_openapi::api::core::v1::ServiceAccount;
 
 use super::super::validate::ValidCluster;
 use super::metadata;
 
-/// `None` if the user manages the ServiceAccount of the Cluster's name. With any other `serviceAccountName` it stays,
-/// for pods that have not been restarted yet.
+/// The ServiceAccount named after the Cluster, or `None` if the user manages it.
+/// If `serviceAccountName` names another one, this one is kept for pods that have not been restarted yet.
 pub fn service_account(cluster: &ValidCluster) -> Option<ServiceAccount> {
     let template = cluster.spec.pod_template.clone().unwrap_or_default();
     if template.extensions.service_account_name.as_ref() == Some(&cluster.name) {

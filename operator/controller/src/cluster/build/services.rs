@@ -10,7 +10,7 @@ use super::{Objects, metadata};
 use crate::names;
 
 impl Objects {
-    /// Without a meta leader no broker is ready, but all of them still serve core NATS.
+    /// Routes clients to unready brokers too. Without a meta leader no broker is ready, but all of them still serve core NATS.
     pub fn serve_from_unready_brokers(&mut self) {
         let others = [&mut self.websocket_service, &mut self.leafnode_service];
         let services = others
@@ -23,7 +23,7 @@ impl Objects {
     }
 }
 
-/// Leads clients to any server that is ready.
+/// The Service that routes clients to any ready server.
 pub fn client(cluster: &ValidCluster) -> Service {
     let listeners = &cluster.spec.listeners;
     let mut ports = vec![port("client", names::CLIENT_PORT)];
@@ -34,7 +34,7 @@ pub fn client(cluster: &ValidCluster) -> Service {
     exposed(cluster, &cluster.name, ports, &expose)
 }
 
-/// Leads clients that speak WebSocket to any server that is ready, if they have a Service of their own.
+/// The Service that routes WebSocket clients to any ready server, if they have a separate one.
 pub fn websocket(cluster: &ValidCluster) -> Option<Service> {
     let expose = cluster.spec.listeners.websocket.as_ref()?.expose.as_ref()?;
     let ports = vec![port("websocket", names::WEBSOCKET_PORT)];
@@ -42,7 +42,7 @@ pub fn websocket(cluster: &ValidCluster) -> Option<Service> {
     Some(exposed(cluster, &name, ports, expose))
 }
 
-/// Separate from the client Service, so that exposing one does not expose the other.
+/// The leafnode Service. It is separate from the client Service, so that exposing one does not expose the other.
 pub fn leafnode(cluster: &ValidCluster) -> Option<Service> {
     let expose = cluster.spec.listeners.leafnode.as_ref()?.expose.clone();
     let ports = vec![port("leafnode", names::LEAFNODE_PORT)];
@@ -107,7 +107,7 @@ fn exposed(
                 .map(|policy| policy.as_str().to_owned()),
             load_balancer_class: expose.load_balancer_class.clone(),
             load_balancer_source_ranges: (!ranges.is_empty()).then(|| ranges.clone()),
-            // Said also where it is the default: it would otherwise stay what it was.
+            // Set the default explicitly, or the Service would keep a previous value.
             external_traffic_policy: is_outside
                 .then(|| policy.unwrap_or(TrafficPolicy::Cluster).as_str().to_owned()),
             selector: Some(names::selector(&cluster.name)),
@@ -118,13 +118,13 @@ fn exposed(
     }
 }
 
-/// Gives each server a name.
+/// The headless Service that gives each server a DNS name.
 pub fn servers(cluster: &ValidCluster) -> Service {
     Service {
         metadata: metadata::owned(cluster, &names::servers_service(&cluster.name)),
         spec: Some(ServiceSpec {
             cluster_ip: Some("None".to_owned()),
-            // Servers must find each other before they are ready: only together they become it.
+            // Servers must find each other before they are ready, because readiness needs a quorum.
             publish_not_ready_addresses: Some(true),
             selector: Some(names::selector(&cluster.name)),
             ports: Some(vec![
@@ -143,8 +143,8 @@ fn port(name: &str, number: i32) -> ServicePort {
         name: Some(name.to_owned()),
         port: number,
         protocol: Some("TCP".to_owned()),
-        // The server speaks first, which hangs a mesh that sniffs the protocol. The monitoring port is read by pod
-        // address, which meshes route only for TCP. WebSocket is left to detection: ingresses may reject `tcp`.
+        // In the NATS protocol the server sends first, which hangs a mesh that sniffs the protocol. The monitoring port is read
+        // by pod address, which meshes route only for TCP. WebSocket is left to detection, because ingresses may reject `tcp`.
         app_protocol: (name != "websocket").then(|| "tcp".to_owned()),
         target_port: Some(IntOrString::String(name.to_owned())),
         ..ServicePort::default()

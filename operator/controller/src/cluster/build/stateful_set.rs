@@ -1,4 +1,4 @@
-//! The servers of one pool.
+//! The StatefulSet of one pool.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ use crate::pod::{self, port, probe};
 /// On pods: a hash of the ServiceAccount's annotations. Workload identity webhooks read those only when a pod is created.
 const IDENTITY_ANNOTATION: &str = "weir.dev/service-account";
 const GRACE_PERIOD_S: u16 = 60;
-/// New connections stop coming before the server is told to stop.
+/// The preStop delay, during which new connections stop arriving before the server is signalled.
 const PRE_STOP_S: i64 = 2;
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
@@ -49,7 +49,7 @@ pub fn stateful_set(cluster: &ValidCluster, pool: &ValidPool, servers: u16) -> S
         spec: Some(StatefulSetSpec {
             replicas: Some(i32::from(replicas)),
             service_name: Some(names::servers_service(&cluster.name)),
-            // Servers form the cluster together: none is ready before most of them are there.
+            // Start all pods at once, because none becomes ready until a majority is running.
             pod_management_policy: Some("Parallel".to_owned()),
             // The operator knows when a server can be restarted; Kubernetes does not.
             update_strategy: Some(StatefulSetUpdateStrategy {
@@ -69,8 +69,7 @@ pub fn stateful_set(cluster: &ValidCluster, pool: &ValidPool, servers: u16) -> S
     }
 }
 
-/// A person who deletes the StatefulSet, or a cluster that hibernates, must not lose data: what becomes of
-/// claims, the operator decides itself.
+/// Retains PVCs, so that deleting the StatefulSet or hibernating loses no data. The operator deletes PVCs itself.
 fn retention() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
     StatefulSetPersistentVolumeClaimRetentionPolicy {
         when_deleted: Some("Retain".to_owned()),
@@ -114,7 +113,7 @@ fn template(
         annotations.insert(IDENTITY_ANNOTATION.to_owned(), identity);
     }
     let mut pod = pod(cluster, pool);
-    // `check_extensions` has seen the error.
+    // `check_extensions` has already reported any error.
     cluster.extensions.apply(&mut pod).ok();
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
@@ -126,13 +125,13 @@ fn template(
     }
 }
 
-/// Fails if `podTemplate` uses a name or path that the operator does.
+/// Fails if `podTemplate` uses a name or path that the operator also uses.
 pub fn check_extensions(cluster: &ValidCluster) -> Result<(), String> {
     let Some(pool) = cluster.pools.first() else {
         return Ok(());
     };
     let mut pod = pod(cluster, pool);
-    // The StatefulSet controller adds this one.
+    // The StatefulSet controller adds the data volume.
     pod.volumes.get_or_insert_default().push(Volume {
         name: names::DATA_VOLUME.to_owned(),
         ..Volume::default()
@@ -191,11 +190,11 @@ fn container(cluster: &ValidCluster, pool: &ValidPool) -> Container {
         }]),
         ports: Some(ports(cluster)),
         resources: Some(pool.resources.clone()),
-        // Reading the log after a crash takes its time: half an hour. Then the server answers.
+        // Allow half an hour, because replaying the log after a crash can be slow.
         startup_probe: Some(probe("/healthz?js-enabled-only=true", 2, 900)),
-        // A server that answers at all is not restarted: that would only make it catch up again.
+        // A server that responds at all is not restarted, because it would only have to catch up again.
         liveness_probe: Some(probe("/varz", 10, 6)),
-        // It takes part in the cluster, whether or not all its streams have caught up.
+        // A server is ready once it takes part in the cluster, even if its streams have not all caught up.
         readiness_probe: Some(probe("/healthz?js-meta-only=true", 2, 7)),
         lifecycle: Some(Lifecycle {
             pre_stop: Some(LifecycleHandler {
@@ -233,11 +232,11 @@ fn ports(cluster: &ValidCluster) -> Vec<ContainerPort> {
     ports
 }
 
-/// A Secret in the pods.
+/// A Secret that is mounted in the pods.
 struct Mounted {
     volume: String,
     secret: String,
-    /// Its entries and the names of their files. Default: all under their own names.
+    /// The entries to mount and their file names. `None` mounts all entries under their own names.
     items: Option<Vec<KeyToPath>>,
     path: &'static str,
 }
@@ -301,7 +300,7 @@ fn mounts(cluster: &ValidCluster) -> Vec<VolumeMount> {
     std::iter::once(data).chain(secrets).collect()
 }
 
-/// Keeps servers of the whole cluster on different nodes, and on those that people want.
+/// Keeps the servers of the whole cluster on different nodes, and applies the user's node affinity.
 fn apart(cluster: &ValidCluster, more: &PodTemplate) -> Affinity {
     let term = PodAffinityTerm {
         topology_key: HOSTNAME_LABEL.to_owned(),

@@ -1,5 +1,5 @@
-//! Fixtures go through the real validation; what is built from them is compared with files, which
-//! `UPDATE_FIXTURES=1` writes again. Servers' configurations are read by the broker's own reader.
+//! Fixtures go through the real validation. The built objects are compared with files, which `UPDATE_FIXTURES=1` regenerates.
+//! Server configurations are parsed by the broker's own parser.
 
 mod certificates;
 mod config;
@@ -30,7 +30,7 @@ use super::{Built, Sizes, issued};
 use crate::names;
 
 const IMAGE: &str = "weir:test";
-/// The certificate that cert-manager makes for a fixture.
+/// The certificate that cert-manager issues for a fixture.
 const ISSUED: &str = "shop-websocket-issued";
 
 fn folder() -> PathBuf {
@@ -87,7 +87,7 @@ pub fn found() -> Found {
     }
 }
 
-/// What cert-manager says about the certificate that it is to make.
+/// cert-manager's Certificate for the fixture, with these conditions.
 fn issuance(conditions: serde_json::Value) -> Issuance {
     let certificate: Certificate = serde_json::from_value(json!({
         "apiVersion": "cert-manager.io/v1",
@@ -100,7 +100,7 @@ fn issuance(conditions: serde_json::Value) -> Issuance {
     Issuance::Served(BTreeMap::from([(ISSUED.to_owned(), certificate)]))
 }
 
-/// A new one each time.
+/// Generates a new certificate on each call.
 pub fn certificate(secret: &str) -> TlsSecret {
     let made = rcgen::generate_simple_self_signed(vec!["shop".to_owned()]).expect("it is made");
     TlsSecret {
@@ -112,7 +112,7 @@ pub fn certificate(secret: &str) -> TlsSecret {
     }
 }
 
-/// What a fixture wants.
+/// The desired state of a fixture.
 pub fn valid(name: &str) -> ValidCluster {
     let mut valid = validate(&fixture(name), &found(), IMAGE).expect("it is valid");
     let zone = BTreeMap::from([("topology.kubernetes.io/zone".to_owned(), "z1".to_owned())]);
@@ -132,12 +132,12 @@ pub fn route_tls(valid: &ValidCluster) -> RouteTls {
     plan(&inputs).expect("certificates are issued")
 }
 
-/// What is built for a Cluster without pods.
+/// The objects of a Cluster without pods.
 pub fn build(cluster: &ValidCluster, sizes: &Sizes) -> Built {
     super::build(cluster, sizes, &route_tls(cluster))
 }
 
-/// What is built from a fixture.
+/// The objects of a fixture.
 pub fn built(name: &str) -> Built {
     build(&valid(name), &Sizes::new())
 }
@@ -222,7 +222,7 @@ fn configurations_are_those_of_the_files() {
         let data = built(name).objects.config.data.unwrap_or_default();
         let text = &data.get("shop-0.conf").expect("a configuration").0;
         let text = String::from_utf8_lossy(text).into_owned();
-        // Tokens are signed, and long. Certificates, and so their hashes, are others each time.
+        // Tokens are signed and long. Certificates, and thus their hashes, differ in every run.
         let lines = text.lines().map(|line| match line.find(": eyJ") {
             Some(at) => format!("{}: TOKEN", &line[..at]),
             None if line.starts_with("server_metadata") => "server_metadata HASH".to_owned(),

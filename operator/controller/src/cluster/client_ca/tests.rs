@@ -16,7 +16,7 @@ struct Model {
     cluster: Cluster,
     found: Found,
     now: Timestamp,
-    /// Whether brokers load what they are given before the next pass.
+    /// Whether brokers load their configuration before the next pass.
     do_brokers_load: bool,
     switch_time: Option<Timestamp>,
 }

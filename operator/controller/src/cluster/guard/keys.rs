@@ -31,7 +31,7 @@ pub fn to_change(cluster: &Cluster, accounts: &[Account], secrets: &[Metadata]) 
             .as_str()
             .map(str::to_owned),
     );
-    // The key of an Account that is gone is not among these: its streams may remain.
+    // The key of a deleted Account is not foreign and stays protected, because its streams may remain.
     let foreign = elsewhere.iter();
     let foreign =
         foreign.flat_map(|account| ACCOUNT_ENDINGS.map(|ending| account.name_any() + ending));
@@ -58,7 +58,8 @@ pub fn may_need_label(cluster: &Cluster, secret: &Metadata) -> bool {
         && is_generated_key(cluster, secret)
 }
 
-/// An Account's key or state, or one of the Cluster's ledgers. A User's Secret may have such a name, but has an owner.
+/// Whether a Secret is an Account's key or state, or one of the Cluster's ledgers.
+/// A User's Secret may have such a name, but it has an owner reference.
 fn is_generated_key(cluster: &Cluster, secret: &Metadata) -> bool {
     let name = secret.name_any();
     secret

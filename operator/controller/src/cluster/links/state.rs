@@ -8,7 +8,7 @@ use super::super::validate::ValidCluster;
 use super::Problem;
 use crate::conditions::ConditionState;
 
-/// An error may quote the other end, which is not trusted to be brief.
+/// Errors are truncated, because they may quote text of any length from the remote end.
 const MAX_ERROR_CHARS: usize = 300;
 
 /// One link of the spec.
@@ -92,7 +92,7 @@ fn link(
     }
 }
 
-/// A refused login says nothing about its cause.
+/// Advice for a refused login, whose error does not name the cause.
 fn advice(type_: LinkType, error: &str) -> &'static str {
     let error = error.to_lowercase();
     let is_refused = error.contains("authorization") || error.contains("authentication");
@@ -111,7 +111,7 @@ fn is_transient(problem: &Problem) -> bool {
     is_transient_reason(problem.reason)
 }
 
-/// Whether a reason passes without anybody's help, or is another condition's to explain.
+/// Whether a problem resolves by itself, or is explained by another condition.
 pub fn is_transient_reason(reason: Reason) -> bool {
     [
         Reason::Connecting,
@@ -122,7 +122,7 @@ pub fn is_transient_reason(reason: Reason) -> bool {
     .contains(&reason)
 }
 
-/// `None` if there are no links.
+/// The `LinksConnected` condition, or `None` if there are no links.
 pub fn condition(links: &[Link]) -> Option<ConditionState> {
     let failing = links
         .iter()

@@ -1,4 +1,4 @@
-//! What the conditions say during a recovery. Pure.
+//! The conditions during a forced recovery. Pure.
 
 use api::cluster::{
     AVAILABLE, QUORUM_HEALTHY, RecoveryPhase, RecoveryStatus, RecoveryStream, SAFE_TO_RESTART,
@@ -9,11 +9,11 @@ use api::{APPROVE_ANNOTATION, Reason};
 use super::State;
 use crate::conditions::ConditionState;
 
-/// Lost streams that a message names.
+/// How many streams a message names.
 const NAMED_MAX: usize = 5;
 
 impl State {
-    /// Replaces the conditions that would otherwise tell people to wait.
+    /// Replaces the conditions that would otherwise advise users to wait.
     pub fn correct(&self, states: &mut [ConditionState]) {
         let Some(recovery) = &self.recovery else {
             return;
@@ -59,7 +59,7 @@ impl State {
     }
 }
 
-/// The first few of `count` streams.
+/// Lists the names of the first few of `count` streams.
 pub(super) fn names(streams: &[RecoveryStream], count: u32) -> String {
     let named = streams.iter().take(NAMED_MAX);
     let mut names: Vec<&str> = named.map(|stream| stream.name.as_str()).collect();

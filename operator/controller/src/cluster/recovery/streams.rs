@@ -25,7 +25,7 @@ pub struct LostQuorum {
 
 pub fn offer(reports: &Reports) -> Option<StreamRecoveryStatus> {
     let leader = reports.values().find(|report| report.leads)?;
-    // Without stores, every stream still waits for a broker that is down, and other conditions say so.
+    // Without lost stores, every affected stream is waiting for a broker that is down, which other conditions report.
     let lost = leader.lost_quorum.as_ref();
     let lost = lost.filter(|lost| !lost.peer_ids.is_empty())?;
     let mut approval = hash(&(&lost.peer_ids, lost.kept_count, lost.removed_count));
@@ -40,7 +40,7 @@ pub fn offer(reports: &Reports) -> Option<StreamRecoveryStatus> {
     })
 }
 
-/// What the recovery does, as the rest of a sentence about it.
+/// Describes the effect of the recovery, as a phrase that follows "a forced recovery".
 pub fn effect(offer: &StreamRecoveryStatus) -> String {
     let (kept, lost) = (offer.kept_stream_count, offer.lost_stream_count);
     let continues = (kept > 0).then(|| {
@@ -59,7 +59,7 @@ pub fn effect(offer: &StreamRecoveryStatus) -> String {
     effects.join(", and ")
 }
 
-/// Replaces the conditions that would otherwise tell people to wait. The other streams are available.
+/// Replaces the conditions that would otherwise advise users to wait. `Available` is unchanged, because the other streams work.
 pub fn correct(offer: &StreamRecoveryStatus, states: &mut [ConditionState]) {
     let message = format!(
         "streams have permanently lost their quorum with {} volume(s). A forced recovery {}; see \

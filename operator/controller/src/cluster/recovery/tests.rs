@@ -101,7 +101,7 @@ fn a_recovery_is_offered_only_when_the_quorum_cannot_return() {
     world.wipe(&[2]);
     world.reports.remove(&name(1));
     assert_eq!(world.pass(), None);
-    // JetStream is off there, so nothing is known of its volume.
+    // JetStream is off on that broker, so nothing is known about its volume.
     *world.report(1) = Report::default();
     assert_eq!(world.pass(), None);
     world.wipe(&[1]);

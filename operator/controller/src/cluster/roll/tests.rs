@@ -10,7 +10,7 @@ const RULES: Rules = Rules {
     require_quorum: true,
 };
 
-/// A server in order, of the version before.
+/// A healthy server of the previous version.
 fn server(ordinal: u16) -> Server {
     Server {
         name: format!("shop-{ordinal}"),
@@ -41,7 +41,7 @@ fn restart(ordinal: u16) -> Decision {
     }
 }
 
-/// Waits for this server.
+/// Asserts that the rollout waits for this server, and returns the reason.
 fn waits_for(servers: &[Server], ordinal: u16) -> String {
     match decided(servers) {
         Decision::Wait { server, why } if server == format!("shop-{ordinal}") => why,
@@ -124,7 +124,7 @@ fn a_broken_version_is_replaced_where_it_is_down_already() {
     servers[2].pod = PodState::Down;
     servers[2].stop_safety = None;
     assert_eq!(decided(&servers), restart(2));
-    // It is down and would be restarted as well: the one that has the newest version is waited for.
+    // This server is down but needs no restart, because it has the newest version, so the rollout waits for it.
     servers[2].outdated = false;
     servers[2].trouble = Some(Trouble::NoImage("not found".to_owned()));
     let why = waits_for(&servers, 2);

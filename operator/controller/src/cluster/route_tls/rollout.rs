@@ -1,8 +1,8 @@
-//! What brokers present and trust, and the steps from one certificate to the next. Pure.
+//! The route certificates that brokers present and trust, and the steps from one certificate to the next. Pure.
 //!
-//! Brokers pin public keys, so another certificate of the same issuer is not enough to join. A reload keeps
-//! established connections, except those whose key is not pinned. A rotation trusts both certificates, presents the
-//! new one, then retires the old CA; brokers one step apart can always connect to each other.
+//! Brokers pin public keys, so another certificate of the same issuer is not enough to join. A reload keeps established
+//! connections, except those whose key is not pinned. A rotation trusts both certificates, presents the new one, then retires the
+//! old CA; brokers one step apart can always connect to each other.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 use super::super::certificates::{TlsSecret, text};
 use super::super::x509;
 
-/// Entries of the configuration Secret, and so files beside the configuration.
+/// Entries of the configuration Secret, which are mounted in the same directory as the configuration.
 pub const CERTIFICATE_FILE: &str = "route.crt";
 pub const KEY_FILE: &str = "route.key";
 pub const CA_FILE: &str = "route-ca.crt";
 const STATE_FILE: &str = "route-state.json";
 
-/// Keys pinned per CA. Renewed certificates stay pinned so that a renewal closes no connection.
+/// How many keys are pinned per CA. Previous keys stay pinned, so that a renewal closes no connection.
 pub const PINS_MAX: usize = 32;
-/// CAs trusted at once, when rotations overtake each other.
+/// How many CAs are trusted at once, if a rotation starts before earlier ones have finished.
 const AUTHORITIES_MAX: usize = 4;
 const PINNED: &str = "pinned-";
 
@@ -35,7 +35,7 @@ pub struct Rollout {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct State {
     step: Step,
-    /// Oldest first.
+    /// The trusted CAs, oldest first.
     trusted: Vec<Trust>,
 }
 
@@ -44,7 +44,7 @@ struct State {
 enum Step {
     /// A cutover without pins: established connections stay, whatever they were authenticated with.
     Enable,
-    /// The first pins, which close those connections.
+    /// The first step with pins, which closes the connections that `Enable` kept.
     Enforce,
     /// The certificate was replaced without being trusted first.
     Cutover,
@@ -58,9 +58,9 @@ enum Step {
 struct Trust {
     /// CA certificates, in PEM.
     authority: String,
-    /// The rotation request at the time. A new request retires the pins even if the CA stays.
+    /// The rotation request when the CA was added. A new request retires the pins even if the CA stays.
     request: Option<String>,
-    /// Oldest first.
+    /// The pinned keys, oldest first.
     pins: Vec<String>,
 }
 
@@ -84,14 +84,14 @@ impl Rollout {
         rollout
     }
 
-    /// For brokers whose connections are plaintext, or use a certificate that is no longer known.
+    /// The first step for brokers whose connections are plaintext, or use a certificate that is no longer known.
     pub fn unpinned(tls: &TlsSecret, request: Option<&str>) -> Rollout {
         let mut rollout = Rollout::new(tls, request);
         rollout.state.step = Step::Enable;
         rollout
     }
 
-    /// For brokers that already present this certificate, or the one before it.
+    /// The first step for brokers that already present this certificate, or the one before it.
     pub fn adopt(tls: &TlsSecret, request: Option<&str>) -> Rollout {
         let former = TlsSecret {
             certificate: tls.former.clone(),
@@ -201,7 +201,7 @@ impl Rollout {
         }
     }
 
-    /// Identifies what brokers load; they report it in their metadata. Derived from public data only.
+    /// Identifies this step's certificates and pins. Brokers report it in their metadata. It is derived from public data only.
     pub fn revision(&self) -> String {
         let pins = self.pins();
         let prefix = if pins.is_some() { PINNED } else { "" };
@@ -210,7 +210,7 @@ impl Rollout {
         format!("{prefix}{:.16}", x509::sha256(public.concat().as_bytes()))
     }
 
-    /// Its entries of the configuration Secret.
+    /// The rollout's entries for the configuration Secret.
     pub fn data(&self) -> BTreeMap<String, ByteString> {
         let state = serde_json::json!(self.state).to_string();
         let entries = [
@@ -224,7 +224,7 @@ impl Rollout {
             .into()
     }
 
-    /// What the configuration Secret holds, unless it is missing or corrupt.
+    /// Reads the rollout from the configuration Secret. `None` if it is missing or corrupt.
     pub fn read(config: &Secret) -> Option<Rollout> {
         let rollout = Rollout {
             certificate: text(config, CERTIFICATE_FILE),

@@ -55,7 +55,7 @@ fn cluster(replicas: u16) -> ValidCluster {
     }
 }
 
-/// A StatefulSet that has so many servers, of which so many run.
+/// A StatefulSet with `servers` servers, of which `running` are running.
 fn has(servers: u16, running: i32) -> Found {
     let mut found = found();
     let noted = (SERVERS_ANNOTATION.to_owned(), servers.to_string());
@@ -92,7 +92,7 @@ fn holding(replicas: u64, evacuating: bool) -> Observed {
     observed("shop-4", stop_safety)
 }
 
-/// The cluster says that this one is none of its servers.
+/// The brokers report that this server is not a member.
 fn without(server: &str) -> Observed {
     Observed {
         non_members: [server.to_owned()].into(),
@@ -120,7 +120,7 @@ fn a_server_that_left_comes_back_with_an_empty_volume() {
         .claims
         .insert("data-shop-4".to_owned(), Default::default());
     let mut observed = Observed::default();
-    // As long as nobody knows whether the others have removed it, nothing is done.
+    // Nothing is done while it is unknown whether the server was removed.
     let unknown = plan(&cluster(5), &found, &observed);
     assert_eq!((size(&unknown), unknown.clear), (3, Vec::new()));
     observed.meta_leader = Some("shop-0".into());
@@ -136,7 +136,7 @@ fn a_server_that_left_comes_back_with_an_empty_volume() {
     assert_eq!(left.next, Next::Growing);
     found.claims.clear();
     assert_eq!(size(&plan(&cluster(5), &found, &observed)), 5);
-    // A StatefulSet that was deleted is made again with the volumes that it had.
+    // A deleted StatefulSet is recreated with its previous volumes.
     found
         .claims
         .insert("data-shop-4".to_owned(), Default::default());
@@ -254,7 +254,7 @@ fn a_server_of_unknown_state_stays() {
     let mut non_member = Observed::default();
     non_member.non_members.insert("shop-4".into());
     assert_eq!(size(&plan(&cluster(3), &has(5, 5), &non_member)), 5);
-    // One that the cluster says is none of its servers can go.
+    // A server that the brokers report as a non-member can go.
     non_member.meta_leader = Some("shop-0".into());
     assert_eq!(size(&plan(&cluster(3), &has(5, 5), &non_member)), 5);
     non_member
@@ -302,7 +302,7 @@ fn a_hibernated_cluster_does_not_scale_down() {
     cluster.spec.hibernated = true;
     let hibernated = plan(&cluster, &has(5, 0), &Observed::default());
     assert_eq!((size(&hibernated), &hibernated.next), (5, &Next::Nothing));
-    // Awake again, they leave properly.
+    // After hibernation ends, the servers are removed properly.
     cluster.spec.hibernated = false;
     let awake = plan(&cluster, &has(5, 0), &Observed::default());
     assert_eq!(size(&awake), 5);

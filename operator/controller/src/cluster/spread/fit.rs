@@ -1,4 +1,4 @@
-//! Whether the scheduler could put a pod with its volume on a node, leaving free capacity aside. No I/O.
+//! Whether the scheduler could put a pod with its volume on a node, ignoring free capacity. No I/O.
 
 use k8s_openapi::api::core::v1::{
     Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, Pod, Taint,
@@ -32,7 +32,7 @@ pub fn fits(pod: &Pod, volume: &PersistentVolume, node: &Node) -> bool {
     });
     let volume = volume.spec.as_ref();
     let of_volume = volume.and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
-    // Such a volume is on one node without saying which.
+    // A `hostPath` volume is tied to one node, but does not specify which.
     let is_host_path = volume.is_some_and(|spec| spec.host_path.is_some());
     is_ready
         && !is_host_path
@@ -53,7 +53,7 @@ fn is_tolerated(taint: &Taint, tolerations: &[Toleration]) -> bool {
     let tolerates = |one: &Toleration| {
         let is_same_value =
             one.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default();
-        // A node that would evict the pod after a while is no place to move to.
+        // A node that would evict the pod after a while is not a suitable target.
         one.toleration_seconds.is_none()
             && is_any_or(&one.key, &taint.key)
             && is_any_or(&one.effect, &taint.effect)

@@ -21,7 +21,7 @@ use crate::conditions::ConditionState;
 #[cfg(test)]
 mod tests;
 
-/// How long a server may take to catch up before people are told.
+/// How long a server may take to catch up before a warning is reported.
 const CATCHING_UP_MAX: SignedDuration = SignedDuration::from_hours(1);
 const HIBERNATED: &str = "the cluster is hibernated; set hibernated: false to start the brokers";
 
@@ -38,7 +38,7 @@ pub fn all(
     let stalled = stalled(situation, update, &resizing, certificate.as_ref(), now);
     let ready =
         certificate.unwrap_or_else(|| ready(situation, &quorum, &upgrading, &resizing, &config));
-    // What was asked for is there when the last server has stopped.
+    // Hibernation is complete when the last server has stopped.
     let is_hibernated = situation.valid.spec.hibernated && !situation.has_pods;
     let goes_on = ready.holds != Some(true) && stalled.holds != Some(true) && !is_hibernated;
     let reconciling = match goes_on {
@@ -82,7 +82,7 @@ fn ready(
     if let Some(full) = full_volume(situation.servers, READY, false) {
         return full;
     }
-    // A window can be days away, and the brokers serve meanwhile as the spec asks.
+    // A maintenance window can be days away, and the brokers serve normally until then, so the Cluster stays ready.
     let awaits_window = upgrading.reason == Reason::WaitingForWindow;
     for (state, expected, needs_restart) in [
         (quorum, true, false),
@@ -94,7 +94,7 @@ fn ready(
             return ConditionState::new(READY, false, state.reason, state.message.clone());
         }
     }
-    // A change that was refused is one that the cluster does not have.
+    // After a refused scale-down the cluster does not match its spec.
     if let Next::Refused { .. } = situation.plan.next {
         return ConditionState::new(READY, false, resizing.reason, resizing.message.clone());
     }
@@ -117,7 +117,7 @@ fn ready(
     )
 }
 
-/// Clients, and other servers, refuse servers whose certificate has ended.
+/// A false `Ready` condition if a certificate has expired, because clients and other servers then reject it.
 fn certificate(situation: &Situation<'_>, now: Timestamp) -> Option<ConditionState> {
     let ended = Listener::ALL.into_iter().find_map(|listener| {
         let tls = situation.certificate(listener)?;
@@ -135,7 +135,7 @@ fn certificate(situation: &Situation<'_>, now: Timestamp) -> Option<ConditionSta
     ))
 }
 
-/// What people should renew, before clients and other servers refuse it.
+/// The `CertificateExpiring` condition, which warns before clients and other servers reject a certificate.
 fn expiring(situation: &Situation<'_>, now: Timestamp) -> ConditionState {
     let due = Listener::ALL.into_iter().find_map(|listener| {
         let tls = situation.certificate(listener)?;
@@ -156,7 +156,7 @@ fn expiring(situation: &Situation<'_>, now: Timestamp) -> ConditionState {
     )
 }
 
-/// A server that has no room confirms nothing.
+/// A condition for a server whose volume is full, because it cannot acknowledge writes.
 fn full_volume(servers: &[Server], type_: &'static str, holds: bool) -> Option<ConditionState> {
     let is_full = |server: &&Server| server.stop_safety.as_ref().is_some_and(|found| found.full);
     let server = servers.iter().find(is_full)?;
@@ -173,7 +173,7 @@ fn full_volume(servers: &[Server], type_: &'static str, holds: bool) -> Option<C
     ))
 }
 
-/// What people named can not be used.
+/// A condition for a desired certificate that is unusable, so that brokers keep their current one.
 fn kept_certificate(
     situation: &Situation<'_>,
     type_: &'static str,
@@ -207,7 +207,7 @@ fn quorum(situation: &Situation<'_>) -> ConditionState {
     }
 }
 
-/// Whether clients can use it, also while a server is away.
+/// The `Available` condition: whether clients can use the cluster, even while a server is down.
 fn available(situation: &Situation<'_>, quorum: &ConditionState) -> ConditionState {
     if situation.valid.spec.hibernated {
         return ConditionState::new(AVAILABLE, false, Reason::Hibernated, HIBERNATED);
@@ -227,7 +227,7 @@ fn available(situation: &Situation<'_>, quorum: &ConditionState) -> ConditionSta
     ConditionState::new(AVAILABLE, true, Reason::Serving, message)
 }
 
-/// Kubernetes lets servers share a node if there is no other way, and says nothing about it.
+/// The `ServersApart` condition. Kubernetes silently puts servers on the same node if it has no alternative.
 fn apart(situation: &Situation<'_>) -> ConditionState {
     let mut nodes = BTreeMap::new();
     for server in situation.servers {
@@ -248,7 +248,7 @@ fn apart(situation: &Situation<'_>) -> ConditionState {
     ConditionState::new(SERVERS_APART, true, Reason::Apart, message)
 }
 
-/// Why nodes are not drained, if a server has yet to catch up.
+/// A false `SafeToRestart` condition if a server has yet to catch up, which blocks node drains.
 fn catching_up(situation: &Situation<'_>, now: Timestamp) -> Option<ConditionState> {
     let still = situation.catching_up.still.iter();
     let (server, since) = still.min_by_key(|(_, since)| *since)?;
@@ -299,7 +299,7 @@ fn upgrading(situation: &Situation<'_>) -> ConditionState {
         return ConditionState::new(UPGRADING, true, Reason::WaitingForPerson, message);
     }
     match situation.roll {
-        // Nobody knows yet whether it is one for servers.
+        // It is not known yet whether the latest change requires restarts.
         Decision::Done if !is_seen(situation) => ConditionState {
             type_: UPGRADING,
             holds: None,
@@ -330,12 +330,12 @@ fn upgrading(situation: &Situation<'_>) -> ConditionState {
     }
 }
 
-/// Whether what is known of the pods is about what was applied last.
+/// Whether the StatefulSets' statuses reflect the spec that was last applied.
 fn is_seen(situation: &Situation<'_>) -> bool {
     situation.applied.stateful_sets.iter().all(fleet::is_seen)
 }
 
-/// A server that gets no image waits for a person, unless the one that it misses is no longer wanted.
+/// A `Stalled` condition for a server whose image cannot be pulled, unless its pod is outdated and will be replaced anyway.
 fn no_image(situation: &Situation<'_>) -> Option<ConditionState> {
     let waits =
         |server: &&Server| matches!(server.trouble, Some(Trouble::NoImage(_))) && !server.outdated;
@@ -348,7 +348,7 @@ fn no_image(situation: &Situation<'_>) -> Option<ConditionState> {
     is_seen(situation).then(|| ConditionState::new(STALLED, true, Reason::ImageNotFetched, message))
 }
 
-/// Brokers whose nodes are down. Only a person can tell whether a node will return.
+/// A `Stalled` condition for brokers whose nodes are down. Only a user can know whether a node will return.
 fn node_down(servers: &[Server], now: Timestamp) -> Option<ConditionState> {
     let is_affected = |server: &&Server| server.trouble.iter().any(|it| it.awaits_node(now));
     let mut affected = servers.iter().filter(is_affected);
@@ -367,7 +367,7 @@ fn node_down(servers: &[Server], now: Timestamp) -> Option<ConditionState> {
     ))
 }
 
-/// A pod that is rejected, or a broker that keeps running out of memory.
+/// A `Stalled` condition for a pod that is rejected, or a broker that keeps running out of memory.
 fn cannot_run(situation: &Situation<'_>) -> Option<ConditionState> {
     let mut current = situation.servers.iter().filter(|server| !server.outdated);
     current.find_map(|server| {
@@ -502,7 +502,7 @@ fn stalled(
     ConditionState::new(STALLED, false, Reason::Working, "no manual action required")
 }
 
-/// What takes longer than it may.
+/// A `Stalled` condition for an evacuation or a rolling update that has exceeded its deadline.
 fn late(
     situation: &Situation<'_>,
     update: Option<&UpdateStatus>,
@@ -514,7 +514,7 @@ fn late(
             let what = format!("evacuation of broker {server} exceeded scaleDown.timeout: {why}");
             (spec.scale_down.timeout, Reason::EvacuationStalled, what)
         }
-        // A person who restarts servers himself takes the time that he needs.
+        // With the `Manual` strategy the user restarts the servers, so no deadline applies.
         (_, Decision::Wait { server, why }) if spec.update.strategy == UpdateStrategy::Rolling => {
             let what = format!(
                 "rolling update exceeded update.progressDeadline waiting for broker {server}: {why}"

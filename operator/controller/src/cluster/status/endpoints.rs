@@ -1,4 +1,4 @@
-//! Where to connect.
+//! The endpoints in a Cluster's status.
 
 use api::cluster::Endpoints;
 use k8s_openapi::api::core::v1::Service;
@@ -58,7 +58,7 @@ pub fn endpoints(valid: &ValidCluster, applied: &Applied) -> Endpoints {
     }
 }
 
-/// The addresses of a load balancer, always in the same order.
+/// The URLs of a load balancer, sorted.
 fn external(service: Option<&Service>, url: impl Fn(&str) -> String) -> Vec<String> {
     let status = service.and_then(|service| service.status.as_ref()?.load_balancer.as_ref());
     let ingress = status.and_then(|status| status.ingress.as_ref());
@@ -72,7 +72,7 @@ fn external(service: Option<&Service>, url: impl Fn(&str) -> String) -> Vec<Stri
     urls
 }
 
-/// An address as URLs hold it.
+/// Puts an IPv6 address in brackets, as URLs require.
 fn bracketed(address: &str) -> String {
     match address.contains(':') {
         true => format!("[{address}]"),

@@ -1,4 +1,4 @@
-//! What is reported about each server. Pure.
+//! The status of each server. Pure.
 
 use api::Quantity;
 use api::cluster::Member;
@@ -7,7 +7,7 @@ use reconcile::steps::BYTES;
 use super::Situation;
 use crate::cluster::fleet::{ConfigState, PodState, Server};
 
-/// All servers, as they should be reported after what was reported before.
+/// The status of all servers. `before` is the previously reported one.
 pub fn members(before: &[Member], situation: &Situation<'_>) -> Vec<Member> {
     let servers = situation.servers.iter();
     servers

@@ -25,7 +25,7 @@ use crate::secrets::MANAGED_BY;
 
 pub const CONTAINER: &str = "bridge";
 pub const CA_KEY: &str = "ca.crt";
-/// On pods: tells those of the current template from their predecessors.
+/// On pods: a hash of the pod template, which distinguishes current pods from their predecessors.
 pub const TEMPLATE_ANNOTATION: &str = "weir.dev/template";
 /// On pods: the file that `weir-bridge` reads. As part of the template it changes only together with the pod.
 const FILE_ANNOTATION: &str = "weir.dev/bridge-file";
@@ -37,11 +37,11 @@ const SECRETS_PATH: &str = "/etc/weir/secrets";
 const FILE: &str = "bridge.json";
 
 const GRACE_PERIOD_S: i64 = 15;
-/// A Service stops sending requests before an HTTP source is told to stop.
+/// The preStop delay, during which the Service stops sending requests before an HTTP source is signalled.
 const PRE_STOP_S: i64 = 3;
 const DEFAULT_REQUESTS: [(&str, &str); 2] = [("cpu", "50m"), ("memory", "128Mi")];
 
-/// What the Deployment depends on beside the Bridge.
+/// The inputs of the Deployment, other than the Bridge.
 pub struct Inputs<'a> {
     /// The default image.
     pub image: &'a str,
@@ -103,8 +103,8 @@ pub fn service(bridge: &Bridge) -> Option<Service> {
 }
 
 pub fn deployment(bridge: &Bridge, inputs: &Inputs<'_>) -> Deployment {
-    // An HTTP source serves until its successor does. Other pods go at once, since their destination may have been
-    // forbidden. `Recreate` would wait for a pod on a lost node.
+    // An HTTP source keeps serving until its successor is ready. Other pods stop at once, because their destination may have been
+    // forbidden. `Recreate` is not used, because it would wait for a pod on a lost node.
     let unavailable = i32::from(bridge.spec.pipeline.source.http.is_none());
     Deployment {
         metadata: metadata(bridge),
@@ -186,7 +186,7 @@ fn container(bridge: &Bridge, inputs: &Inputs<'_>, mounts: Vec<VolumeMount>) -> 
     args.extend(inputs.restrictions.iter().cloned());
     let mut ports = vec![port("monitor", MONITOR_PORT)];
     ports.extend(http.map(|http| port("http", http.port())));
-    // An HTTP source that cannot reach the brokers stays in its Service, to answer 503 with Retry-After.
+    // An HTTP source that cannot reach the brokers stays in its Service, to respond with 503 and Retry-After.
     let readiness = http.map_or("/readyz", |_| "/healthz");
     Container {
         name: CONTAINER.to_owned(),

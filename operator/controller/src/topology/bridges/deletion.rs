@@ -17,7 +17,8 @@ impl Reconciliation<'_> {
         if !self.bridge.finalizers().iter().any(|it| it == FINALIZER) {
             return Ok(Action::await_change());
         }
-        // A bridge that still runs would create its consumer again. One on a lost node loses its credentials.
+        // Stop the pod first, because a running bridge would recreate its consumer.
+        // A pod on a lost node loses its credentials instead.
         self.owned.stop().await?;
         let now = context.environment.now();
         let pods = self.owned.pods().await?;

@@ -1,4 +1,4 @@
-//! What Kubernetes and the bridge itself say about its pod.
+//! Derives a Bridge's health from its pod's status and from the bridge's own report.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -47,7 +47,7 @@ pub async fn observe(
     let message = format!(
         "cannot read the pod's status: {error}; NetworkPolicies must admit the operator to port {MONITOR_PORT}"
     );
-    // The kubelet's probe passes NetworkPolicies, and for these sources it tells whether messages move.
+    // The kubelet's probe bypasses NetworkPolicies, and for sources other than HTTP it shows whether messages move.
     if is_ready && bridge.spec.pipeline.source.http.is_none() {
         return (Health::new(State::Running, Reason::Running, message), None);
     }
@@ -73,7 +73,7 @@ fn container(status: &PodStatus) -> Option<&ContainerStatus> {
     containers.find(|container| container.name == CONTAINER)
 }
 
-/// The address of a pod whose bridge runs.
+/// The pod's address if its bridge is running, and otherwise the reason why it is not.
 pub fn address(status: &PodStatus) -> Result<IpAddr, Health> {
     let mut conditions = status.conditions.iter().flatten();
     if let Some(refused) = conditions.find(|it| it.type_ == "PodScheduled" && it.status == "False")

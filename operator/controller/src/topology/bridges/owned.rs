@@ -61,14 +61,14 @@ impl<'a> Owned<'a> {
         Api::namespaced(self.client.clone(), self.bridge.namespace_or_default())
     }
 
-    /// Creates the object, or corrects what differs.
+    /// Creates the object, or corrects it if it differs.
     pub async fn ensure<K: Object>(&self, mut desired: K) -> Result<K, Halt> {
         let applied = (APPLIED_ANNOTATION.to_owned(), hash(&desired));
         desired.annotations_mut().extend([applied]);
         match self.api::<K>().get_opt(&self.name).await? {
             Some(found) if !self.owns(&found) => return Err(self.taken::<K>().into()),
             Some(found) if !needs_update(&desired, &found) => return Ok(found),
-            // Either makes the request fail if another object has taken the name since.
+            // Both preconditions make the request fail if another object has taken the name in the meantime.
             Some(found) => desired.meta_mut().uid = found.uid(),
             None => desired.meta_mut().resource_version = Some(CREATE_ONLY.to_owned()),
         }
@@ -108,7 +108,7 @@ impl<'a> Owned<'a> {
         }
     }
 
-    /// The pods that have not ended.
+    /// The Bridge's pods that have not terminated.
     pub async fn pods(&self) -> kube::Result<Vec<Pod>> {
         let labels = build::selector(self.bridge).into_iter();
         let labels: Vec<String> = labels.map(|(key, it)| format!("{key}={it}")).collect();
@@ -118,7 +118,7 @@ impl<'a> Owned<'a> {
         Ok(self.api::<Pod>().list(&params).await?.items)
     }
 
-    /// Has the kubelet update a pod's Secrets if their versions have changed.
+    /// Makes the kubelet refresh a pod's Secrets if their versions have changed.
     pub async fn refresh(&self, pod: &Pod, versions: &str) -> kube::Result<()> {
         if pod
             .annotations()

@@ -1,4 +1,4 @@
-//! Runs the pod of a Bridge that may run.
+//! Checks that a Bridge may run, and applies its objects.
 
 use api::status::READY;
 use api::{Account, Reason, User};
@@ -47,7 +47,7 @@ impl Reconciliation<'_> {
         if health.is_running() {
             return Ok((health, reading));
         }
-        // The operator can name these causes better than the pod, which sees only timeouts.
+        // Prefer the operator's diagnosis, because the pod sees these causes only as timeouts.
         let prepared = self.prepare(&account, &cluster, &user).await;
         Ok((prepared.err().unwrap_or(health), reading))
     }

@@ -1,4 +1,4 @@
-//! What a Bridge's status says, and when it is written. No I/O.
+//! Builds a Bridge's status, and decides when to write it. No I/O.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use reconcile::bridge::{Health, Reading, State};
 
 use crate::conditions::{self, ConditionState};
 
-/// Between two writes for one generation. Each write causes a reconciliation, and a pod may say something new each time.
+/// The minimum interval between status writes for one generation.
+/// Each write causes a reconciliation, and a pod may report something new each time.
 pub const MIN_GAP: Duration = Duration::from_secs(2);
 /// Reasons that need no Event.
 const ROUTINE: [Reason; 3] = [Reason::Starting, Reason::Standby, Reason::Deleting];
@@ -19,7 +20,7 @@ const ROUTINE: [Reason; 3] = [Reason::Starting, Reason::Standby, Reason::Deletin
 #[derive(Debug, PartialEq, Eq)]
 pub enum Due {
     Now,
-    /// After [`MIN_GAP`].
+    /// Write after [`MIN_GAP`].
     Soon,
     No,
 }
@@ -48,7 +49,7 @@ pub fn build(
     );
     let http = bridge.spec.pipeline.source.http.as_ref();
     let reading = reading.as_ref();
-    // A pod that has not read its lease yet knows none.
+    // A pod that has not read its lease yet reports no gaps, so the previous ones are kept.
     let gaps = reading.map(|it| &it.gaps).filter(|gaps| !gaps.is_empty());
     BridgeStatus {
         observed_generation: generation,
@@ -66,7 +67,7 @@ pub fn build(
     }
 }
 
-/// A new generation or reason is written at once; numbers and messages once in a `period`.
+/// When to write the status: at once for a new generation or reason, and once per `period` for numbers and messages.
 pub fn due(old: &BridgeStatus, new: &BridgeStatus, period: Duration) -> Due {
     let undated = |status: &BridgeStatus| BridgeStatus {
         last_update_time: None,
@@ -96,7 +97,7 @@ pub fn due(old: &BridgeStatus, new: &BridgeStatus, period: Duration) -> Due {
     }
 }
 
-/// The type of the Event that a new reason is worth.
+/// The type of the Event to emit for a new reason, if any.
 pub fn event(old: &BridgeStatus, health: &Health) -> Option<EventType> {
     let is_same = |it: &Condition| it.type_ == READY && it.reason == health.reason;
     if old.conditions.iter().any(is_same) || ROUTINE.contains(&health.reason) {

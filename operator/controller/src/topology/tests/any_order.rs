@@ -28,12 +28,12 @@ enum Step {
     /// Sets the description.
     Change(Name),
     Create(Name),
-    /// As the deletion of the namespace does.
+    /// Deletes the Account's Secret, as the deletion of the namespace does.
     DeleteSecret,
 }
 
 const ACCOUNT: Name = ("Account", "app");
-/// Each with its name on the brokers, and whether its policy is `Delete`.
+/// Each asset with its name on the brokers, and whether its policy is `Delete`.
 const ASSETS: [(Name, &str, bool); 7] = [
     (("Stream", "dropped"), "dropped", true),
     (("Stream", "kept"), "kept", false),
@@ -272,7 +272,7 @@ impl Run {
     }
 }
 
-/// Steps whose result is defined whatever their order. What needs the Account is not combined with its deletion.
+/// Steps whose result does not depend on their order. Steps that need the Account are not combined with its deletion.
 fn steps(random: &mut StdRng) -> Vec<Step> {
     let deletes_account = random.random_bool(0.5);
     let mut steps = match deletes_account {
@@ -299,7 +299,7 @@ fn steps(random: &mut StdRng) -> Vec<Step> {
     steps
 }
 
-/// What the policies ask for, without regard to the order.
+/// The state that the policies require, regardless of the order.
 fn expected(steps: &[Step]) -> BTreeMap<String, (u64, bool)> {
     let is_deleted = |address: &str| {
         ASSETS
@@ -380,7 +380,7 @@ async fn check(seed: u64) -> u32 {
         let is_left = |name: Name, address: &str| {
             steps.contains(&Step::Delete(name)) && run.assets().contains_key(address)
         };
-        // A stream that is listed stands for its consumers too.
+        // A listed stream represents its consumers too.
         let left = ASSETS.iter().filter(|(name, address, _)| {
             is_left(*name, address)
                 && !(name.0 == "Consumer"

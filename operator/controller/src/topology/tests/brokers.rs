@@ -37,7 +37,7 @@ pub struct Asset {
 #[derive(Default)]
 pub struct State {
     pub claims: BTreeMap<String, String>,
-    /// By account, and by `STREAM` or `STREAM.CONSUMER`. They stay when their account's claims are deleted.
+    /// The assets by account, and by `STREAM` or `STREAM.CONSUMER`. They stay when their account's claims are deleted.
     pub assets: BTreeMap<String, BTreeMap<String, Asset>>,
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Whether a User with credentials, whose Account is gone, stays. A Cluster without keys cannot revoke anything.
+/// Whether a User that has credentials but no Account keeps its finalizer. A Cluster without keys cannot revoke anything.
 async fn is_held(cluster: &str, phase: &str, deleted_at: &str) -> bool {
     let kubernetes = Kubernetes::default();
     kubernetes.put(

@@ -1,4 +1,4 @@
-//! What becomes of a User's Secret.
+//! The lifecycle of a User's Secret.
 
 use api::user::{ExtraKey, SecretEntry};
 use reconcile::{Entry, KeyStore, KeyStoreError, Secret};
@@ -41,7 +41,7 @@ pub(super) fn web(spec: &str) -> Value {
     )
 }
 
-/// Keeps credentials of a user as reconciling it does.
+/// Stores a User's credentials as a reconciliation does.
 pub(super) async fn save(
     kubernetes: &Kubernetes,
     document: &Value,
@@ -55,7 +55,7 @@ pub(super) async fn save(
     secret.save(&creds(), &Secret::new(text)).await
 }
 
-/// Brings the Secret into its form; the credentials that are read then.
+/// Updates the Secret to match its template, and returns the credentials that are then read.
 pub(super) async fn tidy(
     kubernetes: &Kubernetes,
     document: &Value,
@@ -77,7 +77,7 @@ async fn a_foreign_secret_is_never_touched() {
         "data": {"user.creds": "dGhlaXJz"},
     });
     kubernetes.put(WEB, foreign);
-    // Neither is that of an account, which the operator writes, too.
+    // An account's Secret is not touched either, although the operator writes it too.
     let keys = json!({
         "metadata": {
             "name": "other", "resourceVersion": "1",
@@ -140,7 +140,7 @@ async fn a_secret_follows_its_template() {
     assert_eq!(secret["metadata"]["annotations"]["note"], "n");
     assert_eq!(secret["data"]["NATS_URL"], secret["data"]["url"]);
     assert_eq!(secret["data"].get("CA"), None);
-    // What the template says no more goes, and nothing else.
+    // Only the entries that were removed from the template disappear.
     tidy(&kubernetes, &web("")).await.expect("it loads");
     let secret = kubernetes.get(WEB).expect("it exists");
     assert_eq!(secret["metadata"]["labels"].get("team"), None);

@@ -1,4 +1,4 @@
-//! Servers whose certificates are known.
+//! A certificate verifier that accepts known server certificates after they expire.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use async_nats::rustls::{
     CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
-/// Checks certificates as usual, but for the time of those that are known.
+/// Verifies certificates as usual, but ignores the expiry of those in `known`.
 #[derive(Debug)]
 pub(super) struct KnownServers {
     verifier: Arc<WebPkiServerVerifier>,
     known: Vec<CertificateDer<'static>>,
-    /// Replaces the name that was connected to.
+    /// The name to verify instead of the host that was dialed.
     name: Option<ServerName<'static>>,
 }
 

@@ -1,4 +1,4 @@
-//! One connection for each caller, kept while it is used.
+//! A connection pool with one connection for each caller. Idle connections are closed.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use crate::broker::RequestError;
 
 /// Beyond this many connections to one cluster, the least recently used one is closed. Each account needs one.
 const MAX_CONNECTIONS: usize = 512;
-/// Longer than the time between two comparisons of an account with its resource.
+/// Longer than the interval at which an account is reconciled.
 const IDLE_AFTER: Duration = Duration::from_secs(300);
-/// For this long after a failed attempt, callers get its error without another.
+/// For this long after a failed connection attempt, callers get its error without a new attempt.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Why a connection was not established.
@@ -29,7 +29,7 @@ pub(super) struct Pool<Client> {
     slots: Mutex<HashMap<String, Slot<Client>>>,
     /// The last timeout, and its time.
     timeout: Mutex<Option<(RequestError, Instant)>>,
-    /// While the servers are silent, only the holder of this tries to connect.
+    /// While the servers are unresponsive, only the holder of this lock tries to connect.
     probe: tokio::sync::Mutex<()>,
 }
 

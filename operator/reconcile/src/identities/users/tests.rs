@@ -45,7 +45,7 @@ fn account(number: u8) -> UserSigner {
     }
 }
 
-/// Credentials as they were issued at this time.
+/// Credentials that were issued at this time.
 fn issued(desired: &ValidatedUser, at_s: i64) -> Credentials {
     issued_by(&account(1), desired, at_s)
 }

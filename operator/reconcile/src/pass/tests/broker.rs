@@ -1,4 +1,4 @@
-//! A broker with as much behaviour as passes can tell: it holds claims and configurations.
+//! A fake broker that implements only what passes can observe: it stores claims and configurations.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -24,7 +24,7 @@ pub(super) struct FakeBroker {
     losses: AtomicUsize,
     requests: AtomicUsize,
     claims: Mutex<BTreeMap<String, String>>,
-    /// By `STREAM` or `STREAM.CONSUMER`.
+    /// The configurations by `STREAM` or `STREAM.CONSUMER`.
     configs: Mutex<BTreeMap<String, Value>>,
     scheduling: Mutex<Value>,
 }
@@ -53,7 +53,7 @@ impl FakeBroker {
         self.pushes.load(Ordering::Relaxed)
     }
 
-    /// Requests since this was asked last.
+    /// The number of requests since the last call.
     pub(super) fn requests(&self) -> usize {
         self.requests.swap(0, Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! Conditions say why a resource cannot work, and whether it needs a person.
+//! Conditions explain why a resource cannot work, and whether it needs a user's action.
 
 use api::status::READY;
 
@@ -123,7 +123,7 @@ fn deleting_an_account_with_retained_messages_needs_approval() {
     assert!(delete("Retain", 0).2.is_gone && delete("Delete", 5).2.is_gone);
     let (world, mut account, held) = delete("Retain", 5);
     assert_eq!(reason(&held), "ApprovalNeeded");
-    // Also once the Stream resource is gone.
+    // The approval is also needed once the Stream resource is gone.
     let again = |account: &Resource| {
         block_on(
             world

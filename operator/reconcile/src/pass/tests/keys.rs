@@ -1,4 +1,4 @@
-//! Keys of accounts and users, and what servers are told of them.
+//! Keys of accounts and users, and the claims that are published for them.
 
 use super::*;
 
@@ -116,7 +116,7 @@ fn a_user_that_gets_another_key_loses_the_one_before() {
     assert!(world.broker.is_revoked(&made));
     own(202);
     assert!(world.broker.is_revoked(&first));
-    // The clock stands still: a token of now would be revoked with those before.
+    // The clock is frozen, so a token issued now would be revoked with the earlier ones.
     let (_, _, again) = own(201);
     let again = identity::jwt::UserClaims::decode(again.trim()).expect("claims");
     let now_s = world.clock.load(Ordering::Relaxed);
@@ -196,7 +196,7 @@ fn an_account_that_servers_know_gets_no_other_key() {
         name: "shop".to_owned(),
     };
     block_on(world.store.remove(&entry)).expect("it is lost");
-    // Restored, or written anew, it does not say which key it had.
+    // A restored or rewritten Account has no status that reports its key.
     let report = world.pass(&kept);
     let error = only(&report, Kind::Account).error.clone();
     assert!(

@@ -1,4 +1,4 @@
-//! Users with `authMethod: Password`, judged by the brokers' own authenticator. Every pass follows a restart.
+//! Users with `authMethod: Password`, checked by the brokers' own authenticator. Every pass follows a restart.
 
 use identity::authenticator::Rules;
 use identity::jwt::AccountClaims;

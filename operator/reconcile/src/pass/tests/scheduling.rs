@@ -21,7 +21,7 @@ fn consumer(world: &World, set: &ResourceSet) -> Outcome {
 #[test]
 fn a_consumer_is_ready_only_while_the_server_shows_its_scheduling() {
     let (world, set) = (World::new(), resources("orderBy: {subject: true}"));
-    // The pass that creates it, and one that finds it.
+    // The first pass creates the consumer, and the second finds it.
     for _ in 0..2 {
         let ignored = consumer(&world, &set);
         assert_eq!(reason(&ignored), "SchedulingNotActive");

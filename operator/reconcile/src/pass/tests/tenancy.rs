@@ -1,4 +1,4 @@
-//! What a cluster and its accounts allow other namespaces: admission, imports and quotas.
+//! The rules that a cluster and its accounts impose on other namespaces: admission, imports and quotas.
 
 use api::cluster::NamespaceQuota;
 use identity::jwt::AccountClaims;

@@ -72,7 +72,7 @@ fn a_token_user_is_listed_once_and_nothing_secret_is_stored() {
     assert!(!world.token("a/web").body.limits.bearer_token);
     assert!(!world.folder.path().join("users/a/web.creds").exists());
 
-    // None of these disconnects.
+    // None of these changes disconnects clients.
     let key = world.only_key();
     assert_eq!(actions(&world.apply_web(&narrow)), []);
     world.lose("ledgers");

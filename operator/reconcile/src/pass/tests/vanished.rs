@@ -30,7 +30,7 @@ fn a_vanished_stream_is_recreated_only_once_for_each_approval() {
             let set = resources(name, spec, &approval);
             assert_eq!(reason(only(&world.pass(&set), kind)), "Created");
             world.broker.lose(stream);
-            // A pass without an answer forgets nothing.
+            // A pass that gets no response keeps the history.
             world.broker.set_reachable(false);
             world.pass(&set);
             world.broker.set_reachable(true);

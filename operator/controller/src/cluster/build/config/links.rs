@@ -26,7 +26,7 @@ pub fn write_leafnodes(
         let port = names::LEAFNODE_PORT;
         writeln!(out, "  listen: \"0.0.0.0:{port}\"")?;
         writeln!(out, "  require_connection_type: true")?;
-        // Every broker advertises the same address, so leafnodes never learn that of a pod.
+        // Every broker advertises the same address, so leafnodes never learn a pod's address.
         let service = cluster.service_host(&names::leafnode_service(&cluster.name));
         let advertise = super::advertised(listener.expose.as_ref(), &service, port);
         writeln!(out, "  advertise: {}", quoted(&advertise))?;
@@ -143,7 +143,7 @@ pub fn write_gateway(
     writeln!(out, "}}")
 }
 
-/// What other clusters are told to dial. Without it a broker would gossip its pod's IP address.
+/// The address that is advertised to other clusters. Without it a broker would gossip its pod's IP address.
 fn gateway_address(cluster: &ValidCluster, expose: Option<&Expose>, host: &str) -> String {
     let balancer = expose
         .filter(|expose| expose.type_ == ServiceType::LoadBalancer && expose.advertise.is_none())

@@ -1,4 +1,4 @@
-//! Certificates that people name, that cert-manager makes, and that servers have.
+//! Certificates that users provide, that cert-manager issues, and that servers already have.
 
 use std::collections::BTreeMap;
 
@@ -92,7 +92,7 @@ fn the_previous_certificate_is_remembered_after_a_change() {
     let renewed = certificate("shop-client");
     found.tls.insert(renewed.name.clone(), renewed);
     found.kept_tls = Certificates::kept(&mounted);
-    // Also when the operator looks again, or was started anew.
+    // The previous certificate stays known in later reconciliations, and after a restart of the operator.
     for _ in 0..2 {
         let (presented, mounted) = presented(&found);
         assert!(presented.contains(&first));
@@ -184,7 +184,7 @@ fn servers_wait_for_certificates_that_are_being_made() {
     );
     assert_eq!(absent.reason(), "CertManagerNotAvailable");
 
-    // One that is made anew is used until then, and so is the one that servers have.
+    // A certificate that is being reissued stays in use, and so does the one that servers have.
     let being_made = json!([{"type": "Ready", "status": "False", "message": "other names"}]);
     found.issuance = issuance(being_made);
     found.kept_tls = Certificates::kept(&mounted.expect("there are some"));

@@ -1,4 +1,4 @@
-//! Configurations as brokers read them, and what people may add.
+//! Configurations as brokers parse them, and the overrides that users may add.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -212,7 +212,7 @@ fn a_server_has_its_zone_and_node_unless_the_spec_names_them() {
     assert_eq!(cluster.tags(&pool, "shop-0"), ["zone:rack-7", "node:n1"]);
 }
 
-/// With the Secrets that they name.
+/// The test provides the Secrets that the examples name.
 #[test]
 fn brokers_start_with_the_clusters_of_the_examples() {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples");

@@ -1,4 +1,4 @@
-//! Where clients connect, and what they are told of it.
+//! Client listeners, and the addresses that they advertise.
 
 use api::cluster::{Expose, ServiceType};
 use settings::options::Port;
@@ -52,7 +52,7 @@ fn clients_get_the_advertised_address() {
     assert_eq!(read(&cluster).client_advertise.as_deref(), Some(own));
     let mut inside = valid("minimal");
     assert!(!read(&inside).cluster.no_advertise);
-    // Names inside Kubernetes are of no use to those outside.
+    // Names inside Kubernetes are useless to clients outside.
     inside.spec.listeners.client.expose = Some(Expose {
         type_: ServiceType::LoadBalancer,
         ..Expose::default()

@@ -19,7 +19,7 @@ fn pod(spec: &str, found: &Found) -> Value {
     json!(objects(spec, found).stateful_sets[0])["spec"]["template"]["spec"].take()
 }
 
-/// With the StatefulSet of a spec.
+/// The observed objects, with the StatefulSet that this spec produces.
 fn running(spec: &str) -> Found {
     let mut found = found();
     let set = objects(spec, &found).stateful_sets.remove(0);

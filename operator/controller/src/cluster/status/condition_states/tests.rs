@@ -11,7 +11,7 @@ use crate::cluster::route_tls::RouteTls;
 use crate::cluster::scale::Plan;
 use crate::cluster::validate::ValidCluster;
 
-/// Everything that a situation is made of: a cluster in order, unless a test changes it.
+/// The inputs of a `Situation`: a healthy cluster, unless a test changes it.
 struct World {
     valid: ValidCluster,
     servers: Vec<Server>,
@@ -24,7 +24,7 @@ struct World {
     catching_up: CatchingUp,
     stateful_sets: Vec<StatefulSet>,
     not_growing: Option<String>,
-    /// Seconds since something got done.
+    /// Seconds since the last progress.
     idle_s: i64,
 }
 
@@ -61,7 +61,7 @@ impl World {
         }
     }
 
-    /// With a change that cannot be reloaded.
+    /// Makes the cluster wait for a maintenance window, with a change that cannot be reloaded.
     fn awaits_window(&mut self) {
         self.servers[0].config = ConfigState::Refused;
         self.roll = Decision::Later {
@@ -74,7 +74,7 @@ impl World {
         stop_safety.expect("it is known")
     }
 
-    /// Encrypts, with certificates that end in so many days.
+    /// Enables TLS, with certificates that expire in this many days.
     fn certificates_end(&mut self, days: i64) {
         self.valid.certificates = valid("everything").certificates;
         let end = now() + SignedDuration::from_hours(24 * days);
@@ -84,7 +84,7 @@ impl World {
         }
     }
 
-    /// A server that started so long ago has yet to catch up.
+    /// Adds a server that started this long ago and has yet to catch up.
     fn misses_something(&mut self, started_s: i64) {
         let since = now() - SignedDuration::from_secs(started_s);
         self.catching_up.still = vec![("shop-1".to_owned(), since)];
@@ -99,7 +99,7 @@ impl World {
         });
     }
 
-    /// What waits for a server, for so long.
+    /// Makes a change wait for a server for this long. Returns the server and the reason.
     fn waits(&mut self, idle_s: i64) -> (String, String) {
         self.idle_s = idle_s;
         self.waiting = vec!["shop-2".to_owned()];
@@ -157,7 +157,7 @@ fn now() -> Timestamp {
     Timestamp::from_second(1_800_000_000).expect("a time")
 }
 
-/// A change, a condition, and what that says then.
+/// A change, a condition type, and that condition's expected status and reason.
 type Row = (
     &'static str,
     fn(&mut World),
