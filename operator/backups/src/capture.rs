@@ -50,6 +50,8 @@ pub(crate) struct Stored {
     extended: Option<(Stream, Index)>,
     /// At most this much of the stream's size is in the messages that were added to the repository.
     added_bytes: u64,
+    /// One of those was redriven, or is the dead letter of one that was.
+    has_redriven: bool,
 }
 
 impl Stored {
@@ -62,7 +64,7 @@ impl Stored {
             live: index.live.clone(),
             segments: stream.segments.clone(),
             extended: Some((stream.clone(), index)),
-            added_bytes: 0,
+            ..Stored::default()
         })
     }
 
@@ -113,6 +115,8 @@ pub(crate) struct Captured {
     pub shortfall: Option<String>,
     /// It still has every message of an earlier reading of this backup.
     pub is_extended: bool,
+    /// A message that this reading added has been redriven.
+    pub has_redriven: bool,
 }
 
 /// Returns `None` if the stream does not exist any more.
@@ -150,12 +154,14 @@ pub(crate) async fn capture(
                         format!("up to {missed} of its values, which were replaced faster than they could be read")
                     });
                     let is_extended = extend(&mut stored, &mut info, &mut files);
+                    let has_redriven = stored.has_redriven;
                     let mut stream = finish(account, name, stored, *info, files, uploads).await?;
                     stream.incarnation = incarnation;
                     return Ok(Some(Captured {
                         stream,
                         shortfall,
                         is_extended,
+                        has_redriven,
                     }));
                 }
                 anyhow!("the stream was deleted while it was read")
@@ -191,8 +197,8 @@ fn missed_values(info: &StreamInfo, stored: &Stored) -> u64 {
     }
 }
 
-/// Adds the messages of an earlier reading of this backup. Returns false if there is none, or if both exceed the stream's
-/// limits: a restore would then evict the oldest messages, which may have existed throughout. The later reading alone has
+/// Adds the messages of an earlier reading of this backup. Returns false if there is none, or if the stream could not hold
+/// both: a restore would then evict messages that may have existed throughout. The later reading alone has
 /// those, and the streams to which the others have gone are read again.
 fn extend(stored: &mut Stored, info: &mut StreamInfo, files: &mut Files) -> bool {
     let Some((earlier, index)) = stored.extended.take() else {
@@ -208,7 +214,9 @@ fn extend(stored: &mut Stored, info: &mut StreamInfo, files: &mut Files) -> bool
     }
     let bytes_at_most = earlier.bytes + stored.added_bytes.min(info.state.bytes);
     let exceeds = |limit, amount| info.limit(limit).is_some_and(|max| amount > max);
-    if exceeds("max_msgs", all.count()) || exceeds("max_bytes", bytes_at_most) {
+    let replaces =
+        order::rewrites_messages(&info.config) || info.limit("max_msgs_per_subject").is_some();
+    if replaces || exceeds("max_msgs", all.count()) || exceeds("max_bytes", bytes_at_most) {
         return false;
     }
     // The consumers stay as they were, so they have not finished any of the added messages.
@@ -309,6 +317,7 @@ async fn pass(
             }
             segment.add(&entry, &mut reader);
             stored.added_bytes += MESSAGE_OVERHEAD_BYTES + content_bytes(&entry) as u64;
+            stored.has_redriven |= stored.extended.is_some() && is_redriven(&entry);
             if segment.is_full() {
                 stored.segments.extend(
                     std::mem::take(&mut segment)
@@ -437,6 +446,15 @@ impl Seen {
         }
         Ok(())
     }
+}
+
+/// A dead letter keeps the header under a longer name.
+fn is_redriven(message: &Entry) -> bool {
+    let id = format!("Nats-Msg-Id: {}", client::REDRIVE_ID_PREFIX);
+    message
+        .headers
+        .windows(id.len())
+        .any(|it| it == id.as_bytes())
 }
 
 fn content_bytes(message: &Entry) -> usize {

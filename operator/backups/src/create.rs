@@ -1,15 +1,13 @@
 //! One backup: every stream, the keys, and then the manifest.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::time::{Duration, Instant};
+use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Result, bail, ensure};
-use client::progress::say;
 
 use crate::account::StreamInfo;
-use crate::capture::{Captured, Stored, capture};
 use crate::format::{Manifest, Missing, Object, Selection, Stream, new_id, now_ns};
 use crate::repository::Uploads;
+use crate::rounds::{NO_RESPONSE, nodes, read_streams};
 use crate::safety::protected_series;
 use crate::{Account, Repository, history, incarnation, listed, order};
 
@@ -18,10 +16,8 @@ const AMPLIFICATION_MAX: u64 = 2;
 /// The same once this many of its segments are small, as frequent backups leave them.
 const SMALL_SEGMENTS_MAX: usize = 1000;
 const SMALL_SEGMENT_BYTES: u64 = 1024 * 1024;
-/// Spares the other streams of an unreachable account their timeouts.
-const NO_RESPONSE: &str = "its account stopped responding";
-const STILL_MOVING: &str = "messages kept moving into it from a stream that was read after it; \
-                            repeat the backup when no redrive runs and the streams are below their limits";
+/// How often all streams are read when messages get new ways out of them meanwhile.
+const ATTEMPTS_MAX: u32 = 3;
 
 #[derive(Debug, Default)]
 pub struct Request {
@@ -64,7 +60,7 @@ async fn create_locked(
 ) -> Result<Manifest> {
     let (id, started_ns) = (new_id(), now_ns());
     let mut parents = previous_streams(repository, &request).await?;
-    let (found, mut missing) = survey(accounts, &mut request, &parents).await;
+    let (mut found, mut missing) = survey(accounts, &mut request, &parents).await;
     if request.full {
         parents.clear();
     } else if !parents.is_empty() {
@@ -74,8 +70,34 @@ async fn create_locked(
         });
     }
     let mut uploads = Uploads::new(repository, &id);
-    let mut streams =
-        read_streams(repository, &found, &parents, &mut uploads, &mut missing).await?;
+    let mut attempts = 1..ATTEMPTS_MAX;
+    let mut streams = loop {
+        let (streams, unread) = read_streams(repository, &found, &parents, &mut uploads).await?;
+        // Another survey shows whether a dead-letter stream or a copy was added. A silent account would only delay it.
+        let (now, unsurveyed) = match unread.is_empty() {
+            true => survey(accounts, &mut request, &parents).await,
+            false => Default::default(),
+        };
+        missing.extend(unread);
+        let Some(at) = order::new_destination(&nodes(&found), &nodes(&now)) else {
+            break streams;
+        };
+        if attempts.next().is_none() {
+            missing.push(Missing::stream(
+                &now[at].0.name,
+                &now[at].1,
+                "it began to take messages from others during the backup",
+            ));
+            break streams;
+        }
+        uploads.wait_until(0).await?;
+        missing.retain(|it| !unsurveyed.iter().any(|other| other.is_same_part(it)));
+        missing.extend(unsurveyed);
+        (found, parents) = (
+            now,
+            streams.into_iter().map(|it| (it.label(), it)).collect(),
+        );
+    };
     for name in request.selection.streams.iter().flatten() {
         // An account that is missing as a whole may have it.
         let may_be = |it: &Missing| it.stream.as_ref().is_none_or(|stream| stream == name);
@@ -119,114 +141,6 @@ async fn create_locked(
     }
     repository.commit(&manifest).await?;
     Ok(manifest)
-}
-
-/// Saves the surveyed streams. Those that cannot be read are added to `missing`.
-async fn read_streams(
-    repository: &Repository,
-    found: &[(&Account, String, StreamInfo)],
-    parents: &HashMap<String, Stream>,
-    uploads: &mut Uploads,
-    missing: &mut Vec<Missing>,
-) -> Result<Vec<Stream>> {
-    let nodes = found
-        .iter()
-        .map(|(account, name, info)| (&*account.name, &**name, &info.config));
-    let mut reading = order::Reading::new(&Vec::from_iter(nodes));
-    let mut saved: BTreeMap<usize, Stream> = BTreeMap::new();
-    let mut read_at: BTreeMap<usize, Instant> = BTreeMap::new();
-    let mut silent = BTreeSet::new();
-    let mut report = |at: usize, reason: String| {
-        let (account, name, _) = &found[at];
-        let part = Missing::stream(&account.name, name, reason);
-        if !missing.iter().any(|it| it.is_same_part(&part)) {
-            missing.push(part);
-        }
-    };
-    while let Some(at) = reading.next() {
-        let (account, name, surveyed) = &found[at];
-        let label = format!("{}/{name}", account.name);
-        if silent.contains(&account.name) {
-            report(at, NO_RESPONSE.to_owned());
-            continue;
-        }
-        let (base, removed) = match (saved.get(&at), parents.get(&label)) {
-            (Some(earlier), _) => {
-                uploads.wait_until(0).await?;
-                (
-                    Stored::extending(repository, earlier).await?,
-                    earlier.last_seq - earlier.messages,
-                )
-            }
-            (None, parent) => {
-                let base = match parent {
-                    Some(parent) => Stored::read(repository, parent).await,
-                    None => Stored::default(),
-                };
-                (
-                    base,
-                    surveyed
-                        .state
-                        .last_seq
-                        .saturating_sub(surveyed.state.messages),
-                )
-            }
-        };
-        let previous_read = read_at.insert(at, Instant::now());
-        match capture(account, name, base, uploads).await {
-            Ok(Some(Captured {
-                stream,
-                shortfall,
-                is_extended,
-            })) => {
-                say(
-                    &label,
-                    format_args!("{} messages backed up", stream.messages),
-                );
-                // An extended reading lacks only messages that arrived after the previous one began.
-                let age = previous_read
-                    .filter(|_| is_extended)
-                    .map_or(Duration::MAX, |it| it.elapsed());
-                let has_lost = stream.last_seq - stream.messages > removed;
-                for exhausted in reading.note(at, has_lost.then_some(age)) {
-                    report(exhausted, STILL_MOVING.to_owned());
-                }
-                saved.insert(at, stream);
-                if let Some(shortfall) = shortfall {
-                    report(at, shortfall);
-                }
-            }
-            Ok(None) => say(&label, "deleted during the backup"),
-            Err(error) if uploads.has_failed => return Err(error),
-            Err(error) => {
-                say(&label, format_args!("failed: {error:#}"));
-                report(at, format!("{error:#}"));
-                if account.stream_names().await.is_err() {
-                    silent.insert(&account.name);
-                }
-            }
-        }
-    }
-    let (surveyed, mut streams): (Vec<_>, Vec<_>) = saved
-        .into_iter()
-        .map(|(at, stream)| (&found[at].2, stream))
-        .unzip();
-    align_mirrors(&mut streams, &surveyed);
-    Ok(streams)
-}
-
-/// `surveyed` has each stream as it was before any was saved.
-fn align_mirrors(streams: &mut [Stream], surveyed: &[&StreamInfo]) {
-    let nodes = streams.iter().zip(surveyed);
-    let nodes: Vec<_> = nodes
-        .map(|(it, info)| (&*it.account, &*it.name, &info.config))
-        .collect();
-    let before: Vec<_> = surveyed.iter().map(|it| it.state.last_seq).collect();
-    let mut ends: Vec<_> = streams.iter().map(|it| it.last_seq).collect();
-    order::align_mirrors(&nodes, &before, &mut ends);
-    for (stream, end) in streams.iter_mut().zip(ends) {
-        stream.origin_seq = (end < stream.last_seq).then_some(end);
-    }
 }
 
 /// The selected streams, and the parts that cannot be read.

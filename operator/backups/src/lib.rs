@@ -1,8 +1,8 @@
 //! Incremental backups of JetStream accounts to object storage or a directory, as an ordinary NATS client.
 //!
 //! - [`format`]: what is stored. [`Repository`]: reading and writing it, with checksums.
-//! - [`create`]: one backup; `capture` copies one stream, in the `order` in which messages move. `history` links it to
-//!   earlier ones.
+//! - [`create`]: one backup; `rounds` reads its streams in the `order` in which messages move, and `capture` copies one.
+//!   `history` links it to earlier ones.
 //! - `catalog` chooses a backup. [`verify`], then [`Restore`]; `safety` saves what it replaces, and `replay` sends one stream.
 //!   `interruption` lets it put a deleted stream back before a signal ends the process.
 //! - [`prove`] restores a backup into a `scratch` broker and compares.
@@ -27,6 +27,7 @@ mod prune;
 mod replay;
 mod repository;
 mod restore;
+mod rounds;
 mod safety;
 mod scratch;
 mod segment;

@@ -56,20 +56,49 @@ fn precedences(nodes: &[Node<'_>]) -> Vec<Precedence> {
             _ => add(copy, origin, Flow::Copy),
         }
     }
-    for (target, (account, _, config)) in nodes.iter().enumerate() {
-        let Some(accepted) = config["metadata"][DEAD_LETTER_ORIGINS].as_str() else {
+    let accepts = |target: &Node<'_>, origin: &Node<'_>| {
+        let accepted = target.2["metadata"][DEAD_LETTER_ORIGINS].as_str();
+        accepted.is_some_and(|it| {
+            it.split(',')
+                .map(str::trim)
+                .any(|name| name == origin.1 || name == "*")
+        })
+    };
+    for (target, into) in nodes.iter().enumerate() {
+        if !into.2["metadata"][DEAD_LETTER_ORIGINS].is_string() {
             continue;
-        };
-        let accepted = BTreeSet::from_iter(accepted.split(',').map(str::trim));
+        }
         for (origin, node) in nodes.iter().enumerate() {
-            let is_accepted = accepted.contains(node.1) || accepted.contains("*");
-            if is_accepted && node.0 == *account && origin != target {
+            // The broker copies nothing between streams that accept each other's dead letters.
+            if node.0 == into.0 && accepts(into, node) && !accepts(node, into) {
                 add(origin, target, Flow::DeadLetter);
                 add(target, origin, Flow::Redrive);
             }
         }
     }
     all
+}
+
+/// A stream into which messages can now leave one of those `before`, although they could not then.
+pub(crate) fn new_destination(before: &[Node<'_>], now: &[Node<'_>]) -> Option<usize> {
+    fn moves<'a>(nodes: &[Node<'a>]) -> impl Iterator<Item = ([(&'a str, &'a str); 2], usize)> {
+        let all = precedences(nodes)
+            .into_iter()
+            .filter(|it| matches!(it.flow, Flow::Drain | Flow::DeadLetter));
+        all.map(|it| {
+            (
+                [it.first, it.then].map(|at| (nodes[at].0, nodes[at].1)),
+                it.then,
+            )
+        })
+    }
+    let streams = BTreeSet::from_iter(before.iter().map(|it| (it.0, it.1)));
+    let known = BTreeSet::from_iter(moves(before).map(|it| it.0));
+    Some(
+        moves(now)
+            .find(|(pair, _)| streams.contains(&pair[0]) && !known.contains(pair))?
+            .1,
+    )
 }
 
 /// Says which stream a backup reads next.
@@ -84,6 +113,8 @@ pub(crate) struct Reading {
     /// The streams to read, each with its round and place.
     due: BTreeSet<(u32, usize, usize)>,
     round: u32,
+    /// The first round may lack messages even if none was redriven.
+    pub has_other_cycle: bool,
 }
 
 impl Reading {
@@ -102,6 +133,7 @@ impl Reading {
                 .collect(),
             reads: vec![0; nodes.len()],
             round: 0,
+            has_other_cycle: false,
             precedences,
             places,
         }
@@ -131,6 +163,7 @@ impl Reading {
             if first != read || !is_violated || self.due.contains(&entry(self.round)) {
                 continue;
             }
+            self.has_other_cycle |= self.round == 0 && flow != Flow::Redrive;
             if self.reads[then] < READS_MAX {
                 self.due.insert(entry(self.round + 1));
             } else if flow != Flow::Copy {
@@ -276,6 +309,15 @@ mod tests {
         let nodes: Vec<_> = streams.iter().map(|it| (it.0, it.1, &it.2)).collect();
         assert_eq!(Reading::new(&nodes).places, [2, 1, 0, 0, 1]);
         assert_eq!(for_restore(&nodes), [0, 1, 2, 0, 1]);
+    }
+
+    #[test]
+    fn only_a_new_way_out_of_a_known_stream_is_a_new_destination() {
+        let (plain, target) = (json!({}), json!({"metadata": {DEAD_LETTER_ORIGINS: "*"}}));
+        let (jobs, failed) = (("A", "JOBS", &plain), ("A", "FAILED", &target));
+        assert_eq!(new_destination(&[jobs], &[jobs, failed]), Some(1));
+        assert_eq!(new_destination(&[failed], &[jobs, failed]), None);
+        assert_eq!(new_destination(&[jobs, failed], &[failed, jobs]), None);
     }
 
     #[test]

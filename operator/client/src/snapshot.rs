@@ -156,7 +156,9 @@ impl Upload {
                     break response.context("the server did not confirm the restore")?;
                 }
                 Err(_) if connections() != connection => {
-                    bail!("the connection was lost before the server confirmed the restore")
+                    bail!(
+                        "the connection was lost before the server confirmed the restore; the stream may be restored all the same"
+                    )
                 }
                 Err(_) => say(
                     &self.stream,

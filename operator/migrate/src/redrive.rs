@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context as _, Result, ensure};
 use async_nats::HeaderMap;
 use bytes::Bytes;
-use client::{Endpoint, REDRIVE_AGE_MIN};
+use client::{Endpoint, REDRIVE_AGE_MIN, REDRIVE_ID_PREFIX};
 use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::Value;
@@ -184,7 +184,10 @@ impl Redrive<'_> {
         };
         let mut guarded = original.clone();
         guarded.insert("Nats-Expected-Stream", name);
-        let id = format!("redrive:{}:{}:{}", self.stream, letter.seq, letter.time);
+        let id = format!(
+            "{REDRIVE_ID_PREFIX}{}:{}:{}",
+            self.stream, letter.seq, letter.time
+        );
         guarded.insert("Nats-Msg-Id", id);
         let max_msg_size = origins[name]
             .as_ref()

@@ -55,6 +55,19 @@ impl Site {
         }
     }
 
+    pub(super) async fn fail_all_jobs(&self) {
+        let have_failed = e2e::until("all jobs have failed", async || {
+            let info = self.call("STREAM.INFO.JOBS", Value::Null).await;
+            (info["state"]["messages"] == 0)
+                .then_some(())
+                .ok_or(info.to_string())
+        });
+        tokio::select! {
+            () = have_failed => {}
+            () = self.fail_jobs() => unreachable!(),
+        }
+    }
+
     pub(super) async fn jobs(&self) -> BTreeSet<Vec<u8>> {
         let mut jobs = BTreeSet::new();
         // The queue first, because its waiting dead letters move on.

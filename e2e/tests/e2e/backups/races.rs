@@ -306,16 +306,7 @@ async fn jobs_that_are_redriven_into_a_full_queue_between_two_readings_are_saved
     let site = Site::with_jobs().await;
     let queue = json!({"name": "JOBS", "retention": "workqueue", "max_msgs": JOBS});
     site.call("STREAM.UPDATE.JOBS", queue).await;
-    let have_failed = until("all jobs have failed", async || {
-        let info = site.call("STREAM.INFO.JOBS", Value::Null).await;
-        (info["state"]["messages"] == 0)
-            .then_some(())
-            .ok_or(info.to_string())
-    });
-    tokio::select! {
-        () = have_failed => {}
-        () = site.fail_jobs() => unreachable!(),
-    }
+    site.fail_all_jobs().await;
     let mut relay = Relay::start(&site).await;
     let redrive = async {
         let request = relay.hold("STREAM.SNAPSHOT.FAILED").await;
@@ -329,4 +320,56 @@ async fn jobs_that_are_redriven_into_a_full_queue_between_two_readings_are_saved
     }
     site.restore("--replace --no-safety-backup").await.unwrap();
     assert_eq!(site.jobs().await.len(), JOBS as usize);
+}
+
+#[tokio::test]
+async fn a_dead_letter_stream_that_is_created_during_a_backup_is_in_it() {
+    let site = Site::with_jobs().await;
+    let failed = site.call("STREAM.INFO.FAILED", Value::Null).await["config"].take();
+    site.call("STREAM.DELETE.FAILED", Value::Null).await;
+    let mut relay = Relay::start(&site).await;
+    let fail = async {
+        let request = relay.hold("STREAM.SNAPSHOT.JOBS").await;
+        site.call("STREAM.CREATE.FAILED", failed).await;
+        site.fail_all_jobs().await;
+        relay.forward(request).await;
+        relay.forward_all().await
+    };
+    tokio::select! {
+        _ = site.back_up("--domain relay") => {}
+        never = fail => never,
+    }
+    site.call("STREAM.DELETE.FAILED", Value::Null).await;
+    site.restore("--replace --no-safety-backup").await.unwrap();
+    assert_eq!(site.jobs().await.len(), JOBS as usize);
+}
+
+#[tokio::test]
+async fn dead_letters_that_vanish_without_a_redrive_leave_a_backup_complete_and_as_of_one_moment() {
+    let site = Site::with_jobs().await;
+    // It cannot be merged, so every reading of it has lost a message.
+    let failed = json!({"name": "FAILED", "max_msgs_per_subject": 1, "metadata": {"weir.dev/dead-letters-from": "*"}});
+    site.call("STREAM.UPDATE.FAILED", failed).await;
+    let mut relay = Relay::start(&site).await;
+    let churn = async {
+        loop {
+            let request = relay.hold("STREAM.SNAPSHOT.FAILED").await;
+            for subject in ["FAILED", "FAILED", "JOBS", "JOBS"] {
+                site.client.request(subject, "late".into()).await.unwrap();
+            }
+            let last = site.call("STREAM.INFO.JOBS", Value::Null).await["state"]["last_seq"].take();
+            site.call("STREAM.MSG.DELETE.JOBS", json!({"seq": last}))
+                .await;
+            relay.forward(request).await;
+        }
+    };
+    tokio::select! {
+        _ = site.back_up("--domain relay") => {}
+        never = churn => never,
+    }
+    site.restore("--replace --no-safety-backup").await.unwrap();
+    assert_eq!(
+        site.call("STREAM.INFO.JOBS", Value::Null).await["state"]["messages"],
+        JOBS
+    );
 }
