@@ -46,7 +46,7 @@ async fn advance(
 
 fn is_approved(restore: &Restore, value: &str) -> bool {
     let given = restore.annotations().get(APPROVE_ANNOTATION);
-    given.is_some_and(|given| given.split(',').any(|one| one.trim() == value))
+    given.is_some_and(|given| given.split([',', ' ']).any(|one| one.trim() == value))
 }
 
 /// The spec, pinned to the backup that an earlier Job chose, because the latest backup may be a different one by now.
