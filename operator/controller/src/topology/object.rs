@@ -135,7 +135,6 @@ impl<K: Topological> Reconciliation<'_, K> {
         };
         if may_go {
             self.patch_metadata(Some(finalizers), None).await?;
-            self.topology.written.lock().remove(&self.resource.id());
             return Ok(Action::await_change());
         }
         let Some(error) = &outcome.error else {
@@ -238,7 +237,7 @@ impl<K: Topological> Reconciliation<'_, K> {
             if !writing::is_due(
                 &old["status"],
                 &new,
-                self.status_age(&id, interval),
+                self.status_age(&id, objects, interval),
                 interval,
             ) {
                 return Ok(());
@@ -288,8 +287,11 @@ impl<K: Topological> Reconciliation<'_, K> {
     }
 
     /// The time since the status was written. After the operator starts it is random, which spreads the next writes.
-    fn status_age(&self, id: &ResourceId, interval: Duration) -> Duration {
+    fn status_age(&self, id: &ResourceId, objects: usize, interval: Duration) -> Duration {
         let mut written = self.topology.written.lock();
+        if written.len() > 2 * objects.max(1) {
+            written.retain(|id, _| self.topology.world.has(id));
+        }
         let (known_at, age) = written.entry(id.clone()).or_insert_with(|| {
             let age_s = rand::random_range(writing::QUIET_MIN.as_secs()..=interval.as_secs());
             (Instant::now(), Duration::from_secs(age_s))
