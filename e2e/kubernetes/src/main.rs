@@ -7,11 +7,13 @@
 //! - `evidence`: what explains a failure.
 //! - `lab`: a Cluster of its own for what would disturb the others.
 //! - `tenant`: a namespace of its own on the main Cluster.
+//! - `controllers`: Flux and cert-manager.
 //! - `s3`: an S3 server for backups.
 //! - `machine`: how long it lets a process wait.
 //! - `publishing`: the client that publishes, and what it is owed.
 //! - `prometheus`: a Prometheus of this machine that scrapes brokers and operator.
 
+mod controllers;
 mod evidence;
 mod lab;
 mod machine;

@@ -46,6 +46,13 @@ pub const SCHEDULED_BACKUP: Kind = weir("ScheduledBackup", "scheduledbackups");
 pub const RESTORE: Kind = weir("Restore", "restores");
 pub const OBJECT_STORE: Kind = weir("ObjectStore", "objectstores");
 
+pub const KUSTOMIZATION: Kind = Kind {
+    group: "kustomize.toolkit.fluxcd.io",
+    version: "v1",
+    kind: "Kustomization",
+    plural: "kustomizations",
+};
+
 /// Resources of one kind in one namespace.
 pub struct Objects {
     api: Api<DynamicObject>,
@@ -75,6 +82,11 @@ impl Objects {
         let list = self.api.list(&ListParams::default()).await?;
         let names = list.items.into_iter();
         Ok(names.filter_map(|object| object.metadata.name).collect())
+    }
+
+    pub async fn all(&self) -> anyhow::Result<Vec<Value>> {
+        let list = self.api.list(&ListParams::default()).await?;
+        Ok(list.items.into_iter().map(|object| object.data).collect())
     }
 
     pub async fn create(&self, name: &str, spec: Value) -> anyhow::Result<()> {

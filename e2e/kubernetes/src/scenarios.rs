@@ -2,12 +2,14 @@
 
 mod backups;
 mod bridges;
+mod cert_manager;
 mod chart;
 mod client_ca;
 mod converted;
 mod copied_volumes;
 mod credentials;
 mod dead_letters;
+mod flux;
 mod full_volume;
 mod gitops;
 mod imported;
@@ -28,6 +30,7 @@ mod repairs;
 mod revocation;
 mod rolls;
 mod routes;
+mod scale;
 mod scaling;
 mod secrets;
 mod shared_backups;
@@ -96,6 +99,10 @@ pub enum Suite {
     Recovery,
     /// Bridges; needs their image.
     Bridges,
+    /// Flux, cert-manager and Helm 4.
+    Gitops,
+    /// The benchmark of the operator.
+    Scale,
 }
 
 impl Suite {
@@ -104,6 +111,8 @@ impl Suite {
             Suite::Operation => ALL,
             Suite::Recovery => RECOVERY,
             Suite::Bridges => BRIDGES,
+            Suite::Gitops => GITOPS,
+            Suite::Scale => SCALE,
         }
     }
 }
@@ -170,6 +179,20 @@ const BRIDGES: &[Scenario] = &[
     shown("life cycle of Bridges", |world| {
         Box::pin(bridges::life_cycle(world))
     }),
+];
+
+const GITOPS: &[Scenario] = &[
+    needed("install", |world| Box::pin(install::cluster_wide(world))),
+    shown("Flux", |world| Box::pin(flux::life_of_a_repository(world))),
+    shown("cert-manager", |world| {
+        Box::pin(cert_manager::issued_and_renewed(world))
+    }),
+    shown("Helm 4", |world| Box::pin(flux::helm_waits(world))),
+];
+
+const SCALE: &[Scenario] = &[
+    needed("install", |world| Box::pin(install::cluster_wide(world))),
+    shown("10,000 resources", |world| Box::pin(scale::measured(world))),
 ];
 
 const ALL: &[Scenario] = &[

@@ -207,7 +207,7 @@ fn every_example_works_or_says_what_it_needs() {
         let file = entry.expect("an entry").path();
         let name = file.file_name().expect("a name").to_string_lossy();
         let (works, part) = match &*name {
-            "README.md" | "backup.yaml" => continue,
+            "README.md" | "backup.yaml" | "gitops" => continue,
             "restore.yaml" => (true, "use `weir backup` and `weir restore`"),
             "cluster.yaml" => (true, "add a manifest with an Account"),
             "exposed.yaml" | "secure.yaml" => (true, "listeners.client.tls"),

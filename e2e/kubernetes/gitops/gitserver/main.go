@@ -1,0 +1,27 @@
+// Command gitserver serves the repositories below a directory over Git's smart HTTP protocol, which Flux needs.
+//
+// Usage: gitserver ADDRESS DIRECTORY
+package main
+
+import (
+	"log"
+	"net/http"
+	"net/http/cgi"
+	"os"
+	"os/exec"
+)
+
+func main() {
+	if len(os.Args) != 3 {
+		log.Fatal("usage: gitserver ADDRESS DIRECTORY")
+	}
+	git, err := exec.LookPath("git")
+	if err != nil {
+		log.Fatal(err)
+	}
+	log.Fatal(http.ListenAndServe(os.Args[1], &cgi.Handler{
+		Path: git,
+		Args: []string{"http-backend"},
+		Env:  []string{"GIT_PROJECT_ROOT=" + os.Args[2], "GIT_HTTP_EXPORT_ALL=1"},
+	}))
+}

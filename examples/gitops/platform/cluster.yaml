@@ -1,0 +1,9 @@
+apiVersion: weir.dev/v1alpha1
+kind: Cluster
+metadata:
+  name: main
+spec:
+  replicas: 3
+  storage:
+    size: 2Gi
+  allowedNamespaces: [shop]
