@@ -535,8 +535,8 @@ fn waiting(servers: &[Server], unreloaded: &BTreeSet<String>) -> Vec<String> {
     waiting.map(|server| server.name.clone()).collect()
 }
 
-/// Whether the volume of a removed server may still be needed. It is, while the pod exists and until the brokers confirm that the
-/// server is no longer a member.
+/// Whether the volume of a removed server must be kept: its pod still exists, or the brokers have not confirmed that it left the
+/// cluster.
 fn is_counted(server: &str, observed: &Observed, found: &Found) -> bool {
     let is_away = observed.offline.iter().any(|offline| offline == server);
     let is_known = observed.meta_leader.is_some();

@@ -30,8 +30,7 @@ impl Overrides {
         Overrides(spec.config_overrides.clone())
     }
 
-    /// Removes the overrides for a block that the operator writes, and returns them as statements.
-    /// The remaining overrides belong to the enclosing block.
+    /// Removes the overrides under the path `block`, and returns them as configuration lines to insert into that block.
     pub fn take(&mut self, block: &[&str]) -> Vec<String> {
         let mut options = &mut self.0;
         for name in block {

@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use crate::finalizer::FINALIZER;
 
-/// The minimum delay before a status write that only updates counters, or that replaces the report of a change.
+/// The minimum time since the last status write, for a write that only updates counters or only resets a reason such as
+/// `Created` to the steady one.
 pub const QUIET_MIN: Duration = Duration::from_secs(50);
 
 /// The status fields that are counters. Anything that they imply about a resource's health is in its conditions too.

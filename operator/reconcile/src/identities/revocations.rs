@@ -19,7 +19,7 @@ const REVOKED: &str = "weir-revoked:";
 /// The tolerated clock skew.
 pub(super) const CLOCK_SKEW_S: i64 = 3600;
 const EVERY_KEY: &str = "*";
-/// The cutoff of a suspended account. It also covers tokens that the holder of the account's seed postdates.
+/// The revocation time for a suspended account. It is the maximum, so that tokens with a future issue time are revoked too.
 const SUSPENDED: i64 = i64::MAX;
 
 /// By user key: the issue time up to which tokens are revoked, and when the last of them expires, if ever.
