@@ -3,12 +3,13 @@
 //! Only metadata is watched, so Secrets that no resource refers to are never fetched.
 
 use std::collections::{HashMap, HashSet};
+use std::future::ready;
+use std::time::Duration;
 
-use futures::StreamExt;
+use futures::TryStreamExt;
 use http::StatusCode;
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
-use kube::runtime::WatchStreamExt;
 use kube::runtime::watcher::{self, Event};
 use kube::{Api, ResourceExt};
 use parking_lot::Mutex;
@@ -17,6 +18,8 @@ use parking_lot::Mutex;
 const BYTES_MAX: usize = 64 << 20;
 /// The overhead that is counted for each entry, in addition to its body.
 const ENTRY_BYTES: usize = 256;
+/// The delay before a failed watch starts again.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Namespace and name.
 pub type Name = (String, String);
@@ -50,14 +53,17 @@ impl SecretCache {
     /// Watches one namespace, or all. Never returns.
     pub async fn watch(&self, api: Api<PartialObjectMeta<Secret>>) {
         let namespace = api.namespace().map(str::to_owned);
-        let mut events = watcher::watcher(api, watcher::Config::default())
-            .default_backoff()
-            .boxed();
-        while let Some(event) = events.next().await {
-            match event {
-                Ok(event) => self.observe(namespace.clone(), &event),
-                Err(error) => tracing::warn!(%error, "watch of Secrets failed; retrying"),
+        loop {
+            let events = watcher::watcher(api.clone(), watcher::Config::default());
+            let observe = |event| {
+                self.observe(namespace.clone(), &event);
+                ready(Ok(()))
+            };
+            if let Err(error) = events.try_for_each(observe).await {
+                tracing::warn!(%error, "watch of Secrets failed; they are not cached until it works again");
             }
+            self.observe(namespace.clone(), &Event::Init);
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
