@@ -25,6 +25,8 @@ const BATCH_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug)]
 pub enum Change {
+    /// A watch has listed its objects again, and may have missed deletions.
+    Everything,
     /// A Cluster or the reachability of its brokers has changed. The value is its `namespace/name`.
     Cluster(String),
     Object {
@@ -61,6 +63,7 @@ pub struct Changes {
 impl Changes {
     fn add(&mut self, change: Change) {
         match change {
+            Change::Everything => self.is_everything = true,
             Change::Cluster(id) => drop(self.clusters.insert(id)),
             Change::Object {
                 id,

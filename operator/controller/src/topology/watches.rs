@@ -1,6 +1,6 @@
 //! Fills the stores of the `World`, and publishes the changes that affect other objects.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt, TryStreamExt};
@@ -32,7 +32,7 @@ pub fn controllers<K: Dependent>(context: &Context, feed: &Feed) -> Controllers<
             .inspect_ok(move |event| {
                 let interest =
                     |object: &DeserializeGuard<K>| object.0.as_ref().ok().map(K::interest).into();
-                if let Some(DeserializeGuard(Ok(object))) = seen.changed(event, interest) {
+                if let Some(DeserializeGuard(Ok(object))) = seen.changed(event, &feed, interest) {
                     feed.publish(Change::of(object, matches!(event, Event::Delete(_))));
                 }
             })
@@ -61,7 +61,7 @@ pub fn clusters(
             .for_each(move |event| {
                 match event
                     .as_ref()
-                    .map(|event| seen.changed(event, clusters::interest))
+                    .map(|event| seen.changed(event, &feed, clusters::interest))
                 {
                     Ok(Some(cluster)) => {
                         feed.publish(Change::Cluster(ClusterView::of(cluster).id()))
@@ -78,26 +78,75 @@ pub fn clusters(
 
 /// For each object, the last seen value of the fields that affect other objects.
 #[derive(Default)]
-struct Seen(HashMap<(Option<String>, String), String>);
+struct Seen {
+    objects: HashMap<Name, String>,
+    /// The objects that a new listing has not returned yet.
+    unlisted: HashSet<Name>,
+}
+
+/// Namespace and name.
+type Name = (Option<String>, String);
 
 impl Seen {
     /// The event's object, if the event deletes it or changes the fields that `interest` selects.
+    /// Deletions that the watch missed are published to `feed`, because their objects are unknown.
     fn changed<'a, K: Resource>(
         &mut self,
         event: &'a Event<K>,
+        feed: &Feed,
         interest: impl Fn(&K) -> Value,
     ) -> Option<&'a K> {
         let name = |object: &K| (object.namespace(), object.name_any());
         match event {
             Event::Apply(object) | Event::InitApply(object) => {
-                let interest = interest(object).to_string();
-                (self.0.insert(name(object), interest.clone()) != Some(interest)).then_some(object)
+                let (name, interest) = (name(object), interest(object).to_string());
+                self.unlisted.remove(&name);
+                (self.objects.insert(name, interest.clone()) != Some(interest)).then_some(object)
             }
             Event::Delete(object) => {
-                self.0.remove(&name(object));
+                self.objects.remove(&name(object));
                 Some(object)
             }
-            Event::Init | Event::InitDone => None,
+            Event::Init => {
+                self.unlisted = self.objects.keys().cloned().collect();
+                None
+            }
+            Event::InitDone => {
+                if !self.unlisted.is_empty() {
+                    let unlisted = std::mem::take(&mut self.unlisted);
+                    self.objects.retain(|name, _| !unlisted.contains(name));
+                    feed.publish(Change::Everything);
+                }
+                None
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::core::v1::Secret;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deletion_that_the_watch_missed_affects_everything() {
+        for (is_listed_again, batches) in [(true, 0), (false, 1)] {
+            let (feed, mut seen) = (Feed::default(), Seen::default());
+            let changes = feed.subscribe();
+            let listed = is_listed_again.then(|| Event::InitApply(Secret::default()));
+            let events = [Event::Apply(Secret::default()), Event::Init]
+                .into_iter()
+                .chain(listed)
+                .chain([Event::InitDone]);
+            for event in events {
+                seen.changed(&event, &feed, |_| Value::Null);
+            }
+            drop(feed);
+            assert_eq!(
+                changes.filter(|it| ready(it.is_everything)).count().await,
+                batches
+            );
         }
     }
 }
