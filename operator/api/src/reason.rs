@@ -349,7 +349,7 @@ reasons! {
             => "Check the API server, RBAC and resource quotas.";
         SecretShared: "A User's Secret also holds an account's seed."
             => "Set `secretTemplate.name`, and keep the old Secret." in "operate/upgrades.md#older-releases";
-        StillUsed: "A deleted Account waits for the deletion of its resources."
+        StillUsed: "A deleted Account waits for the deletion of its resources, or a deleted stream waits 10 s for the rest of a rename."
             => "Check those resources.";
         StorageFull: "The account has no file storage left for MQTT sessions."
             => "Raise `fileStore`, or free some.";

@@ -1,8 +1,8 @@
 //! The clients and settings that all controllers share.
 
 use api::Reason;
-use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
-use kube::api::{ApiResource, DynamicObject};
+use k8s_openapi::api::core::v1::{Namespace, ObjectReference, Secret};
+use kube::api::{ApiResource, DynamicObject, PostParams};
 use kube::core::NamespaceResourceScope;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client, Resource};
@@ -141,6 +141,23 @@ impl Context {
             .collect()
     }
 
+    /// Whether the API server refuses new Secrets because their namespace is being deleted.
+    /// A dry run shows that, so the operator needs no cluster-wide RBAC on Namespaces.
+    pub async fn is_terminating(&self, namespace: &str) -> bool {
+        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), namespace);
+        let mut probe = Secret::default();
+        probe.metadata.generate_name = Some("weir-".to_owned());
+        let params = PostParams {
+            dry_run: true,
+            ..PostParams::default()
+        };
+        let Err(kube::Error::Api(status)) = secrets.create(&params, &probe).await else {
+            return false;
+        };
+        let mut causes = status.details.iter().flat_map(|details| &details.causes);
+        causes.any(|cause| cause.reason == "NamespaceTerminating")
+    }
+
     /// Emits an Event about an object. Repeated Events are aggregated.
     /// Events are only informational, so a failure is just logged.
     pub async fn event(
@@ -150,12 +167,23 @@ impl Context {
         reason: Reason,
         note: &str,
     ) {
+        self.related_event((about, None), type_, reason, note).await;
+    }
+
+    /// Like [`Self::event`], with a second object. Events with different second objects are not aggregated.
+    pub async fn related_event(
+        &self,
+        (about, secondary): (&ObjectReference, Option<ObjectReference>),
+        type_: EventType,
+        reason: Reason,
+        note: &str,
+    ) {
         let event = Event {
             type_,
             reason: reason.to_string(),
             note: Some(shortened(note)),
             action: "Reconcile".to_owned(),
-            secondary: None,
+            secondary,
         };
         if let Err(error) = self.recorder.publish(&event, about).await {
             tracing::warn!(error = chain(&error), %reason, note, "cannot record Event");

@@ -8,11 +8,12 @@ use api::{
     StreamStatus,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use crate::broker::{RequestError, call};
 use crate::config::{Config, compare};
+use crate::heir::{Claim, RENAME_GRACE};
 use crate::observe::{Freshness, Observer};
 use crate::owner::{DEAD_LETTER_STREAM_KEY, Mark, OwnerId};
 use crate::plan::{Blocked, Contents, History, Observed, Plan, Why, plan, plan_deletion};
@@ -22,8 +23,6 @@ use crate::status::{Verdict, scheduling};
 use crate::unmanaged::Survey;
 use crate::validate::{Address, ValidatedAsset, complete_consumer, follow_stream_replicas};
 
-/// How long a new resource waits for the current owner of its asset to be pruned, before it becomes Stalled.
-const RENAME_GRACE: SignedDuration = SignedDuration::from_secs(10);
 /// The consumer field that is changed with a separate request.
 const PAUSE_UNTIL: &str = "pauseUntil";
 
@@ -111,9 +110,9 @@ async fn is_origin_missing(session: Session<'_>, mirror: &Value, status: &Status
 pub(crate) async fn delete(
     session: Session<'_>,
     desired: &ValidatedAsset,
-    heir: impl FnOnce() -> Option<ResourceId>,
+    claim: Option<Claim>,
 ) -> Reconciled {
-    let verdict = try_delete(session, desired, heir).await;
+    let verdict = try_delete(session, desired, claim).await;
     Reconciled::new(
         desired.id.kind,
         verdict.unwrap_or_else(|error| Verdict::of_request(&error)),
@@ -270,7 +269,7 @@ fn confirm(
 async fn try_delete(
     session: Session<'_>,
     desired: &ValidatedAsset,
-    heir: impl FnOnce() -> Option<ResourceId>,
+    claim: Option<Claim>,
 ) -> Result<Verdict, RequestError> {
     let info = session
         .observer
@@ -285,10 +284,14 @@ async fn try_delete(
             .mark()
             .map_or("no resource".to_owned(), |mark| mark.to_string());
         format!("it is owned by {owner}")
-    } else if let Some(heir) = heir() {
-        format!("{heir} names it too, and takes it over")
     } else {
-        return Ok(Verdict::Gone(Some(session.delete(&desired.address).await?)));
+        match claim {
+            Some(Claim::Heir(heir)) => format!("{heir} names it too, and takes it over"),
+            Some(Claim::RenamedAccount(verdict)) if found.contents.messages > 0 => {
+                return Ok(verdict);
+            }
+            _ => return Ok(Verdict::Gone(Some(session.delete(&desired.address).await?))),
+        }
     };
     Ok(Verdict::Skipped(format!(
         "{} was not deleted: {cause}",

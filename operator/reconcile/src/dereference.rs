@@ -93,14 +93,6 @@ impl AccountPlace {
         }
     }
 
-    /// Whether this is the account with that key. An account with a user-provided seed may match until its key is known.
-    pub(crate) fn may_have_key(&self, public_key: &str) -> bool {
-        match &self.public_key {
-            Some(known) => known == public_key,
-            None => matches!(self.key, Entry::Given { .. }),
-        }
-    }
-
     pub(crate) fn of(account: &Account) -> AccountPlace {
         let status = account.status.as_ref();
         AccountPlace {

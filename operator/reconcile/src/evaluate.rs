@@ -6,7 +6,7 @@ use crate::assets::{self, Session};
 use crate::broker::{Broker, Caller};
 use crate::dereference::{AccountPlace, DereferenceError, Place, dereference, inherit};
 use crate::environment::Environment;
-use crate::heir::heir;
+use crate::heir::Deletion;
 use crate::identities::{Registry, accounts, deletion_login, mqtt, usage, users};
 use crate::observe::{Listings, Observer};
 use crate::owner::OwnerId;
@@ -142,8 +142,8 @@ pub enum Obstacle {
     Waiting { reason: Reason, message: String },
     /// The cluster is hibernated.
     Hibernated { message: String },
-    /// The resource is being deleted, and its account or asset is permanently unreachable.
-    Gone,
+    /// The resource is being deleted, and its account or asset is permanently unreachable for this reason.
+    Gone(&'static str),
 }
 
 /// The outcome for a resource that an obstacle keeps from reaching its servers.
@@ -157,10 +157,7 @@ pub fn blocked_outcome(
         Obstacle::Retrying { reason, message } => Verdict::Retrying { reason, message },
         Obstacle::Waiting { reason, message } => Verdict::Waiting { reason, message },
         Obstacle::Hibernated { message } => Verdict::Hibernated(message),
-        Obstacle::Gone => Verdict::abandoned(
-            resource,
-            &"its Cluster or Stream is gone, or the Cluster no longer allows it; retained volumes still hold the data",
-        ),
+        Obstacle::Gone(cause) => Verdict::abandoned(resource, &cause),
     };
     let evaluation = Evaluation::plain(resource.kind(), verdict);
     outcome(resource, evaluation, resource.sync_status(), environment)
@@ -172,9 +169,12 @@ impl Evaluator<'_> {
         let inherited = inherit(self.lookup, resource);
         let resource = inherited.as_ref().unwrap_or(resource);
         let references = dereference(self.lookup, resource);
-        // A deleted resource can no longer be corrected, so an invalid spec or a missing reference must not block its deletion.
+        // A deleted resource can no longer be corrected, so an invalid spec, or a missing or refused reference, must not block its deletion.
         let may_go = resource.is_deleted()
-            && matches!(references, Ok(_) | Err(DereferenceError::NotFound(_)));
+            && matches!(
+                references,
+                Ok(_) | Err(DereferenceError::NotFound(_) | DereferenceError::NotAllowed { .. })
+            );
         let validated = match references {
             Ok(to) => {
                 validate(resource, to).map_err(|error| Verdict::stalled(Reason::Invalid, &error))
@@ -182,7 +182,7 @@ impl Evaluator<'_> {
             Err(error @ DereferenceError::NotFound(_)) => {
                 Err(Verdict::waiting(Reason::ReferenceNotUsable, &error))
             }
-            Err(error) if resource.is_deleted() => {
+            Err(error) if resource.is_deleted() && !may_go => {
                 let message = format!(
                     "{error}; or, to delete only this resource, set deletionPolicy: Retain"
                 );
@@ -289,7 +289,7 @@ impl Evaluator<'_> {
                     Ok(login) => login,
                     Err(verdict) => return Evaluation::plain(kind, verdict),
                 };
-                (registry.broker, &signed, Some(&*account_key))
+                (registry.broker, &signed, Some((registry, &*account_key)))
             }
             (Site::Servers { broker, caller }, Place::Connection) => (broker, caller, None),
             (Site::Cluster(_), Place::Connection) => {
@@ -323,11 +323,17 @@ impl Evaluator<'_> {
                 .map(|time| time.0),
         };
         let reconciled = if resource.is_deleted() {
-            let deleted = desired;
-            assets::delete(session, &deleted, || {
-                heir(self.lookup, resource, &deleted, account)
-            })
-            .await
+            let deletion = Deletion {
+                lookup: self.lookup,
+                resource,
+                asset: &desired,
+                account,
+                now: self.environment.now(),
+            };
+            match deletion.claim().await {
+                Ok(claim) => assets::delete(session, &desired, claim).await,
+                Err(error) => return Evaluation::plain(kind, Verdict::of_keys(&error)),
+            }
         } else {
             assets::reconcile(session, desired).await
         };

@@ -13,8 +13,10 @@ pub enum Selection<'a> {
     Accounts,
     /// The streams, buckets and consumers of an Account.
     AssetsOf(&'a ResourceId),
-    /// At least those of this kind that are not in sync with their servers.
-    Unsynced(Kind),
+    /// At least the resources that describe a stream of this name, in any account.
+    StreamsNamed(&'a str),
+    /// At least the Consumers that describe a consumer of this name, of any stream.
+    ConsumersNamed(&'a str),
 }
 
 /// Resolves references between resources, and provides the policies of their cluster.
@@ -122,13 +124,14 @@ impl Lookup for ResourceSet {
     }
 
     fn select(&self, selection: Selection<'_>) -> Vec<Resource> {
-        let kind = match selection {
-            Selection::Accounts => Kind::Account,
-            Selection::Unsynced(kind) => kind,
+        let kinds: &[Kind] = match selection {
+            Selection::Accounts => &[Kind::Account],
+            Selection::StreamsNamed(_) => &[Kind::Stream, Kind::KVBucket, Kind::ObjectStore],
+            Selection::ConsumersNamed(_) => &[Kind::Consumer],
             // Only resources on Kubernetes have a status in which to list unmanaged assets.
-            Selection::AssetsOf(_) => return Vec::new(),
+            Selection::AssetsOf(_) => &[],
         };
-        Vec::from_iter(self.iter().filter(|it| it.kind() == kind).cloned())
+        Vec::from_iter(self.iter().filter(|it| kinds.contains(&it.kind())).cloned())
     }
 
     fn mqtt_replicas(&self) -> Option<u16> {

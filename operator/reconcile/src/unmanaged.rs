@@ -109,7 +109,7 @@ impl Survey<'_> {
             .iter()
             .find(|(address, info)| *address != refused.address && overlaps(&info["config"]))?;
         let remove = removal(address);
-        Some(match (mark(info), self.former_owner(info)) {
+        Some(match (mark(info), self.former_owner(address, info)) {
             (_, Some(former)) => format!(
                 "it overlaps {address}, which the deleted {former} left behind; to delete that, run `{remove}`"
             ),
@@ -132,15 +132,16 @@ impl Survey<'_> {
         Ok(all.into_iter().map(|info| (address(&info), info)).collect())
     }
 
-    fn former_owner(self, info: &Value) -> Option<ResourceId> {
-        self.owner
-            .resource_of(&mark(info)?)
-            .filter(|id| self.lookup.is_gone(id))
+    /// The resource that created an asset, if it is gone or was created again for another asset.
+    fn former_owner(self, asset: &Address, info: &Value) -> Option<ResourceId> {
+        let id = self.owner.resource_of(&mark(info)?)?;
+        let current = self.lookup.find(&id).as_ref().and_then(address);
+        (self.lookup.is_gone(&id) || current.is_some_and(|it| it != *asset)).then_some(id)
     }
 
     /// Describes an unmanaged asset. `None` if its resource is in another installation, or in a namespace that is not watched.
     fn unmanaged(self, account: &ResourceId, address: &Address, info: &Value) -> Option<Unmanaged> {
-        let former = self.former_owner(info);
+        let former = self.former_owner(address, info);
         if mark(info).is_some() && former.is_none() {
             return None;
         }

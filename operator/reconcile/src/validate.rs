@@ -10,6 +10,8 @@ mod tests;
 mod user;
 
 use api::{APPROVE_ANNOTATION, Duration, Policies, Quantity, Resource, ResourceId};
+use data_encoding::HEXLOWER;
+use sha2::{Digest, Sha256};
 
 use crate::config::{Config, Field};
 use crate::dereference::{AckCeilings, Place, References};
@@ -102,6 +104,14 @@ impl Approval {
             generation: resource.metadata().generation,
             changes: names.map(str::to_owned).collect(),
         }
+    }
+
+    /// The name that approves the loss that `description` identifies.
+    pub(crate) fn of_loss(description: &str) -> String {
+        format!(
+            "loss-{}",
+            HEXLOWER.encode(&Sha256::digest(description)[..4])
+        )
     }
 
     pub(crate) fn covers(&self, change: &str) -> bool {

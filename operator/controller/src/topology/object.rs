@@ -15,7 +15,7 @@ use reconcile::{
 use serde_json::{Value, json};
 
 use super::kinds::Topological;
-use super::placement::{Placement, Site};
+use super::placement::{CLUSTER_GONE, Placement, Site};
 use super::tenancy::Tenancy;
 use super::writing;
 use super::{Topology, users};
@@ -122,7 +122,7 @@ impl<K: Topological> Reconciliation<'_, K> {
         } else {
             blocked_outcome(
                 &self.resource,
-                Obstacle::Gone,
+                Obstacle::Gone("its deletionPolicy is Retain"),
                 &self.topology.context.environment,
             )
         };
@@ -189,7 +189,10 @@ impl<K: Topological> Reconciliation<'_, K> {
                 {
                     return Ok(pending);
                 }
-                if obstacle == Obstacle::Gone {
+                // The seed of an account that stays on running brokers is the only way to adopt it again.
+                if obstacle == CLUSTER_GONE
+                    || matches!((&obstacle, K::KIND), (Obstacle::Gone(_), Kind::User))
+                {
                     self.forget_keys().await?;
                 }
                 blocked_outcome(&self.resource, obstacle, &self.topology.context.environment)
@@ -269,19 +272,19 @@ impl<K: Topological> Reconciliation<'_, K> {
 
     /// Reports a skipped deletion on the Cluster too, because a terminating namespace accepts no Events.
     async fn report_skipped(&self, cause: &str) {
-        let id = Location::recorded(&self.resource).and_then(|it| it.cluster);
-        if let Some(cluster) =
-            id.and_then(|id| self.topology.world.clusters().find(|it| it.id() == id))
-        {
+        let world = &self.topology.world;
+        let recorded = Location::recorded(&self.resource).and_then(|it| it.cluster);
+        let id = recorded.or_else(|| {
+            world
+                .host_of(&self.resource.id())
+                .filter(|_| K::KIND == Kind::Account)
+        });
+        if let Some(cluster) = id.and_then(|id| world.clusters().find(|it| it.id() == id)) {
             let note = format!("{}: {cause}", self.resource.id());
-            let context = &self.topology.context;
-            context
-                .event(
-                    &cluster.reference,
-                    EventType::Warning,
-                    Reason::DeletionSkipped,
-                    &note,
-                )
+            let about = (&cluster.reference, Some(self.object.object_ref(&())));
+            self.topology
+                .context
+                .related_event(about, EventType::Warning, Reason::DeletionSkipped, &note)
                 .await;
         }
     }

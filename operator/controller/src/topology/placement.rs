@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
-use api::{DeletionPolicy, Kind, Reason, Resource};
+use api::{Connection, DeletionPolicy, Kind, Reason, Resource};
 use reconcile::{Location, Lookup, Obstacle, OwnerId};
 
 use super::Topology;
 use super::clusters::ClusterView;
 use super::sites::{ClusterSite, ExternalSite};
 use super::world::{NoCluster, is_known};
+
+pub const CLUSTER_GONE: Obstacle =
+    Obstacle::Gone("its Cluster is gone; retained volumes still hold the data");
 
 pub enum Site {
     Cluster(Box<ClusterView>, Arc<ClusterSite>),
@@ -25,11 +28,7 @@ impl Placement<'_> {
     pub async fn site(&self, owner: &OwnerId) -> Result<Site, Obstacle> {
         let topology = self.topology;
         if let (None, Some(connection)) = self.resource.target() {
-            let site = topology
-                .sites
-                .external(self.resource, connection, owner)
-                .await;
-            return site.map(Site::External);
+            return self.external(connection, owner).await;
         }
         topology
             .sites
@@ -44,13 +43,16 @@ impl Placement<'_> {
             return site.map(|site| Site::Cluster(Box::new(cluster), site));
         };
         let cluster = match topology.world.cluster_of(&account) {
-            Ok(cluster) if cluster.is_deleted && is_deleted => return Err(Obstacle::Gone),
+            Ok(cluster) if cluster.is_deleted && is_deleted => return Err(CLUSTER_GONE),
             Ok(cluster) => cluster,
             // Brokers that are permanently gone, or no longer admit the account, must not block a deletion.
-            Err(
-                NoCluster::NotFound { .. } | NoCluster::None { .. } | NoCluster::NotAllowed { .. },
-            ) if is_deleted => {
-                return Err(Obstacle::Gone);
+            Err(NoCluster::NotFound { .. } | NoCluster::None { .. }) if is_deleted => {
+                return Err(CLUSTER_GONE);
+            }
+            Err(NoCluster::NotAllowed { .. }) if is_deleted => {
+                return Err(Obstacle::Gone(
+                    "its Cluster does not allow the Account's namespace",
+                ));
             }
             Err(error @ (NoCluster::NotFound { .. } | NoCluster::None { .. })) => {
                 return Err(Obstacle::Waiting {
@@ -66,10 +68,12 @@ impl Placement<'_> {
             }
         };
         if is_deleted && self.resource.kind() == Kind::Account {
-            let leaving = topology.world.leaving(&self.resource.id());
-            if leaving > 0 {
-                let message =
-                    format!("waiting for {leaving} resources of the account to be deleted first");
+            let leaving = topology.world.leaving(&account);
+            if let Some(first) = leaving.first() {
+                let message = format!(
+                    "waiting for {} resources of the account to be deleted first, such as {first}",
+                    leaving.len()
+                );
                 return Err(retrying(Reason::StillUsed, message));
             }
         }
@@ -104,6 +108,32 @@ impl Placement<'_> {
         }
         let site = topology.sites.cluster(&cluster, owner).await;
         site.map(|site| Site::Cluster(Box::new(cluster), site))
+    }
+
+    async fn external(&self, connection: &Connection, owner: &OwnerId) -> Result<Site, Obstacle> {
+        let topology = self.topology;
+        let site = topology
+            .sites
+            .external(self.resource, connection, owner)
+            .await;
+        // The deletion of a namespace removes the connection's Secrets, and they cannot be created again.
+        if matches!(
+            site,
+            Err(Obstacle::Retrying {
+                reason: Reason::SecretNotFound,
+                ..
+            })
+        ) && self.resource.is_deleted()
+            && topology
+                .context
+                .is_terminating(&self.resource.id().namespace)
+                .await
+        {
+            return Err(Obstacle::Gone(
+                "the Secret of its connection was deleted with the namespace",
+            ));
+        }
+        site.map(Site::External)
     }
 
     /// The location to record for a stream, bucket or consumer. `None` while its references cannot be resolved.
@@ -150,7 +180,11 @@ impl Placement<'_> {
             Some(id) if self.topology.world.has(&id) => {
                 format!("{id} cannot be parsed; correct it")
             }
-            _ if self.resource.is_deleted() => return Obstacle::Gone,
+            _ if self.resource.is_deleted() => {
+                return Obstacle::Gone(
+                    "its Account or Stream is gone, and its Cluster is unknown, gone or does not allow it",
+                );
+            }
             Some(id) => {
                 return Obstacle::Waiting {
                     reason: Reason::ReferenceNotUsable,

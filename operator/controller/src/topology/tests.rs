@@ -3,7 +3,9 @@
 mod any_order;
 mod brokers;
 mod ownership;
+mod renames;
 mod revocation;
+mod run;
 mod secret;
 
 use api::{Resource, SyncStatus};
@@ -19,7 +21,6 @@ use super::writing;
 use super::*;
 use crate::finalizer::FINALIZER;
 use crate::kubernetes::Kubernetes;
-use reconcile::account_id;
 
 const STREAM: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/streams/orders";
 const USER: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/users/web";
@@ -362,16 +363,24 @@ async fn a_deleted_account_waits_for_its_deleted_resources() {
     let stream = "accountRef: {name: shop}\ndeletionPolicy: Delete";
     let stays = document("Stream", "stays", stream);
     let leaves = deleted(document("Stream", "leaves", stream));
+    let mut foreign = deleted(document(
+        "Stream",
+        "foreign",
+        "accountRef: {name: shop, namespace: shop}",
+    ));
+    foreign["metadata"]["namespace"] = "other".into();
+    let mut released = deleted(document("Stream", "released", stream));
+    released["metadata"]["finalizers"] = json!(["example.com/other"]);
     let world = World {
-        streams: stored::<Stream>(&[stays, leaves]),
+        streams: stored::<Stream>(&[stays, leaves, foreign, released]),
         ..World::default()
     };
-    let reference = api::AccountRef {
-        name: "shop".to_owned(),
-        namespace: None,
+    let leaving = |name: &str| {
+        let account = serde_json::from_value(document("Account", name, "{}")).unwrap();
+        Vec::from_iter(world.leaving(&account).into_iter().map(|it| it.name))
     };
-    assert_eq!(world.leaving(&account_id("shop", &reference)), 1);
-    assert_eq!(world.leaving(&account_id("other", &reference)), 0);
+    assert_eq!(leaving("shop"), ["leaves"]);
+    assert!(leaving("other").is_empty());
 }
 
 #[tokio::test]

@@ -1,11 +1,9 @@
 //! Reconciles Users with their Secrets, and revokes their credentials even if the Account no longer leads to a Cluster.
 
 use api::{DeletionPolicy, Reason, User};
-use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::SignedDuration;
-use kube::api::PostParams;
 use kube::runtime::events::EventType;
-use kube::{Api, Resource as _, ResourceExt};
+use kube::{Resource as _, ResourceExt};
 use reconcile::{Obstacle, Outcome, Status, account_id, blocked_outcome};
 
 use super::Topology;
@@ -78,7 +76,7 @@ pub async fn revoke_despite(
     let mut clusters = accepting(topology, user);
     clusters.retain(|cluster| !cluster.is_deleted);
     let is_revoked = user.spec.deletion_policy == DeletionPolicy::Delete;
-    if clusters.is_empty() && *obstacle == Obstacle::Gone && is_revoked {
+    if clusters.is_empty() && matches!(obstacle, Obstacle::Gone(_)) && is_revoked {
         let note = "the Cluster no longer exists; the credentials will be revoked if it is recreated with its Secrets";
         warn(topology, user, Reason::RevocationDeferred, note).await;
     }
@@ -147,7 +145,12 @@ pub async fn defers_revocation(topology: &Topology, user: &User) -> bool {
     let deleted = user.metadata.deletion_timestamp.as_ref();
     let is_overdue =
         deleted.is_some_and(|at| now.duration_since(at.0) >= NAMESPACE_DELETION_TIMEOUT);
-    if !is_overdue || !is_terminating(topology, &user.namespace().unwrap_or_default()).await {
+    if !is_overdue
+        || !topology
+            .context
+            .is_terminating(&user.namespace().unwrap_or_default())
+            .await
+    {
         return false;
     }
     let id = user.clone().into_resource().id();
@@ -162,23 +165,6 @@ pub async fn defers_revocation(topology: &Topology, user: &User) -> bool {
             .await;
     }
     true
-}
-
-/// Whether the API server refuses new Secrets because their namespace is being deleted.
-/// A dry run shows that, so the operator needs no cluster-wide RBAC on Namespaces.
-async fn is_terminating(topology: &Topology, namespace: &str) -> bool {
-    let secrets: Api<Secret> = Api::namespaced(topology.context.client.clone(), namespace);
-    let mut probe = Secret::default();
-    probe.metadata.generate_name = Some("weir-".to_owned());
-    let params = PostParams {
-        dry_run: true,
-        ..PostParams::default()
-    };
-    let Err(kube::Error::Api(status)) = secrets.create(&params, &probe).await else {
-        return false;
-    };
-    let mut causes = status.details.iter().flat_map(|details| &details.causes);
-    causes.any(|cause| cause.reason == "NamespaceTerminating")
 }
 
 async fn warn(topology: &Topology, user: &User, reason: Reason, note: &str) {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api::status::SYNCED;
 use api::{
     Account, ClusterRef, Consumer, KVBucket, Kind, ObjectStore, Resource, ResourceId, Stream, User,
 };
@@ -187,14 +186,21 @@ impl World {
         all
     }
 
-    /// How many resources of an account are being deleted.
-    pub fn leaving(&self, account: &ResourceId) -> usize {
-        let users = select(&self.users, |it| it.parent().is(account));
-        users
-            .iter()
-            .chain(&self.assets_of(account))
-            .filter(|it| it.is_deleted())
-            .count()
+    /// The deleted resources of an account that the operator has yet to clean up.
+    pub fn leaving(&self, account: &Account) -> Vec<ResourceId> {
+        let id = account.resource_id();
+        let mut all = select(&self.users, |it| it.parent().is(&id));
+        all.extend(self.assets_of(&id));
+        all.retain(|it| {
+            let is_held = it
+                .metadata()
+                .finalizers
+                .iter()
+                .flatten()
+                .any(|it| it == api::FINALIZER);
+            it.is_deleted() && is_held && account.allows(&it.id().namespace)
+        });
+        all.iter().map(Resource::id).collect()
     }
 
     pub fn clusters(&self) -> impl Iterator<Item = ClusterView> {
@@ -248,22 +254,18 @@ impl Lookup for World {
     }
 
     fn select(&self, selection: Selection<'_>) -> Vec<Resource> {
-        fn unsynced<K: Topological>(stores: &[Guarded<K>]) -> Vec<Resource> {
-            select(stores, |it| {
-                it.true_condition(SYNCED).is_none()
-                    || it.observed_generation() != it.meta().generation
-            })
-        }
         match selection {
-            Selection::Accounts | Selection::Unsynced(Kind::Account) => {
-                select(&self.accounts, |_| true)
-            }
+            Selection::Accounts => select(&self.accounts, |_| true),
             Selection::AssetsOf(account) => self.assets_of(account),
-            Selection::Unsynced(Kind::User) => unsynced(&self.users),
-            Selection::Unsynced(Kind::Stream) => unsynced(&self.streams),
-            Selection::Unsynced(Kind::KVBucket) => unsynced(&self.kv_buckets),
-            Selection::Unsynced(Kind::ObjectStore) => unsynced(&self.object_stores),
-            Selection::Unsynced(Kind::Consumer) => unsynced(&self.consumers),
+            Selection::StreamsNamed(name) => {
+                let mut all = select(&self.streams, |it| it.stream_name() == name);
+                all.extend(select(&self.kv_buckets, |it| it.stream_name() == name));
+                all.extend(select(&self.object_stores, |it| it.stream_name() == name));
+                all
+            }
+            Selection::ConsumersNamed(name) => {
+                select(&self.consumers, |it| it.consumer_name() == name)
+            }
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::account::ExchangeType;
 use api::cluster::NamespaceQuota;
-use api::{AccountStatus, FieldDiff, Reason, Resource, ResourceId};
+use api::{AccountStatus, FieldDiff, Reason, ResourceId};
 use identity::jwt::{AccountClaims, Generic, GenericClaims, Import, OperatorLimits};
 use identity::nkey::{KeyPair, Kind};
 use serde_json::json;
@@ -19,7 +19,6 @@ use crate::broker::{Caller, own_user};
 use crate::dereference::AccountPlace;
 use crate::keys::{Entry, Secret};
 use crate::report::Action;
-use crate::set::Selection;
 use crate::status::Verdict;
 use crate::validate::{Approval, Exporter, ValidatedAccount, export_kind};
 
@@ -259,7 +258,9 @@ async fn publish(
         return Ok((Verdict::of_blocked(policy), diff));
     }
     let token = registry.sign(claims, served)?;
-    registry.push(token.clone()).await?;
+    let pushed = registry.push(token.clone()).await;
+    registry.account_tags.forget(&claims.subject).await;
+    pushed?;
     keep_token(registry, &desired.place.id, token).await?;
     let is_same_spec = kept.is_some_and(|kept| hash(kept) == hash(claims));
     Ok(match served {
@@ -310,50 +311,27 @@ pub(crate) async fn delete(
     if !desired.policies.deletes() {
         return Verdict::Gone(None);
     }
-    if let Some(heir) = heir(registry, &desired.place) {
-        return Verdict::Skipped(format!(
-            "{heir} has the same key, and takes the account over"
-        ));
-    }
-    let outcome = match retained::delete_streams(registry, &desired.place, approval).await {
-        Ok(None) => try_delete(registry, desired).await.map(Verdict::Gone),
-        Ok(Some(held)) => Ok(held),
-        Err(error) => Err(error),
-    };
+    let outcome = try_delete(registry, &desired.place, approval).await;
     outcome.unwrap_or_else(|error| error.verdict())
-}
-
-/// Another Account with the same key, as after a rename.
-fn heir(registry: Registry<'_>, place: &AccountPlace) -> Option<ResourceId> {
-    let accounts = registry.resources.select(Selection::Accounts);
-    accounts.iter().find_map(|resource| {
-        let Resource::Account(account) = resource else {
-            return None;
-        };
-        let other = AccountPlace::of(account);
-        let has_key = other.key == place.key
-            || other.public_key.is_some() && other.public_key == place.public_key;
-        let is_live = other.id != place.id
-            && !resource.is_deleted()
-            && !registry.resources.is_elsewhere(account);
-        (has_key && is_live).then_some(other.id)
-    })
 }
 
 async fn try_delete(
     registry: Registry<'_>,
-    desired: &ValidatedAccount,
-) -> Result<Option<Action>, Error> {
-    let key = load(registry.store, &desired.place.key).await?;
-    // Prefer the reported key: the seed may be gone, or may have been replaced by that of an account that must not be deleted.
-    let known = desired.place.public_key.clone();
-    let account = match known.or_else(|| key.as_ref().map(KeyPair::public_key)) {
-        Some(account) => account,
-        None => match registry.former_key(&desired.place.id).await? {
-            Some(account) => account,
-            None => return Ok(None),
-        },
+    place: &AccountPlace,
+    approval: &Approval,
+) -> Result<Verdict, Error> {
+    let Some(account) = registry.key_of_deleted(place).await? else {
+        return Ok(Verdict::Gone(None));
     };
+    if let Some(heir) = registry.holder_of(&account, &place.id).await? {
+        return Ok(Verdict::Skipped(format!(
+            "{heir} has the same key, and takes the account over"
+        )));
+    }
+    if let Some(held) = retained::delete_streams(registry, place, approval).await? {
+        return Ok(held);
+    }
+    let key = load(registry.store, &place.key).await?;
     // Revoke all users first, because the account can return: through a user-provided seed, or from a broker that is down now.
     let mut open = registry.open_ledger(&account).await?;
     if let Some(served) = registry.lookup(&account).await? {
@@ -383,12 +361,9 @@ async fn try_delete(
         registry.broker.forget(&caller).await;
     }
     // Remove the token first: a retry finds a seed without a token, but not a token without a seed.
-    let mut entries = vec![
-        token_entry(&desired.place.id),
-        signing::entry(&desired.place.id),
-    ];
-    if !matches!(desired.place.key, Entry::Given { .. }) {
-        entries.push(desired.place.key.clone());
+    let mut entries = vec![token_entry(&place.id), signing::entry(&place.id)];
+    if !matches!(place.key, Entry::Given { .. }) {
+        entries.push(place.key.clone());
     }
     for entry in entries {
         registry
@@ -397,7 +372,7 @@ async fn try_delete(
             .await
             .map_err(RootsError::from)?;
     }
-    Ok(Some(Action::Deleted))
+    Ok(Verdict::Gone(Some(Action::Deleted)))
 }
 
 /// The public key of an account. Once the status reports it, the seed is not needed.

@@ -30,19 +30,7 @@ pub(crate) async fn deletion_login(
         Err(RootsError::Corrupt { .. } | RootsError::NotGiven { .. }) => None,
         seed => seed?,
     };
-    // The seed under the name of a deleted Account may never have been on these brokers.
-    let of_seed = seed
-        .as_ref()
-        .filter(|_| !registry.resources.is_gone(&place.id));
-    let account = match place
-        .public_key
-        .clone()
-        .or(of_seed.map(KeyPair::public_key))
-    {
-        Some(account) => Some(account),
-        None => registry.former_key(&place.id).await?,
-    };
-    let Some(account) = account else {
+    let Some(account) = registry.key_of_deleted(place).await? else {
         return Ok(None);
     };
     let caller = match seed.filter(|seed| seed.public_key() == account) {

@@ -5,12 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use api::{Kind, ResourceId};
+use api::{Kind, Resource, ResourceId};
 use identity::jwt::AccountClaims;
 
 use super::ledger::parse_id;
-use super::{Error, Registry};
+use super::{Error, Registry, accounts};
+use crate::bootstrap::RootsError;
 use crate::broker::RequestError;
+use crate::dereference::AccountPlace;
+use crate::keys::KeyStoreError;
+use crate::set::Selection;
 
 /// The prefix of the resource tag.
 const RESOURCE: &str = "weir-resource:";
@@ -18,6 +22,12 @@ const RESOURCE: &str = "weir-resource:";
 /// The resource tags of accounts that were looked up, by public key. It has at most one entry for each account.
 #[derive(Default)]
 pub(crate) struct AccountTagCache(tokio::sync::Mutex<BTreeMap<String, Option<String>>>);
+
+impl AccountTagCache {
+    pub(super) async fn forget(&self, account: &str) {
+        self.0.lock().await.remove(account);
+    }
+}
 
 impl Registry<'_> {
     /// Tags claims with the resource that they are signed for.
@@ -29,7 +39,9 @@ impl Registry<'_> {
     pub(super) async fn former_key(&self, id: &ResourceId) -> Result<Option<String>, RequestError> {
         let mut account_tags = self.account_tags.0.lock().await;
         let known = self.list().await?;
-        account_tags.retain(|account, _| known.contains(account.as_str()));
+        let desired = Some(self.tag(id));
+        // A match is always read again, because another resource may have taken the account over.
+        account_tags.retain(|account, tag| known.contains(account.as_str()) && *tag != desired);
         for account in &known {
             if !account_tags.contains_key(account) {
                 let claims = self.lookup(account).await?;
@@ -37,7 +49,6 @@ impl Registry<'_> {
                 account_tags.insert(account.to_owned(), tag);
             }
         }
-        let desired = Some(self.tag(id));
         let mut account_tags = account_tags.iter();
         let found = account_tags.find(|(_, tag)| **tag == desired);
         Ok(found.map(|(account, _)| account.clone()))
@@ -72,9 +83,82 @@ impl Registry<'_> {
                 .own_resource_of(&key)
                 .await?
                 .filter(|id| self.resources.is_gone(id));
-            found.extend(former.map(|id| (key, id)));
+            if let Some(former) = former
+                && self.holder_of(&key, &former).await?.is_none()
+            {
+                found.push((key, former));
+            }
         }
         Ok(found)
+    }
+
+    /// The public key of a deleted Account, or `None` if the brokers never had one for it.
+    pub(super) async fn key_of_deleted(
+        &self,
+        place: &AccountPlace,
+    ) -> Result<Option<String>, Error> {
+        // Prefer the reported key: the seed may be gone, or may have been replaced by that of another account.
+        // The seed under the name of an Account that is gone may never have been on these brokers.
+        if !self.resources.is_gone(&place.id)
+            && let Some(key) = self.claimed_key(place, &place.id).await?
+        {
+            return Ok(Some(key));
+        }
+        match &place.public_key {
+            Some(key) => Ok(Some(key.clone())),
+            None => Ok(self.former_key(&place.id).await?),
+        }
+    }
+
+    /// An Account other than `former` that has this key and is not being deleted, as after a rename.
+    pub(super) async fn holder_of(
+        &self,
+        key: &str,
+        former: &ResourceId,
+    ) -> Result<Option<ResourceId>, RootsError> {
+        for resource in self.resources.select(Selection::Accounts) {
+            if !resource.is_deleted()
+                && resource.id() != *former
+                && self.has_key(&resource, key, former).await?
+            {
+                return Ok(Some(resource.id()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a resource is an Account of this cluster with this key. `asker` is the resource that needs to know.
+    pub(crate) async fn has_key(
+        &self,
+        resource: &Resource,
+        key: &str,
+        asker: &ResourceId,
+    ) -> Result<bool, RootsError> {
+        let Resource::Account(account) = resource else {
+            return Ok(false);
+        };
+        let place = AccountPlace::of(account);
+        if self.resources.is_elsewhere(account) || !self.resources.admits(&place.id.namespace) {
+            return Ok(false);
+        }
+        Ok(self.claimed_key(&place, asker).await?.as_deref() == Some(key))
+    }
+
+    /// The key that an Account reports, or else that of its seed, if it has a valid one.
+    async fn claimed_key(
+        &self,
+        place: &AccountPlace,
+        asker: &ResourceId,
+    ) -> Result<Option<String>, RootsError> {
+        match accounts::public_key(*self, place).await {
+            // An unreadable Secret in one namespace must not block deletions in another.
+            Err(error @ RootsError::KeyStore(KeyStoreError::Failed { .. }))
+                if place.id.namespace == asker.namespace =>
+            {
+                Err(error)
+            }
+            found => Ok(found.ok().flatten()),
+        }
     }
 
     async fn recorded_resource_of(&self, key: &str) -> Result<Option<ResourceId>, Error> {

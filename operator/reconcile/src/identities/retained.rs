@@ -1,9 +1,7 @@
 //! Deletes the streams of a deleted account. This needs an approval if a stream's own resource had `deletionPolicy: Retain`.
 
 use api::{APPROVE_ANNOTATION, Reason};
-use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 use super::deletion_login::{DeletionLogin, deletion_login, has_jetstream};
 use super::{Error, Registry};
@@ -29,8 +27,7 @@ pub(super) async fn delete_streams(
     if !has_jetstream(registry, &account).await? {
         return Ok(None);
     }
-    let hash = Sha256::digest(format!("delete {account}"));
-    let change = format!("loss-{}", HEXLOWER.encode(&hash[..4]));
+    let change = Approval::of_loss(&format!("delete {account}"));
     if !approval.covers(&change)
         && let Some(stream) = first_retained(registry, &caller).await?
     {
