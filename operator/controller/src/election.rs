@@ -34,6 +34,8 @@ pub struct Election {
     leases: Api<Lease>,
     name: String,
     candidate: Candidate,
+    /// The Lease as this replica last wrote it.
+    written: Option<Lease>,
     started: Instant,
     /// The start of the last successful attempt. Other replicas may count the Lease's duration from that time.
     granted: Instant,
@@ -56,6 +58,7 @@ impl Election {
             leases: Api::namespaced(client, namespace),
             name: name.to_owned(),
             candidate,
+            written: None,
             started: Instant::now(),
             granted: Instant::now(),
             renew_deadline: RENEW_DEADLINE,
@@ -117,29 +120,44 @@ impl Election {
     }
 
     async fn try_acquire(&mut self) -> kube::Result<bool> {
+        // A renewal needs no read, unless the Lease has changed since the last one.
+        if let Some(written) = self.written.take()
+            && self.acquire(Some(written)).await?
+        {
+            return Ok(true);
+        }
         let found = self.leases.get_opt(&self.name).await?;
+        self.acquire(found).await
+    }
+
+    async fn acquire(&mut self, found: Option<Lease>) -> kube::Result<bool> {
         let spec = found.as_ref().and_then(|lease| lease.spec.as_ref());
         let step = self.candidate.step(spec, self.started.elapsed());
         let Step::Write(spec) = step.at(Timestamp::now()) else {
             return Ok(false);
         };
         match self.write(found, spec).await {
-            Ok(()) => Ok(true),
-            // Another replica wrote the Lease first.
-            Err(kube::Error::Api(status)) if status.is_conflict() || status.is_already_exists() => {
+            Ok(lease) => {
+                self.written = Some(lease);
+                Ok(true)
+            }
+            // The Lease was written or deleted in the meantime.
+            Err(kube::Error::Api(status))
+                if status.is_conflict() || status.is_already_exists() || status.is_not_found() =>
+            {
                 Ok(false)
             }
             Err(error) => Err(error),
         }
     }
 
-    async fn write(&self, found: Option<Lease>, spec: LeaseSpec) -> kube::Result<()> {
+    async fn write(&self, found: Option<Lease>, spec: LeaseSpec) -> kube::Result<Lease> {
         let params = PostParams::default();
         match found {
             // The Lease's resource version makes the API server reject the write after a concurrent change.
             Some(mut lease) => {
                 lease.spec = Some(spec);
-                self.leases.replace(&self.name, &params, &lease).await?;
+                self.leases.replace(&self.name, &params, &lease).await
             }
             None => {
                 let metadata = ObjectMeta {
@@ -147,12 +165,9 @@ impl Election {
                     ..ObjectMeta::default()
                 };
                 let spec = Some(spec);
-                self.leases
-                    .create(&params, &Lease { metadata, spec })
-                    .await?;
+                self.leases.create(&params, &Lease { metadata, spec }).await
             }
         }
-        Ok(())
     }
 
     async fn give_back(&self) -> kube::Result<()> {

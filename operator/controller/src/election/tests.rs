@@ -134,3 +134,31 @@ async fn a_leader_stops_in_time_if_the_api_server_hangs() {
     let lost = timeout(super::REQUEST_TIMEOUT / 2, election.lose());
     lost.await.expect("it stops");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_reads_the_lease_only_after_a_conflict() {
+    let held_by = |name| format!(r#"{{"metadata": {{}}, "spec": {{"holderIdentity": "{name}"}}}}"#);
+    let mut script = [
+        ("GET", 404, r#"{"reason": "NotFound"}"#.to_owned()),
+        ("POST", 201, held_by("a")),
+        ("PUT", 200, held_by("a")),
+        ("PUT", 409, r#"{"reason": "Conflict"}"#.to_owned()),
+        ("GET", 200, held_by("a")),
+        ("PUT", 200, held_by("a")),
+        ("PUT", 409, r#"{"reason": "Conflict"}"#.to_owned()),
+        ("GET", 200, held_by("b")),
+    ]
+    .into_iter();
+    let service = tower::service_fn(move |request: http::Request<Body>| {
+        let (method, code, text) = script.next().expect("no further request");
+        assert_eq!(request.method(), method);
+        let body = Body::from(text.into_bytes());
+        std::future::ready(http::Response::builder().status(code).body(body))
+    });
+    let client = Client::new(service, "default");
+    let mut election = Election::new(client, "default", "lease", "a".into());
+    election.win().await;
+    let started = tokio::time::Instant::now();
+    election.lose().await;
+    assert_eq!(started.elapsed(), 3 * super::RETRY_INTERVAL);
+}
