@@ -12,6 +12,8 @@ use crate::RequestError;
 /// Attempts at a request while there is no connection or no leader.
 const ATTEMPTS_MAX: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Servers without a leader refuse requests at once, and an election of nats-server takes up to 9 s.
+const ELECTION_MAX: Duration = Duration::from_secs(15);
 
 pub fn api_prefix(domain: Option<&str>) -> String {
     match domain {
@@ -74,14 +76,22 @@ pub fn check(response: Value) -> Result<Value, RequestError> {
 pub async fn retry<T, F: Future<Output = anyhow::Result<T>>>(
     attempt: impl Fn() -> F,
 ) -> anyhow::Result<T> {
-    for _ in 1..ATTEMPTS_MAX {
-        match attempt().await {
-            Err(error) if error.downcast_ref().is_some_and(RequestError::is_outage) => {}
-            result => return result,
+    let (started, mut attempts) = (tokio::time::Instant::now(), 0);
+    loop {
+        let result = attempt().await;
+        attempts += 1;
+        let error = result
+            .as_ref()
+            .err()
+            .and_then(anyhow::Error::downcast_ref::<RequestError>);
+        let is_electing = error.and_then(RequestError::code)
+            == Some(crate::codes::TEMPORARILY_UNAVAILABLE)
+            && started.elapsed() < ELECTION_MAX;
+        if !error.is_some_and(RequestError::is_outage) || attempts >= ATTEMPTS_MAX && !is_electing {
+            return result;
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
-    attempt().await
 }
 
 /// The position in a paged listing.
@@ -156,5 +166,20 @@ mod tests {
         pager.read(json!({"total": 3, "limit": 2, "streams": [3]}), "streams");
         assert!(pager.is_complete && pager.offset().is_none());
         assert_eq!(pager.missing, ["B"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_outlasts_an_election_but_not_a_lost_quorum() {
+        for (election_s, succeeds) in [(9, true), (60, false)] {
+            let elected = tokio::time::Instant::now() + Duration::from_secs(election_s);
+            let attempt = async || {
+                let response = match tokio::time::Instant::now() < elected {
+                    true => r#"{"error":{"code":503,"err_code":10008}}"#,
+                    false => "{}",
+                };
+                Ok(parse::<Value>("subject", response.as_bytes())?)
+            };
+            assert_eq!(retry(attempt).await.is_ok(), succeeds);
+        }
     }
 }
