@@ -301,7 +301,7 @@ fn other_namespaces_need_permission() {
 }
 
 #[test]
-fn a_refused_stream_that_is_being_deleted_names_the_way_out() {
+fn the_deletion_of_a_refused_stream_is_reported_as_skipped() {
     let stream = serde_json::json!({
         "apiVersion": "weir.dev/v1alpha1", "kind": "Stream",
         "metadata": {"name": "guest", "namespace": "other", "deletionTimestamp": "2030-01-01T00:00:00Z"},
@@ -313,7 +313,8 @@ fn a_refused_stream_that_is_being_deleted_names_the_way_out() {
         .error
         .clone()
         .unwrap_or_default();
-    assert!(error.contains("set deletionPolicy: Retain"), "{error}");
+    assert!(only(&report, Kind::Stream).is_gone);
+    assert!(error.starts_with("nothing was deleted"), "{error}");
 }
 
 #[test]
