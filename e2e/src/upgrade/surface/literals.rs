@@ -166,7 +166,21 @@ pub fn list(source: &Path) -> Names {
         let is_own = HEADER_PREFIXES.iter().any(|it| name.starts_with(it));
         only(is_own && is_complete_name(name), name)
     });
+    names.extend(declared_reasons(source));
     names
+}
+
+/// The variants of the enum of reasons. Releases without it have string literals instead.
+fn declared_reasons(source: &Path) -> Vec<String> {
+    let text = std::fs::read_to_string(source.join("operator/api/src/reason.rs"));
+    let text = text.unwrap_or_default();
+    let names = text
+        .lines()
+        .filter_map(|line| Some(line.trim().split_once(": \"")?.0));
+    names
+        .filter(|name| is_pascal_case(name))
+        .map(|name| format!("reason {name}"))
+        .collect()
 }
 
 /// Words joined by hyphens or dots: no prefix, format string or sentence.
