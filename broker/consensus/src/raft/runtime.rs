@@ -1,4 +1,7 @@
-//! Tokio as openraft's runtime, with the CPU time of its tasks measured.
+//! Tokio as openraft's runtime, with the CPU time of its tasks measured, and with channels that suit thousands of groups.
+
+mod mpsc;
+mod watch;
 
 use std::time::Duration;
 
@@ -13,8 +16,8 @@ impl AsyncRuntime for MeasuredTokio {
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
-    type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
-    type Watch = <TokioRuntime as AsyncRuntime>::Watch;
+    type Mpsc = mpsc::CompactMpsc;
+    type Watch = watch::CompactWatch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
     type JoinHandle<T: OptionalSend + 'static> = tokio::task::JoinHandle<T>;
@@ -64,5 +67,13 @@ impl AsyncRuntime for MeasuredTokio {
 
     fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
         self.0.block_on(future)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn it_passes_the_runtime_suite_of_openraft() {
+        openraft::testing::runtime::Suite::<super::MeasuredTokio>::test_all();
     }
 }
