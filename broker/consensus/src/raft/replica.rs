@@ -96,6 +96,8 @@ pub(crate) struct Replica {
     election_slots: Arc<tokio::sync::Semaphore>,
     /// Told when a rival candidate of the same term should yield to this one.
     split_vote: Notify,
+    /// Notified when the vote, the leader or the members change.
+    changed: Notify,
     /// Told at each heartbeat while the disk is full.
     disk_full: Notify,
     /// Counts what leaders have sent to be stored here.

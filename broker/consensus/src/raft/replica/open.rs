@@ -115,6 +115,7 @@ impl Replica {
             deferred: parking_lot::Mutex::default(),
             confirmations: InFlight::new(usize::MAX, 0),
             split_vote: Notify::new(),
+            changed: Notify::new(),
             disk_full: Notify::new(),
             taken: AtomicU64::new(0),
             stop,

@@ -292,20 +292,32 @@ impl Replica {
 
     /// Wakes at each change of the vote, the leader or the members, until the replica or openraft stops.
     pub(crate) async fn watch(&self) {
-        let mut metrics = self.raft.server_metrics();
         tokio::select! {
             biased;
             () = self.stop.stopped() => {}
-            () = async { while metrics.changed().await.is_ok() {} } => {}
+            () = async { loop { self.changed.notified().await } } => {}
         }
     }
 
     /// Passes each change of role to the machine's task.
     async fn report_roles(&self) {
         let mut metrics = self.raft.server_metrics();
-        let mut last = None;
+        let (mut last, mut last_view) = (None, None);
         loop {
-            let role = role_of(&metrics.borrow_and_update());
+            let (role, view) = {
+                let metrics = metrics.borrow_and_update();
+                // A follower's metrics also change with every append.
+                let members = [
+                    &metrics.membership_config,
+                    &metrics.committed_membership_config,
+                ];
+                let members = members.map(|it| *it.log_id());
+                let view = (metrics.vote, metrics.state, metrics.current_leader, members);
+                (role_of(&metrics), view)
+            };
+            if last_view.replace(view) != Some(view) {
+                self.changed.notify_waiters();
+            }
             if last.replace(role) != Some(role) {
                 if matches!(role, Role::Leader { .. }) {
                     self.set_election_timer(false);
