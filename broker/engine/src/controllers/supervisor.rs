@@ -79,6 +79,8 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
                 local.replica.unstaged().await;
                 return routes.follow().await;
             }
+            // Boxed, so that followers do not carry its size.
+            Box::pin(async {
             if !local.replica.is_staged() {
                 transfer::until_servable(&api.federation, &local, freezes).await;
             }
@@ -96,6 +98,7 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
                 () = dead_letters::run(&api.cluster.meta, &api.cluster.registry, &local, &leadership) => {}
                 is_due = transfer::until_suspended(&api.federation, &local) => is_cut_over_due = is_due,
             }
+}).await;
         };
         tokio::select! {
             biased;
@@ -103,7 +106,7 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
             // The sender lives as long as the replica.
             _ = roles.changed() => {}
             () = work => {}
-            () = Box::pin(converge(&api, &local)), if leads => {}
+            () = async { Box::pin(converge(&api, &local)).await }, if leads => {}
         }
         if let Some(leader) = leader {
             routes.step_down(leader, reason(&api.cluster.meta, &local.replica));

@@ -50,7 +50,8 @@ pub struct PullBuffer {
 }
 
 struct Parked {
-    request: Forwarded,
+    /// Boxed, because the channel of every replica keeps a block of 32.
+    request: Box<Forwarded>,
     since: Instant,
     _buffered: Arc<()>,
 }
@@ -149,7 +150,7 @@ impl Hold {
     fn push(&self, request: Request) {
         if request.kind == RequestKind::Pull || self.waiting.capacity() > RESERVED_FOR_PULLS {
             let parked = Parked {
-                request: request.into_forwarded(),
+                request: Box::new(request.into_forwarded()),
                 since: Instant::now(),
                 _buffered: self.buffered.upgrade().unwrap_or_default(),
             };
@@ -219,7 +220,7 @@ async fn send_after(replica: &Replica, parked: Vec<Parked>) {
             ..Outgoing::new(request.subject.clone(), request.payload.clone())
         };
         if !bus.deliver(&account, &[again]).is_empty() {
-            bus.publish(&account, refusal(request).as_slice());
+            bus.publish(&account, refusal(*request).as_slice());
         }
     }
 }
@@ -227,14 +228,17 @@ async fn send_after(replica: &Replica, parked: Vec<Parked>) {
 /// Gives requests to whoever leads; those that waited too long are refused.
 async fn place(router: &Router, local: &LocalStream, parked: &mut Vec<Parked>) {
     while !parked.is_empty() && !has_moved(&local.replica) {
-        let requests: Vec<Forwarded> = parked.iter().map(|parked| parked.request.clone()).collect();
+        let requests: Vec<Forwarded> = parked
+            .iter()
+            .map(|parked| (*parked.request).clone())
+            .collect();
         if take(router, local, &requests) || pass_on(&local.replica, requests).await {
             return parked.clear();
         }
         let is_over =
             |parked: &mut Parked| local.replica.has_ended() || parked.since.elapsed() >= WAIT_MAX;
         let refused = parked.extract_if(.., is_over);
-        let refusals = refused.filter_map(|parked| refusal(parked.request));
+        let refusals = refused.filter_map(|parked| refusal(*parked.request));
         let refusals: Vec<Outgoing> = refusals.collect();
         local
             .replica
