@@ -321,8 +321,9 @@ fn load(fs: &dyn FileSystem, file: &Path) -> std::io::Result<Option<Checkpoint>>
     Ok(None)
 }
 
-impl Machine for MetaGroup {
-    fn apply(&self, index: u64, encoded: Bytes) {
+impl MetaGroup {
+    /// Applies one committed command.
+    pub fn apply(&self, index: u64, encoded: Bytes) {
         if self.has_failed.load(Ordering::Acquire) {
             return;
         }
@@ -360,6 +361,15 @@ impl Machine for MetaGroup {
         if let Some(watcher) = self.take_watcher(&encoded) {
             watcher.send(()).ok();
         }
+    }
+}
+
+impl Machine for MetaGroup {
+    fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) -> Option<consensus::PendingApply> {
+        for (index, command) in commands.drain(..) {
+            self.apply(index, command);
+        }
+        None
     }
 
     fn refused(&self, command: Bytes) {

@@ -35,13 +35,12 @@ struct Counter {
 }
 
 impl Machine for Counter {
-    fn apply(&self, _: u64, _: Bytes) {}
-
-    fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) {
+    fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) -> Option<consensus::PendingApply> {
         self.applied
             .fetch_add(commands.len() as u64, Ordering::Release);
         commands.clear();
         self.moved.notify_one();
+        None
     }
 
     fn role(&self, _: Role) {

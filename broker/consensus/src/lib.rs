@@ -58,8 +58,8 @@ pub use group::{Changing, Group};
 pub use kind::check_seal;
 pub use lease::Lease;
 pub use machine::{
-    Machine, MachineError, Role, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader, SnapshotWriter,
-    WriteCheckpoint,
+    Machine, MachineError, PendingApply, Role, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader,
+    SnapshotWriter, WriteCheckpoint,
 };
 pub use node::NodeId;
 pub use options::{Blocking, Limits, Options, Timing};

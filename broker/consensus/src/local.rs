@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use storage::wal::{self, Log};
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -161,7 +162,7 @@ impl Local {
                 () = self.durable.wake.notified() => {}
                 () = self.stop.stopped() => break,
             }
-            while self.apply_some(&**machine, &mut batch) {
+            while self.apply_some(&**machine, &mut batch).await {
                 tokio::task::yield_now().await;
             }
             if self.durable.failed.load(Ordering::Acquire) {
@@ -172,7 +173,7 @@ impl Local {
     }
 
     /// Applies durable commands, up to one batch. `true` if there may be more.
-    fn apply_some(&self, machine: &dyn Machine, batch: &mut Vec<(u64, Bytes)>) -> bool {
+    async fn apply_some(&self, machine: &dyn Machine, batch: &mut Vec<(u64, Bytes)>) -> bool {
         let durable = self.durable.next.load(Ordering::Acquire);
         let mut permits = Vec::new();
         {
@@ -200,7 +201,7 @@ impl Local {
                 batch.len()
             ));
         }
-        let outcome = self.stop.guard(|| machine.apply_batch(batch));
+        let outcome = self.stop.apply(machine, batch).await;
         batch.clear();
         if outcome.is_err() {
             return false;
@@ -347,7 +348,7 @@ async fn replay(
             .map_err(|error| log_error(group, &error))?;
         let count = commands.len() as u64;
         let mut batch: Vec<(u64, Bytes)> = (next..).zip(commands).collect();
-        machine.apply_batch(&mut batch);
+        OptionFuture::from(machine.apply_batch(&mut batch)).await;
         next += count;
         tokio::task::yield_now().await;
     }

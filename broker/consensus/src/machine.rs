@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::NodeId;
+use crate::{BoxFuture, NodeId};
 
 /// Upper bound of one snapshot chunk, in bytes. A reader that yields more ends the transfer.
 pub const SNAPSHOT_CHUNK_MAX_BYTES: usize = 1024 * 1024;
+
+/// The part of [`Machine::apply_batch`] that waits for the disk.
+pub type PendingApply = BoxFuture<'static, ()>;
 
 /// Makes a captured checkpoint durable.
 pub type WriteCheckpoint = Box<dyn FnOnce() -> Result<(), MachineError> + Send>;
@@ -16,25 +19,19 @@ pub type WriteCheckpoint = Box<dyn FnOnce() -> Result<(), MachineError> + Send>;
 ///
 /// Unless noted, calls come from one task per group, one at a time and in log order (with
 /// [`Blocking::Threads`](crate::Blocking::Threads) the long ones may come from another thread, but
-/// never two at once). Every replica gets the same commands at the same indexes, so `apply` must
+/// never two at once). Every replica gets the same commands at the same indexes, so applying must
 /// be deterministic: time and randomness travel inside the command.
 pub trait Machine: Send + Sync + 'static {
-    /// Applies one committed command.
+    /// Applies a run of committed commands, and leaves `commands` empty. A machine that has to wait for the disk returns the
+    /// rest of its work instead of blocking. The group awaits that before any other call, and drops it when it stops.
     ///
     /// Indexes grow but are not contiguous: elections and membership changes take indexes of
     /// their own. After a restart the commands behind the last checkpoint come again.
-    fn apply(&self, index: u64, command: Bytes);
+    #[must_use]
+    fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) -> Option<PendingApply>;
 
-    /// Applies a run of committed commands; worth overriding when a lock or a wake-up can be
-    /// shared by the whole run.
-    fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) {
-        for (index, command) in commands.drain(..) {
-            self.apply(index, command);
-        }
-    }
-
-    /// Says what this replica is from now on; called on each change, in order with `apply`. Only while the disk
-    /// hangs, the end of a leadership may be told from another task, during an `apply`.
+    /// Says what this replica is from now on; called on each change, in order with the commands. Only while the disk
+    /// hangs, the end of a leadership may be told from another task, while commands are applied.
     ///
     /// When a leader becomes a follower, or becomes leader of a *later* term, the fate of its
     /// commands in flight is unknown: they may still be applied, or never.
@@ -76,7 +73,7 @@ pub trait Machine: Send + Sync + 'static {
     fn seal(&self) -> Option<Bytes>;
 
     /// Takes a consistent picture of the applied state, to bring a far-behind replica up to date.
-    /// Later `apply` calls must not show in it.
+    /// Later commands must not show in it.
     fn snapshot(&self) -> Result<Box<dyn SnapshotReader>, MachineError>;
 
     /// Starts to receive a snapshot. The current state stays in force until

@@ -4,10 +4,11 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use futures::FutureExt;
 use tokio::sync::watch;
 
-use crate::{GroupId, MachineError};
+use crate::{GroupId, Machine, MachineError};
 
 /// A group's stop flag, which is raised once. Clones share it.
 #[derive(Debug, Clone)]
@@ -77,6 +78,26 @@ impl Stop {
     ) -> Result<T, MachineError> {
         let outcome = AssertUnwindSafe(task).catch_unwind().await;
         outcome.map_err(|panic| self.panicked(&*panic))
+    }
+
+    /// Applies a run of commands, as [`Stop::guard`] would. A wait for the disk ends with an error when the group stops.
+    pub(crate) async fn apply(
+        &self,
+        machine: &dyn Machine,
+        commands: &mut Vec<(u64, Bytes)>,
+    ) -> Result<(), MachineError> {
+        let Some(pending) = self.guard(|| machine.apply_batch(commands))? else {
+            return Ok(());
+        };
+        let unless_stopped = async {
+            tokio::select! {
+                biased;
+                applied = self.contain_task(pending) => applied,
+                () = self.stopped() => Err(MachineError::new("the group has stopped")),
+            }
+        };
+        // Rare, so it need not enlarge the task of every group.
+        Box::pin(unless_stopped).await
     }
 
     /// Spawns a task of the group. A panic fails the group.

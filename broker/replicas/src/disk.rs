@@ -1,9 +1,9 @@
 //! Whether this server's disk works, and what its peers report about theirs.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 pub use consensus::DiskFault;
 use consensus::NodeId;
@@ -13,6 +13,8 @@ use tokio::time::Instant;
 
 /// A disk is hung when one operation has taken this long.
 pub const HUNG_AFTER: Duration = Duration::from_secs(5);
+/// A request is given up once it has waited this long and the disk is hung. On a disk that makes progress it may take longer.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A disk that has not synced anything for this long is probed.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// A fault lasts this long after its last symptom, so that a disk which works now and then gets no leadership.
@@ -90,6 +92,17 @@ pub fn is_working(symptoms: &Symptoms) -> bool {
         && symptoms.synced.is_some_and(|(age, _)| age < PROOF_LIFETIME)
 }
 
+/// A request was given up. Its thread continues, and ends when the disk returns.
+#[derive(Debug, thiserror::Error)]
+#[error("the disk is hung: a request got no response for {REQUEST_TIMEOUT:?}")]
+pub struct RequestTimeout;
+
+impl From<RequestTimeout> for messages::Error {
+    fn from(timeout: RequestTimeout) -> Self {
+        io::Error::new(io::ErrorKind::TimedOut, timeout).into()
+    }
+}
+
 pub struct Disk {
     /// Sees every operation of the server's file system.
     pub watch: Arc<DiskWatch>,
@@ -118,6 +131,19 @@ impl Disk {
             while let Some(left) = HUNG_AFTER.checked_sub(watch.symptoms().stalled) {
                 tokio::time::sleep(left + Duration::from_millis(1)).await;
             }
+        }
+    }
+
+    /// Awaits work that runs on another thread, including its wait for a turn, up to the [`REQUEST_TIMEOUT`].
+    pub async fn request<T>(&self, work: impl Future<Output = T>) -> Result<T, RequestTimeout> {
+        let timeout = async {
+            tokio::time::sleep(REQUEST_TIMEOUT).await;
+            self.hung().await;
+        };
+        tokio::select! {
+            biased;
+            result = work => Ok(result),
+            () = timeout => Err(RequestTimeout),
         }
     }
 
@@ -164,6 +190,35 @@ mod tests {
         }));
         faults.dedup();
         faults
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_times_out_only_on_a_hung_disk() {
+        let start = Instant::now();
+        let disk = Disk::new(DiskWatch::new(Arc::new(move || start.elapsed())));
+        let operations = async |count, each| {
+            for _ in 0..count {
+                let _running = disk.watch.begin();
+                tokio::time::sleep(each).await;
+            }
+        };
+        assert!(
+            disk.request(operations(1, REQUEST_TIMEOUT - TICK))
+                .await
+                .is_ok()
+        );
+        assert!(
+            disk.request(operations(100, HUNG_AFTER - TICK))
+                .await
+                .is_ok()
+        );
+        let began = Instant::now();
+        assert!(
+            disk.request(operations(1, 2 * REQUEST_TIMEOUT))
+                .await
+                .is_err()
+        );
+        assert_eq!(began.elapsed(), REQUEST_TIMEOUT);
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub struct Memory {
     pub read_cache: Arc<ReadCache>,
     cache_charge: Holding,
     disk_reads: Arc<Semaphore>,
-    disk_writes: Semaphore,
+    disk_writes: Arc<Semaphore>,
     checkpoints: Semaphore,
     /// Apart from downloads, since an upload may have to wait for one.
     uploads: Semaphore,
@@ -70,7 +70,7 @@ impl Memory {
             pool,
             read_cache: Arc::new(read_cache),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
-            disk_writes: Semaphore::new(DISK_WRITES_MAX),
+            disk_writes: Arc::new(Semaphore::new(DISK_WRITES_MAX)),
             checkpoints: Semaphore::new(CHECKPOINT_UNITS as usize),
             watched: Mutex::default(),
             has_watched: Notify::new(),
@@ -169,8 +169,8 @@ impl Memory {
         (permit, memory)
     }
 
-    pub(crate) fn try_admit_disk_write(&self) -> Option<SemaphorePermit<'_>> {
-        self.disk_writes.try_acquire().ok()
+    pub(crate) fn try_admit_disk_write(&self) -> Option<OwnedSemaphorePermit> {
+        self.disk_writes.clone().try_acquire_owned().ok()
     }
 
     /// Waits until a disk read of this size may begin.

@@ -1,6 +1,6 @@
 //! One replica of a stream on this server.
 //!
-//! Only committed commands change its state ([`machine`]). While it leads, a task proposes what clients send and delivers
+//! Only its `owner` changes its state. While it leads, a task proposes what clients send and delivers
 //! to consumers.
 
 pub mod acks;
@@ -19,6 +19,8 @@ mod limits;
 mod log;
 mod log_gate;
 mod machine;
+mod outcome;
+mod owner;
 mod pages;
 pub mod promotion;
 pub mod proposals;
@@ -51,23 +53,16 @@ use limits::Admission;
 pub use log::Propose;
 use log::{Log, Sink};
 use messages::StoredMessage;
-use parking_lot::{Mutex, RwLock};
+use owner::Owner;
+use parking_lot::Mutex;
 use role::RoleState;
 use tokio::sync::watch;
 
-use crate::activity::{Activity, Tracked};
-use crate::blocking;
+use crate::activity::Activity;
 use crate::env::Env;
 use crate::meta::allowance::{TierUsage, Usage, replicas_of};
 use crate::meta::{Assignment, StreamKey};
 pub use crate::replica::proposals::Undecided;
-
-/// Messages from which a stream counts as large; a consumer counts as sixteen.
-const LARGE_MESSAGES: u64 = 20_000;
-
-fn is_large(machine: &StreamMachine) -> bool {
-    machine.store().state().messages + 16 * machine.consumers().len() as u64 >= LARGE_MESSAGES
-}
 
 /// A stream replica, shared by its group, its leader's task and the API.
 ///
@@ -75,13 +70,13 @@ fn is_large(machine: &StreamMachine) -> bool {
 ///
 /// 1. those that are held during disk or network work: `files.{repairing, repacking, staging, writing}` and
 ///    `files.archiving.{memory, fetching}`; also the index of a volatile log;
-/// 2. `state`;
+/// 2. that of the `owner`;
 /// 3. all others, which are held briefly.
 pub struct Replica {
     pub env: Arc<Env>,
     this: Weak<Replica>,
     pub assignment: Assigned,
-    state: RwLock<Tracked<State>>,
+    owner: Owner,
     pub activity: Arc<Activity>,
     pub role: RoleState,
     pub log: Log,
@@ -103,28 +98,6 @@ pub struct Reopening {
     pub lost_voters: Option<Vec<BTreeSet<NodeId>>>,
 }
 
-/// The state that the log determines.
-pub struct State {
-    pub machine: StreamMachine,
-    /// Why this replica stopped applying; it then serves nothing.
-    failed: Option<String>,
-    /// The store is taking the messages of a snapshot and is ahead of the machine.
-    is_merging: bool,
-    /// No command after this index has erased a message.
-    erased_until: u64,
-}
-
-impl State {
-    fn new(machine: StreamMachine) -> State {
-        State {
-            erased_until: machine.applied_index(),
-            machine,
-            failed: None,
-            is_merging: false,
-        }
-    }
-}
-
 impl Replica {
     /// Opens what is stored for the assignment, or an empty stream. It is inactive until it has a group.
     pub fn open(env: Arc<Env>, assignment: Assignment) -> Result<Arc<Replica>, OpenError> {
@@ -132,14 +105,14 @@ impl Replica {
             return Err(OpenError::Unsupported(reason));
         }
         let directory = Directory::new(&env.options.store_dir, assignment.group_id());
-        let state = directory.load(&*env.fs, &env, &assignment)?;
+        let machine = directory.load(&*env.fs, &env, &assignment)?;
         let activity = Arc::<Activity>::default();
         let replica = Arc::new_cyclic(|this| Replica {
             this: this.clone(),
             admission: Admission::new(&env, &assignment.account),
             acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
             assignment: Assigned::new(assignment),
-            state: RwLock::new(Tracked::new(state, activity.clone())),
+            owner: Owner::new(machine, activity.clone()),
             activity,
             role: RoleState::new(&env.random),
             log: Log::new(env.node().0 ^ env.options.start_id),
@@ -211,7 +184,7 @@ impl Replica {
                 |it: &Assignment| format!("version {} of group {}", it.version, it.group);
             let (before, after) = (describe(&before), describe(&assignment));
             let reason = format!("invariant violated: assignment {after} follows {before}");
-            self.fail(&mut blocking::write(&self.state), reason);
+            self.take_out_of_service(reason);
         }
         self.assignment.replaced.notify_one();
         self.assignment.notify_changed();
@@ -277,32 +250,27 @@ impl Replica {
 
     /// Reads the replicated state.
     pub fn read<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> T {
-        read(&blocking::read(&self.state).machine)
+        read(&self.owner.read().machine)
     }
 
     /// `None` if the state is being changed.
     pub fn try_read<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
-        Some(read(&self.state.try_read()?.machine))
+        Some(read(&self.owner.try_read()?.machine))
     }
 
     /// Whether work that visits much of the stream would hold up other tasks.
     pub fn is_large(&self) -> bool {
-        self.read(is_large)
+        self.read(owner::is_large)
     }
 
     pub fn is_merging(&self) -> bool {
-        blocking::read(&self.state).is_merging
+        self.owner.read().is_merging
     }
 
     /// Frees the read buffers and files that were not used since the last call. False if the stream is busy.
     pub fn release_idle_buffers(&self) -> bool {
-        let Some(mut state) = self.state.try_write() else {
-            return false;
-        };
-        let machine = &mut state.untracked_mut().machine;
-        machine.store_mut().relax();
-        self.charge_memory(machine);
-        true
+        self.owner
+            .release_idle_buffers(|machine| self.charge_memory(machine))
     }
 
     /// At least as many as the publishes that are proposed and not applied, atomic batches aside.
@@ -319,9 +287,20 @@ impl Replica {
         self.read(|machine| machine.config().clone())
     }
 
+    /// Stops applying and serving, until the replica is reopened or gets a snapshot.
+    pub fn take_out_of_service(&self, reason: String) {
+        self.log_failure(&reason);
+        self.owner.fail(reason);
+    }
+
+    fn log_failure(&self, reason: &str) {
+        let (account, stream) = self.key();
+        tracing::error!(account, stream, reason, "stream replica stopped");
+    }
+
     /// Why the replica is out of service, if it is.
     pub fn failure(&self) -> Option<String> {
-        blocking::read(&self.state).failure()
+        self.owner.read().failure()
     }
 
     /// Why the state machine or its log has stopped, if either has. It does not wait for a busy state machine.
@@ -335,7 +314,7 @@ impl Replica {
                     .to_owned(),
             )
         };
-        let of_machine = self.state.try_read().and_then(|state| state.failure());
+        let of_machine = self.owner.try_read().and_then(|state| state.failure());
         of_machine.or_else(of_log)
     }
 
@@ -376,10 +355,7 @@ impl Replica {
 
     /// Replaces a corrupt message with another replica's copy.
     pub fn repair(&self, message: StoredMessage) -> Result<(), messages::Error> {
-        blocking::write(&self.state)
-            .machine
-            .store_mut()
-            .repair(message)
+        self.owner.repair(message)
     }
 
     /// Whether new publishes must be refused because the device is full.

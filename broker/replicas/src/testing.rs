@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{
-    Blocking, BoxFuture, Consensus, Lane, Limits, NodeId, Timing, Transport, TransportError,
+    Blocking, BoxFuture, Consensus, Lane, Limits, Machine, NodeId, Timing, Transport,
+    TransportError,
 };
+use futures::FutureExt;
 use jetstream::StreamConfig;
 use parking_lot::{Mutex, RwLock};
 use storage::fs::{DiskWatch, FileSystem, OpenMode, SimFs};
@@ -23,6 +25,7 @@ use crate::disk::Disk;
 use crate::env::{Ceilings, Env, Offer, Options, PeerCalls};
 use crate::meta::Assignment;
 use crate::random::Random;
+use crate::replica::Replica;
 
 pub const ACCOUNT: &str = "A";
 const NODE: NodeId = NodeId(1);
@@ -105,6 +108,15 @@ pub fn custom_env(bus: Arc<dyn Bus>, disk: SimFs, archive: Option<Arc<Archive>>)
         random: Random::new(1),
         level: Default::default(),
         system: Default::default(),
+    }
+}
+
+impl Replica {
+    /// Applies one command as a group would. It needs a single-threaded runtime, on which disk requests run in place.
+    pub fn apply(&self, index: u64, command: Bytes) {
+        if let Some(pending) = self.apply_batch(&mut vec![(index, command)]) {
+            pending.now_or_never().expect("no other thread is involved");
+        }
     }
 }
 

@@ -302,7 +302,6 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    use consensus::Machine;
     use jetstream::config::StreamSource;
     use replicas::testing;
     use storage::fs::SimFs;

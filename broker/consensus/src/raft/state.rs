@@ -297,11 +297,10 @@ impl State {
         self.responders.extend(responder);
     }
 
-    fn flush(&mut self, last: LogId) -> io::Result<()> {
+    async fn flush(&mut self, last: LogId) -> io::Result<()> {
         if !self.commands.is_empty() {
-            let apply = || self.machine.apply_batch(&mut self.commands);
-            self.stop.guard(apply).map_err(io::Error::other)?;
-            self.commands.clear();
+            let applied = self.stop.apply(&*self.machine, &mut self.commands);
+            applied.await.map_err(io::Error::other)?;
         }
         self.applied.seal.lock().applied = Some(last);
         for responder in self.responders.drain(..) {
@@ -350,14 +349,14 @@ impl RaftStateMachine<Types> for State {
             self.take(entry, responder);
             last = Some(log_id);
             if self.commands.len() >= APPLY_BATCH_MAX {
-                self.flush(log_id)?;
+                self.flush(log_id).await?;
                 last = None;
                 // A long replay must leave the thread to others now and then.
                 tokio::task::yield_now().await;
             }
         }
         if let Some(last) = last {
-            self.flush(last)?;
+            self.flush(last).await?;
         }
         Ok(())
     }

@@ -22,7 +22,8 @@ use super::state::{Builder, SnapshotData, SnapshotOf, State};
 use super::types::{LogId, Runtime, SnapshotMeta, StoredMembership, Types};
 use crate::stop::Stop;
 use crate::{
-    Blocking, GroupId, Limits, Machine, MachineError, Role, SnapshotReader, SnapshotWriter,
+    Blocking, GroupId, Limits, Machine, MachineError, PendingApply, Role, SnapshotReader,
+    SnapshotWriter,
 };
 
 const GROUP: GroupId = GroupId(1);
@@ -32,7 +33,10 @@ const GROUP: GroupId = GroupId(1);
 struct Sealed(Arc<Mutex<Option<Bytes>>>);
 
 impl Machine for Sealed {
-    fn apply(&self, _: u64, _: Bytes) {}
+    fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) -> Option<PendingApply> {
+        commands.clear();
+        None
+    }
 
     fn role(&self, _: Role) {}
 

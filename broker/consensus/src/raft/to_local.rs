@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use openraft::EntryPayload;
 use storage::wal::{self, Log};
 
@@ -31,7 +32,7 @@ pub(crate) async fn convert_to_local(
     // The seal of a local group that was empty outlives `convert_to_replicated`, so it says nothing about the log.
     let is_local = |seal: &Bytes| seal.first() == Some(&LOCAL_SEAL) && *seal != encode_seal(0);
     if !seal.as_ref().is_some_and(is_local) {
-        let next = apply_all(group, &log, seal, &*machine)?;
+        let next = apply_all(group, &log, seal, &*machine).await?;
         if let Some(last) = next.checked_sub(1) {
             let checkpoint = move || machine.checkpoint(encode_seal(last));
             let done = blocking::run(options.blocking, checkpoint).await;
@@ -46,7 +47,7 @@ pub(crate) async fn convert_to_local(
 }
 
 /// Applies the entries after the machine's checkpoint. Returns the next index.
-fn apply_all(
+async fn apply_all(
     group: GroupId,
     log: &Log,
     seal: Option<Bytes>,
@@ -73,7 +74,7 @@ fn apply_all(
             }
             next += 1;
         }
-        machine.apply_batch(&mut commands);
+        OptionFuture::from(machine.apply_batch(&mut commands)).await;
     }
     Ok(next)
 }

@@ -77,13 +77,16 @@ impl Ledger {
 }
 
 impl Machine for Ledger {
-    fn apply(&self, index: u64, command: Bytes) {
+    fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) -> Option<consensus::PendingApply> {
         let mut state = self.state.lock();
-        assert!(!state.panics, "as asked");
-        if let Some((last, _)) = state.commands.last() {
-            assert!(*last < index, "index {index} after {last}");
+        for (index, command) in commands.drain(..) {
+            assert!(!state.panics, "as asked");
+            if let Some((last, _)) = state.commands.last() {
+                assert!(*last < index, "index {index} after {last}");
+            }
+            state.commands.push((index, command));
         }
-        state.commands.push((index, command));
+        None
     }
 
     fn role(&self, role: Role) {

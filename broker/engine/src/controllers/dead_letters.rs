@@ -153,7 +153,8 @@ impl Copier<'_> {
         match unreadable {
             None => Ok(()),
             Some(messages::Error::Cold(read)) => {
-                self.loaded = Some(self.local.replica.load(*read).await);
+                let loaded = self.local.replica.load(*read).await;
+                self.loaded = Some(loaded.map_err(|timeout| timeout.to_string())?);
                 Ok(())
             }
             Some(messages::Error::Archived { seq }) => (self.local.replica.bring_back(seq).await)

@@ -361,7 +361,6 @@ fn bytes_here(env: &Env, registry: &Registry, medium: Storage) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use consensus::Machine;
     use jetstream::StreamConfig;
     use jetstream::api::account::AccountLimits;
     use replicas::leader::LocalStream;

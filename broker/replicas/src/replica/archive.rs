@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 pub use collect::settled_version;
-use consensus::{MachineError, NodeId};
+use consensus::NodeId;
 pub use fetch::request;
 use jetstream::archive::{Change, Object, ObjectName, ObjectTable, Step, first_message};
 use jetstream::command::Action;
@@ -180,12 +180,8 @@ async fn with_files<T: Send + 'static>(
     replica: &Replica,
     work: impl FnOnce() -> Result<T, messages::Error> + Send + 'static,
 ) -> Result<T, ArchiveError> {
-    let _working = replica.files.repacking.lock().await;
-    if replica.has_ended() {
-        return Err(ArchiveError::Closed);
-    }
-    let work = move || work().map_err(MachineError::new);
-    Ok(replica.env.consensus.blocking(work).await?)
+    let done = replica.with_files(|_| work()).await?;
+    done.ok_or(ArchiveError::Closed)
 }
 
 impl Pass<'_> {
@@ -261,10 +257,7 @@ impl Pass<'_> {
         if done.frees_file() {
             self.memory.no_checkpoint_until = None;
         }
-        crate::blocking::write(&self.replica.state)
-            .machine
-            .store_mut()
-            .uploaded(done)
+        self.replica.owner.uploaded(done)
     }
 
     /// Turns a message that cannot be read into `None`, so that the other segments need not wait for its repair.

@@ -8,7 +8,6 @@ use budget::{Holding, Purpose};
 use bytes::Bytes;
 use consensus::{Machine, MachineError};
 use messages::{Checkpoint, Rewrite};
-use parking_lot::RwLockUpgradableReadGuard;
 
 use super::directory::Sealed;
 use super::error::store_error;
@@ -69,8 +68,8 @@ impl Replica {
     pub(super) async fn release_log_spare(&self) -> bool {
         let wal = self.env.wal.clone();
         let give_up = move || wal.give_up_spare().map_err(MachineError::new);
-        let given_up = self.env.consensus.blocking(give_up).await;
-        given_up.unwrap_or(false)
+        let request = self.env.disk.request(self.env.consensus.blocking(give_up));
+        matches!(request.await, Ok(Ok(true)))
     }
 
     /// Estimates the memory of its next checkpoint.
@@ -91,44 +90,33 @@ impl Replica {
         if self.failure().is_some() {
             return;
         }
-        let rewrites = self.state.write().machine.store_mut().plan_rewrites();
+        let rewrites = self.owner.plan_rewrites();
         for done in rewrites.into_iter().map_while(Rewrite::run) {
-            self.state.write().machine.store_mut().rewritten(done);
+            self.owner.rewritten(done);
         }
     }
 
     pub(super) fn capture(&self, seal: Bytes) -> Result<Captured, MachineError> {
-        // Readers go on while the state is encoded.
-        let state = self.state.upgradable_read();
-        if state.is_merging {
-            return Err(MachineError::passing("a snapshot is being installed"));
-        }
-        if let Some(reason) = &state.failed {
-            // What was not applied must not count as done.
-            return Err(MachineError::new(reason.as_str()));
-        }
-        let is_paged = self.env.level.get() >= Level::V2 || self.files.directory.pages.count() > 0;
         let mut pages = self.files.directory.pages.open(&*self.env.fs);
-        let machine = match is_paged {
-            true => state.machine.encode_paged_state(&mut pages),
-            false => state.machine.encode_state(),
-        };
-        let segment_list_bytes = state.machine.store().pending_indexes().segment_list_bytes;
-        self.files
-            .checkpoint_bytes
-            .store(machine.len() as u64 + segment_list_bytes, Ordering::Relaxed);
-        let blob = Sealed {
-            consensus: seal,
-            machine,
-        }
-        .encode();
-        let mut state = RwLockUpgradableReadGuard::upgrade(state);
-        let store = state.machine.store_mut();
-        let checkpoint = store.begin_checkpoint(blob).map_err(store_error)?;
-        // This much is charged already, as state.
-        let reserved_bytes = store.pending_indexes().reserved_bytes;
+        let (checkpoint, memory_bytes) = self.owner.begin_checkpoint(|machine| {
+            let is_paged =
+                self.env.level.get() >= Level::V2 || self.files.directory.pages.count() > 0;
+            let encoded = match is_paged {
+                true => machine.encode_paged_state(&mut pages),
+                false => machine.encode_state(),
+            };
+            let segment_list_bytes = machine.store().pending_indexes().segment_list_bytes;
+            self.files
+                .checkpoint_bytes
+                .store(encoded.len() as u64 + segment_list_bytes, Ordering::Relaxed);
+            let sealed = Sealed {
+                consensus: seal,
+                machine: encoded,
+            };
+            sealed.encode()
+        })?;
         let memory = self.memory_share().holding(Purpose::Queues);
-        memory.set(checkpoint.memory_bytes().saturating_sub(reserved_bytes));
+        memory.set(memory_bytes);
         Ok(Captured {
             store: checkpoint,
             _memory: memory,
@@ -144,7 +132,7 @@ impl Replica {
             // It is the store that reports a full volume.
             Err(error) => captured.store.fail(error.into()),
         };
-        let ended = self.state.write().machine.store_mut().end_checkpoint(done);
+        let ended = self.owner.end_checkpoint(done);
         if let Err(error @ messages::Error::SyncFailed) = &ended {
             // No later checkpoint can succeed. It is reopened from the last one, and the log writes the rest again.
             self.take_out_of_service(error.to_string());
@@ -204,7 +192,7 @@ mod tests {
         let weak = Arc::downgrade(&replica);
         disk.during_sync(move |path| {
             if let Some(replica) = weak.upgrade() {
-                assert!(!replica.state.is_locked(), "{}", path.display());
+                assert!(!replica.owner.is_locked(), "{}", path.display());
                 publish(&replica);
             }
         });

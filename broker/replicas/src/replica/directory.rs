@@ -19,8 +19,8 @@ use storage::format::Format;
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 use storage::wal::GroupId;
 
+use super::OpenError;
 use super::pages::Pages;
-use super::{OpenError, State};
 use crate::env::Env;
 use crate::format::json_version;
 use crate::meta::Assignment;
@@ -104,7 +104,7 @@ impl Directory {
         fs: &dyn FileSystem,
         env: &Env,
         assignment: &Assignment,
-    ) -> Result<State, OpenError> {
+    ) -> Result<StreamMachine, OpenError> {
         let generation = self.read_current(fs)?;
         self.generations.lock().in_force = generation;
         let (store, seal, orphans) = self.open_store(env, assignment, generation)?;
@@ -120,7 +120,7 @@ impl Directory {
                 true => machine.awaiting_restore(),
                 false => machine,
             };
-            return Ok(State::new(machine));
+            return Ok(machine);
         };
         let sealed = Sealed::decode(seal)?;
         consensus::check_seal(&sealed.consensus)?;
@@ -134,7 +134,7 @@ impl Directory {
         // Only now is it certain that no newer release wrote this directory.
         orphans.remove(fs)?;
         self.clear(fs, &self.generations.lock())?;
-        Ok(State::new(machine))
+        Ok(machine)
     }
 
     /// An empty store in the directory of a generation of its own. It is to be [put in
@@ -333,7 +333,7 @@ mod tests {
         sealed.config.sealed = true;
         let directory = Directory::new(&env.options.store_dir, created.group_id());
         let state = directory.load(&*env.fs, env, &created.changed_to(sealed));
-        assert!(!state.unwrap().machine.config().sealed);
+        assert!(!state.unwrap().config().sealed);
     }
 
     #[tokio::test]

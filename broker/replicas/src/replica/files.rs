@@ -1,7 +1,7 @@
 //! A replica's files: who may work on them, and how they are closed and deleted.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use consensus::{GroupId, MachineError};
 use parking_lot::Mutex;
@@ -23,9 +23,11 @@ pub struct Files {
     /// The size of the machine's state in the last checkpoint.
     pub(super) checkpoint_bytes: AtomicU64,
     /// The turn to rewrite a segment. No other task deletes or opens the files meanwhile.
-    pub(super) repacking: tokio::sync::Mutex<()>,
+    repacking: Arc<tokio::sync::Mutex<()>>,
     /// The turn to write applied messages.
     pub(super) writing: Mutex<()>,
+    /// Whether a background write is running, or waits for its thread.
+    pub(super) is_write_requested: AtomicBool,
     /// The turn to fetch corrupt messages from other replicas.
     pub(super) repairing: tokio::sync::Mutex<()>,
 }
@@ -37,8 +39,9 @@ impl Files {
             staging: Mutex::default(),
             archiving: Archiving::default(),
             checkpoint_bytes: AtomicU64::new(0),
-            repacking: tokio::sync::Mutex::default(),
+            repacking: Arc::default(),
             writing: Mutex::default(),
+            is_write_requested: AtomicBool::new(false),
             repairing: tokio::sync::Mutex::default(),
         }
     }
@@ -55,11 +58,36 @@ impl Files {
 }
 
 impl Replica {
+    /// Runs work on the store's files as a [disk request](crate::disk::Disk::request). The turn travels with the work, so
+    /// the files are neither deleted nor reopened before it ends, even after a timeout. `None` if the replica has ended.
+    pub(super) async fn with_files<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Replica) -> Result<T, messages::Error> + Send + 'static,
+    ) -> Result<Option<T>, MachineError> {
+        let in_turn = async {
+            let turn = self.files.repacking.clone().lock_owned().await;
+            let Some(replica) = self.this().filter(|it| !it.has_ended()) else {
+                return Ok(None);
+            };
+            let work = move || {
+                let _turn = turn;
+                work(&replica).map(Some).map_err(MachineError::new)
+            };
+            self.env.consensus.blocking(work).await
+        };
+        let request = self.env.disk.request(in_turn).await;
+        request.map_err(MachineError::passing)?
+    }
+
     /// Ends the replica, and waits for the writes that could otherwise reach the files of its successor.
     async fn release_files(&self) {
         self.end();
         drop(self.files.repacking.lock().await);
-        drop(blocking::lock(&self.files.writing));
+        if self.files.writing.try_lock().is_none()
+            && let Some(replica) = self.this()
+        {
+            blocking::spawn(move || drop(replica.files.writing.lock())).await;
+        }
     }
 
     /// Stops at once and for good, and keeps its files.

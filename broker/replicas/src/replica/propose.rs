@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use super::Replica;
 use super::log::{Propose, Sink};
 use super::log_gate::LogGate;
+use super::owner::Blocked;
 use super::proposals::{Decision, Undecided, Waiter};
 use crate::blocking;
 use crate::executions::RequestId;
@@ -168,6 +169,9 @@ impl Replica {
         // The lock also orders concurrent proposals.
         let mut index = blocking::lock(index);
         *index += 1;
-        self.apply_commands([(*index, Ok(command), None)].into_iter());
+        let mut commands = [(*index, Ok(command), None)].into_iter().peekable();
+        if let Some(Blocked::Writes) = self.apply_in_memory(&mut commands, false) {
+            self.write_backlog();
+        }
     }
 }

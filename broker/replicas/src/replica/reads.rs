@@ -8,13 +8,13 @@ use std::thread;
 use std::time::Duration;
 
 use jetstream::StreamMachine;
-use jetstream::stream::Restoration;
 use messages::{ColdRead, Error, Loaded, StoredMessage};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Replica, State};
+use super::Replica;
 use crate::blocking;
+use crate::disk::RequestTimeout;
 use crate::memory::Memory;
 
 /// Disk reads for one call, enough for a binary search. After that it waits under the lock, so that it ends even if
@@ -71,27 +71,20 @@ fn run_timed(read: ColdRead) -> Loaded {
     loaded
 }
 
-impl State {
-    fn servable(&self) -> Option<&StreamMachine> {
-        let is_complete = !self.is_merging && self.machine.restoration() == Restoration::Complete;
-        (is_complete && self.failure().is_none()).then_some(&self.machine)
-    }
-}
-
 impl Replica {
     /// As [`Replica::read`], unless the replica has failed, or is installing a snapshot or a backup.
     pub fn serve<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
-        blocking::read(&self.state).servable().map(read)
+        self.owner.read().servable().map(read)
     }
 
     /// The same, but also `None` while the state is being changed.
     pub(crate) fn try_serve<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
-        self.state.try_read()?.servable().map(read)
+        self.owner.try_read()?.servable().map(read)
     }
 
     /// Reads on behalf of a task that is inside [`Replica::read`], and so does not queue behind a waiting writer.
     pub(crate) fn read_while_locked<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> T {
-        read(&self.state.read_recursive().machine)
+        read(&self.owner.read_again().machine)
     }
 
     /// As [`Replica::read`], for calls that read messages. `read` is repeated after each wait for the disk.
@@ -110,7 +103,7 @@ impl Replica {
         let mut loaded = Vec::new();
         for _ in 0..COLD_READS_MAX {
             match messages::without_waiting(&mut attempt) {
-                Err(Error::Cold(read)) => loaded.push(self.load(*read).await),
+                Err(Error::Cold(read)) => loaded.push(self.load(*read).await?),
                 outcome => return outcome,
             }
         }
@@ -139,13 +132,17 @@ impl Replica {
         self.read_messages(|machine| machine.store().get(seq)).await
     }
 
-    /// Runs a disk read on another thread.
-    pub async fn load(&self, read: ColdRead) -> Loaded {
-        let slot = self.env.memory.admit_disk_read(read.size_bytes()).await;
-        blocking::spawn(move || {
-            let _slot = slot;
-            run_timed(read)
-        })
-        .await
+    /// Runs a read as a [disk request](crate::disk::Disk::request).
+    pub async fn load(&self, read: ColdRead) -> Result<Loaded, RequestTimeout> {
+        let in_turn = async {
+            let slot = self.env.memory.admit_disk_read(read.size_bytes()).await;
+            let work = move || {
+                let _slot = slot;
+                run_timed(read)
+            };
+            blocking::spawn(work).await
+        };
+        // Most reads are not cold, so this need not enlarge the futures of all callers.
+        Box::pin(self.env.disk.request(in_turn)).await
     }
 }

@@ -1,8 +1,8 @@
-//! Has finished segments stored as the stream asks for.
+//! Rewrites finished segments whose compression or key is not the configured one.
 
 use consensus::MachineError;
 use jetstream::config;
-use messages::Compression;
+use messages::{Compression, Repack};
 
 use super::Replica;
 
@@ -10,9 +10,8 @@ use super::Replica;
 const REPACKED_INDEX_BYTES_MAX: u64 = 8 << 20;
 
 impl Replica {
-    /// Stores anew what should be stored another way, as long as there is any. Publishes and
-    /// checkpoints go on meanwhile. Returns whether there was any; then the former files take room
-    /// until the second checkpoint from now.
+    /// Rewrites all such segments, while publishes and checkpoints continue. Returns whether there were any. Their former
+    /// files take space until the second checkpoint from now.
     ///
     /// # Errors
     /// The device has no room, or does not work. Nothing is lost, and it may be tried again.
@@ -27,28 +26,28 @@ impl Replica {
             {
                 return Ok(true);
             }
-            let _working = self.files.repacking.lock().await;
-            let work = self.read(|machine| {
-                let compression = match machine.config().compression {
-                    config::Compression::None => Compression::None,
-                    config::Compression::S2 => Compression::S2,
-                };
-                machine.store().repack(compression)
-            });
-            let Some(work) = work.filter(|_| !self.has_ended()) else {
+            if self.next_repack().is_none() {
                 return Ok(is_changed);
-            };
-            let done = self.env.consensus.blocking(move || {
-                let done = work.run();
-                done.map_err(MachineError::new)
+            }
+            // It is chosen again, because the wait for the files can be long.
+            let repacked = self.with_files(|replica| match replica.next_repack() {
+                Some(work) => replica.owner.repacked(work.run()?),
+                None => Ok(false),
             });
-            let done = done.await?;
-            let mut state = crate::blocking::write(&self.state);
-            let taken_over = state.machine.store_mut().repacked(done);
-            if !taken_over.map_err(MachineError::new)? {
+            if repacked.await? != Some(true) {
                 return Ok(is_changed);
             }
             is_changed = true;
         }
+    }
+
+    fn next_repack(&self) -> Option<Repack> {
+        self.read(|machine| {
+            let compression = match machine.config().compression {
+                config::Compression::None => Compression::None,
+                config::Compression::S2 => Compression::S2,
+            };
+            machine.store().repack(compression)
+        })
     }
 }

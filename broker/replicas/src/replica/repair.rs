@@ -50,7 +50,7 @@ pub async fn repair_known(replica: Arc<Replica>) {
 
 /// The messages that are known to be corrupt, and that another replica may still have.
 pub fn known(replica: &Replica) -> Vec<u64> {
-    let state = crate::blocking::read(&replica.state);
+    let state = replica.owner.read();
     let store = state.untracked().machine.store();
     let mut damaged = store.damaged();
     damaged.retain(|seq| !store.is_given_up(*seq));

@@ -1,26 +1,33 @@
-//! Writes applied messages to their segments. The state is not locked meanwhile, so a hung disk holds up no reader.
+//! Writes applied messages to their segments, on another thread and while further commands are applied.
 
-use messages::Backlog;
+use std::sync::atomic::Ordering;
 
 use super::Replica;
 use crate::activity::Duty;
 use crate::blocking;
 
-/// From this size on, a backlog is written before the next command is applied.
-const BACKLOG_BYTES_MAX: usize = 512 << 10;
-
-pub(super) fn is_long_backlog(backlog: &Backlog) -> bool {
-    backlog.bytes() >= BACKLOG_BYTES_MAX
-}
-
 impl Replica {
-    /// Each write takes a thread. While many wait for the disk, a short backlog is left to the next command or checkpoint.
-    pub(super) fn write_backlog(&self, backlog: &Backlog) {
+    /// Starts a write, unless one is running. Each takes a thread, so while many wait for the disk, the backlog is left
+    /// to the next command or checkpoint.
+    pub(super) fn write_backlog_in_background(&self) {
+        if let Some(slot) = self.env.memory.try_admit_disk_write()
+            && let Some(replica) = self.this()
+            && !self.files.is_write_requested.swap(true, Ordering::AcqRel)
+        {
+            blocking::detach(move || {
+                replica.write_backlog();
+                (replica.files.is_write_requested).store(false, Ordering::Release);
+                drop(slot);
+            });
+        }
+    }
+
+    /// Blocks until the backlog is written, or the write has failed.
+    pub(super) fn write_backlog(&self) {
         let _writing = self.files.writing.lock();
-        let slot = self.env.memory.try_admit_disk_write();
-        if (slot.is_some() || is_long_backlog(backlog))
-            && !self.has_ended()
-            && blocking::run(true, || backlog.write()).is_err()
+        if !self.has_ended()
+            && let Some(backlog) = self.read(|machine| machine.store().backlog().cloned())
+            && backlog.write().is_err()
         {
             self.activity.revisit(Duty::RetryFull);
         }

@@ -1,4 +1,3 @@
-use consensus::Machine;
 use jetstream::StreamConfig;
 use jetstream::config::Storage;
 use replicas::meta::MetaCommand;

@@ -23,7 +23,8 @@ pub(super) struct Loads {
 
 /// What the disk has returned for a consumer.
 pub(super) struct Load {
-    _loaded: Loaded,
+    /// After a timeout, the consumer requests it again.
+    _loaded: Option<Loaded>,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -79,7 +80,7 @@ impl Consumers {
             self.mailbox.wake.clone(),
         );
         tokio::spawn(async move {
-            let _loaded = replica.load(read).await;
+            let _loaded = replica.load(read).await.ok();
             finished.lock().push((id, Load { _loaded, _slot }));
             wake.notify_one();
         });

@@ -154,10 +154,7 @@ pub(super) async fn restore(
         let content = own_object(replica, archive, &work).await?;
         with_files(replica, move || work.restore(&content)).await?
     };
-    Ok(crate::blocking::write(&replica.state)
-        .machine
-        .store_mut()
-        .returned(done)?)
+    Ok(replica.owner.downloaded(done)?)
 }
 
 async fn own_object(

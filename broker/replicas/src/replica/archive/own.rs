@@ -70,11 +70,7 @@ impl Pass<'_> {
     }
 
     pub(super) async fn delete_unused_own_objects(&self) -> Result<(), ArchiveError> {
-        let unused = crate::blocking::write(&self.replica.state)
-            .untracked_mut()
-            .machine
-            .store_mut()
-            .take_unused_objects();
+        let unused = self.replica.owner.take_unused_objects();
         let folder = own_folder(self.replica);
         let deleted = self.archive.delete(folder, unused).await;
         deleted.inspect_err(|_| self.archive.check_later(folder))

@@ -60,7 +60,7 @@ impl ColdStream {
         );
         stream.disk.disable_page_cache();
         stream.disk.before_read(move || {
-            count.fetch_add(replica.upgrade().unwrap().state.is_locked().into(), Relaxed);
+            count.fetch_add(replica.upgrade().unwrap().owner.is_locked().into(), Relaxed);
         });
         stream
     }
@@ -98,7 +98,7 @@ impl ColdStream {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[tokio::test]
 async fn counters_are_read_without_the_lock() {
     let config = StreamConfig {
         allow_msg_counter: true,
@@ -110,6 +110,45 @@ async fn counters_are_read_without_the_lock() {
     stream.reads_unlocked(|| stream.apply(200, Action::PublishBatch(batch)));
     let last = stream.replica.message(2 * MESSAGES + 1).await.unwrap();
     assert_eq!(last.unwrap().payload, r#"{"val":"15"}"#);
+}
+
+#[tokio::test]
+async fn an_apply_that_waits_for_the_disk_holds_up_no_reader() {
+    let config = StreamConfig {
+        allow_msg_counter: true,
+        ..StreamConfig::default()
+    };
+    let increment = |number| publish(number, "Nats-Incr: 5", 0);
+    let stream = ColdStream::new(config, increment);
+    let (hung, disk_is_hung) = std::sync::mpsc::channel();
+    let disk = Arc::new(parking_lot::RwLock::new(()));
+    let (gate, hang) = (disk.clone(), disk.write());
+    stream.disk.before_read(move || {
+        hung.send(()).ok();
+        drop(gate.read());
+    });
+    let command = Command {
+        time_ns: stream.time_ns(200),
+        proposal: None,
+        action: Action::PublishBatch((1..=MESSAGES).map(increment).collect()),
+    };
+    let mut commands = vec![(MESSAGES + 1, command.encode())];
+    let pending = stream
+        .replica
+        .apply_batch(&mut commands)
+        .expect("it is cold");
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut builder = tokio::runtime::Builder::new_multi_thread();
+            let runtime = builder.worker_threads(1).build().unwrap();
+            runtime.block_on(pending);
+        });
+        disk_is_hung.recv().unwrap();
+        assert_eq!(stream.seqs(), (1, MESSAGES));
+        drop(hang);
+    });
+    assert_eq!(stream.seqs(), (1, 2 * MESSAGES));
 }
 
 #[tokio::test]

@@ -50,7 +50,7 @@ impl Reader {
             return Ok(());
         }
         let replica = self.replica.clone();
-        let state = replica.state.read();
+        let state = replica.owner.read();
         if state.is_merging || state.failure().is_some() {
             return Err(MachineError::new("replica is offline"));
         }

@@ -8,7 +8,7 @@ use jetstream::codec::{Damaged, Reader as Fields, Writer as FieldWriter};
 use messages::{DamagedMessage, StoredMessage};
 use storage::format::Format;
 
-use crate::replica::State;
+use crate::replica::owner::State;
 
 pub(super) const FORMAT: Format = Format::new("stream snapshot", 1);
 pub(super) const VERSION: u8 = 0;

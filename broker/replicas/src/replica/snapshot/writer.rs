@@ -17,9 +17,9 @@ use tokio::time::Instant;
 use super::record::{self, End, RECORD_BYTES_MAX, Summary};
 use super::references;
 use crate::activity::Duty;
+use crate::replica::Replica;
 use crate::replica::directory::Sealed;
 use crate::replica::error::store_error;
-use crate::replica::{Replica, State};
 
 /// Messages merged or removed under one lock.
 const BATCH: ReadLimits = ReadLimits {
@@ -92,7 +92,7 @@ impl Staged {
 impl Staging {
     /// Up to where the replica's own messages can be kept.
     fn own_seq(&self, replica: &Replica) -> u64 {
-        let state = replica.state.read();
+        let state = replica.owner.read();
         if self.needs_everything || state.failure().is_some() {
             0
         } else {
@@ -317,7 +317,7 @@ impl Writer {
         if staged.store.state().messages == messages {
             return Ok(None);
         }
-        let state = self.replica.state.read();
+        let state = self.replica.owner.read();
         let (own, everything) = (state.machine.store(), Filters::everything());
         let doomed: u64 = self
             .summary
@@ -384,7 +384,9 @@ impl Complete {
         let adopt = || {
             if let Some(mut machine) = self.machine.take() {
                 machine.swap_store(store);
-                **replica.state.write() = State::new(machine);
+                // The former store's directory is deleted next.
+                let _no_write = replica.files.writing.lock();
+                replica.owner.replace(machine);
             }
         };
         let switched = replica
@@ -406,21 +408,15 @@ impl Complete {
             if let Some(reason) = replica.failure() {
                 return Err(MachineError::new(reason));
             }
-            replica.state.write().is_merging = true;
             // Its subjects move to the replica's store, whose checkpoint charges them.
             self.staged.memory.set(0);
             for gap in gaps {
-                while remove_some(replica.state.write().machine.store_mut(), gap, erase)? {}
+                while replica.owner.merge(|own| remove_some(own, gap, erase))? {}
             }
             while self.merge_batch(replica)? {}
         }
-        if let Some(mut machine) = self.machine.take() {
-            let mut state = replica.state.write();
-            let mut store: Box<dyn MessageStore> = Box::new(MemoryStore::new());
-            state.machine.swap_store(&mut store);
-            store.skip_to(self.end.last_seq + 1);
-            machine.swap_store(&mut store);
-            **state = State::new(machine);
+        if let Some(machine) = self.machine.take() {
+            replica.owner.finish_merge(machine, self.end.last_seq + 1);
         }
         replica
             .files
@@ -442,28 +438,27 @@ impl Complete {
             let encoded = reference
                 .encode()
                 .and_then(|it| it.ok_or(messages::Error::InvalidReference));
-            let appended = encoded.and_then(|it| {
-                replica
-                    .state
-                    .write()
-                    .machine
-                    .store_mut()
-                    .append_reference(&it)
-            });
+            let appended =
+                encoded.and_then(|it| replica.owner.merge(|own| own.append_reference(&it)));
             return appended.map(|()| true).map_err(store_error);
         }
-        let batch = staged.read_batch(next_seq, BATCH);
-        let mut state = replica.state.write();
-        let own = state.machine.store_mut();
-        match batch {
+        let merged = match staged.read_batch(next_seq, BATCH) {
             Ok(batch) if batch.is_empty() => return Ok(false),
-            Ok(batch) => batch.iter().try_for_each(|message| append(own, message))?,
-            Err(error @ messages::Error::Damaged { seq }) => own
-                .append_damaged(&staged.damaged_message(seq).ok_or(store_error(error))?)
-                .map_err(store_error)?,
-            Err(error) => return Err(store_error(error)),
-        }
-        if own.is_full() {
+            Ok(batch) => {
+                let append_all =
+                    |own: &mut dyn MessageStore| batch.iter().try_for_each(|it| append(own, it));
+                replica.owner.merge(append_all)
+            }
+            Err(error @ messages::Error::Damaged { seq }) => {
+                let message = staged.damaged_message(seq).ok_or(store_error(error))?;
+                let appended = replica.owner.merge(|own| own.append_damaged(&message));
+                appended.map_err(store_error)
+            }
+            Err(error) => Err(store_error(error)),
+        };
+        merged?;
+        replica.write_backlog();
+        if replica.read(|machine| machine.store().is_full()) {
             Err(store_error(messages::Error::Full))
         } else {
             Ok(true)

@@ -1,0 +1,267 @@
+//! What a run of applied commands means for the clients, the leader's task and the budgets.
+
+use jetstream::stream::{Answer, ApplyError, BatchReply};
+use jetstream::{ApiError, Command, Effect, StreamMachine};
+use tokio::sync::oneshot;
+
+use super::Replica;
+use super::acks::{PUBLISH_ACK_BYTES, publish_reply};
+use super::batch::Unanswered;
+use super::events::ChangeEvent;
+use super::owner::{Failure, Observer};
+use super::proposals::{Decision, Waiter};
+use crate::bus::Outgoing;
+use crate::executions::RequestId;
+
+/// Growth after which a stream reports its memory without waiting to be asked.
+const MEMORY_REPORT_MESSAGES: u64 = 4096;
+const MEMORY_REPORT_BYTES: u64 = 1 << 20;
+
+/// What decides whether a stream reports its memory and its storage.
+#[derive(Clone, Copy, Default)]
+struct Sizes {
+    bytes: u64,
+    /// Any change of these is worth a report.
+    steps: [u64; 4],
+}
+
+impl Sizes {
+    fn of(machine: &StreamMachine) -> Sizes {
+        let (store, consumers) = (machine.store(), machine.consumers());
+        Sizes {
+            bytes: store.bytes(),
+            steps: [
+                store.last_seq() / MEMORY_REPORT_MESSAGES,
+                machine.assignment_version(),
+                consumers.config_bytes(),
+                consumers.state_bytes() / MEMORY_REPORT_BYTES,
+            ],
+        }
+    }
+}
+
+/// Collects the effects of commands while the state is locked, and delivers them afterwards.
+pub(super) struct Outcome<'a> {
+    replica: &'a Replica,
+    is_leader: bool,
+    before: Sizes,
+    has_backlog: bool,
+    messages: Vec<Outgoing>,
+    republished: Vec<Outgoing>,
+    unanswered: Vec<Unanswered>,
+    events: Vec<ChangeEvent>,
+    purges: Vec<(String, u64)>,
+    /// Fast batches that were refused because too many are open.
+    refused_batches: usize,
+    answers: Vec<(oneshot::Sender<Decision>, Result<Answer, ApiError>)>,
+}
+
+impl Observer for Outcome<'_> {
+    fn begin(&mut self, machine: &StreamMachine) {
+        self.before = Sizes::of(machine);
+    }
+
+    fn applied(
+        &mut self,
+        index: u64,
+        command: &Command,
+        machine: &StreamMachine,
+        effects: &mut Vec<Effect>,
+    ) {
+        let log = &self.replica.log;
+        if let Some(id) = command.proposal
+            && let Some(request) = RequestId::from_proposal_number(id.number)
+            && let Some(recorder) = log.recorder.get()
+        {
+            recorder.applied(index, request);
+        }
+        let mut waiter = command
+            .proposal
+            .and_then(|id| log.proposals.lock().take(id));
+        if let Some(Waiter::Publishers(replies, _, traces)) = &mut waiter {
+            if machine.config().no_ack {
+                // Publishers to such a stream may have used a reply subject of their own.
+                replies.fill(None);
+            }
+            if !traces.is_empty() {
+                traces.tell(machine, &command.action, effects);
+            }
+        }
+        self.collect(waiter, effects);
+    }
+
+    /// Also records what the next opening has to repair.
+    fn failed(&mut self, index: u64, failure: Failure) -> String {
+        let replica = self.replica;
+        let reason = match failure {
+            Failure::Undecodable(error) => {
+                format!("cannot decode command at index {index}: {error}")
+            }
+            Failure::Apply(error @ ApplyError::Invariant(_)) => {
+                format!("command at index {index}: {error}")
+            }
+            Failure::Apply(ref error @ ApplyError::Store(ref cause)) => {
+                match (cause, &replica.env.archive) {
+                    // It is opened again with all its messages here.
+                    (messages::Error::Archived { .. }, Some(archive)) => {
+                        archive.keep_home(replica.assignment.read().group);
+                    }
+                    (messages::Error::Damaged { seq }, _) => {
+                        replica.reopening.lock().missing_seq = Some(*seq);
+                    }
+                    _ => {}
+                }
+                error.to_string()
+            }
+        };
+        replica.log_failure(&reason);
+        reason
+    }
+
+    /// Updates what has to change together with the state.
+    fn end(&mut self, machine: &StreamMachine) {
+        let (replica, before, after) = (self.replica, self.before, Sizes::of(machine));
+        self.has_backlog = machine.store().backlog().is_some();
+        let now = replica.env.clock.read();
+        replica.role.clock.lock().applied(machine.timeline(), now);
+        if !self.purges.is_empty()
+            && let Some(mailbox) = replica.role.mailbox()
+        {
+            mailbox.purges.lock().append(&mut self.purges);
+        }
+        if after.steps != before.steps
+            || after.bytes / MEMORY_REPORT_BYTES > before.bytes / MEMORY_REPORT_BYTES
+        {
+            replica.charge_memory(machine);
+        }
+        let admission = &replica.admission;
+        admission.batches.set(machine.open_batch_count());
+        if after.bytes != before.bytes {
+            admission.count_stored(before.bytes, after.bytes, self.is_leader);
+        }
+    }
+}
+
+impl Outcome<'_> {
+    pub(super) fn new(replica: &Replica) -> Outcome<'_> {
+        Outcome {
+            replica,
+            is_leader: replica.is_leader(),
+            before: Sizes::default(),
+            has_backlog: false,
+            messages: Vec::new(),
+            republished: Vec::new(),
+            unanswered: Vec::new(),
+            events: Vec::new(),
+            purges: Vec::new(),
+            refused_batches: 0,
+            answers: Vec::new(),
+        }
+    }
+
+    /// Whether the store has queued enough to be worth a write.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.has_backlog
+    }
+
+    pub(super) fn deliver(mut self) {
+        let replica = self.replica;
+        // First: a client that gets its response may look at the consumers at once.
+        let mailbox = replica.role.mailbox().filter(|_| !self.events.is_empty());
+        if let Some(mailbox) = &mailbox {
+            mailbox.events.lock().append(&mut self.events);
+        }
+        // Likewise, it may look for the republished copy.
+        self.republished.append(&mut self.messages);
+        if !self.republished.is_empty() {
+            replica
+                .env
+                .bus
+                .publish(&replica.account(), &self.republished);
+        }
+        drop(self.unanswered);
+        if self.refused_batches > 0 {
+            replica
+                .memory_share()
+                .refuse(budget::Reason::OpenBatches, self.refused_batches);
+        }
+        if let Some(mailbox) = mailbox {
+            mailbox.wake.notify_one();
+        }
+        for (requester, answer) in self.answers {
+            requester.send(Ok(answer)).ok();
+        }
+        replica.log.applied.notify_waiters();
+    }
+
+    fn collect(&mut self, waiter: Option<Waiter>, effects: &mut Vec<Effect>) {
+        let acks = &self.replica.acks;
+        let mut publishers = Vec::new();
+        let mut request = None;
+        match waiter {
+            Some(Waiter::Publishers(replies, unanswered, _)) => {
+                publishers = replies;
+                self.unanswered.push(unanswered);
+            }
+            Some(Waiter::Confirmations(replies)) => self.messages.extend(replies),
+            Some(Waiter::Request(_, sender)) => request = Some(sender),
+            None => {}
+        }
+        // Scheduled and copied messages have no waiter.
+        let republishes = self.is_leader || !publishers.is_empty() || request.is_some();
+        for effect in effects.drain(..) {
+            match effect {
+                Effect::Published { position, outcome } => {
+                    if let Some(requester) = request.take() {
+                        let answer = outcome.map(|ack| Answer::Published { seq: ack.seq });
+                        self.answers.push((requester, answer));
+                        continue;
+                    }
+                    // An atomic batch has one publisher, whichever message decided.
+                    let reply = match &publishers[..] {
+                        [only] => Some(only),
+                        each => each.get(position),
+                    };
+                    if let Some(Some(reply)) = reply {
+                        self.messages
+                            .push(publish_reply(acks, reply.clone(), &outcome));
+                    }
+                }
+                Effect::BatchTold { position, reply } => {
+                    if let Some(Some(to)) = publishers.get(position) {
+                        let too_many =
+                            BatchReply::End(Err(ApiError::BATCH_PUBLISH_TOO_MANY_INFLIGHT));
+                        self.refused_batches += usize::from(reply == too_many);
+                        let mut text = Vec::with_capacity(PUBLISH_ACK_BYTES);
+                        acks.write_batch_reply(&reply, &mut text);
+                        self.messages.push(Outgoing::new(to.clone(), text));
+                    }
+                }
+                Effect::Answered(answer) => {
+                    if let Some(requester) = request.take() {
+                        self.answers.push((requester, answer));
+                    }
+                }
+                Effect::Republish {
+                    subject,
+                    headers,
+                    payload,
+                } if republishes && !wire::reserved::is_destination(&subject) => {
+                    self.republished.push(Outgoing {
+                        subject,
+                        shown: None,
+                        reply: None,
+                        headers,
+                        payload,
+                    });
+                }
+                Effect::Republish { .. } => {}
+                Effect::ConsumersPurged(purges) => {
+                    self.purges.extend(purges);
+                    self.events.push(ChangeEvent::MessagesChanged);
+                }
+                other => self.events.extend(ChangeEvent::from_effect(other)),
+            }
+        }
+    }
+}
