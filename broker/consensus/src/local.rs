@@ -162,8 +162,12 @@ impl Local {
                 () = self.durable.wake.notified() => {}
                 () = self.stop.stopped() => break,
             }
-            while self.apply_some(&**machine, &mut batch).await {
-                tokio::task::yield_now().await;
+            loop {
+                match self.apply_some(&**machine, &mut batch).await {
+                    Some(true) => tokio::task::yield_now().await,
+                    Some(false) => break,
+                    None => return,
+                }
             }
             if self.durable.failed.load(Ordering::Acquire) {
                 self.stop.fail("Raft log failed");
@@ -172,8 +176,13 @@ impl Local {
         }
     }
 
-    /// Applies durable commands, up to one batch. `true` if there may be more.
-    async fn apply_some(&self, machine: &dyn Machine, batch: &mut Vec<(u64, Bytes)>) -> bool {
+    /// Applies durable commands, up to one batch. `true` if there may be more; `None` if the group has stopped, so that the
+    /// batch is incomplete and nothing may follow it.
+    async fn apply_some(
+        &self,
+        machine: &dyn Machine,
+        batch: &mut Vec<(u64, Bytes)>,
+    ) -> Option<bool> {
         let durable = self.durable.next.load(Ordering::Acquire);
         let mut permits = Vec::new();
         {
@@ -191,7 +200,7 @@ impl Local {
             }
         }
         let Some((last, _)) = batch.last() else {
-            return false;
+            return Some(false);
         };
         let last = *last;
         let applied = self.applied_index();
@@ -203,11 +212,9 @@ impl Local {
         }
         let outcome = self.stop.apply(machine, batch).await;
         batch.clear();
-        if outcome.is_err() {
-            return false;
-        }
+        outcome.ok()?;
         self.applied.store(last, Ordering::Release);
-        permits.len() == APPLY_BATCH_MAX
+        Some(permits.len() == APPLY_BATCH_MAX)
     }
 
     pub(crate) async fn checkpoint(&self) -> Result<(), ChangeError> {
