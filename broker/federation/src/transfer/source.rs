@@ -214,7 +214,7 @@ impl<'a> Session<'a> {
         while sent_seq < state.last_seq {
             let messages = match local
                 .replica
-                .read_messages(|it| it.messages_after(sent_seq, bytes_max))
+                .read_in_background(|it| it.messages_after(sent_seq, bytes_max))
                 .await
             {
                 Ok(messages) => messages,

@@ -140,13 +140,13 @@ impl<'a> Scan<'a> {
     /// Promotion is a failover, so after one failed recovery it waits for no further ones.
     async fn read(&mut self, seq: u64) -> Option<StoredMessage> {
         let replica = self.replica;
-        let is_recovered = match replica.message(seq).await {
+        let is_recovered = match replica.message_in_background(seq).await {
             Ok(message) => return message,
             Err(_) if self.unreadable > 0 => false,
             Err(Error::Archived { .. }) => replica.bring_back(seq).await.is_ok(),
             Err(_) => crate::replica::repair::repair(replica, seq).await,
         };
-        if is_recovered && let Ok(message) = replica.message(seq).await {
+        if is_recovered && let Ok(message) = replica.message_in_background(seq).await {
             return message;
         }
         self.unreadable += 1;

@@ -95,19 +95,21 @@ impl Replica {
         self.retry_cold(|| self.read(&mut read)).await
     }
 
-    /// The same for an `attempt` that takes its locks itself.
+    /// The same without a timeout, for background work that must not mistake a hung disk for an unreadable message.
+    pub async fn read_in_background<T>(
+        &self,
+        mut read: impl FnMut(&StreamMachine) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let load = |read| async move { Ok(Box::pin(self.load_in_turn(read)).await) };
+        retry_cold(|| self.read(&mut read), load).await
+    }
+
+    /// As [`Replica::read_messages`], for an `attempt` that takes its locks itself.
     pub(crate) async fn retry_cold<T>(
         &self,
-        mut attempt: impl FnMut() -> Result<T, Error>,
+        attempt: impl FnMut() -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let mut loaded = Vec::new();
-        for _ in 0..COLD_READS_MAX {
-            match messages::without_waiting(&mut attempt) {
-                Err(Error::Cold(read)) => loaded.push(self.load(*read).await?),
-                outcome => return outcome,
-            }
-        }
-        attempt()
+        retry_cold(attempt, |read| self.load(read)).await
     }
 
     /// As [`Replica::read_messages`], for a caller that cannot await or a `read` that hides the store's errors. `read`
@@ -132,17 +134,39 @@ impl Replica {
         self.read_messages(|machine| machine.store().get(seq)).await
     }
 
+    /// See [`Replica::read_in_background`].
+    pub async fn message_in_background(&self, seq: u64) -> Result<Option<StoredMessage>, Error> {
+        self.read_in_background(|machine| machine.store().get(seq))
+            .await
+    }
+
     /// Runs a read as a [disk request](crate::disk::Disk::request).
     pub async fn load(&self, read: ColdRead) -> Result<Loaded, RequestTimeout> {
-        let in_turn = async {
-            let slot = self.env.memory.admit_disk_read(read.size_bytes()).await;
-            let work = move || {
-                let _slot = slot;
-                run_timed(read)
-            };
-            blocking::spawn(work).await
-        };
         // Most reads are not cold, so this need not enlarge the futures of all callers.
-        Box::pin(self.env.disk.request(in_turn)).await
+        Box::pin(self.env.disk.request(self.load_in_turn(read))).await
     }
+
+    async fn load_in_turn(&self, read: ColdRead) -> Loaded {
+        let slot = self.env.memory.admit_disk_read(read.size_bytes()).await;
+        let work = move || {
+            let _slot = slot;
+            run_timed(read)
+        };
+        blocking::spawn(work).await
+    }
+}
+
+/// Repeats `attempt` after `load` has brought what it found cold.
+async fn retry_cold<T, F: Future<Output = Result<Loaded, RequestTimeout>>>(
+    mut attempt: impl FnMut() -> Result<T, Error>,
+    load: impl Fn(ColdRead) -> F,
+) -> Result<T, Error> {
+    let mut loaded = Vec::new();
+    for _ in 0..COLD_READS_MAX {
+        match messages::without_waiting(&mut attempt) {
+            Err(Error::Cold(read)) => loaded.push(load(*read).await?),
+            outcome => return outcome,
+        }
+    }
+    attempt()
 }

@@ -129,8 +129,8 @@ pub(super) async fn fetch(replica: &Replica, seq: u64) -> Option<StoredMessage> 
 /// # Errors
 /// The disk has no room for it, or does not work.
 pub async fn restore(replica: &Arc<Replica>, seq: u64) -> Result<bool, MachineError> {
-    // Only who reads it finds out.
-    match replica.message(seq).await {
+    // Corruption shows only when the message is read.
+    match replica.message_in_background(seq).await {
         Err(messages::Error::Damaged { .. }) => {}
         _ => return Ok(true),
     }

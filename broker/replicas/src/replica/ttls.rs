@@ -32,7 +32,7 @@ pub async fn scan(replica: &Replica, mut after_seq: u64) -> Option<u64> {
             && seq <= last_seq
         {
             after_seq = seq;
-            if let Ok(Some(message)) = replica.message(seq).await
+            if let Ok(Some(message)) = replica.message_in_background(seq).await
                 && let Some(deadline_ns) = replica.read(|machine| machine.ttl_deadline_ns(&message))
             {
                 ttls.push((seq, deadline_ns));

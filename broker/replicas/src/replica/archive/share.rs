@@ -69,7 +69,7 @@ impl Pass<'_> {
         before_ns == i64::MAX || {
             let time = self
                 .replica
-                .read_messages(|machine| machine.store().time_of(seq))
+                .read_in_background(|machine| machine.store().time_of(seq))
                 .await;
             time.ok()
                 .flatten()
