@@ -41,6 +41,8 @@ struct Queue {
     file: Option<Arc<dyn File>>,
     /// Nothing more is queued, so the file is not kept open.
     is_finished: bool,
+    /// The segment was dropped during a write, so the next write drops the parts.
+    is_discarded: bool,
 }
 
 impl std::fmt::Debug for SegmentWriter {
@@ -86,9 +88,10 @@ impl Backlog {
         }
     }
 
-    /// Drops what is queued for a segment that has no messages any more, unless a write is running.
+    /// Drops what is queued for a segment that has no messages any more. During a write, that is left to the next one.
     pub(super) fn discard(&self, segment: &SegmentWriter) {
         let Some(_turn) = self.turn.try_lock() else {
+            segment.queue.lock().is_discarded = true;
             return;
         };
         for (_, bytes) in std::mem::take(&mut segment.queue.lock().parts) {
@@ -122,9 +125,14 @@ impl SegmentWriter {
         queue.parts.shrink_to_fit();
     }
 
-    /// Returns how many bytes it wrote.
+    /// Returns how many bytes have left the queue.
     fn write(&self) -> io::Result<usize> {
-        let parts = self.queue.lock().parts.clone();
+        let mut queue = self.queue.lock();
+        if queue.is_discarded {
+            return Ok(queue.parts.drain(..).map(|(_, bytes)| bytes.len()).sum());
+        }
+        let parts = queue.parts.clone();
+        drop(queue);
         let Some(&(offset, _)) = parts.front() else {
             return Ok(0);
         };

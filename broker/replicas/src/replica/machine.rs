@@ -165,7 +165,7 @@ impl Replica {
             preload = blocking::spawn(move || {
                 match blocked {
                     Blocked::Reads(reads) => preload.load(&replica.env.memory, reads),
-                    Blocked::Writes => replica.write_backlog(),
+                    Blocked::Writes => _ = replica.write_backlog(),
                 }
                 preload
             })

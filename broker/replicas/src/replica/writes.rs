@@ -2,6 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
+use jetstream::StreamMachine;
+
 use super::Replica;
 use crate::activity::Duty;
 use crate::blocking;
@@ -15,21 +17,37 @@ impl Replica {
             && !self.files.is_write_requested.swap(true, Ordering::AcqRel)
         {
             blocking::detach(move || {
-                replica.write_backlog();
+                let is_written = replica.write_backlog();
                 (replica.files.is_write_requested).store(false, Ordering::Release);
                 drop(slot);
+                let is_queued = |machine: &StreamMachine| {
+                    machine.store().backlog().is_some_and(|it| it.bytes() > 0)
+                };
+                if is_written && replica.read(is_queued) {
+                    replica.write_backlog_in_background();
+                }
             });
         }
     }
 
-    /// Blocks until the backlog is written, or the write has failed.
-    pub(super) fn write_backlog(&self) {
+    /// Blocks until the backlog is written. False if the write has failed, or the replica has ended.
+    pub(super) fn write_backlog(&self) -> bool {
         let _writing = self.files.writing.lock();
-        if !self.has_ended()
-            && let Some(backlog) = self.read(|machine| machine.store().backlog().cloned())
-            && backlog.write().is_err()
-        {
+        !self.has_ended() && self.write_queued()
+    }
+
+    /// The same for the installation of a snapshot, which goes on when the replica ends. Its files outlast that.
+    pub(super) fn write_backlog_of_snapshot(&self) {
+        let _writing = self.files.writing.lock();
+        self.write_queued();
+    }
+
+    fn write_queued(&self) -> bool {
+        let backlog = self.read(|machine| machine.store().backlog().cloned());
+        let has_failed = backlog.is_some_and(|backlog| backlog.write().is_err());
+        if has_failed {
             self.activity.revisit(Duty::RetryFull);
         }
+        !has_failed
     }
 }

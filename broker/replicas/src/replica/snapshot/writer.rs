@@ -457,7 +457,7 @@ impl Complete {
             Err(error) => Err(store_error(error)),
         };
         merged?;
-        replica.write_backlog();
+        replica.write_backlog_of_snapshot();
         if replica.read(|machine| machine.store().is_full()) {
             Err(store_error(messages::Error::Full))
         } else {
