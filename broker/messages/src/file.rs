@@ -48,6 +48,7 @@ mod codec;
 mod frames;
 mod live_runs;
 mod manifest;
+mod new_file;
 mod open;
 mod paging;
 mod read_only;
@@ -71,6 +72,7 @@ pub use archive::{
 };
 pub use backlog::Backlog;
 pub use checkpoint::{Checkpoint, Checkpointed, PendingIndexes};
+pub use new_file::NewFile;
 pub use open::Orphans;
 pub use reader::ReadCache;
 pub use repack::{Repack, Repacked};
@@ -557,6 +559,10 @@ impl Records for FileRecords {
 
     fn repack(&self, index: &Index<Segment>, compression: Compression) -> Option<Repack> {
         self.next_repack(index, compression)
+    }
+
+    fn name_file(&self, index: &Index<Segment>, file: &mut NewFile) -> Result<(), Error> {
+        Ok(self.rename_new(file, index.peek_block_id())?)
     }
 
     fn repacked(&mut self, index: &mut Index<Segment>, done: Repacked) -> Result<bool, Error> {

@@ -128,6 +128,11 @@ impl<D> Index<D> {
         self.next_block_id - 1
     }
 
+    /// What the next call of [`Self::take_block_id`] returns.
+    pub(crate) fn peek_block_id(&self) -> u64 {
+        self.next_block_id
+    }
+
     /// Adds a message behind all others, in the last block.
     pub(crate) fn append(&mut self, seq: u64, subject: &[u8], size_bytes: u32) {
         let id = self.subjects.intern(subject);

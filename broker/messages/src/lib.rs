@@ -30,6 +30,7 @@ mod tests;
 pub use archival::{Archival, Place};
 pub use cold::{ColdRead, Loaded, collect_cold, without_waiting};
 pub use error::Error;
+pub use file::NewFile;
 pub use file::{
     Assembly, Backlog, Checkpoint, Checkpointed, Download, Downloaded, FileOptions, FileStore,
     ObjectWriter, Orphans, PendingIndexes, ReadCache, Reference, Repack, Repacked, Rewrite,

@@ -197,6 +197,9 @@ pub trait MessageStore: Archival + Send + Sync {
     /// result is for [`repacked`](Self::repacked). `None` when there is nothing left to do.
     fn repack(&self, compression: Compression) -> Option<Repack>;
 
+    /// Renames a file that the next change adopts, so that readers need not wait for that.
+    fn name_file(&self, file: &mut crate::NewFile) -> Result<(), Error>;
+
     /// Takes over what [`repack`](Self::repack) led to. False if the messages changed too much in
     /// the meantime. The next two checkpoints give the former files up.
     fn repacked(&mut self, repacked: Repacked) -> Result<bool, Error>;

@@ -559,6 +559,10 @@ where
         self.records.repack(&self.index, compression)
     }
 
+    fn name_file(&self, file: &mut crate::NewFile) -> Result<(), Error> {
+        self.records.name_file(&self.index, file)
+    }
+
     fn repacked(&mut self, repacked: Repacked) -> Result<bool, Error> {
         self.records.repacked(&mut self.index, repacked)
     }

@@ -18,6 +18,7 @@ use crate::{Compression, Error};
 use super::FileRecords;
 use super::borrow::SegmentFile;
 use super::frames::{self, Form, Frames};
+use super::new_file::NewFile;
 use super::segment::{IndexPlace, Segment, SegmentName, means_missing};
 
 /// A segment to be stored anew. [`Repack::run`] may take a while.
@@ -38,7 +39,7 @@ pub struct Repack {
 pub struct Repacked {
     segment: SegmentName,
     erasures: u32,
-    file: PathBuf,
+    pub file: NewFile,
     frames: Option<Frames>,
 }
 
@@ -65,7 +66,10 @@ impl Repack {
         Ok(Repacked {
             segment: self.segment,
             erasures: self.erasures,
-            file: path,
+            file: NewFile {
+                path,
+                former: self.segment,
+            },
             frames,
         })
     }
@@ -143,7 +147,7 @@ impl FileRecords {
     pub(super) fn take_over(
         &mut self,
         index: &mut Index<Segment>,
-        done: Repacked,
+        mut done: Repacked,
     ) -> Result<bool, Error> {
         let is_same = |block: &Block<Segment>| {
             SegmentName::of(block) == done.segment
@@ -151,21 +155,16 @@ impl FileRecords {
                 // The name of its object has the block's id.
                 && block.data.archived.is_none()
         };
-        let is_here = done.file.parent() == Some(&self.dir);
+        let is_here = done.file.path.parent() == Some(&self.dir);
         let found = index.blocks.iter().position(is_same).filter(|_| is_here);
         let Some(at) = found else {
-            self.fs.remove_file(&done.file).ok();
+            self.fs.remove_file(&done.file.path).ok();
             return Ok(false);
         };
         self.page_in(index, at)?;
         let id = index.take_block_id();
         let block = &mut index.blocks[at];
-        let name = SegmentName {
-            block_id: id,
-            ..done.segment
-        };
-        self.fs
-            .rename(&done.file, &self.dir.join(name.segment_file()))?;
+        self.rename_new(&mut done.file, id)?;
         self.names_changed = true;
         self.reader.forget(block.id);
         self.reader.forget_table(block.id);

@@ -144,6 +144,14 @@ pub trait Records: Send + Sync {
         None
     }
 
+    fn name_file(
+        &self,
+        _index: &Index<Self::Data>,
+        _file: &mut crate::NewFile,
+    ) -> Result<(), Error> {
+        Ok(())
+    }
+
     fn repacked(
         &mut self,
         _index: &mut Index<Self::Data>,

@@ -6,8 +6,8 @@
 //! | A received snapshot | The same, while it applies nothing | [`install`] |
 //! | Where messages are stored, which the log does not determine | The disk request that moved them | [`placement`] |
 //!
-//! The owner does not wait for the disk. A change returns the disk work that it needs, and the caller runs that as a
-//! request. Every other module gets a shared reference, so gets and deliveries run in parallel on the tasks that need them.
+//! A change returns the disk work that it needs, and the caller runs that as a request. `docs/internals/engine.md` lists
+//! the exceptions. Every other module gets a shared reference, so gets and deliveries run in parallel on the tasks that need them.
 
 mod apply;
 mod install;

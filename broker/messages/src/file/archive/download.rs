@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::fs::{File, FileSystem, OpenMode};
 
+use crate::file::NewFile;
 use crate::index::{Block, Index};
 use crate::{Error, Place, StoredMessage};
 
@@ -43,7 +44,7 @@ struct Version {
 
 /// A durable file, for [`Archival::returned`](crate::Archival::returned).
 pub struct Downloaded {
-    file: PathBuf,
+    pub file: NewFile,
     version: Version,
     frames: Option<Frames>,
     /// Messages that were corrupt here.
@@ -130,7 +131,10 @@ impl Download {
         let written = self.write(&tmp, content).and_then(|file| file.sync_data());
         written.map_err(|error| self.give_up(&tmp, error))?;
         Ok(Downloaded {
-            file: tmp,
+            file: NewFile {
+                path: tmp,
+                former: self.version.segment,
+            },
             version: self.version,
             frames: self.frames,
             lost,
@@ -255,11 +259,11 @@ impl FileRecords {
     pub(super) fn take_back(
         &mut self,
         index: &mut Index<Segment>,
-        done: Downloaded,
+        mut done: Downloaded,
     ) -> Result<Option<Vec<StoredMessage>>, Error> {
-        let is_here = done.file.parent() == Some(&self.dir);
+        let is_here = done.file.path.parent() == Some(&self.dir);
         let Some(at) = done.version.position(index).filter(|_| is_here) else {
-            self.fs.remove_file(&done.file).ok();
+            self.fs.remove_file(&done.file.path).ok();
             return Ok(None);
         };
         self.page_in(index, at)?;
@@ -270,8 +274,7 @@ impl FileRecords {
             ..former
         };
         let block = &mut index.blocks[at];
-        self.fs
-            .rename(&done.file, &self.dir.join(name.segment_file()))?;
+        self.rename_new(&mut done.file, name.block_id)?;
         self.names_changed = true;
         self.reader.forget(block.id);
         self.reader.forget_table(block.id);

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use consensus::MachineError;
 use jetstream::StreamMachine;
 use messages::{
-    Checkpoint, Checkpointed, Downloaded, Error, Repacked, Rewrite, Rewritten, StoredMessage,
-    Uploaded,
+    Checkpoint, Checkpointed, Downloaded, Error, NewFile, Repacked, Rewrite, Rewritten,
+    StoredMessage, Uploaded,
 };
-use parking_lot::RwLockUpgradableReadGuard;
+use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
 
-use super::Owner;
+use super::{Owner, State, Tracked};
 use crate::replica::error::store_error;
 
 impl Owner {
@@ -49,16 +49,32 @@ impl Owner {
     }
 
     /// False if the segment has changed meanwhile, as for the next two.
-    pub(in crate::replica) fn repacked(&self, done: Repacked) -> Result<bool, Error> {
-        self.write().machine.store_mut().repacked(done)
+    pub(in crate::replica) fn repacked(&self, mut done: Repacked) -> Result<bool, Error> {
+        self.lock_to_adopt(&mut done.file)?
+            .machine
+            .store_mut()
+            .repacked(done)
     }
 
     pub(in crate::replica) fn uploaded(&self, done: Uploaded) -> bool {
         self.write().machine.store_mut().uploaded(done)
     }
 
-    pub(in crate::replica) fn downloaded(&self, done: Downloaded) -> Result<bool, Error> {
-        self.write().machine.store_mut().returned(done)
+    pub(in crate::replica) fn downloaded(&self, mut done: Downloaded) -> Result<bool, Error> {
+        self.lock_to_adopt(&mut done.file)?
+            .machine
+            .store_mut()
+            .returned(done)
+    }
+
+    /// Renames the file while readers continue, and only then excludes them.
+    fn lock_to_adopt(
+        &self,
+        file: &mut NewFile,
+    ) -> Result<RwLockWriteGuard<'_, Tracked<State>>, Error> {
+        let state = self.state.upgradable_read();
+        state.machine.store().name_file(file)?;
+        Ok(RwLockUpgradableReadGuard::upgrade(state))
     }
 
     /// The archived objects that no manifest names any more.
