@@ -65,6 +65,34 @@ async fn run(api: Arc<Api>, local: Arc<LocalStream>) {
     }
 }
 
+/// Serves as the leader, which it leaves in `leader`. Returns whether it has stopped for the cut-over of a move.
+async fn lead(
+    api: &Arc<Api>,
+    local: &Arc<LocalStream>,
+    routes: &mut StreamRoutes,
+    leader: &mut Option<Leader>,
+    role_count: u64,
+    freezes: bool,
+) -> bool {
+    if !local.replica.is_staged() {
+        transfer::until_servable(&api.federation, local, freezes).await;
+    }
+    // Nothing else can be done with a stream that waits for its backup.
+    let restored = restore::run(api, local).await;
+    let leader = leader.insert(Leader::start(local, role_count));
+    routes.lead(leader.leadership()).await;
+    drop(restored);
+    api.infos.announce(&api.accounts, local);
+    let leadership = leader.leadership().clone();
+    tokio::select! {
+        biased;
+        () = leader.run() => false,
+        () = api.mqtt_stores.run(&api.cluster.tasks, &local.replica, role_count) => false,
+        () = dead_letters::run(&api.cluster.meta, &api.cluster.registry, local, &leadership) => false,
+        is_due = transfer::until_suspended(&api.federation, local) => is_due,
+    }
+}
+
 async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
     let mut roles = local.replica.role_changes();
     let mut routes = StreamRoutes::new(api.router.clone(), local.clone());
@@ -79,26 +107,9 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
                 local.replica.unstaged().await;
                 return routes.follow().await;
             }
+            let leading = lead(&api, &local, &mut routes, &mut leader, role_count, freezes);
             // Boxed, so that followers do not carry its size.
-            Box::pin(async {
-            if !local.replica.is_staged() {
-                transfer::until_servable(&api.federation, &local, freezes).await;
-            }
-            // Nothing else can be done with a stream that waits for its backup.
-            let restored = restore::run(&api, &local).await;
-            let leader = leader.insert(Leader::start(&local, role_count));
-            routes.lead(leader.leadership()).await;
-            drop(restored);
-            api.infos.announce(&api.accounts, &local);
-            let leadership = leader.leadership().clone();
-            tokio::select! {
-                biased;
-                () = leader.run() => {}
-                () = api.mqtt_stores.run(&api.cluster.tasks, &local.replica, role_count) => {}
-                () = dead_letters::run(&api.cluster.meta, &api.cluster.registry, &local, &leadership) => {}
-                is_due = transfer::until_suspended(&api.federation, &local) => is_cut_over_due = is_due,
-            }
-}).await;
+            is_cut_over_due = Box::pin(leading).await;
         };
         tokio::select! {
             biased;
