@@ -380,6 +380,11 @@ impl Share {
         self.refusals.totals()
     }
 
+    /// How often [`Pool::unmute_refusals`] was called since this reason last occurred.
+    pub fn intervals_since(&self, reason: Reason) -> Option<u32> {
+        self.refusals.quiet_intervals(reason)
+    }
+
     /// `change` is in two's complement.
     #[inline]
     fn count(&self, purpose: Purpose, change: u64) {

@@ -55,6 +55,8 @@ reasons! {
         "raise its max_file or max_mem, or delete messages";
     ServerStorage "server_storage" "the storage that the broker offers is used up"
         "raise max_file_store or max_memory_store, or delete messages";
+    StreamFull "stream_full" "a stream that discards new messages is at one of its limits"
+        "consume or purge its messages, or raise its max_msgs or max_bytes";
     Reservation "reservation" "a new or larger stream does not fit into the storage of its account or broker"
         "raise max_file, max_mem, max_file_store or max_memory_store, or lower max_bytes";
     DiskFull "disk_full" "the broker's disk is full"
@@ -109,6 +111,8 @@ struct Count {
     /// The total at the last log line.
     logged: u64,
     is_muted: bool,
+    /// Calls of [`Refusals::unmute`] since the last refusal.
+    quiet_intervals: u32,
 }
 
 impl Refusals {
@@ -128,13 +132,21 @@ impl Refusals {
         let mut all = self.0.lock();
         let entry = all.entry(reason).or_default();
         entry.total += count;
+        entry.quiet_intervals = 0;
         let was_muted = std::mem::replace(&mut entry.is_muted, true);
         (!was_muted).then(|| entry.total - std::mem::replace(&mut entry.logged, entry.total))
     }
 
     pub fn unmute(&self) {
         let mut all = self.0.lock();
-        all.values_mut().for_each(|count| count.is_muted = false);
+        for count in all.values_mut() {
+            count.is_muted = false;
+            count.quiet_intervals = count.quiet_intervals.saturating_add(1);
+        }
+    }
+
+    pub fn quiet_intervals(&self, reason: Reason) -> Option<u32> {
+        Some(self.0.lock().get(&reason)?.quiet_intervals)
     }
 
     pub fn totals(&self) -> Vec<(Reason, u64)> {

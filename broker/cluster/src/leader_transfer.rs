@@ -25,7 +25,15 @@ pub async fn hand_over_all(servers: &Servers, registry: &Registry, is_stopping: 
                 // A successor that is left without a quorum could neither serve nor end the waiting pulls.
                 let transfer = match is_stopping && !others_have_quorum(servers, group) {
                     true => group.transfer_leader(Some(target)).await,
-                    false => local.transfer_leader(target, None).await,
+                    false => {
+                        local
+                            .transfer_leader(
+                                target,
+                                None,
+                                "this server is stopping or being evacuated",
+                            )
+                            .await
+                    }
                 };
                 log_failure(group, transfer);
             }

@@ -390,6 +390,9 @@ impl Machine for MetaGroup {
         self.refused.lock().clear();
         if matches!(role, Role::Leader { .. }) {
             *self.elected.lock() = Some(Instant::now());
+            if let Some(reason) = self.group().and_then(|it| it.election_reason()) {
+                tracing::info!(?reason, "became meta leader");
+            }
         } else if self.is_leader() {
             *self.leadership_ended.lock() = Some(Instant::now());
         }

@@ -302,6 +302,16 @@ impl Group {
         self.stop().contain_task(task).await.ok();
     }
 
+    /// Why this replica was elected, for the log. `None` if it is the only voter.
+    pub fn election_reason(&self) -> Option<&'static str> {
+        match &self.driver {
+            Driver::Replicated(replica) if replica.members().voters.len() > 1 => {
+                Some(replica.election_reason())
+            }
+            _ => None,
+        }
+    }
+
     /// Returns when the replica has stopped. Until then, it wakes its task whenever the vote, the leader or the members
     /// change.
     pub async fn watch(&self) {

@@ -228,13 +228,8 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     let Some(request) = ApiRequest::parse(&subject) else {
         return;
     };
-    job.is_audited = audit::is_wanted(&api.cluster.env, &job.account);
     job.is_tolerated = api.cluster.env.options.tolerates_unknown_fields;
-    let is_told =
-        job.is_audited || matches!(request.verb, Verb::StreamSnapshot | Verb::StreamRestore);
-    if is_told && may_answer(&api.cluster, &job, &request) {
-        job.client = audit::client(&api.cluster, &job).await;
-    }
+    prepare_reports(&api.cluster, &mut job, &request).await;
     let outcome = if is_rescue(&api.cluster.env, &job, &request) {
         // Whoever asks this has a cluster that can do nothing else.
         api.servers.rescue(&job).await
@@ -308,17 +303,38 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
         .bus
         .publish(&job.account, std::slice::from_ref(&message));
     drop(consumer_lock);
-    if job.is_audited && !is_read {
-        audit::tell(
-            &api.cluster.env,
-            &job.account,
-            &job.audit(),
-            &job.client,
-            &message.payload,
-        );
-    }
+    report(&api.cluster.env, &job, &message.payload, is_read);
     if let Some(work) = work {
         api.cluster.tasks.spawn(work);
+    }
+}
+
+/// Decides how a request will be reported, and finds its client if a report names that.
+async fn prepare_reports(cluster: &Arc<Cluster>, job: &mut Job, request: &ApiRequest<'_>) {
+    let (env, local) = (
+        &cluster.env,
+        cluster.registry.get(&job.account, request.stream),
+    );
+    job.is_audited = audit::has_subscriber(env, &job.account);
+    if request.consumer.is_empty() && audit::trail::is_change(request.verb) {
+        env.latencies
+            .expect_late_response(job.id(), job.routing.arrived);
+    }
+    let replica = local.as_ref().map(|local| &*local.replica);
+    job.is_recorded = audit::trail::records(request, &job.payload, replica);
+    let is_transfer = matches!(request.verb, Verb::StreamSnapshot | Verb::StreamRestore);
+    if (job.is_audited || job.is_recorded || is_transfer) && may_answer(cluster, job, request) {
+        job.client = audit::client(cluster, job).await;
+    }
+}
+
+fn report(env: &Env, job: &Job, response: &[u8], is_read: bool) {
+    env.latencies.api.record(job.routing.arrived.elapsed(), 1);
+    if job.is_recorded {
+        audit::trail::record(env, &job.account, &job.subject, &job.client, response);
+    }
+    if job.is_audited && !is_read {
+        audit::publish_advisory(env, &job.account, &job.audit(), &job.client, response);
     }
 }
 

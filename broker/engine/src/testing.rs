@@ -35,6 +35,7 @@ pub fn job(call: &str) -> Job {
         connection: 0,
         client: serde_json::Value::Null,
         is_audited: false,
+        is_recorded: false,
         is_tolerated: false,
         routing: crate::router::Routing::arriving(),
     }

@@ -7,6 +7,8 @@ use identity::{Login, authenticator::ConnectionKind};
 use routing::connection::PeerTls;
 use wire::ConnectOptions;
 
+use crate::rejections::Rejection;
+
 /// Authenticates connections. Called once per CONNECT, never per message.
 pub trait Authenticator: Send + Sync + 'static {
     /// Clients must identify themselves (`auth_required` in INFO, auth timeout armed).
@@ -38,6 +40,11 @@ pub trait Authenticator: Send + Sync + 'static {
     /// Whether this server can store streams, and therefore MQTT sessions, for the account.
     fn has_jetstream(&self, _account: &str) -> bool {
         true
+    }
+
+    /// The logins that it has refused.
+    fn failures(&self) -> Vec<Rejection> {
+        Vec::new()
     }
 
     /// May be slow (a password hash, a lookup). The connection waits; the thread does not, unless the future blocks it.

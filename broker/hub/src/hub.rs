@@ -23,6 +23,7 @@ use routing::{
 };
 use wire::CloseReason;
 
+pub use self::sweeper::REFUSAL_INTERVAL;
 use crate::{
     auth::Authenticator,
     client::Clients,

@@ -23,6 +23,7 @@ mod login;
 mod mqtt;
 mod options;
 mod panics;
+mod rejections;
 mod route;
 mod shared;
 mod stream;
@@ -38,7 +39,7 @@ pub use auth::{AllowAll, AuthFailure, Authenticator, ConnectRequest};
 pub use client::{Clients, LameDuckError};
 pub use gateway::Gateways;
 pub use hub::{
-    Hub,
+    Hub, REFUSAL_INTERVAL,
     snapshot::{AccountSnapshot, Totals},
 };
 pub use leaf::Leaves;
@@ -50,11 +51,13 @@ pub use options::{
     RouteUrl, ServerMetadata, SignedCredentials, Signer, TlsOptions, WebSocketOptions,
     WriteTimeout,
 };
+pub use rejections::{Rejection, Rejections};
 pub use route::{
     ConfiguredRoute, PeerHello, PeerStreams, RouteEvent, RouteSnapshot, RouteWatcher, Routes,
 };
 pub use routing::account::{Account, AccountLimits, InterestWatcher, UNLIMITED};
 pub use routing::backlog::Backlog;
+pub use routing::claimed::Claimed;
 pub use routing::delivery::{
     Delivery, Handler, Origin, OriginKind, Publish, SubscriptionId, WatchId,
 };

@@ -59,6 +59,8 @@ pub struct Shared {
     pub(crate) claim_changes: Arc<AtomicU64>,
     closed: Mutex<VecDeque<ConnectionSnapshot>>,
     pub(crate) closed_totals: ClosedTotals,
+    /// Publishes and subscriptions that permissions have denied.
+    pub violations: crate::rejections::Rejections,
     pub(crate) panics: Arc<PanicCounter>,
     pub(crate) open: OpenConnections,
     client_watcher: ArcSwapOption<ClientWatcher>,
@@ -91,6 +93,7 @@ impl Shared {
             authenticator,
             claim_changes: Arc::default(),
             closed: Mutex::default(),
+            violations: Default::default(),
             closed_totals: ClosedTotals::default(),
             panics: Arc::default(),
             open: OpenConnections::default(),
@@ -99,6 +102,10 @@ impl Shared {
             phase: Sender::new(Phase::Running),
             started: SystemTime::now(),
         }
+    }
+
+    pub fn login_failures(&self) -> Vec<crate::rejections::Rejection> {
+        self.authenticator.failures()
     }
 
     /// Whether clients must identify themselves.

@@ -129,7 +129,6 @@ pub trait AccountLookup {
 
 /// Why a login was refused. Clients are only told `Authorization Violation`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum AuthError {
     #[error("invalid credentials")]
     Refused,

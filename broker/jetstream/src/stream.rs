@@ -55,6 +55,7 @@ pub use consumer_set::{Consumer, ConsumerSet};
 pub use copy::Position;
 pub use dedupe::{PageStore, message_id};
 pub use effect::{Answer, Effect};
+pub use limits::is_full_error;
 pub use restore::Restoration;
 
 use dedupe::Dedupe;

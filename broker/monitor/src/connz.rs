@@ -128,6 +128,18 @@ pub fn connz(sources: &Sources, options: &ConnzOptions) -> Result<Connz, BadRequ
     })
 }
 
+/// The open and the recently closed connections of one account, or of all.
+pub(crate) fn of_account(hub: &Hub, account: Option<&str>) -> Vec<ConnectionSnapshot> {
+    let options = ConnzOptions {
+        state: ConnectionState::All,
+        acc: account.unwrap_or_default().to_owned(),
+        ..ConnzOptions::default()
+    };
+    let mut found = candidates(hub, &options);
+    found.retain(|connection| account.is_none_or(|account| connection.account == account));
+    found
+}
+
 fn candidates(hub: &Hub, options: &ConnzOptions) -> Vec<ConnectionSnapshot> {
     let mut found = Vec::new();
     if options.state != ConnectionState::Open {

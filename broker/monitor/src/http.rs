@@ -19,8 +19,8 @@ use crate::options::{
 use crate::query::{BadRequest, Query};
 use crate::safez::{self, SafezOptions};
 use crate::{
-    Sources, accountz, connz, expvarz, gatewayz, healthz, index, ipqueuesz, jsz, leafz, metrics,
-    raftz, routez, subsz, threads, varz,
+    Sources, accountz, connz, diagz, expvarz, gatewayz, healthz, index, ipqueuesz, jsz, leafz,
+    metrics, raftz, routez, subsz, threads, varz,
 };
 
 /// Serves the endpoints under `base_path` until `shutdown` resolves.
@@ -88,6 +88,9 @@ const PAGES: &[(&str, Page)] = &[
     ("/raftz", groups),
     ("/healthz", health),
     ("/quorumz", quorum),
+    ("/diagz", |sources, _| {
+        Ok(json(&diagz::diagz(sources, &Default::default())))
+    }),
     ("/ipqueuesz", |sources, query| {
         let options = IpqueueszOptions {
             all: query.flag("all")?,

@@ -14,6 +14,7 @@ const ENTRIES: &[(&str, &str)] = &[
     ("Health Probe", "healthz"),
     ("Safe to Stop", "safez"),
     ("Quorum", "quorumz"),
+    ("Diagnostics", "diagz"),
     ("Queues", "ipqueuesz"),
     ("Threads", "stacksz"),
     ("Expvar", "debug/vars"),

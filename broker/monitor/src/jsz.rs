@@ -288,7 +288,7 @@ fn stats(engine: &Engine) -> JetStreamStats {
 }
 
 /// Bytes in memory and in files.
-fn stored_bytes<'a>(assets: impl Iterator<Item = &'a Arc<LocalStream>>) -> (u64, u64) {
+pub(crate) fn stored_bytes<'a>(assets: impl Iterator<Item = &'a Arc<LocalStream>>) -> (u64, u64) {
     let mut stored = (0, 0);
     for asset in assets {
         asset.replica.read(|machine| {

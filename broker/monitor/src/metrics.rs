@@ -7,6 +7,7 @@
 mod connections;
 mod definitions;
 mod disk;
+mod histogram;
 mod jetstream;
 mod limits;
 mod links;
@@ -38,6 +39,8 @@ const MAX_REMOTES: usize = 100;
 const MAX_STREAMS: usize = 1000;
 /// Consumers shown under their own names.
 const MAX_CONSUMERS: usize = 1000;
+/// Further consumers that are shown under their own names because they are stalled or have abandoned messages.
+const MAX_TROUBLED_CONSUMERS: usize = 100;
 /// Priority classes of consumers shown under their own names.
 const MAX_CLASSES: usize = 1000;
 
@@ -69,6 +72,7 @@ impl Collector for ServerCollector {
                 disk::fill(engine.env(), &mut sheet);
                 wal::fill(&engine.env().wal, &mut sheet);
             }
+            connections::fill_account_names(&sources, &mut sheet);
         }
         sheet.families()
     }

@@ -1,7 +1,7 @@
 //! The servers that share the system account, known from their heartbeats. Those behind gateways and leafnodes cannot
 //! be counted from this server's own links.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -11,14 +11,21 @@ const MAX_SERVERS: usize = 65_536;
 /// A longer server ID is ignored. A server's nkey has 56 characters.
 const MAX_ID_BYTES: usize = 128;
 
-/// When each server was last heard, by ID.
+/// Shutdowns that are remembered.
+const MAX_SHUTDOWNS: usize = 64;
+
 #[derive(Default)]
-pub struct KnownServers(Mutex<HashMap<String, Instant>>);
+pub struct KnownServers {
+    /// When each server was last heard, by ID.
+    heard: Mutex<HashMap<String, Instant>>,
+    /// The names of the servers that announced a shutdown, and when; the latest last.
+    shutdowns: Mutex<VecDeque<(String, Instant)>>,
+}
 
 impl KnownServers {
     /// Records a heartbeat. Returns whether the server is new.
     pub fn hear(&self, id: &str, now: Instant) -> bool {
-        let mut known = self.0.lock();
+        let mut known = self.heard.lock();
         if let Some(heard) = known.get_mut(id) {
             *heard = now;
             return false;
@@ -27,20 +34,42 @@ impl KnownServers {
         fits && known.insert(id.to_owned(), now).is_none()
     }
 
+    pub fn note_shutdown(&self, name: String, now: Instant) {
+        let mut shutdowns = self.shutdowns.lock();
+        if shutdowns.len() == MAX_SHUTDOWNS {
+            shutdowns.pop_front();
+        }
+        shutdowns.push_back((name, now));
+    }
+
+    /// Forgets the shutdown of a server that runs again, so that a later crash does not pass for it.
+    pub fn note_running(&self, name: &str) {
+        self.shutdowns.lock().retain(|(other, _)| other != name);
+    }
+
+    /// When the server of this name announced its shutdown, unless it has run since.
+    pub(crate) fn shutdown_of(&self, name: &str) -> Option<Instant> {
+        let shutdowns = self.shutdowns.lock();
+        shutdowns
+            .iter()
+            .rfind(|(other, _)| other == name)
+            .map(|(_, at)| *at)
+    }
+
     pub fn forget(&self, id: &str) {
-        self.0.lock().remove(id);
+        self.heard.lock().remove(id);
     }
 
     /// Forgets and returns the servers that have been silent for longer than `timeout`.
     pub fn expire(&self, now: Instant, timeout: Duration) -> Vec<String> {
-        let mut known = self.0.lock();
+        let mut known = self.heard.lock();
         let silent = known.extract_if(|_, heard| now.duration_since(*heard) > timeout);
         silent.map(|(id, _)| id).collect()
     }
 
     /// How many there are together with `peers`, which may not have been heard yet.
     pub(crate) fn count_with<'a>(&self, peers: impl Iterator<Item = &'a str>) -> usize {
-        let known = self.0.lock();
+        let known = self.heard.lock();
         known.len() + peers.filter(|id| !known.contains_key(*id)).count()
     }
 }

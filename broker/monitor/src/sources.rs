@@ -116,6 +116,21 @@ pub struct CertificateEnds {
     pub gateway: Option<SystemTime>,
 }
 
+impl CertificateEnds {
+    pub(crate) fn by_listener(self) -> impl Iterator<Item = (&'static str, SystemTime)> {
+        let all = [
+            ("client", self.client),
+            ("cluster", self.cluster),
+            ("websocket", self.websocket),
+            ("mqtt", self.mqtt),
+            ("leafnode", self.leafnode),
+            ("gateway", self.gateway),
+        ];
+        all.into_iter()
+            .filter_map(|(listener, end)| Some((listener, end?)))
+    }
+}
+
 impl Default for ServerFacts {
     fn default() -> ServerFacts {
         ServerFacts {
@@ -222,6 +237,12 @@ impl Sources {
         let peers = self.hub.routes.peers();
         let peers = peers.iter().map(|peer| peer.server_id.as_str());
         self.servers.count_with(peers)
+    }
+
+    /// The name in an account's JWT, or else the account itself.
+    pub(crate) fn account_name(&self, account: &str) -> String {
+        let known = self.hub.router.existing_account(account);
+        known.map_or_else(|| account.to_owned(), |it| it.tag())
     }
 
     pub fn facts(&self) -> Arc<ServerFacts> {

@@ -8,7 +8,7 @@ use std::{fmt, io};
 pub use consensus::DiskFault;
 use consensus::NodeId;
 use parking_lot::Mutex;
-use storage::fs::{DiskWatch, Symptoms};
+use storage::fs::{DiskWatch, Space, Symptoms};
 use tokio::time::Instant;
 
 /// A disk is hung when one operation has taken this long.
@@ -106,6 +106,8 @@ impl From<RequestTimeout> for messages::Error {
 pub struct Disk {
     /// Sees every operation of the server's file system.
     pub watch: Arc<DiskWatch>,
+    /// As of the last probe, so that monitoring need not ask the disk. `None` if the file system does not tell.
+    pub space: Mutex<Option<Space>>,
     problem: Mutex<Option<DiskProblem>>,
     /// The faults of peers, and when each was last reported.
     reports: Mutex<BTreeMap<NodeId, (DiskFault, Instant)>>,
@@ -115,6 +117,7 @@ impl Disk {
     pub fn new(watch: Arc<DiskWatch>) -> Disk {
         Disk {
             watch,
+            space: Mutex::default(),
             problem: Mutex::default(),
             reports: Mutex::default(),
         }

@@ -18,6 +18,7 @@ use crate::clock::SteadyClock;
 use crate::disk::Disk;
 use crate::executions::Executions;
 use crate::foreign::ForeignStore;
+use crate::latency::Latencies;
 use crate::level::{ActiveLevel, Level};
 use crate::memory::Memory;
 use crate::random::Random;
@@ -153,6 +154,7 @@ pub struct Env {
     pub memory: Memory,
     pub contention: Contention,
     pub executions: Executions,
+    pub latencies: Latencies,
     /// Where old segments go, if anywhere.
     pub archive: Option<Arc<Archive>>,
     /// For names and ids.

@@ -241,7 +241,10 @@ impl Leader {
 
 fn begin(local: &LocalStream) -> Arc<Leadership> {
     let (account, stream) = local.replica.key();
-    tracing::debug!(account, stream, "became stream leader");
+    match local.replica.group().and_then(|it| it.election_reason()) {
+        Some(reason) => tracing::info!(account, stream, ?reason, "became stream leader"),
+        None => tracing::debug!(account, stream, "became stream leader"),
+    }
     let inbox = Inbox::new(
         &local.replica.env.offer().ceilings,
         local.replica.memory_share(),

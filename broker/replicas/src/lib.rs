@@ -20,6 +20,7 @@ pub mod env;
 pub mod executions;
 pub mod foreign;
 pub mod format;
+pub mod latency;
 pub mod leader;
 pub mod level;
 pub mod listening;

@@ -104,6 +104,7 @@ pub fn custom_env(bus: Arc<dyn Bus>, disk: SimFs, archive: Option<Arc<Archive>>)
         archive,
         memory: Default::default(),
         contention: Default::default(),
+        latencies: Default::default(),
         executions: Default::default(),
         random: Random::new(1),
         level: Default::default(),

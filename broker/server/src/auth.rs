@@ -1,5 +1,6 @@
 //! Authenticates connections for the hub.
 
+mod failures;
 mod hashing;
 
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::sync::atomic::Ordering;
 use arc_swap::ArcSwap;
 use engine::Running;
 use futures::future::BoxFuture;
-use hub::{AuthFailure, ConnectRequest, Rate};
+use hub::{AuthFailure, ConnectRequest, Rejection};
 use identity::authenticator::callout::{Delegation, Verdict};
 use identity::authenticator::{AccountLookup, Attempt, AuthError, Authenticator, ConnectionKind};
 use identity::jwt::UserClaims;
@@ -19,12 +20,10 @@ use resolver::CurrentRules;
 use resolver::Resolver;
 use wire::ConnectOptions;
 
+use self::failures::{Applicant, Failures, UNKNOWN_ACCOUNT};
 use self::hashing::HashQueue;
 use crate::callout::Callouts;
 use crate::token_issuers::TokenIssuers;
-
-/// Refused tokens that are logged per second.
-const TOKEN_WARNINGS_MAX: u64 = 100;
 
 /// Authenticates by the configured rules, account JWTs, issuers' tokens and auth callout services.
 pub struct Gate {
@@ -33,7 +32,7 @@ pub struct Gate {
     accounts: Arc<Resolver>,
     callouts: Arc<Callouts>,
     token_issuers: Arc<ArcSwap<TokenIssuers>>,
-    token_warnings: Rate,
+    failures: Failures,
     jetstream: Running,
 }
 
@@ -52,9 +51,19 @@ impl Gate {
             accounts,
             callouts,
             token_issuers,
-            token_warnings: Rate::new(),
+            failures: Failures::new(),
             jetstream,
         }
+    }
+
+    fn record_failure(&self, applicant: &Applicant, error: &AuthError) {
+        let (user, account) = applicant.identity();
+        let account = match account {
+            Some(account) => self.accounts.account(&account).map(|_| account),
+            None => self.rules.load().user(&user).map(|it| it.account.clone()),
+        };
+        let account = account.as_deref().unwrap_or(UNKNOWN_ACCOUNT);
+        self.failures.record(applicant, &user, account, error);
     }
 
     async fn resolve_login(&self, request: ConnectRequest) -> Result<Login, AuthError> {
@@ -233,6 +242,10 @@ impl hub::Authenticator for Gate {
         engine.is_none_or(|engine| engine.accounts().allowance(account).is_some())
     }
 
+    fn failures(&self) -> Vec<Rejection> {
+        self.failures.counts.all()
+    }
+
     fn load_account<'a>(&'a self, name: &'a str) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             // Configured accounts were checked with the options.
@@ -250,25 +263,22 @@ impl hub::Authenticator for Gate {
             complete_from_password(&mut request.options);
         }
         Box::pin(async move {
-            let peer = request.peer;
+            let applicant = Applicant::new(request.peer, &request.options);
+            let is_connected = request.login.is_some();
             let proxy = self.proxy(&request);
             let outcome = self.resolve_login(request).await;
             let outcome = outcome.map(|login| Login { proxy, ..login });
             outcome.map_err(|error| {
-                match &error {
-                    // A warning, so that the operators of a callout service see its faults.
-                    AuthError::Service(_) => tracing::warn!(%peer, %error, "authentication failed"),
-                    // The client is told nothing, so only this line says what to correct.
-                    AuthError::Token(_) if self.token_warnings.allows(TOKEN_WARNINGS_MAX) => {
-                        tracing::warn!(%peer, "token refused: {error}");
+                match is_connected {
+                    true => {
+                        tracing::debug!(peer = %applicant.peer, %error, "reauthentication failed")
                     }
-                    AuthError::AccountNotPinned(_) => {
-                        self.accounts
-                            .pinned_account_fails
-                            .fetch_add(1, Ordering::Relaxed);
-                        tracing::debug!(%peer, %error, "authentication failed");
-                    }
-                    _ => tracing::debug!(%peer, %error, "authentication failed"),
+                    false => self.record_failure(&applicant, &error),
+                }
+                if matches!(error, AuthError::AccountNotPinned(_)) {
+                    self.accounts
+                        .pinned_account_fails
+                        .fetch_add(1, Ordering::Relaxed);
                 }
                 failure(&error)
             })

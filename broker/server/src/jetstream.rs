@@ -138,6 +138,7 @@ impl JetStream {
             batches: Batches::new(batch_limits(&options.jetstream.limits.batch)),
             memory: sizing.engine(hub.router.memory().clone()),
             contention: Default::default(),
+            latencies: Default::default(),
             executions: Default::default(),
             random: Random::new(rand::random()),
             level,

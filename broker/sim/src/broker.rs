@@ -277,6 +277,7 @@ impl Broker {
             batches: Batches::default(),
             memory: Default::default(),
             contention: Default::default(),
+            latencies: Default::default(),
             executions: Default::default(),
             random: Random::new(self.dice("names").draw()),
             level: Default::default(),

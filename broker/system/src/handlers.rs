@@ -1,5 +1,7 @@
 //! Builds the responses to system requests.
 
+use std::sync::Arc;
+
 use monitor::options::{
     AccountStatzOptions, AccountzOptions, ConnzOptions, GatewayzOptions, HealthzOptions,
     IpqueueszOptions, JszOptions, LeafzOptions, ProfilezOptions, RaftzOptions, RoutezOptions,
@@ -8,8 +10,8 @@ use monitor::options::{
 use monitor::safez::{self, SafezOptions};
 use monitor::statsz::{self, ServerInfo};
 use monitor::{
-    Sources, accountz, connz, expvarz, gatewayz, healthz, ipqueuesz, jsz, leafz, profilez, raftz,
-    routez, subsz, varz,
+    Sources, accountz, connz, diagz, expvarz, gatewayz, healthz, ipqueuesz, jsz, leafz, profilez,
+    raftz, routez, subsz, varz,
 };
 use wire::CloseReason;
 
@@ -24,7 +26,7 @@ const ALL_ACCOUNTS: &str = "PING";
 
 /// The response, or `None` if the request is not for this server.
 pub(super) async fn respond(shared: &Shared, request: &Request) -> Option<Vec<u8>> {
-    let sources = &*shared.sources;
+    let sources = &shared.sources;
     let server = statsz::server_info(sources);
     let filter: Filter = match options(&request.body) {
         // The body of this request is a subject, not JSON.
@@ -67,7 +69,7 @@ pub(super) async fn respond(shared: &Shared, request: &Request) -> Option<Vec<u8
 type ResponseResult = Result<Option<Vec<u8>>, String>;
 
 async fn server_response(
-    sources: &Sources,
+    sources: &Arc<Sources>,
     server: &ServerInfo,
     endpoint: ServerEndpoint,
     body: &[u8],
@@ -121,6 +123,7 @@ async fn server_response(
             let options: ProfilezOptions = options(body)?;
             envelope::data(server, profilez::profilez(&options).await)
         }
+        ServerEndpoint::Diagz => envelope::data(server, diagz::diagz(sources, &options(body)?)),
         ServerEndpoint::Expvarz => envelope::data(server, expvarz::expvarz(sources)),
         ServerEndpoint::Ipqueuesz => {
             let options: IpqueueszOptions = options(body)?;
@@ -166,6 +169,7 @@ fn account_response(
             }
             envelope::result(server, jsz::account_detail(sources, &name, &options))
         }
+        AccountEndpoint::Diagz => envelope::data(server, diagz::of_accounts(sources, Some(&name))),
         AccountEndpoint::Info => envelope::result(server, accountz::account_info(sources, &name)),
         AccountEndpoint::Conns => match accountz::account_stat(sources, &name) {
             Some(stat) => envelope::account_connections(server, stat),

@@ -268,6 +268,11 @@ impl Shared {
             }
             let own = |endpoint| RequestKind::OwnAccount(endpoint);
             let ids = vec![
+                self.subscribe_in(
+                    name,
+                    "$SYS.REQ.SERVER.PING.DIAGZ",
+                    own(AccountEndpoint::Diagz),
+                ),
                 self.subscribe_local(name, "$SYS.REQ.USER.INFO", RequestKind::User),
                 self.subscribe_in(
                     name,

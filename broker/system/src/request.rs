@@ -82,6 +82,7 @@ pub enum ServerEndpoint {
     Expvarz,
     Ipqueuesz,
     Raftz,
+    Diagz,
 }
 
 impl ServerEndpoint {
@@ -102,6 +103,7 @@ impl ServerEndpoint {
         ("EXPVARZ", ServerEndpoint::Expvarz),
         ("IPQUEUESZ", ServerEndpoint::Ipqueuesz),
         ("RAFTZ", ServerEndpoint::Raftz),
+        ("DIAGZ", ServerEndpoint::Diagz),
     ];
 }
 
@@ -133,6 +135,8 @@ pub enum AccountEndpoint {
     Info,
     Statz,
     Conns,
+    /// Only for the requester's own account.
+    Diagz,
 }
 
 impl AccountEndpoint {

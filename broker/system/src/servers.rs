@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hub::{Delivery, Handler, Hub, InterestWatcher, SubscriptionId, WatchId};
+use serde::Deserialize;
 use tokio::sync::{Notify, mpsc};
 
 use super::{Shared, events};
@@ -52,9 +53,10 @@ impl Drop for SubscriptionGuard {
     }
 }
 
+/// With the server's ID and name.
 enum Event {
-    Heartbeat(String),
-    Shutdown(String),
+    Heartbeat(String, String),
+    Shutdown(String, String),
 }
 
 pub async fn track(shared: Arc<Shared>) {
@@ -77,7 +79,7 @@ async fn process_events(shared: &Shared, announce: &Arc<Notify>) {
                 if !shared.may_have_links() {
                     subscriptions.clear();
                 } else if subscriptions.is_empty() {
-                    subscriptions.push(subscribe("SHUTDOWN", Event::Shutdown as fn(String) -> Event));
+                    subscriptions.push(subscribe("SHUTDOWN", Event::Shutdown as fn(String, String) -> Event));
                     subscriptions.push(subscribe("STATSZ", Event::Heartbeat));
                 }
                 for id in servers.expire(Instant::now(), SERVER_TIMEOUT) {
@@ -85,12 +87,16 @@ async fn process_events(shared: &Shared, announce: &Arc<Notify>) {
                 }
             }
             Some(event) = events.recv() => match event {
-                Event::Heartbeat(id) => {
+                Event::Heartbeat(id, name) => {
                     if servers.hear(&id, Instant::now()) {
+                        servers.note_running(&name);
                         announce.notify_one();
                     }
                 }
-                Event::Shutdown(id) => forget(shared, &id),
+                Event::Shutdown(id, name) => {
+                    servers.note_shutdown(name, Instant::now());
+                    forget(shared, &id);
+                }
             },
         }
     }
@@ -101,7 +107,7 @@ async fn process_events(shared: &Shared, announce: &Arc<Notify>) {
 fn subscribe(
     shared: &Shared,
     name: &str,
-    event: fn(String) -> Event,
+    event: fn(String, String) -> Event,
     sender: mpsc::Sender<Event>,
     announce: Arc<Notify>,
 ) -> SubscriptionGuard {
@@ -110,7 +116,7 @@ fn subscribe(
         let id = delivery.subject.split(|byte| *byte == b'.').nth(2);
         if let Some(id) = id.filter(|id| *id != own_id.as_bytes()) {
             let id = String::from_utf8_lossy(id).into_owned();
-            sender.try_send(event(id)).ok();
+            sender.try_send(event(id, name_in(delivery.payload()))).ok();
         }
     };
     let watcher: InterestWatcher = Arc::new(move || announce.notify_one());
@@ -119,6 +125,18 @@ fn subscribe(
         events::subject(shared, name),
     );
     SubscriptionGuard::new(shared, &all, Arc::new(handler), (&own, watcher))
+}
+
+/// The server's name in a heartbeat or a shutdown event; empty if it has none.
+fn name_in(event: &[u8]) -> String {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Named {
+        name: String,
+        server: Option<Box<Named>>,
+    }
+    let event: Named = serde_json::from_slice(event).unwrap_or_default();
+    event.server.map_or(event.name, |server| server.name)
 }
 
 /// Announces this server to new ones without waiting for the next regular heartbeat.

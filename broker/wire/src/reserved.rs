@@ -14,6 +14,8 @@ const FLOW_CONTROL: &[u8] = b"$JS.FC.";
 const RELAYED: &[u8] = b"$JS.LEADER.";
 /// Messages between the clusters of a JetStream super-cluster.
 const FEDERATION: &[u8] = b"$JS.FED.";
+/// The audit trail of an account.
+pub const AUDIT: &str = "$JS.EVENT.AUDIT";
 /// Replies from other clusters.
 pub const GATEWAY_REPLY: &[u8] = b"_GR_.";
 const GATEWAY_REPLIES: [&[u8]; 2] = [GATEWAY_REPLY, b"$GR."];
@@ -41,7 +43,7 @@ pub fn is_subject(subject: &[u8]) -> bool {
 #[inline(always)]
 pub fn is_closed_to_clients(subject: &[u8]) -> bool {
     matches!(subject.first(), Some(b'$' | b'_'))
-        && (is_subject(subject) || mqtt::is_internal(subject))
+        && (is_subject(subject) || mqtt::is_internal(subject) || subject == AUDIT.as_bytes())
 }
 
 /// Whether a client must not choose this subject for the server to publish to, as a deliver or republish subject. The message

@@ -96,6 +96,8 @@ pub(crate) struct Replica {
     election_slots: Arc<tokio::sync::Semaphore>,
     /// Told when a rival candidate of the same term should yield to this one.
     split_vote: Notify,
+    /// Why this replica last campaigned before its election timeout, and the term that it had then.
+    campaign: parking_lot::Mutex<Option<(u64, &'static str)>>,
     /// Notified when the vote, the leader or the members change.
     changed: Notify,
     /// Told at each heartbeat while the disk is full.
@@ -235,6 +237,7 @@ impl Replica {
                 }
             }
             Request::Transfer(rpc) => {
+                self.note_campaign("the former leader handed over");
                 self.forget_idle_leader();
                 self.follower_lease
                     .release(rpc.from_leader().leader_id.term);
@@ -338,7 +341,10 @@ impl Replica {
     }
 
     pub(crate) fn replicas(&self) -> Vec<ReplicaStatus> {
-        let confirmed = self.contact().followers.clone();
+        let (confirmed, first_index) = {
+            let contact = self.contact();
+            (contact.followers.clone(), contact.first_index)
+        };
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let Some(replication) = &metrics.replication else {
@@ -361,7 +367,11 @@ impl Replica {
                 let silent = silent.map(|silent| silent.min(idle));
                 let lately = silent.is_some_and(|silent| silent <= lease);
                 let matched_next = matched.map_or(0, |log_id| log_id.index + 1);
-                let lag = next.saturating_sub(matched_next);
+                // Nothing is known of a replica that has never responded, except that it lacks this leader's entries.
+                let lag = match (matched, heard) {
+                    (None, None) => next.saturating_sub(first_index).max(1),
+                    _ => next.saturating_sub(matched_next),
+                };
                 let is_stuck = self
                     .reachable
                     .fault(*node)

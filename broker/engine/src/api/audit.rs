@@ -1,4 +1,6 @@
-//! Tells who listens to it what the API is asked and what it answers.
+//! Reports API requests with their clients: all of them as nats-server's advisory, and the changes in the [`trail`].
+
+pub mod trail;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +20,8 @@ const SUBJECT: &str = "$JS.EVENT.ADVISORY.API";
 /// How long another server may take to say whose request it was.
 const CALL_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Whether anybody listens.
-pub fn is_wanted(env: &Env, account: &str) -> bool {
+/// Whether the advisory has a subscriber.
+pub fn has_subscriber(env: &Env, account: &str) -> bool {
     env.bus.has_interest(account, SUBJECT)
 }
 
@@ -67,8 +69,7 @@ async fn client_elsewhere(cluster: &Arc<Cluster>, job: &Job) -> Value {
     answers.recv().await.unwrap_or_default()
 }
 
-/// Tells what a request was answered.
-pub fn tell(env: &Env, account: &str, asked: &Audit, client: &Value, response: &[u8]) {
+pub fn publish_advisory(env: &Env, account: &str, asked: &Audit, client: &Value, response: &[u8]) {
     let event = ApiAudit {
         server: env.options.server_name.clone(),
         client: client.clone(),
@@ -80,9 +81,15 @@ pub fn tell(env: &Env, account: &str, asked: &Audit, client: &Value, response: &
     advisory::api_audit(env, account, event);
 }
 
-/// The same of an answer that came later.
+/// Reports a response that was sent after the meta group had applied the request.
 pub fn publish_late(env: &Env, reply: &ReplyTo, response: &[u8]) {
+    if let Some(request) = reply.request {
+        env.latencies.record_late_response(request);
+    }
     if let Some(asked) = &reply.audit {
-        tell(env, &reply.account, asked, &reply.client, response);
+        trail::record(env, &reply.account, &asked.subject, &reply.client, response);
+        if has_subscriber(env, &reply.account) {
+            publish_advisory(env, &reply.account, asked, &reply.client, response);
+        }
     }
 }

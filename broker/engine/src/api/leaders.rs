@@ -46,7 +46,11 @@ pub async fn step_down(
     };
     let consumer = (request.verb == Verb::ConsumerLeaderStepDown).then_some(request.consumer);
     let transfer = match target {
-        Some(target) => local.transfer_leader(target, consumer).await,
+        Some(target) => {
+            local
+                .transfer_leader(target, consumer, "a client asked for it")
+                .await
+        }
         None => group.transfer_leader(None).await,
     };
     let outcome = respond(transfer, request.verb);

@@ -89,7 +89,11 @@ impl Balancer {
             {
                 continue;
             }
-            if local.transfer_leader(next, None).await.is_ok() {
+            if local
+                .transfer_leader(next, None, "this server leads more than its share")
+                .await
+                .is_ok()
+            {
                 let replicas = local.replica.assignment.read().replicas.clone();
                 for (node, (own, theirs)) in &mut led {
                     *own = own.saturating_sub(usize::from(replicas.contains(node)));

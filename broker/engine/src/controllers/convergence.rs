@@ -211,7 +211,10 @@ impl Convergence {
                 .registry
                 .of_group(assignment.group)
                 .ok_or(ChangeError::Closed)?;
-            local.transfer_leader(next, None).await.map(|_| false)
+            local
+                .transfer_leader(next, None, "the replica moves to another server")
+                .await
+                .map(|_| false)
         };
         change.await.unwrap_or_else(|error| {
         let (account, stream) = assignment.key();

@@ -23,7 +23,16 @@ const REFUSAL_PAUSE: Duration = Duration::from_secs(15);
 const PROBE_FILE: &str = "disk-probe";
 
 pub(crate) async fn run(env: Arc<Env>) {
-    futures::join!(check(&env), probe(&env));
+    futures::join!(check(&env), probe(&env), measure_space(&env));
+}
+
+async fn measure_space(env: &Env) {
+    loop {
+        let (fs, dir) = (env.fs.clone(), env.options.store_dir.clone());
+        let space = blocking::spawn(move || fs.space(&dir)).await;
+        *env.disk.space.lock() = space.ok().filter(|it| it.total > 0);
+        sleep(PROBE_INTERVAL).await;
+    }
 }
 
 async fn check(env: &Env) {

@@ -171,6 +171,17 @@ impl Quotas {
         here
     }
 
+    /// The usage of one account that its quotas count, including other clusters.
+    pub(crate) fn usage_of(&self, account: &str) -> TierUsage {
+        self.everywhere(account, self.registry.account_usage(account))
+    }
+
+    fn everywhere(&self, account: &str, here: TierUsage) -> TierUsage {
+        let mut used = self.in_cluster(account, here);
+        self.federation.add_usage(account, &mut used);
+        used
+    }
+
     fn of_server(&self, storage: Storage) -> &Arc<Quota> {
         match storage {
             Storage::File => &self.files,
@@ -186,8 +197,7 @@ impl Quotas {
     }
 
     fn recompute(&self, account: &str, here: TierUsage) {
-        let mut used = self.in_cluster(account, here);
-        self.federation.add_usage(account, &mut used);
+        let used = self.everywhere(account, here);
         let mut all = self.of_accounts.lock();
         if !self.registry.has_account(account) {
             all.remove(account);

@@ -2,17 +2,22 @@
 
 mod groups;
 
+use std::time::Duration;
+
 use cluster::info::MetaCluster;
 pub use groups::{Queue, RaftGroup};
 use jetstream::api::ClusterInfo;
 use jetstream::api::stream::StreamInfo;
-use jetstream::consumer::{ConsumerInfo, DeadLetterInfo, DeliveryRateInfo, SchedulingInfo};
+use jetstream::consumer::{
+    ConsumerInfo, DeadLetterInfo, Delivery, DeliveryRateInfo, SchedulingInfo,
+};
 use replicas::leader::LocalStream;
+use replicas::replica::Replica;
 
 use crate::Engine;
 
 /// What one consumer has to do.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumerNumbers {
     pub name: String,
     /// Messages not delivered yet.
@@ -28,6 +33,42 @@ pub struct ConsumerNumbers {
     /// Present if it orders by key, or has tenants or priorities.
     pub scheduling: Option<SchedulingInfo>,
     pub delivery_rate: Option<DeliveryRateInfo>,
+    /// See [`jetstream::consumer::delivery::Liveness`].
+    pub acks: u64,
+    pub abandoned: u64,
+    /// The time since the last of them was abandoned.
+    pub abandoned_age: Option<Duration>,
+    /// How long messages have waited for workers without any ack; zero if none wait.
+    pub stalled: Duration,
+    /// See [`Delivery::oldest_in_flight`]; zero if there is none.
+    pub oldest_seq: u64,
+    pub oldest_deliveries: u64,
+}
+
+/// How long the oldest message that awaits a worker has done so without any ack.
+fn stalled(replica: &Replica, name: &str, delivery: &Delivery, now_ns: i64) -> Duration {
+    let Some(from_seq) = delivery.awaits_workers(now_ns) else {
+        return Duration::ZERO;
+    };
+    // The index has the time. If that would take a disk read, the message is old.
+    let stored_ns = replica.read(|machine| {
+        let (store, filters) = (machine.store(), &machine.consumers().get(name)?.filters);
+        let oldest = || {
+            store
+                .time_of(store.next_matching(filters, from_seq)?)
+                .ok()?
+        };
+        messages::collect_cold(oldest).ok()?
+    });
+    let since_ns = delivery.wall_ns(delivery.liveness().last_ack_ns);
+    elapsed(
+        since_ns.max(stored_ns.unwrap_or(0)),
+        delivery.wall_ns(now_ns),
+    )
+}
+
+fn elapsed(since_ns: i64, now_ns: i64) -> Duration {
+    Duration::from_nanos(now_ns.saturating_sub(since_ns).max(0).unsigned_abs())
 }
 
 impl Engine {
@@ -65,13 +106,9 @@ impl Engine {
             consumers
                 .map(|(name, consumer)| ConsumerNumbers {
                     name: name.clone(),
-                    num_pending: 0,
                     num_ack_pending: consumer.state.pending().len() as u64,
                     num_redelivered: consumer.state.redelivered() as u64,
-                    num_waiting: 0,
-                    dead_letter: None,
-                    scheduling: None,
-                    delivery_rate: None,
+                    ..ConsumerNumbers::default()
                 })
                 .collect()
         });
@@ -82,6 +119,13 @@ impl Engine {
                     let info = delivery.live_info();
                     numbers.num_pending = info.num_pending;
                     numbers.num_waiting = info.num_waiting;
+                    let liveness = delivery.liveness();
+                    (numbers.acks, numbers.abandoned) = (liveness.acks, liveness.abandoned);
+                    numbers.abandoned_age = (liveness.abandoned > 0)
+                        .then(|| elapsed(liveness.last_abandoned_ns, now_ns));
+                    (numbers.oldest_seq, numbers.oldest_deliveries) =
+                        delivery.oldest_in_flight().unwrap_or_default();
+                    numbers.stalled = stalled(&local.replica, &numbers.name, delivery, now_ns);
                     numbers.scheduling = (local.replica)
                         .read(|machine| delivery.scheduling_info(now_ns, machine.store()));
                     numbers.delivery_rate = delivery.delivery_rate_info(now_ns);
@@ -125,6 +169,24 @@ impl Engine {
             Some(self.api.accounts.allowance(account)?.uses(account, used))
         });
         uses.flatten().collect()
+    }
+
+    /// The bytes of an account that its quotas count, in memory and in files.
+    pub fn account_bytes(&self, account: &str) -> (u64, u64) {
+        let used = replicas::meta::allowance::total(&self.quotas.usage_of(account));
+        (used.memory_bytes, used.file_bytes)
+    }
+
+    /// The name of each member of the cluster, and whether this server is connected to it.
+    pub fn members(&self) -> Vec<(String, bool)> {
+        let servers = &self.cluster.servers;
+        let group = self.meta().group().filter(|_| self.env().is_clustered());
+        let mut members = std::collections::BTreeMap::new();
+        // A server that has a new store is a member twice for a while.
+        for node in group.iter().flat_map(|group| group.members().voters) {
+            *members.entry(servers.server_name(node)).or_default() |= servers.is_online(node);
+        }
+        members.into_iter().collect()
     }
 
     /// The MQTT session stores that run on this server, by account.

@@ -27,8 +27,10 @@ pub struct Job {
     pub connection: u64,
     /// The requester, as the server describes clients; null until that is needed.
     pub client: Value,
-    /// Audit events have a subscriber.
+    /// The API advisory has a subscriber.
     pub is_audited: bool,
+    /// It belongs in the audit trail.
+    pub is_recorded: bool,
     /// Unknown fields are ignored.
     pub is_tolerated: bool,
     pub routing: Routing,
@@ -37,7 +39,7 @@ pub struct Job {
 /// What the router knows of one copy of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Routing {
-    pub(super) arrived: Instant,
+    pub arrived: Instant,
     /// How long it waits for a leader, once it was parked or forwarded.
     pub(super) waits_until: Option<Instant>,
     /// It was queued for so long that a leader may have executed it and failed meanwhile.
@@ -90,7 +92,11 @@ impl Job {
     pub fn audit(&self) -> Audit {
         Audit {
             subject: self.subject.clone(),
-            request: String::from_utf8_lossy(&self.payload).into_owned(),
+            // The trail has no use for it, and it would double the entry in the meta log.
+            request: match self.is_audited {
+                true => String::from_utf8_lossy(&self.payload).into_owned(),
+                false => String::new(),
+            },
         }
     }
 
@@ -125,6 +131,7 @@ impl Job {
             connection: 0,
             client: Value::Null,
             is_audited: false,
+            is_recorded: false,
             is_tolerated: false,
         };
         // Release 0.1 neither sends nor reads this.
@@ -150,7 +157,7 @@ impl Job {
             subject: self.reply.clone(),
             request: Some(self.id()),
             client: self.client.clone(),
-            audit: self.is_audited.then(|| Box::new(self.audit())),
+            audit: (self.is_audited || self.is_recorded).then(|| Box::new(self.audit())),
         }
     }
 
@@ -225,6 +232,7 @@ impl Job {
             connection: 0,
             client: Value::Null,
             is_audited: false,
+            is_recorded: false,
             is_tolerated: false,
             routing: Routing {
                 waits_until: Some(Instant::now() + forwarded.patience),

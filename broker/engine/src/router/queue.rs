@@ -237,6 +237,7 @@ impl Handler for RequestQueue {
             connection: message.connection,
             client: Value::Null,
             is_audited: false,
+            is_recorded: false,
             is_tolerated: false,
             routing: super::Routing::arriving(),
         };

@@ -34,6 +34,8 @@ const ACTIVATION_TICKS: u32 = 8;
 const REPORT_TICKS: u32 = 4;
 /// Ticks between two log lines about the same limit and account.
 const REFUSAL_TICKS: u32 = 40;
+/// The unit of [`budget::Share::intervals_since`].
+pub const REFUSAL_INTERVAL: Duration = TICK.saturating_mul(REFUSAL_TICKS);
 /// The first ping comes early: it measures the round trip.
 const FIRST_PING_CLIENT_MS: u64 = 2000;
 const FIRST_PING_LINK_MS: u64 = 1000;

@@ -15,11 +15,29 @@ impl Shared {
     /// Logs a rejected client operation.
     #[cold]
     pub(crate) fn log_violation(&self, connection: &Connection, error: &Error) {
-        self.router.log_error(|| {
+        let line = || {
             let label = protocol_log::name(connection);
             let message = text(error, &connection.facts.lock().claimed);
             format!("{label} - {message}")
-        });
+        };
+        self.router.log_error(line);
+        let operation = match error {
+            Error::PublishDenied { .. } | Error::ReplyDenied { .. } => "publish",
+            Error::SubscribeDenied { .. } => "subscribe",
+            _ => return,
+        };
+        let login = connection
+            .facts
+            .lock()
+            .login
+            .as_ref()
+            .map(|it| (it.account.clone(), it.name_tag.clone()));
+        let (account, user) = login.unwrap_or_default();
+        let example = || match user.is_empty() {
+            true => line(),
+            false => format!("user {user:?}: {}", line()),
+        };
+        self.violations.record(&account, operation, example);
     }
 
     /// Logs why an MQTT connection is refused or ended.

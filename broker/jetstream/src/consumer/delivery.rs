@@ -13,6 +13,7 @@ mod dead_letters;
 mod exhaustion;
 mod inactivity;
 mod leases;
+mod liveness;
 mod pace;
 mod priority;
 mod pulls;
@@ -44,6 +45,7 @@ use super::throttle::Throttle;
 use choice::Candidate;
 pub use dead_letters::MAX_DEAD_LETTERS_WAITING;
 pub use exhaustion::MAX_BLOCKED_KEYS;
+pub use liveness::Liveness;
 use pace::Pace;
 use priority::Load;
 pub use pulls::PullSnapshot;
@@ -115,6 +117,8 @@ pub struct Delivery {
     sample_credit: u32,
     last_delivered_ns: Option<i64>,
     last_acked_ns: Option<i64>,
+    liveness: Liveness,
+    opened_ns: i64,
     /// When a client last used the consumer.
     last_used_ns: i64,
     /// The clock minus stream time. All other times here are stream times.
@@ -152,6 +156,11 @@ impl Delivery {
             sample_credit: 0,
             last_delivered_ns: None,
             last_acked_ns: None,
+            liveness: Liveness {
+                last_ack_ns: now_ns,
+                ..Liveness::default()
+            },
+            opened_ns: now_ns,
             last_used_ns: now_ns,
             clock_offset_ns: 0,
             done: Vec::new(),
@@ -292,7 +301,7 @@ impl Delivery {
         }
         let stream_seq = status::last_stream_seq(headers).min(self.scheduler.next_seq() - 1);
         if stream_seq > self.state.ack_floor().stream_seq {
-            self.last_acked_ns = Some(now_ns);
+            self.note_ack(now_ns);
             self.record(Fact::AckedThrough {
                 stream_seq,
                 consumer_seq: 0,
@@ -624,7 +633,7 @@ impl Delivery {
         let fact = self.scheduler.dispatch(pick, sent);
         self.record(fact);
         self.take_token(now_ns, subject, deliveries > 1);
-        self.last_delivered_ns = Some(now_ns);
+        self.note_delivery(now_ns);
         // A reader that acknowledges by flow control gets no redeliveries; it resets the consumer.
         let is_repeated = matches!(self.config.ack_policy, AckPolicy::Explicit | AckPolicy::All);
         if is_repeated {

@@ -14,6 +14,14 @@ fn limit(value: i64) -> Option<u64> {
     u64::try_from(value).ok().filter(|limit| *limit > 0)
 }
 
+const MAX_MESSAGES: &str = "maximum messages exceeded";
+const MAX_BYTES: &str = "maximum bytes exceeded";
+
+/// Whether a publish was refused because its stream is at `max_msgs` or `max_bytes`.
+pub fn is_full_error(error: &ApiError) -> bool {
+    matches!(&*error.description, MAX_MESSAGES | MAX_BYTES)
+}
+
 impl StreamMachine {
     /// With discard new, refuses a message that would break a limit.
     pub(super) fn check_room(
@@ -42,13 +50,13 @@ impl StreamMachine {
             && limit(self.config.max_msgs)
                 .is_some_and(|limit| state.messages + ahead.messages >= limit)
         {
-            return full("maximum messages exceeded");
+            return full(MAX_MESSAGES);
         }
         if limit(self.config.max_bytes)
             .is_some_and(|limit| state.bytes + ahead.bytes + size > limit)
             && !(replaces && self.oldest_size(subject)? >= size)
         {
-            return full("maximum bytes exceeded");
+            return full(MAX_BYTES);
         }
         Ok(())
     }

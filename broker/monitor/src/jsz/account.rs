@@ -10,7 +10,7 @@ use jetstream::level::forget_server;
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 
-use super::{ApiStats, JetStreamStats, stored_bytes};
+use super::{ApiStats, JetStreamStats};
 use crate::Sources;
 use crate::options::JszOptions;
 
@@ -48,7 +48,7 @@ pub struct StreamDetail {
     pub consumer_raft_groups: Vec<RaftGroupDetail>,
 }
 
-/// Which group replicates a consumer: its stream's.
+/// A consumer is replicated in its stream's group. Its name here is its own, because tools use that as a key.
 #[derive(Debug, Serialize)]
 pub struct RaftGroupDetail {
     pub name: String,
@@ -62,7 +62,7 @@ pub(super) fn detail(
     options: &JszOptions,
 ) -> AccountDetail {
     let own = engine.account_replicas(name);
-    let (memory, storage) = stored_bytes(own.iter());
+    let (memory, storage) = engine.account_bytes(name);
     let limits = engine.accounts().account_limits(name).unwrap_or_default();
     let stream_detail = match options.streams || options.consumer {
         true => {
@@ -118,7 +118,7 @@ fn stream(engine: &Engine, asset: &LocalStream, options: &JszOptions) -> StreamD
     let in_group = consumer_detail.iter().filter(|_| !group.is_empty());
     let consumer_raft_groups = in_group.map(|consumer| RaftGroupDetail {
         name: consumer.name.clone(),
-        raft_group: group.clone(),
+        raft_group: format!("{group}.{}", consumer.name),
     });
     let consumer_raft_groups = consumer_raft_groups.collect();
     StreamDetail {

@@ -21,6 +21,15 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
     sheet.count(&SLOW_CONSUMERS, &[], totals.slow_consumers.total());
     sheet.count(&STALE_CONNECTIONS, &[], totals.stale_connections.total());
     sheet.count(&PANICS, &[], totals.panics);
+    let shared = &sources.hub.shared;
+    for (definition, rejections) in [
+        (&LOGIN_FAILURES, shared.login_failures()),
+        (&VIOLATIONS, shared.violations.all()),
+    ] {
+        for one in rejections {
+            sheet.count(definition, &[&one.account, one.cause], one.count);
+        }
+    }
     let accounts = sources.hub.account_snapshots();
     links::fill(&sources.hub, &accounts, sheet);
     let has_leafnodes = links::has_leafnodes(&sources.hub);
@@ -50,6 +59,17 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
         sheet.count(&ROUTE_RECEIVED_BYTES, &name, remote.in_bytes);
         sheet.count(&ROUTE_SENT_MESSAGES, &name, remote.out_messages);
         sheet.count(&ROUTE_SENT_BYTES, &name, remote.out_bytes);
+    }
+}
+
+/// Names every account that the sheet has a series of, so that a join with this metric loses none.
+pub(super) fn fill_account_names(sources: &Sources, sheet: &mut Sheet) {
+    for account in sheet.accounts() {
+        sheet.count(
+            &ACCOUNT_INFO,
+            &[&account, &sources.account_name(&account)],
+            1,
+        );
     }
 }
 

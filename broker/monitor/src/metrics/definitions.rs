@@ -90,6 +90,12 @@ definitions! {
         "Connections of the account closed as slow consumers.";
     ACCOUNT_THROTTLED: COUNTER "weir_account_throttled_seconds_total" ["account"]
         "Time that the account's connections have waited for rate limits, summed over the connections.";
+    ACCOUNT_INFO: GAUGE "weir_account_info" ["account", "name"]
+        "Always 1. Gives the name of each account that has series, which in operator mode differs from its key.";
+    LOGIN_FAILURES: COUNTER "weir_login_failures_total" ["account", "cause"]
+        "Refused logins, by cause: credentials, expired, revoked, account, token, callout, limit or policy; absent until the first.";
+    VIOLATIONS: COUNTER "weir_permission_violations_total" ["account", "operation"]
+        "Publishes and subscriptions that permissions denied; absent until the first.";
 
     // Memory, quotas and refusals.
     POOL_LIMIT: GAUGE "weir_memory_limit_bytes" []
@@ -188,6 +194,14 @@ definitions! {
         "JetStream API requests handled by this server.";
     API_ERRORS: COUNTER "weir_jetstream_api_errors_total" []
         "JetStream API requests that this server answered with an error.";
+    API_LATENCY: HISTOGRAM "weir_jetstream_api_latency_seconds" []
+        "Time from the arrival of a JetStream API request until this server's response.";
+    PUBLISH_LATENCY: HISTOGRAM "weir_jetstream_publish_latency_seconds" []
+        "Time from a publish's arrival at its stream's leader until it is committed and acknowledged. A batch counts by its oldest publish.";
+    DELIVERY_LATENCY: HISTOGRAM "weir_jetstream_delivery_latency_seconds" []
+        "Time from a message's timestamp until its first delivery, sampled for each batch. Messages from before the consumer or its leader began do not count.";
+    MEMBER_ONLINE: GAUGE "weir_cluster_member_online" ["member"]
+        "1 if this server is connected to that member of its JetStream cluster, or is that member; else 0.";
     STORED: GAUGE "weir_jetstream_stored_bytes" ["storage"]
         "Message bytes stored on this server, by storage type (file or memory).";
     STORE_LIMIT: GAUGE "weir_jetstream_limit_bytes" ["storage"]
@@ -240,6 +254,14 @@ definitions! {
         "Unacknowledged messages that have been redelivered. Reported by the stream leader.";
     CONSUMER_WAITING: GAUGE "weir_consumer_waiting_requests" ["account", "stream", "consumer"]
         "Waiting pull requests. Reported by the stream leader.";
+    CONSUMER_ACKS: COUNTER "weir_consumer_acks_total" ["account", "stream", "consumer"]
+        "Acks, terminations and progress reports under this leader; for a consumer without acks, deliveries.";
+    CONSUMER_STALLED: GAUGE "weir_consumer_stalled_seconds" ["account", "stream", "consumer"]
+        "How long messages have waited for workers without any ack; 0 if none wait, or the consumer is paused.";
+    CONSUMER_OLDEST_DELIVERIES: GAUGE "weir_consumer_oldest_message_deliveries" ["account", "stream", "consumer"]
+        "How often the oldest message in flight was delivered; 0 if there is none.";
+    CONSUMER_ABANDONED: COUNTER "weir_consumer_abandoned_messages_total" ["account", "stream", "consumer"]
+        "Messages that reached `max_deliver` under this leader, and were neither kept as dead letters nor block a key.";
     DEAD_LETTERS_PENDING: GAUGE "weir_consumer_dead_letters_pending" ["account", "stream", "consumer"]
         "Dead letters not yet copied. Reported by the stream leader, for consumers with a dead-letter stream.";
     DEAD_LETTERS_BLOCKED: GAUGE "weir_consumer_dead_letters_blocked" ["account", "stream", "consumer"]
@@ -320,6 +342,10 @@ definitions! {
         "1 while the disk is hung, full or failing, else 0.";
     DISK_STALLED: GAUGE "weir_disk_oldest_operation_seconds" []
         "How long the oldest unfinished disk operation has been running.";
+    DISK_FREE: GAUGE "weir_disk_free_bytes" []
+        "Free space of the store's volume.";
+    DISK_SIZE: GAUGE "weir_disk_size_bytes" []
+        "Size of the store's volume.";
     LOG_REVERSIONS: COUNTER "weir_raft_log_reversions_total" []
         "Followers found to have lost acknowledged entries. Without a sync interval, a disk does not honour fsync.";
 }

@@ -19,6 +19,10 @@ pub(super) fn fill(env: &Env, sheet: &mut Sheet) {
     for (fault, label) in FAULTS {
         sheet.count(&DISK_FAULT, &[label], u64::from(present == Some(fault)));
     }
+    if let Some(space) = *disk.space.lock() {
+        sheet.count(&DISK_FREE, &[], space.free);
+        sheet.count(&DISK_SIZE, &[], space.total);
+    }
     let stalled = disk.watch.symptoms().stalled;
     sheet.put(&DISK_STALLED, &[], stalled.as_secs_f64());
 }

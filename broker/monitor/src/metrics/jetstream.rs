@@ -11,7 +11,7 @@ use jetstream::config::Storage;
 use super::definitions::*;
 use super::scheduling::SchedulingSeries;
 use super::sheet::Sheet;
-use super::{MAX_CONSUMERS, MAX_STREAMS, OTHER};
+use super::{MAX_CONSUMERS, MAX_STREAMS, MAX_TROUBLED_CONSUMERS, OTHER, histogram};
 
 /// The meta group's name among the streams.
 const META: &str = "_meta_";
@@ -20,6 +20,13 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
     let (requests, errors) = engine.accounts().api_counts();
     sheet.count(&API_REQUESTS, &[], requests);
     sheet.count(&API_ERRORS, &[], errors);
+    let latencies = &engine.env().latencies;
+    histogram::fill(&API_LATENCY, &latencies.api.histogram(), sheet);
+    histogram::fill(&PUBLISH_LATENCY, &latencies.publish.histogram(), sheet);
+    histogram::fill(&DELIVERY_LATENCY, &latencies.delivery.histogram(), sheet);
+    for (name, is_online) in engine.members() {
+        sheet.count(&MEMBER_ONLINE, &[&name], is_online.into());
+    }
     sheet.count(&CLOCK_DOUBTED, &[], engine.env().clock.is_doubted().into());
     sheet.count(&FEATURE_LEVEL, &[], engine.env().level.get().0.into());
     sheet.count(&FEATURE_LEVEL_SUPPORTED, &[], Level::NEWEST.0.into());
@@ -176,7 +183,8 @@ fn fill_consumers(engine: &Engine, assets: &[Arc<LocalStream>], sheet: &mut Shee
             if let Some(info) = &numbers.delivery_rate {
                 scheduling.add_rate([&account, &stream, &numbers.name], info);
             }
-            if shown < MAX_CONSUMERS {
+            let extra = usize::from(crate::diagz::is_troubled(&numbers)) * MAX_TROUBLED_CONSUMERS;
+            if shown < MAX_CONSUMERS + extra {
                 shown += 1;
                 fill_consumer([&account, &stream, &numbers.name], &numbers, sheet);
                 continue;
@@ -198,6 +206,17 @@ fn fill_consumer(names: [&str; 3], numbers: &ConsumerNumbers, sheet: &mut Sheet)
     sheet.count(&CONSUMER_ACK_PENDING, &names, numbers.num_ack_pending);
     sheet.count(&CONSUMER_REDELIVERED, &names, numbers.num_redelivered);
     sheet.count(&CONSUMER_WAITING, &names, numbers.num_waiting);
+    // Sums of these would fall whenever a consumer leaves them.
+    if names != [OTHER; 3] {
+        sheet.count(&CONSUMER_ACKS, &names, numbers.acks);
+        sheet.count(&CONSUMER_ABANDONED, &names, numbers.abandoned);
+        sheet.count(
+            &CONSUMER_OLDEST_DELIVERIES,
+            &names,
+            numbers.oldest_deliveries,
+        );
+        sheet.put(&CONSUMER_STALLED, &names, numbers.stalled.as_secs_f64());
+    }
     if let Some(dead) = &numbers.dead_letter {
         sheet.count(&DEAD_LETTERS_PENDING, &names, dead.pending);
         sheet.count(&DEAD_LETTERS_BLOCKED, &names, dead.error.is_some().into());

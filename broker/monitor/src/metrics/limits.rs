@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use budget::{Purpose, Share};
-use engine::QuotaUse;
 
 use super::definitions::*;
 use super::sheet::Sheet;
 use super::{MAX_ACCOUNTS, OTHER};
-use crate::Sources;
+use crate::{Sources, quotas};
 
 /// Quotas that are shown; those that are fullest come first.
 const MAX_QUOTAS: usize = 4 * MAX_ACCOUNTS;
@@ -81,27 +80,10 @@ fn fill_counters(shares: &[Arc<Share>], sheet: &mut Sheet) {
 }
 
 fn fill_quotas(sources: &Sources, shares: &[Arc<Share>], sheet: &mut Sheet) {
-    let untiered = |account: &str, resource, used, limit| QuotaUse {
-        account: account.to_owned(),
-        tier: None,
-        resource,
-        used,
-        limit,
-    };
-    let mut quotas = sources.engine().map_or(Vec::new(), |it| it.quota_uses());
-    quotas.extend(shares.iter().filter_map(|share| {
-        let (used, limit) = (share.used(Purpose::State), share.state_quota()?);
-        Some(untiered(share.account(), "state_bytes", used, limit))
-    }));
-    quotas.extend(sources.hub.router.accounts().iter().filter_map(|account| {
-        let limit = u64::try_from(account.limits().max_connections).ok()?;
-        let used = account.connections_in_cluster() as u64;
-        Some(untiered(account.name(), "connections", used, limit))
-    }));
-    // A quota of zero turns something off.
-    quotas.retain(|quota| quota.limit > 0);
-    quotas.sort_by_key(|it| Reverse(u128::from(it.used) * 1000 / u128::from(it.limit)));
-    for quota in quotas.iter().take(MAX_QUOTAS) {
+    for quota in quotas::fullest_first(sources, shares)
+        .iter()
+        .take(MAX_QUOTAS)
+    {
         let tier = quota.tier.map_or(String::new(), |tier| format!("R{tier}"));
         let labels = [&quota.account, &tier, quota.resource];
         sheet.count(&QUOTA_USED, &labels, quota.used);

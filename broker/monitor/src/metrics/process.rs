@@ -21,16 +21,8 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
     }
     let health = healthz::healthz(sources, &HealthzOptions::default());
     sheet.count(&HEALTHY, &[], u64::from(health.is_ok()));
-    let ends = facts.certificate_ends;
-    for (listener, end) in [
-        ("client", ends.client),
-        ("cluster", ends.cluster),
-        ("websocket", ends.websocket),
-        ("mqtt", ends.mqtt),
-        ("leafnode", ends.leafnode),
-        ("gateway", ends.gateway),
-    ] {
-        if let Some(end) = end.and_then(|end| end.duration_since(UNIX_EPOCH).ok()) {
+    for (listener, end) in facts.certificate_ends.by_listener() {
+        if let Ok(end) = end.duration_since(UNIX_EPOCH) {
             sheet.put(&CERTIFICATE_END, &[listener], end.as_secs_f64());
         }
     }

@@ -1,6 +1,6 @@
 //! The numbers of one scrape.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prometheus::proto::{
     Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType,
@@ -66,6 +66,14 @@ impl Sheet {
             family
         });
         family.mut_metric().push(sample);
+    }
+
+    /// The values of the label `account` so far.
+    pub fn accounts(&self) -> BTreeSet<String> {
+        let samples = self.0.values().flat_map(MetricFamily::get_metric);
+        let labels = samples.flat_map(Metric::get_label);
+        let accounts = labels.filter(|it| it.name() == "account" && !it.value().is_empty());
+        accounts.map(|it| it.value().to_owned()).collect()
     }
 
     pub fn families(self) -> Vec<MetricFamily> {

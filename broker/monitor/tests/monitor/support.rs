@@ -193,6 +193,7 @@ async fn start_engine(hub: &Arc<Hub>, fs: Arc<SimFs>, wal: Wal) -> Engine {
         batches: engine::batches::Batches::default(),
         memory: Default::default(),
         contention: Default::default(),
+        latencies: Default::default(),
         executions: Default::default(),
         random: engine::random::Random::new(1),
         level: Default::default(),

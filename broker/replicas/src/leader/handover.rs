@@ -19,14 +19,17 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const REQUEST_PULLS_MAX: usize = 10_000;
 
 impl LocalStream {
-    /// Transfers the leadership. `consumer` is the one whose step-down was requested, if any.
+    /// Transfers the leadership, and logs the reason. `consumer` is the one whose step-down was requested, if any.
     pub async fn transfer_leader(
         &self,
         to: NodeId,
         consumer: Option<&str>,
+        reason: &str,
     ) -> Result<NodeId, ChangeError> {
         let replica = &self.replica;
         let group = replica.group().ok_or(ChangeError::NoTarget)?;
+        let (account, stream) = replica.key();
+        tracing::info!(account, stream, ?reason, "handing over stream leadership");
         let carries_pulls = replica.env.level.get() >= Level::V3 && to != replica.env.node();
         let Some(leadership) = self.leadership().filter(|_| carries_pulls) else {
             return group.transfer_leader(Some(to)).await;

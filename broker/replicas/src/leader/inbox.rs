@@ -121,11 +121,13 @@ pub struct Inbox {
 
 #[derive(Default)]
 struct Queues {
-    /// The batches that are complete: how many publishes each has, and their text.
-    full: VecDeque<(usize, Bytes)>,
+    /// The batches that are complete: how many publishes each has, their text, and when the first arrived.
+    full: VecDeque<(usize, Bytes, Instant)>,
     /// Subject, reply, headers and payload of each publish after those, and how many they are.
     arena: BytesMut,
     in_arena: usize,
+    /// When the first of them arrived.
+    arena_since: Option<Instant>,
     publishes: VecDeque<Lengths>,
     bytes: usize,
     traces: Traces,
@@ -324,7 +326,7 @@ impl Inbox {
         if queues.publishes.is_empty() {
             return PublishBatch::default();
         }
-        let (available, mut data) = queues
+        let (available, mut data, arrived) = queues
             .full
             .pop_front()
             .unwrap_or_else(|| queues.close_batch());
@@ -334,7 +336,7 @@ impl Inbox {
             .fold((0, 0), |(count, bytes), size| (count + 1, bytes + size));
         if count < available {
             let rest = data.split_off(bytes);
-            queues.full.push_front((available - count, rest));
+            queues.full.push_front((available - count, rest, arrived));
         }
         queues.bytes -= bytes;
         let lengths: Vec<Lengths> = queues.publishes.drain(..count).collect();
@@ -365,6 +367,7 @@ impl Inbox {
         let count = batch.replies.iter().filter(|reply| reply.is_none()).count() as u64;
         if !batch.publishes.is_empty() {
             let unsettled = Unsettled {
+                arrived,
                 count,
                 bytes: (bytes + batch.publishes.len() * PUBLISH_OVERHEAD_BYTES) as u64,
                 settled: self.settled.clone(),
@@ -462,14 +465,16 @@ impl Queues {
             self.full.push_back(batch);
         }
         self.arena.reserve(size);
+        self.arena_since.get_or_insert_with(Instant::now);
         self.in_arena += 1;
         self.bytes += size;
     }
 
-    fn close_batch(&mut self) -> (usize, Bytes) {
+    fn close_batch(&mut self) -> (usize, Bytes, Instant) {
         (
             std::mem::take(&mut self.in_arena),
             std::mem::take(&mut self.arena).freeze(),
+            self.arena_since.take().unwrap_or_else(Instant::now),
         )
     }
 }

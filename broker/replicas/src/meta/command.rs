@@ -23,7 +23,7 @@ pub struct ReplyTo {
     /// Who asks, as the server describes clients.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub client: Value,
-    /// The audit event to publish with the response, if such events have a subscriber.
+    /// Present if the request is to be reported with its response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit: Option<Box<Audit>>,
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use jetstream::Publish;
 use jetstream::fast::subject_of_place;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::traces::Traces;
 use crate::bus::Follower;
@@ -85,8 +86,16 @@ pub struct Unanswered {
     pub(crate) _unsettled: Option<Arc<Unsettled>>,
 }
 
+impl Unanswered {
+    pub(super) fn arrived(&self) -> Option<Instant> {
+        Some(self._unsettled.as_ref()?.arrived)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Unsettled {
+    /// When the first publish of the batch reached the leader.
+    pub arrived: Instant,
     pub count: u64,
     /// What all of the batch holds of the memory for queues.
     pub bytes: u64,

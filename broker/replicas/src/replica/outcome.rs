@@ -53,6 +53,7 @@ pub(super) struct Outcome<'a> {
     purges: Vec<(String, u64)>,
     /// Fast batches that were refused because too many are open.
     refused_batches: usize,
+    refused_as_full: usize,
     answers: Vec<(oneshot::Sender<Decision>, Result<Answer, ApiError>)>,
 }
 
@@ -155,6 +156,7 @@ impl Outcome<'_> {
             events: Vec::new(),
             purges: Vec::new(),
             refused_batches: 0,
+            refused_as_full: 0,
             answers: Vec::new(),
         }
     }
@@ -185,6 +187,11 @@ impl Outcome<'_> {
                 .memory_share()
                 .refuse(budget::Reason::OpenBatches, self.refused_batches);
         }
+        if self.refused_as_full > 0 {
+            replica
+                .memory_share()
+                .refuse(budget::Reason::StreamFull, self.refused_as_full);
+        }
         if let Some(mailbox) = mailbox {
             mailbox.wake.notify_one();
         }
@@ -200,6 +207,10 @@ impl Outcome<'_> {
         let mut request = None;
         match waiter {
             Some(Waiter::Publishers(replies, unanswered, _)) => {
+                if let Some(arrived) = unanswered.arrived() {
+                    let latencies = &self.replica.env.latencies;
+                    latencies.publish.record(arrived.elapsed(), replies.len());
+                }
                 publishers = replies;
                 self.unanswered.push(unanswered);
             }
@@ -222,6 +233,10 @@ impl Outcome<'_> {
                         [only] => Some(only),
                         each => each.get(position),
                     };
+                    let is_full = outcome
+                        .as_ref()
+                        .is_err_and(jetstream::stream::is_full_error);
+                    self.refused_as_full += usize::from(is_full && reply.is_some());
                     if let Some(Some(reply)) = reply {
                         self.messages
                             .push(publish_reply(acks, reply.clone(), &outcome));

@@ -10,7 +10,7 @@ const LAYERS: [(&str, &str, &str); 9] = [
     (
         "base",
         "",
-        "primitives budget subject wire websocket stream-snapshot allocator task-cpu",
+        "primitives diagnostics budget subject wire websocket stream-snapshot allocator task-cpu",
     ),
     ("support", "base", "storage objects settings identity pki"),
     ("state", "base support", "mqtt messages jetstream"),

@@ -11,7 +11,7 @@ use crate::workspace::{CRATES, Crate};
 const LAYERS: [(&str, &str); 5] = [
     (
         "replicas",
-        "activity blocking memory bus listening clock disk encrypt executions foreign format level random tasks turns batches archive env meta peer \
+        "activity blocking memory bus listening clock disk encrypt executions foreign format latency level random tasks turns batches archive env meta peer \
          replica leader",
     ),
     (
@@ -20,7 +20,7 @@ const LAYERS: [(&str, &str); 5] = [
     ),
     (
         "hub",
-        "address auth close linger options panics stream compressed encrypted websocket shared transport login drive accept \
+        "address rejections auth close linger options panics stream compressed encrypted websocket shared transport login drive accept \
          link route client gateway leaf mqtt websocket_listener hub",
     ),
     (

@@ -15,13 +15,15 @@ pub struct Histogram {
 }
 
 impl Histogram {
+    /// The index of the bucket that counts a value.
+    pub fn bucket_of(value: u64) -> usize {
+        let bits = u64::BITS - value.saturating_sub(1).leading_zeros();
+        (bits as usize).min(BUCKETS - 1)
+    }
+
     /// Adds one value.
     pub fn record(&mut self, value: u64) {
-        let bucket = match value {
-            0 | 1 => 0,
-            _ => (u64::BITS - (value - 1).leading_zeros()) as usize,
-        };
-        self.buckets[bucket.min(BUCKETS - 1)] += 1;
+        self.buckets[Histogram::bucket_of(value)] += 1;
         self.count += 1;
         self.sum = self.sum.saturating_add(value);
     }

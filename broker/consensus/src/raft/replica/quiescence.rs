@@ -16,6 +16,8 @@ pub(super) struct Contact {
     vote: Option<Vote>,
     /// When that vote was first seen here.
     pub(super) since: Instant,
+    /// The end of the log at that time.
+    pub(super) first_index: u64,
     /// When this follower last confirmed one, or this leader sent the last one that a quorum confirmed.
     confirmed_at: Option<Instant>,
     /// When the last one was sent that each follower confirmed.
@@ -23,9 +25,10 @@ pub(super) struct Contact {
 }
 
 impl Contact {
-    pub(super) fn new(vote: Option<Vote>) -> Self {
+    pub(super) fn new(vote: Option<Vote>, first_index: u64) -> Self {
         Contact {
             vote,
+            first_index,
             since: Instant::now(),
             confirmed_at: None,
             followers: BTreeMap::new(),
@@ -39,7 +42,7 @@ impl Replica {
         let mut contact = self.contact.lock();
         let vote = Some(self.vote());
         if contact.vote != vote {
-            *contact = Contact::new(vote);
+            *contact = Contact::new(vote, self.next_index());
         }
         contact
     }

@@ -39,6 +39,7 @@ impl Replica {
         if self.raft.is_initialized().await.is_err() || self.term() > 0 {
             return;
         }
+        self.note_campaign("the group is new");
         self.raft.trigger().elect(false).await.ok();
         // Who has not opened its replica yet did not hear of the first election.
         for _ in 0..FOUNDING_ELECTIONS {
@@ -59,6 +60,7 @@ impl Replica {
         if self.handed_over.load(std::sync::atomic::Ordering::Acquire) == 0
             && self.may_lead(self.options.node)
         {
+            self.note_campaign("no leader was found after the start");
             // An error means that the group stops, which is noticed elsewhere.
             self.raft.trigger().elect(with_pre_vote).await.ok();
         }
@@ -156,6 +158,20 @@ impl Replica {
         self.in_election_slot(campaign).await;
     }
 
+    pub(super) fn note_campaign(&self, reason: &'static str) {
+        *self.campaign.lock() = Some((self.term(), reason));
+    }
+
+    /// Why the election of the current term took place, if this replica won it.
+    pub(crate) fn election_reason(&self) -> &'static str {
+        let campaign = *self.campaign.lock();
+        let early = campaign.filter(|(term, _)| term + 1 == self.term());
+        early.map_or(
+            "no leader was heard within the election timeout",
+            |(_, reason)| reason,
+        )
+    }
+
     /// Whether the log is at least as up to date as that of this server's former replica.
     pub(super) fn may_campaign(&self) -> bool {
         self.former_end.is_none()
@@ -236,6 +252,14 @@ impl Replica {
         if self.followed() != lost {
             return false;
         }
+        let has_fault = lost
+            .leader
+            .and_then(|it| self.reachable.fault(it))
+            .is_some();
+        self.note_campaign(match has_fault {
+            true => "the former leader's disk does not work",
+            false => "the former leader is unreachable",
+        });
         let request = TransferLeaderRequest::new(self.vote(), self.options.node, None);
         if let Ok(Err(error)) = self.raft.handle_transfer_leader(request).await {
             tracing::debug!(group = %self.group, %error, "cannot start failover election");

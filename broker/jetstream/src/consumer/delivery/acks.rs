@@ -57,8 +57,14 @@ impl Delivery {
                 Answer::Confirm
             }
             AckVerb::Nak { delay_ns } => self.nak(now_ns, token, delay_ns, out),
-            AckVerb::InProgress => self.in_progress(now_ns, token),
-            AckVerb::Terminate { reason } => self.terminate(now_ns, token, reason, out),
+            AckVerb::InProgress => {
+                self.liveness.note_ack(now_ns);
+                self.in_progress(now_ns, token)
+            }
+            AckVerb::Terminate { reason } => {
+                self.liveness.note_ack(now_ns);
+                self.terminate(now_ns, token, reason, out)
+            }
             AckVerb::Unknown => Answer::Confirm,
         };
         self.redelivery.limit(&self.config, &self.state);
@@ -77,7 +83,7 @@ impl Delivery {
             }
             AckPolicy::All => {
                 if stream_seq > self.state.ack_floor().stream_seq {
-                    self.last_acked_ns = Some(now_ns);
+                    self.note_ack(now_ns);
                     // The token may name a redelivery, which would put the floor above other pending messages.
                     let mut pending = self.state.pending().range(stream_seq..);
                     let consumer_seq = match (pending.next(), pending.next()) {
@@ -100,7 +106,7 @@ impl Delivery {
     fn finish(&mut self, now_ns: i64, stream_seq: u64) {
         let is_pending = self.state.pending().contains_key(&stream_seq);
         if is_pending || self.state.exhausted().contains_key(&stream_seq) {
-            self.last_acked_ns = Some(now_ns);
+            self.note_ack(now_ns);
             self.redelivery.take(stream_seq);
             self.record(Fact::Acked {
                 stream_seq,

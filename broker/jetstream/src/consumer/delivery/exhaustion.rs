@@ -51,7 +51,7 @@ impl Delivery {
 
     pub(super) fn block_or_leave(&mut self, now_ns: i64, stream_seq: u64) {
         if !self.blocks_keys() {
-            return self.record(Fact::Exhausted { stream_seq });
+            return self.abandon(now_ns, stream_seq);
         }
         // A blocked message has no ack wait, so its time says since when it blocks.
         let (time_ns, hold) = (now_ns, Some(Hold::Blocked));

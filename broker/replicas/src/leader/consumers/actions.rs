@@ -1,5 +1,7 @@
 //! What deliveries want to be done becomes messages.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use jetstream::consumer::{Action, Delivery, status};
 use wire::headers::Builder;
@@ -19,6 +21,7 @@ pub fn perform(
     out: &mut Vec<Outgoing>,
     confirmations: &mut Vec<Outgoing>,
 ) {
+    record_latency(replica, delivery, &actions);
     // The run's ack subjects and rewritten header blocks share one buffer.
     let ack_bytes = delivery.ack_prefix().as_bytes().len() + ACK_NUMBERS_BYTES;
     let mut text = Vec::with_capacity(actions.len() * ack_bytes);
@@ -91,5 +94,26 @@ pub fn perform(
         if header_bytes > 0 {
             out[position].headers = text.split_to(header_bytes);
         }
+    }
+}
+
+/// The middle action stands for the run. Redeliveries and replays of older messages are not what a live reader feels.
+fn record_latency(replica: &Replica, delivery: &Delivery, actions: &[Action]) {
+    let stored_ns = |action: &Action| match action {
+        Action::Deliver { ack, .. } if ack.deliveries == 1 => Some(ack.time_ns),
+        _ => None,
+    };
+    let (first, second) = actions.split_at(actions.len() / 2);
+    if let Some(stored_ns) = second.iter().chain(first).find_map(stored_ns)
+        && stored_ns >= delivery.opened_ns()
+        && !delivery.config().direct
+    {
+        let waited_ns = replica.env.now_ns().saturating_sub(stored_ns).max(0);
+        let count = actions
+            .iter()
+            .filter(|it| matches!(it, Action::Deliver { .. }))
+            .count();
+        let latency = Duration::from_nanos(waited_ns.unsigned_abs());
+        replica.env.latencies.delivery.record(latency, count);
     }
 }

@@ -1,0 +1,112 @@
+//! The audit trail: who changed what. Each change is logged, and published for a stream that keeps the trail.
+
+use jetstream::api::{ApiRequest, Verb};
+use jetstream::timestamp::Timestamp;
+use replicas::bus::Outgoing;
+use replicas::env::Env;
+use replicas::replica::Replica;
+use serde::Serialize;
+use serde_json::Value;
+use wire::reserved::AUDIT;
+
+/// A client chooses its name, so that is cut to this many characters.
+const NAME_CHARS_MAX: usize = 256;
+
+#[derive(Serialize)]
+struct Event<'a> {
+    #[serde(rename = "type")]
+    kind: &'static str,
+    timestamp: Timestamp,
+    server: &'a str,
+    /// The verb of the API, such as `STREAM.PURGE`.
+    action: &'static str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    stream: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    consumer: &'a str,
+    /// The account that a request of the system account names.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    target: &'a str,
+    user: &'a str,
+    client: String,
+    host: &'a str,
+}
+
+/// Whether a request belongs in the trail. Consumers without a durable name come and go with their clients, and do not.
+pub fn records(request: &ApiRequest<'_>, payload: &[u8], replica: Option<&Replica>) -> bool {
+    use Verb::*;
+    match request.verb {
+        ConsumerCreate | ConsumerDurableCreate => {
+            let body = serde_json::from_slice::<Value>(payload).unwrap_or_default();
+            !text(&body["config"]["durable_name"]).is_empty()
+        }
+        ConsumerDelete | ConsumerPause | ConsumerReset => replica.is_some_and(|replica| {
+            replica.read(|machine| {
+                let consumer = machine.consumers().get(request.consumer);
+                consumer.is_some_and(|it| !it.config.durable_name.is_empty())
+            })
+        }),
+        verb => is_change(verb),
+    }
+}
+
+/// Whether requests with this verb change streams, consumers or servers.
+pub fn is_change(verb: Verb) -> bool {
+    use Verb::*;
+    !matches!(
+        verb,
+        AccountInfo
+            | StreamNames
+            | StreamList
+            | StreamInfo
+            | StreamSnapshot
+            | StreamMsgGet
+            | StreamSessions
+            | ConsumerNames
+            | ConsumerList
+            | ConsumerInfo
+            | ConsumerMsgNext
+            | DirectGet
+    )
+}
+
+/// Records a request, unless it was refused.
+pub fn record(env: &Env, account: &str, subject: &str, client: &Value, response: &[u8]) {
+    let Some(request) = ApiRequest::parse(subject).filter(|it| is_change(it.verb)) else {
+        return;
+    };
+    let response = serde_json::from_slice::<Value>(response).unwrap_or_default();
+    if !response["error"].is_null() {
+        return;
+    }
+    let users = [&client["name_tag"], &client["user"]].map(text);
+    let event = Event {
+        kind: "dev.weir.audit.v1",
+        timestamp: Timestamp(env.now_ns()),
+        server: &env.options.server_name,
+        action: request.verb.name(),
+        stream: request.stream,
+        consumer: request.consumer,
+        target: if request.verb.is_system_only() {
+            request.rest
+        } else {
+            ""
+        },
+        user: users.into_iter().find(|it| !it.is_empty()).unwrap_or(""),
+        client: text(&client["name"]).chars().take(NAME_CHARS_MAX).collect(),
+        host: text(&client["host"]),
+    };
+    let object = [event.target, event.stream, event.consumer];
+    let object = Vec::from_iter(object.into_iter().filter(|it| !it.is_empty())).join(" > ");
+    tracing::info!(account, action = event.action, ?object, user = ?event.user, client = ?event.client, host = event.host, "audit");
+    // Clients that watch all events with a wildcard expect only nats-server's.
+    if env.bus.has_literal_interest(account, AUDIT)
+        && let Ok(payload) = serde_json::to_vec(&event)
+    {
+        env.bus.publish(account, &[Outgoing::new(AUDIT, payload)]);
+    }
+}
+
+fn text(field: &Value) -> &str {
+    field.as_str().unwrap_or_default()
+}

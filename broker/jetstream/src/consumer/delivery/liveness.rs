@@ -1,0 +1,78 @@
+//! Whether a consumer's workers keep up, for monitoring. It counts from the start of the current leadership.
+
+use super::Delivery;
+use crate::consumer::config::AckPolicy;
+use crate::consumer::progress::Fact;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Liveness {
+    /// Acks, terminations and progress reports; without acks, deliveries.
+    pub acks: u64,
+    /// Messages that reached `max_deliver` without a dead-letter stream, and are not delivered again.
+    pub abandoned: u64,
+    /// The stream times of the last of each.
+    pub last_ack_ns: i64,
+    pub last_abandoned_ns: i64,
+}
+
+impl Liveness {
+    pub(super) fn note_ack(&mut self, now_ns: i64) {
+        (self.acks, self.last_ack_ns) = (self.acks + 1, now_ns);
+    }
+}
+
+impl Delivery {
+    pub fn liveness(&self) -> Liveness {
+        self.liveness
+    }
+
+    /// When this leader began to serve the consumer, by the clock.
+    pub fn opened_ns(&self) -> i64 {
+        self.wall_ns(self.opened_ns)
+    }
+
+    /// The stream sequence of the oldest message in flight, and how often it was delivered.
+    pub fn oldest_in_flight(&self) -> Option<(u64, u64)> {
+        let state = Some(&self.state).filter(|state| state.in_flight() > 0)?;
+        let (seq, oldest) = state
+            .pending()
+            .iter()
+            .find(|(seq, _)| !state.is_parked(**seq))?;
+        Some((*seq, oldest.deliveries.into()))
+    }
+
+    /// If messages wait for workers: a sequence at or before the oldest of them. None wait if the broker itself holds them
+    /// back, or if the only ones in flight are within their first ack wait.
+    pub fn awaits_workers(&self, now_ns: i64) -> Option<u64> {
+        if self.config.direct || self.config.is_paused(self.wall_ns(now_ns)) {
+            return None;
+        }
+
+        let has_backlog = self.scheduler.num_pending() > 0;
+        match self.oldest_in_flight() {
+            Some((seq, deliveries)) => {
+                let is_overdue = deliveries > 1 || self.redelivery.queued() > 0;
+                (is_overdue || has_backlog).then_some(seq)
+            }
+            None => (has_backlog && !self.is_wanted()).then(|| self.state.first_undelivered()),
+        }
+    }
+
+    pub(super) fn note_delivery(&mut self, now_ns: i64) {
+        self.last_delivered_ns = Some(now_ns);
+        if !matches!(self.config.ack_policy, AckPolicy::Explicit | AckPolicy::All) {
+            self.liveness.note_ack(now_ns);
+        }
+    }
+
+    pub(super) fn note_ack(&mut self, now_ns: i64) {
+        self.last_acked_ns = Some(now_ns);
+        self.liveness.note_ack(now_ns);
+    }
+
+    pub(super) fn abandon(&mut self, now_ns: i64, stream_seq: u64) {
+        self.liveness.abandoned += 1;
+        self.liveness.last_abandoned_ns = now_ns;
+        self.record(Fact::Exhausted { stream_seq });
+    }
+}

@@ -1,0 +1,138 @@
+//! The part of `diagz` about streams and consumers.
+
+use diagnostics::{
+    Consumer, EVENT_SECONDS_MAX, POISON_DELIVERIES_MIN, Replica, Report, STALL_SECONDS_MIN, Stream,
+};
+use engine::{ConsumerNumbers, Engine, LocalStream, ReplicaProblem};
+use serde_json::{Value, json};
+
+use super::{LISTED_MAX, limit};
+
+/// An origin that is this far behind, or this long silent, is reported.
+const ORIGIN_LAG_MIN: u64 = 1000;
+const ORIGIN_SILENCE_NS_MIN: i64 = 10_000_000_000;
+/// The reported origins of one stream.
+const ORIGINS_MAX: usize = 16;
+
+/// Whether a consumer is stalled, keeps redelivering a message, or has lately abandoned a message.
+pub(crate) fn is_troubled(numbers: &ConsumerNumbers) -> bool {
+    numbers.stalled.as_secs_f64() >= STALL_SECONDS_MIN
+        || numbers.oldest_deliveries >= POISON_DELIVERIES_MIN
+        || numbers
+            .abandoned_age
+            .is_some_and(|age| age.as_secs_f64() < EVENT_SECONDS_MAX)
+}
+
+fn is_held_up(numbers: &ConsumerNumbers) -> bool {
+    (numbers.scheduling.as_ref()).is_some_and(|it| it.blocked_keys > 0 || it.error.is_some())
+        || numbers
+            .dead_letter
+            .as_ref()
+            .is_some_and(|it| it.error.is_some())
+}
+
+pub(super) fn fill(engine: &Engine, only: Option<&str>, report: &mut Report) {
+    let problems = engine.replica_problems().into_iter();
+    let problems = problems.filter(|((account, _), _)| only.is_none_or(|only| only == account));
+    let replicas = problems.map(|((account, stream), problem)| Replica {
+        account,
+        stream,
+        has_leader: problem != ReplicaProblem::NoLeader,
+        is_catching_up: matches!(
+            problem,
+            ReplicaProblem::CatchingUp | ReplicaProblem::Lagging(_)
+        ),
+        problem: problem.to_string(),
+    });
+    report.replicas = replicas.collect();
+    limit(&mut report.replicas, &mut report.omitted);
+
+    let mut led = only.map_or_else(
+        || engine.replicas(),
+        |account| engine.account_replicas(account),
+    );
+    led.retain(|local| local.replica.is_leader());
+    let mut consumers = Vec::new();
+    for local in &led {
+        report.streams.extend(stream(engine, local));
+        let all = engine.consumer_numbers(local).into_iter();
+        consumers.extend(
+            all.filter(|it| is_troubled(it) || is_held_up(it))
+                .map(|it| (local, it)),
+        );
+    }
+    // A missing broker puts every stream on the list, and must not push out those with other problems.
+    report.streams.sort_by_key(|Stream { info, .. }| {
+        info["mirror"].is_null()
+            && info["sources"] == json!([])
+            && info["config"]["discard"] != "new"
+    });
+    limit(&mut report.streams, &mut report.omitted);
+    consumers.sort_by_key(|(_, it)| {
+        std::cmp::Reverse((is_held_up(it), it.abandoned > 0, it.num_pending))
+    });
+    report.omitted += consumers.len().saturating_sub(LISTED_MAX);
+    let consumers = consumers.iter().take(LISTED_MAX);
+    report.consumers = consumers
+        .filter_map(|(local, it)| consumer(engine, local, it))
+        .collect();
+}
+
+fn stream(engine: &Engine, local: &LocalStream) -> Option<Stream> {
+    let mut origins = engine.origins(local);
+    origins.retain(|it| {
+        it.error.is_some()
+            || it.gap.is_some()
+            || it.lag >= ORIGIN_LAG_MIN
+            || !(0..ORIGIN_SILENCE_NS_MIN).contains(&it.active_ns)
+    });
+    origins.truncate(ORIGINS_MAX);
+    let replicas = local
+        .replica
+        .group()
+        .map(|it| it.replicas())
+        .unwrap_or_default();
+    let is_full = local.replica.read(|machine| {
+        let (config, state) = (machine.config(), machine.store().state());
+        config.discard == jetstream::config::Discard::New
+            && diagnostics::is_stream_full(
+                (state.messages, config.max_msgs),
+                (state.bytes, config.max_bytes),
+            )
+    });
+    if !is_full && origins.is_empty() && replicas.iter().all(|it| it.current && it.is_responsive) {
+        return None;
+    }
+    let info = engine.stream_info(local);
+    let config = &info.config;
+    let mirror = config.mirror.as_ref().and_then(|_| origins.pop());
+    Some(Stream {
+        account: local.replica.account(),
+        info: json!({
+            "config": {"name": config.name, "discard": config.discard, "max_msgs": config.max_msgs, "max_bytes": config.max_bytes},
+            "state": {"messages": info.state.messages, "bytes": info.state.bytes},
+            "cluster": info.cluster, "mirror": mirror, "sources": origins,
+        }),
+    })
+}
+
+fn consumer(engine: &Engine, local: &LocalStream, numbers: &ConsumerNumbers) -> Option<Consumer> {
+    let mut info = json!(engine.consumer_info(local, &numbers.name)?);
+    if let Value::Object(config) = &mut info["config"] {
+        config.retain(|key, _| {
+            matches!(
+                key.as_str(),
+                "ack_wait" | "max_ack_pending" | "max_deliver" | "deliver_subject"
+            )
+        });
+    }
+    Some(Consumer {
+        account: local.replica.account(),
+        info,
+        stalled: numbers.stalled.as_secs_f64(),
+        abandoned: numbers.abandoned,
+        oldest_seq: numbers.oldest_seq,
+        oldest_deliveries: numbers.oldest_deliveries,
+        abandoned_age: numbers.abandoned_age.map(|age| age.as_secs_f64()),
+    })
+}
