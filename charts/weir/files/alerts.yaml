@@ -1,8 +1,28 @@
 # Prometheus alerts for brokers and the operator. Tested by e2e/kubernetes/monitoring.
 # Runbook links are relative to the repository root; the chart prefixes them with monitoring.prometheusRule.runbookBaseUrl.
+# The label `account` is a key in operator mode, so summaries look its name up in weir_account_info.
 groups:
   - name: weir-brokers
     rules:
+      - alert: WeirClusterUnavailable
+        # The second half needs no operator: no target of a cluster answers that had brokers within a day.
+        expr: |
+          max by (namespace, cluster) (label_replace(weir_operator_cluster_available, "namespace", "$1", "cluster_namespace", "(.+)")) == 0
+          or max by (namespace, cluster) (up) == 0 and on (namespace, cluster) max_over_time(weir_build_info[1d])
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Cluster {{ $labels.cluster }} is unavailable
+          description: Most of its brokers are down, or they have no meta leader. kubectl weir doctor says why.
+          runbook_url: docs/on-call/troubleshooting.md#weirclusterunavailable
+      - alert: WeirBrokerMissing
+        expr: avg by (namespace, cluster, member) (weir_cluster_member_online) < 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.member }} of cluster {{ $labels.cluster }} is missing
+          description: Most of the other brokers have no route to it. One more failure may stop streams.
+          runbook_url: docs/on-call/troubleshooting.md#weirbrokermissing
       - alert: WeirBrokerUnhealthy
         expr: weir_server_healthy == 0
         for: 2m
@@ -19,7 +39,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: Stream {{ $labels.stream }} of account {{ $labels.account }} has no leader
+          summary: Stream {{ $labels.stream }} of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} has no leader
           description: The Raft group has lost quorum and cannot accept writes (_meta_ is the meta group). Restore the missing brokers or their network.
           runbook_url: docs/on-call/troubleshooting.md#weirnoquorum
       - alert: WeirReplicaLag
@@ -27,7 +47,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Replica {{ $labels.replica }} of stream {{ $labels.stream }} is {{ $value }} log entries behind
+          summary: Replica {{ $labels.replica }} of stream {{ $labels.stream }} in account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} is {{ $value }} log entries behind
           description: Fewer replicas are available for failover. Check the lagging broker's disk and network.
           runbook_url: docs/on-call/troubleshooting.md#weirreplicalag
       - alert: WeirStreamsUnderReplicated
@@ -43,7 +63,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Stream {{ $labels.stream }} of account {{ $labels.account }} would stop without zone {{ $labels.zone }}
+          summary: Stream {{ $labels.stream }} of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} would stop without zone {{ $labels.zone }}
           description: Half or more of its replicas are in that zone (_meta_ is the meta group). It needs brokers with room in three zones.
           runbook_url: docs/on-call/troubleshooting.md#weirstreamdependsonzone
       - alert: WeirStoreNearlyFull
@@ -68,14 +88,20 @@ groups:
           summary: The disk of broker {{ $labels.pod }} is {{ $labels.fault }}
           description: Its streams with one replica are unavailable, and the others have lost their redundancy.
           runbook_url: docs/on-call/troubleshooting.md#weirdisknotworking
-      - alert: WeirVolumeNearlyFull
-        expr: |
-          kubelet_volume_stats_available_bytes{persistentvolumeclaim=~"data-.+"} / kubelet_volume_stats_capacity_bytes < 0.15
-          and on (namespace) weir_build_info
+      - alert: WeirDiskSlow
+        expr: rate(weir_wal_sync_duration_seconds_sum[2m]) / rate(weir_wal_sync_duration_seconds_count[2m]) > 0.25
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: PVC {{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} free space
+          summary: Syncs on broker {{ $labels.pod }} take {{ $value | humanizeDuration }} on average
+          description: Publishes wait for the disks of a majority of their stream's replicas. Check the volume's IOPS limit and its node.
+          runbook_url: docs/on-call/troubleshooting.md#weirdiskslow
+      - alert: WeirVolumeNearlyFull
+        expr: weir_disk_free_bytes / weir_disk_size_bytes < 0.15 and weir_disk_free_bytes < 10 * 2^30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The volume of broker {{ $labels.pod }} has {{ $value | humanizePercentage }} free space
           description: Raise the Cluster's storage.size. The StorageClass must allow volume expansion.
           runbook_url: docs/on-call/troubleshooting.md#weirvolumenearlyfull
       - alert: WeirMemoryNearlyFull
@@ -93,7 +119,7 @@ groups:
         annotations:
           summary: >-
             Broker {{ $labels.pod }} has used {{ $value | humanizePercentage }} of
-            {{ if $labels.account }}the memory available to account {{ $labels.account }}{{ else }}its memory pool{{ end }}
+            {{ if $labels.account }}the memory available to account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }}{{ else }}its memory pool{{ end }}
           description: Accounts that keep growing will be refused. Delete unused streams and consumers, or raise the Cluster's resources.limits.memory.
           runbook_url: docs/on-call/troubleshooting.md#weirmemorynearlyfull
       - alert: WeirQuotaNearlyFull
@@ -102,7 +128,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Account {{ $labels.account }} has used {{ $value | humanizePercentage }} of its {{ $labels.resource }} quota{{ with $labels.tier }} in tier {{ . }}{{ end }}
+          summary: Account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} has used {{ $value | humanizePercentage }} of its {{ $labels.resource }} quota{{ with $labels.tier }} in tier {{ . }}{{ end }}
           description: Growth is refused at 100%. Free what the account no longer needs, or raise the Account's limit.
           runbook_url: docs/on-call/troubleshooting.md#weirquotanearlyfull
       - alert: WeirWorkRefused
@@ -119,7 +145,7 @@ groups:
           ) > 0
         labels: {severity: warning}
         annotations:
-          summary: Work of account {{ $labels.account }} was refused ({{ $labels.reason }})
+          summary: Work of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} was refused ({{ $labels.reason }})
           description: A limit refused operations, dropped messages or closed connections. The brokers' log line "limit reached" names the setting that raises it.
           runbook_url: docs/on-call/troubleshooting.md#weirworkrefused
       - alert: WeirBackpressure
@@ -128,9 +154,48 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: Publishers of account {{ $labels.account }} keep waiting for full queues
+          summary: Publishers of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} keep waiting for full queues
           description: A stream or subscriber has been slower than its publishers for 30 minutes. Check the brokers' disks, and look for slow subscribers.
           runbook_url: docs/on-call/troubleshooting.md#weirbackpressure
+      - alert: WeirPublishesSlow
+        expr: |
+          sum by (namespace, cluster) (rate(weir_jetstream_publish_latency_seconds_sum[5m]))
+          / sum by (namespace, cluster) (rate(weir_jetstream_publish_latency_seconds_count[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Publishes in cluster {{ $labels.cluster }} take {{ $value | humanizeDuration }} on average
+          description: Clients will time out. Check the brokers' disks, network and CPU.
+          runbook_url: docs/on-call/troubleshooting.md#weirpublishesslow
+      - alert: WeirLoginsFailing
+        # New series count as in WeirWorkRefused.
+        expr: |
+          sum by (namespace, cluster, account, cause) (
+            (
+              (weir_login_failures_total unless weir_login_failures_total offset 10m)
+              and on (namespace, cluster, pod) (weir_server_uptime_seconds offset 10m or weir_server_uptime_seconds < 600)
+            )
+            or increase(weir_login_failures_total[10m])
+          ) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: Logins to account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} are refused ({{ $labels.cause }})
+          description: The brokers' log line "authentication failed" names the user and its address.
+          runbook_url: docs/on-call/troubleshooting.md#weirloginsfailing
+      - alert: WeirPermissionsDenied
+        expr: |
+          sum by (namespace, cluster, account, operation) (
+            (
+              (weir_permission_violations_total unless weir_permission_violations_total offset 10m)
+              and on (namespace, cluster, pod) (weir_server_uptime_seconds offset 10m or weir_server_uptime_seconds < 600)
+            )
+            or increase(weir_permission_violations_total[10m])
+          ) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: Clients of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} lack permission to {{ $labels.operation }}
+          description: Their messages are dropped, and they may see only timeouts. The brokers' logs name the user and the subject.
+          runbook_url: docs/on-call/troubleshooting.md#weirpermissionsdenied
       - alert: WeirCertificateExpiry
         expr: weir_tls_certificate_not_after_seconds - time() < 14 * 86400
         labels: {severity: warning}
@@ -161,7 +226,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Broker {{ $labels.pod }} is not connected to leafnode remote {{ $labels.remote }} of account {{ $labels.account }}
+          summary: Broker {{ $labels.pod }} is not connected to leafnode remote {{ $labels.remote }} of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }}
           description: The broker keeps serving local clients and retries. /leafz on its monitoring port shows the last error.
           runbook_url: docs/on-call/troubleshooting.md#weirleafnoderemotedown
       - alert: WeirGatewayDown
@@ -178,7 +243,7 @@ groups:
           or sum by (namespace, cluster, account) (increase(weir_mqtt_dropped_messages_total[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: MQTT requests of account {{ $labels.account }} were refused, or its messages dropped
+          summary: MQTT requests of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} were refused, or its messages dropped
           description: The account reached an MQTT limit. weir_mqtt_refused_total and weir_mqtt_dropped_messages_total show which.
           runbook_url: docs/on-call/troubleshooting.md#weirmqttlimitreached
       - alert: WeirOriginFailing
@@ -204,6 +269,39 @@ groups:
           summary: Stream {{ $labels.stream }} is far behind {{ $labels.origin }}
           description: More than 10,000 messages have not been copied. A standby would lack them.
           runbook_url: docs/on-call/troubleshooting.md#weiroriginlagging
+      - alert: WeirConsumerStalled
+        expr: |
+          max by (namespace, cluster, account, stream, consumer) (
+            weir_consumer_stalled_seconds > 0 unless increase(weir_consumer_acks_total[5m]) > 0
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} in account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} acknowledges nothing
+          description: Messages are waiting, but its workers are gone, hang, or may not publish acks.
+          runbook_url: docs/on-call/troubleshooting.md#weirconsumerstalled
+      - alert: WeirPoisonMessage
+        expr: max by (namespace, cluster, account, stream, consumer) (weir_consumer_oldest_message_deliveries) >= 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} in account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} keeps redelivering a message
+          description: Its workers fail on it, and the ack floor does not advance. kubectl weir doctor names its sequence.
+          runbook_url: docs/on-call/troubleshooting.md#weirpoisonmessage
+      - alert: WeirMessagesAbandoned
+        expr: |
+          sum by (namespace, cluster, account, stream, consumer) (
+            (
+              (weir_consumer_abandoned_messages_total unless weir_consumer_abandoned_messages_total offset 10m)
+              and on (namespace, cluster, pod) (weir_server_uptime_seconds offset 10m or weir_server_uptime_seconds < 600)
+            )
+            or increase(weir_consumer_abandoned_messages_total[10m])
+          ) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} in account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} abandoned messages
+          description: They reached max_deliver and are not delivered again. The consumer has no dead-letter stream.
+          runbook_url: docs/on-call/troubleshooting.md#weirmessagesabandoned
       - alert: WeirDeadLettersBlocked
         expr: |
           max by (namespace, cluster, account, stream, consumer) (

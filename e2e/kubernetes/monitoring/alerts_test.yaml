@@ -83,18 +83,18 @@ tests:
       - expr: 'count by (storage) (ALERTS{alertname="WeirStoreNearlyFull", alertstate="firing"})'
         eval_time: 6m
         exp_samples: [{labels: '{storage="file"}', value: 1}]
-  - name: a volume of a broker nearly full, and one of something else
+  - name: a small volume nearly full, and a large one with as small a share free
     interval: 15s
     input_series:
-      - {series: 'weir_build_info{namespace="a", pod="c-0"}', values: "1x40"}
-      - {series: 'kubelet_volume_stats_available_bytes{namespace="a", persistentvolumeclaim="data-c-0"}', values: "10x40"}
-      - {series: 'kubelet_volume_stats_capacity_bytes{namespace="a", persistentvolumeclaim="data-c-0"}', values: "100x40"}
-      - {series: 'kubelet_volume_stats_available_bytes{namespace="b", persistentvolumeclaim="data-db-0"}', values: "10x40"}
-      - {series: 'kubelet_volume_stats_capacity_bytes{namespace="b", persistentvolumeclaim="data-db-0"}', values: "100x40"}
+      - {series: 'weir_disk_free_bytes{pod="small"}', values: "10x40"}
+      - {series: 'weir_disk_size_bytes{pod="small"}', values: "100x40"}
+      - {series: 'weir_disk_free_bytes{pod="large"}', values: "1e11x40"}
+      - {series: 'weir_disk_size_bytes{pod="large"}', values: "1e12x40"}
     promql_expr_test:
-      - expr: 'count by (namespace) (ALERTS{alertname="WeirVolumeNearlyFull", alertstate="firing"})'
+      - expr: 'count by (pod) (ALERTS{alertname=~"WeirVolumeNearlyFull", alertstate="firing"})'
         eval_time: 6m
-        exp_samples: [{labels: '{namespace="a"}', value: 1}]
+        exp_samples:
+          - {labels: '{pod="small"}', value: 1}
   - name: a certificate that ends in thirteen days, and one that ends in fifteen
     interval: 15s
     input_series:
@@ -402,3 +402,68 @@ tests:
       - expr: 'count by (account) (ALERTS{alertname="WeirBackpressure", alertstate="firing"})'
         eval_time: 38m
         exp_samples: [{labels: '{account="slow"}', value: 1}]
+  - name: a cluster is unavailable by its condition or without answering brokers, but other targets do not count
+    interval: 15s
+    input_series:
+      - {series: 'weir_operator_cluster_available{namespace="weir-system", cluster_namespace="a", cluster="reported"}', values: "0x20"}
+      - {series: 'weir_operator_cluster_available{namespace="weir-system", cluster_namespace="a", cluster="well"}', values: "1x20"}
+      - {series: 'up{namespace="a", cluster="gone", pod="g-0"}', values: "1 0x20"}
+      - {series: 'weir_build_info{namespace="a", cluster="gone", pod="g-0"}', values: "1"}
+      - {series: 'up{namespace="a", cluster="database"}', values: "0x20"}
+    promql_expr_test:
+      - expr: 'count by (namespace, cluster) (ALERTS{alertname=~"WeirClusterUnavailable", alertstate="firing"})'
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{namespace="a", cluster="reported"}', value: 1}
+          - {labels: '{namespace="a", cluster="gone"}', value: 1}
+  - name: a broker that stays away is missing, and one that restarts is not
+    interval: 15s
+    input_series:
+      - {series: 'weir_cluster_member_online{cluster="c", pod="c-0", member="c-1"}', values: "0x40"}
+      - {series: 'weir_cluster_member_online{cluster="c", pod="c-0", member="c-2"}', values: "1x8 0x12 1x20"}
+    promql_expr_test:
+      - expr: 'count by (member) (ALERTS{alertname=~"WeirBrokerMissing", alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{member="c-1"}', value: 1}
+  - name: a consumer with a backlog is stalled only without acks
+    interval: 15s
+    input_series:
+      - {series: 'weir_consumer_stalled_seconds{consumer="stuck"}', values: "1+15x60"}
+      - {series: 'weir_consumer_acks_total{consumer="stuck"}', values: "7x60"}
+      - {series: 'weir_consumer_stalled_seconds{consumer="slow"}', values: "100x60"}
+      - {series: 'weir_consumer_acks_total{consumer="slow"}', values: "0+1x60"}
+      - {series: 'weir_consumer_stalled_seconds{consumer="idle"}', values: "0x60"}
+    promql_expr_test:
+      - expr: 'count by (consumer) (ALERTS{alertname=~"WeirConsumerStalled", alertstate="firing"})'
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{consumer="stuck"}', value: 1}
+  - name: slow publishes
+    interval: 15s
+    input_series:
+      - {series: 'weir_jetstream_publish_latency_seconds_sum{cluster="slow"}', values: "0+20x60"}
+      - {series: 'weir_jetstream_publish_latency_seconds_count{cluster="slow"}', values: "0+10x60"}
+      - {series: 'weir_jetstream_publish_latency_seconds_sum{cluster="busy"}', values: "0+20x60"}
+      - {series: 'weir_jetstream_publish_latency_seconds_count{cluster="busy"}', values: "0+1000x60"}
+    promql_expr_test:
+      - expr: 'count by (cluster) (ALERTS{alertname=~"WeirPublishesSlow", alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{cluster="slow"}', value: 1}
+  - name: repeated failures to log in name the account, and a single one is no alert
+    interval: 15s
+    input_series:
+      - {series: 'weir_server_uptime_seconds{pod="c-0"}', values: "0+15x8"}
+      - {series: 'weir_account_info{pod="c-0", account="AKEY", name="shop"}', values: "1x8"}
+      - {series: 'weir_login_failures_total{pod="c-0", account="AKEY", cause="expired"}', values: "5x8"}
+      - {series: 'weir_login_failures_total{pod="c-0", account="AKEY", cause="credentials"}', values: "1x8"}
+    alert_rule_test:
+      - alertname: WeirLoginsFailing
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, account: AKEY, cause: expired}
+            exp_annotations:
+              summary: Logins to account shop are refused (expired)
+              description: The brokers' log line "authentication failed" names the user and its address.
+              runbook_url: docs/on-call/troubleshooting.md#weirloginsfailing

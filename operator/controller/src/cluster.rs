@@ -17,6 +17,7 @@ mod act;
 pub(crate) mod apply;
 mod archive_keys;
 mod authority;
+mod availability;
 mod bootstrap;
 mod build;
 mod catching_up;
@@ -121,14 +122,21 @@ pub enum Error {
 pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
     let scopes = context.scopes();
     let controllers = scopes.iter().map(|scope| {
+        let controller = controller(scope);
+        let (store, exporting) = (controller.store(), Arc::clone(context));
         let driven = drive(
-            controller(scope),
+            controller,
             Arc::clone(context),
             stop.clone(),
             |cluster| format!("{}/{}", by_namespace(cluster), cluster.name_any()),
             reconcile,
         );
-        Box::pin(driven) as BoxFuture<'static, ()>
+        Box::pin(async move {
+            tokio::select! {
+                () = driven => {}
+                () = availability::export(&store, &exporting.metrics) => {}
+            }
+        }) as BoxFuture<'static, ()>
     });
     controllers.collect()
 }

@@ -12,7 +12,7 @@ use prometheus::{
 /// The histogram buckets, in seconds. A reconciliation makes a few requests to brokers and to the API server.
 const DURATIONS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0];
 
-/// All metrics. Each Bridge has one series and each ScheduledBackup four. Stalled resources have one for each kind,
+/// All metrics. Each Bridge and Cluster has one series and each ScheduledBackup four. Stalled resources have one for each kind,
 /// namespace and reason. The number of the others is fixed.
 pub struct Metrics {
     registry: Registry,
@@ -26,6 +26,7 @@ pub struct Metrics {
     requests: IntCounterVec,
     watch_errors: IntCounterVec,
     bridges: IntGaugeVec,
+    clusters: IntGaugeVec,
     /// The backup gauges, in the order of the fields of [`BackupTimes`].
     backups: [IntGaugeVec; 4],
 }
@@ -130,6 +131,8 @@ impl Metrics {
             &["bridge"],
         )?;
         registry.register(Box::new(bridges.clone()))?;
+        let clusters = cluster_gauge()?;
+        registry.register(Box::new(clusters.clone()))?;
         let backups = backup_gauges()?;
         for gauges in &backups {
             registry.register(Box::new(gauges.clone()))?;
@@ -149,6 +152,7 @@ impl Metrics {
             requests,
             watch_errors,
             bridges,
+            clusters,
             backups,
         })
     }
@@ -188,6 +192,17 @@ impl Metrics {
         }
     }
 
+    /// Sets a Cluster's availability. `None` removes the series.
+    pub fn set_cluster(&self, namespace_and_name: [&str; 2], is_available: Option<bool>) {
+        match is_available {
+            Some(is_available) => self
+                .clusters
+                .with_label_values(&namespace_and_name)
+                .set(is_available.into()),
+            None => drop(self.clusters.remove_label_values(&namespace_and_name)),
+        }
+    }
+
     pub fn watch_failed(&self, kind: &str) {
         self.watch_errors.with_label_values(&[kind]).inc();
     }
@@ -218,6 +233,17 @@ impl Metrics {
         TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
         Ok(text)
     }
+}
+
+fn cluster_gauge() -> prometheus::Result<IntGaugeVec> {
+    let available = IntGaugeVec::new(
+        Opts::new(
+            "weir_operator_cluster_available",
+            "1 if the Cluster is Available; absent while it is hibernated or being deleted",
+        ),
+        &["cluster_namespace", "cluster"],
+    )?;
+    Ok(available)
 }
 
 fn backup_gauges() -> prometheus::Result<[IntGaugeVec; 4]> {
