@@ -11,7 +11,6 @@ use diagnostics::{Cluster, Disk, Expiry, Link, Member, Report, Usage};
 use engine::Engine;
 use engine::disk::DiskFault;
 use serde::Deserialize;
-pub(crate) use streams::is_troubled;
 
 use crate::options::HealthzOptions;
 use crate::{Sources, healthz, jsz, metrics, process};

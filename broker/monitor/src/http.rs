@@ -88,8 +88,12 @@ const PAGES: &[(&str, Page)] = &[
     ("/raftz", groups),
     ("/healthz", health),
     ("/quorumz", quorum),
-    ("/diagz", |sources, _| {
-        Ok(json(&diagz::diagz(sources, &Default::default())))
+    ("/diagz", |sources, query| {
+        let metrics = query.flag("metrics")?;
+        Ok(json(&diagz::diagz(
+            sources,
+            &diagz::DiagzOptions { metrics },
+        )))
     }),
     ("/ipqueuesz", |sources, query| {
         let options = IpqueueszOptions {

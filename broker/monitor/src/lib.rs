@@ -51,6 +51,7 @@ pub mod statsz;
 pub mod subsz;
 mod text;
 mod threads;
+mod troubled;
 mod trust;
 pub mod varz;
 

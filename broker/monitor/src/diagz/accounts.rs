@@ -186,7 +186,7 @@ fn expiries(
         jwt_expiry(&client.account, "user", &claims(jwt)?)
     });
     let mut all = Vec::from_iter(accounts.chain(users));
-    // Credentials that are renewed in time never get into the last quarter of their lifetime.
+    // Short-lived credentials would otherwise always be listed.
     all.retain(|it| it.lifetime.is_none_or(|lifetime| it.left < lifetime / 4.0));
     all.sort_by(|a, b| a.left.total_cmp(&b.left));
     all

@@ -1,27 +1,17 @@
 //! The part of `diagz` about streams and consumers.
 
-use diagnostics::{
-    Consumer, EVENT_SECONDS_MAX, POISON_DELIVERIES_MIN, Replica, Report, STALL_SECONDS_MIN, Stream,
-};
+use diagnostics::{Consumer, Replica, Report, Stream};
 use engine::{ConsumerNumbers, Engine, LocalStream, ReplicaProblem};
 use serde_json::{Value, json};
 
 use super::{LISTED_MAX, limit};
+use crate::troubled::is_troubled;
 
 /// An origin that is this far behind, or this long silent, is reported.
 const ORIGIN_LAG_MIN: u64 = 1000;
 const ORIGIN_SILENCE_NS_MIN: i64 = 10_000_000_000;
 /// The reported origins of one stream.
 const ORIGINS_MAX: usize = 16;
-
-/// Whether a consumer is stalled, keeps redelivering a message, or has lately abandoned a message.
-pub(crate) fn is_troubled(numbers: &ConsumerNumbers) -> bool {
-    numbers.stalled.as_secs_f64() >= STALL_SECONDS_MIN
-        || numbers.oldest_deliveries >= POISON_DELIVERIES_MIN
-        || numbers
-            .abandoned_age
-            .is_some_and(|age| age.as_secs_f64() < EVENT_SECONDS_MAX)
-}
 
 fn is_held_up(numbers: &ConsumerNumbers) -> bool {
     (numbers.scheduling.as_ref()).is_some_and(|it| it.blocked_keys > 0 || it.error.is_some())

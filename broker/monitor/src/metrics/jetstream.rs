@@ -183,7 +183,8 @@ fn fill_consumers(engine: &Engine, assets: &[Arc<LocalStream>], sheet: &mut Shee
             if let Some(info) = &numbers.delivery_rate {
                 scheduling.add_rate([&account, &stream, &numbers.name], info);
             }
-            let extra = usize::from(crate::diagz::is_troubled(&numbers)) * MAX_TROUBLED_CONSUMERS;
+            let extra =
+                usize::from(crate::troubled::is_troubled(&numbers)) * MAX_TROUBLED_CONSUMERS;
             if shown < MAX_CONSUMERS + extra {
                 shown += 1;
                 fill_consumer([&account, &stream, &numbers.name], &numbers, sheet);

@@ -18,7 +18,7 @@ const EXCEPTIONS: List<'_> = &[
     ("controller", "backup/worker.rs:work cluster.rs:run"),
     ("convert", "lib.rs:convert"),
     ("e2e", "upgrade/surface/literals.rs:list"),
-    ("engine", "api.rs:serve engine/peer_service.rs:handle_peer"),
+    ("engine", "engine/peer_service.rs:handle_peer"),
     ("hub", "leaf/establish.rs:bind"),
     (
         "kubernetes",

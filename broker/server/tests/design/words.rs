@@ -58,7 +58,7 @@ const EXCEPTIONS: List<'_> = &[
     ("controller", "unserved=1 wanted=2"),
     ("convert", "wanted=1"),
     ("e2e", "answer=4 ask=2 nobody=8 somebody=1 tell=2 wanted=3"),
-    ("engine", "allowance=3 answer=6 ask=2 damage=3 founding=3 hear=2 nobody=1 patience=1 room=1 say=1 tell=3 wanted=1"),
+    ("engine", "allowance=3 answer=6 ask=2 damage=3 founding=3 hear=2 nobody=1 patience=1 room=1 say=1 tell=3"),
     ("federation", "allowance=1 answer=3 ask=2 hear=3"),
     ("fuzz", "answer=2 damage=9 nobody=2 room=1 say=1"),
     ("hub", "allowance=1 answer=5 ask=1 wanted=3"),
