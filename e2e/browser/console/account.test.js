@@ -49,6 +49,17 @@ test("a broken mirror is not healthy, and is again once its origin exists", asyn
   assert.doesNotMatch(await shows(page, "healthy"), /Needs attention/);
 });
 
+test("a stream that refuses publishes needs attention, and the audit trail names who purged it", async () => {
+  await api("STREAM.CREATE.AUDIT", { name: "AUDIT", subjects: ["$JS.EVENT.AUDIT"] });
+  await api("STREAM.CREATE.JOBS", { name: "JOBS", subjects: ["jobs"], max_msgs: 1, discard: "new" });
+  await js.publish("jobs");
+  assert.doesNotMatch(await shows(page, /JOBS\s+full\s+it is at its limit with 1 message/), /healthy/);
+  await api("STREAM.PURGE.JOBS");
+  await click(page, "nav a", "Audit trail");
+  await shows(page, /STREAM.PURGE\s+JOBS\s+app\s[^]*STREAM.CREATE\s+JOBS\s+app\s/);
+  await screenshot(page, "audit");
+});
+
 test("an object bucket lists objects by name", async () => {
   const bucket = await new Objm(js).create("reports");
   const report = await bucket.putBlob({ name: "2026/März summary.pdf", description: "Quarterly figures" }, new Uint8Array(300_000));

@@ -15,6 +15,8 @@ pub enum Failure {
     Invalid(String),
     #[error("{0}")]
     Unavailable(String),
+    #[error("These servers make no reports for diagnosis; that needs Weir 0.3.0 or later.")]
+    Unsupported,
     /// An error of the JetStream API.
     #[error("{0}")]
     Refused(RequestError),
@@ -34,7 +36,7 @@ impl IntoResponse for Failure {
         let status = match self {
             Failure::Denied(_) => StatusCode::FORBIDDEN,
             Failure::Invalid(_) => StatusCode::BAD_REQUEST,
-            Failure::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Failure::Unavailable(_) | Failure::Unsupported => StatusCode::SERVICE_UNAVAILABLE,
             Failure::Refused(_) => StatusCode::BAD_GATEWAY,
         };
         (status, Json(json!({"error": self.to_string()}))).into_response()

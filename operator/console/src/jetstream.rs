@@ -17,6 +17,8 @@ const LISTINGS_IN_FLIGHT: usize = 8;
 const SUBJECTS_MAX: usize = 8;
 /// Sources of a stream that are shown.
 const ORIGINS_MAX: usize = 256;
+/// Of one stream, which has many if many of its sources fail.
+const FINDINGS_MAX: usize = 8;
 /// An origin sends a heartbeat every second.
 const ORIGIN_SILENCE_MAX_NS: i64 = 30_000_000_000;
 /// Offline streams or consumers that a warning names.
@@ -27,10 +29,10 @@ const SILENCE_MAX_NS: u64 = 2_000_000_000;
 const DEAD_LETTERS_FROM: &str = "weir.dev/dead-letters-from";
 
 #[derive(Default)]
-struct Listing {
-    rows: Vec<Value>,
+pub struct Listing {
+    pub rows: Vec<Value>,
     /// Names of those that no server reported on.
-    missing: Vec<String>,
+    pub missing: Vec<String>,
     warnings: Vec<String>,
 }
 
@@ -117,7 +119,7 @@ async fn consumers_of(session: &Session, stream: &Name) -> Result<Listing, Failu
     list(session, page, "consumers", consumer).await
 }
 
-async fn list<'a>(
+pub async fn list<'a>(
     session: &Session,
     page: impl Fn(usize) -> Query<'a>,
     field: &str,
@@ -141,6 +143,7 @@ fn stream(info: &Value) -> Value {
         "name": config["name"],
         "subjects": subjects.take(SUBJECTS_MAX).collect::<Vec<_>>(),
         "origins": origins(info),
+        "findings": Vec::from_iter(doctor::of_stream(info).into_iter().take(FINDINGS_MAX)),
         "retention": config["retention"],
         "storage": config["storage"],
         "history": config["max_msgs_per_subject"],
@@ -193,7 +196,6 @@ fn origins(info: &Value) -> Vec<Value> {
 }
 
 pub fn consumer(info: &Value) -> Value {
-    let scheduling = &info["scheduling"];
     json!({
         "name": info["name"],
         "stream": info["stream_name"],
@@ -204,11 +206,7 @@ pub fn consumer(info: &Value) -> Value {
         "lastActive": info["delivered"]["last_active"],
         "isPaused": info["paused"] == true,
         "deadLetter": info["dead_letter"],
-        "scheduling": scheduling.is_object().then(|| json!({
-            "blockedKeys": number(&scheduling["blocked_keys"]),
-            "oldestAge": scheduling["oldest_blocked"][0]["age"],
-            "error": scheduling["error"],
-        })),
+        "findings": doctor::of_consumer(info),
         "group": group(&info["cluster"]),
     })
 }

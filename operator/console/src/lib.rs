@@ -2,12 +2,15 @@
 //!
 //! The browser calls the fixed routes in `routes`, behind the checks in `guard`. They ask the servers through a `session`, which
 //! can send nothing but the requests in `query`. The pages in `web/` are plain ES modules, embedded as they are.
+//!
+//! `weir doctor` uses the same read-only sessions, through [`examine`].
 
 mod assets;
 mod buckets;
 mod cache;
 mod connections;
 mod consumer;
+mod examination;
 mod failure;
 mod guard;
 mod jetstream;
@@ -30,6 +33,7 @@ use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
+pub use examination::examine;
 use failure::Failure;
 use guard::Token;
 pub use session::Login;

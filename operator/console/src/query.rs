@@ -47,6 +47,9 @@ impl Filter {
 #[derive(Clone, Copy, Debug)]
 pub enum Query<'a> {
     Servers,
+    /// Each broker's report for diagnosis, with or without its metrics. Only Weir answers.
+    Reports(bool),
+    AccountInfo,
     Routes,
     Leafnodes,
     Gateways,
@@ -84,6 +87,8 @@ impl Query<'_> {
     pub fn subject(self, api: &str) -> String {
         match self {
             Query::Servers => "$SYS.REQ.SERVER.PING.STATSZ".to_owned(),
+            Query::Reports(_) => "$SYS.REQ.SERVER.PING.DIAGZ".to_owned(),
+            Query::AccountInfo => format!("{api}.INFO"),
             Query::Routes => "$SYS.REQ.SERVER.PING.ROUTEZ".to_owned(),
             Query::Leafnodes => "$SYS.REQ.SERVER.PING.LEAFZ".to_owned(),
             Query::Gateways => "$SYS.REQ.SERVER.PING.GATEWAYZ".to_owned(),
@@ -120,6 +125,7 @@ impl Query<'_> {
             Query::Connections | Query::ClosedConnections | Query::Connection(..) => {
                 unavailable("These servers have no system account, so they do not list connections.")
             }
+            Query::Reports(_) => Failure::Unsupported,
             Query::MqttSessions(..) => unavailable("Listing sessions needs Weir 0.2.0 or later."),
             _ => unavailable(
                 "JetStream does not answer: it is not enabled for this account or domain, or has no leader",
@@ -133,8 +139,10 @@ impl Query<'_> {
             | Query::Routes
             | Query::Leafnodes
             | Query::Gateways
+            | Query::AccountInfo
             | Query::Stream(_)
             | Query::Consumer(..) => json!({}),
+            Query::Reports(metrics) => json!({"metrics": metrics}),
             Query::Connections => json!({"auth": true, "sort": "last", "limit": CONNECTIONS_MAX}),
             // State 1 is closed, and 2 is any.
             Query::ClosedConnections => {

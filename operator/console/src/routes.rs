@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::guard::{self, Token};
 use crate::parameters::Parameters;
 use crate::query::Query;
-use crate::{Logins, assets, buckets, connections, jetstream, mqtt, servers};
+use crate::{Logins, assets, buckets, connections, examination, jetstream, mqtt, servers};
 
 type Shared = State<Arc<Logins>>;
 type Given = extract::Query<Parameters>;
@@ -26,6 +26,8 @@ pub fn router(logins: Arc<Logins>, token: Token) -> Router {
     Router::new()
         .route("/api/accounts", get(accounts))
         .route("/api/servers", get(servers))
+        .route("/api/findings", get(findings))
+        .route("/api/server-findings", get(server_findings))
         .route("/api/connections", get(open_connections))
         .route("/api/closed-connections", get(closed_connections))
         .route("/api/connection", get(connection))
@@ -54,6 +56,26 @@ async fn accounts(logins: Shared) -> Answer {
 async fn servers(logins: Shared) -> Answer {
     let session = logins.system.clone()?;
     answer(&*session.servers.get(servers::survey(&session)).await?)
+}
+
+async fn findings(logins: Shared, given: Given) -> Answer {
+    let session = logins.account(&given.account)?;
+    answer(
+        &*session
+            .findings
+            .get(examination::findings(&session))
+            .await?,
+    )
+}
+
+async fn server_findings(logins: Shared) -> Answer {
+    let session = logins.system.clone()?;
+    answer(
+        &*session
+            .findings
+            .get(examination::findings(&session))
+            .await?,
+    )
 }
 
 async fn open_connections(logins: Shared, given: Given) -> Answer {

@@ -1,6 +1,6 @@
 //! Servers and the links between them, from the system account.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -12,9 +12,13 @@ use crate::session::Session;
 /// Links listed in all; a hub can have far more leafnodes than a person reads.
 const LINKS_MAX: usize = 10_000;
 
-pub async fn survey(session: &Session) -> Result<Value, Failure> {
+pub async fn ping(session: &Session) -> Result<Vec<Value>, Failure> {
     let active = |first: &Value| first["statsz"]["active_servers"].as_u64().unwrap_or(1) as usize;
-    let answers = session.ask_all(Query::Servers, active).await?;
+    session.ask_all(Query::Servers, active).await
+}
+
+pub async fn survey(session: &Session) -> Result<Value, Failure> {
+    let answers = ping(session).await?;
     let all = |query| session.ask_all(query, |_| answers.len());
     let (routes, leafnodes, gateways) = tokio::join!(
         all(Query::Routes),
@@ -65,12 +69,12 @@ fn server(answer: &Value) -> Value {
     })
 }
 
-/// Members of a JetStream cluster that did not answer. Only its meta leader lists them.
-fn silent(answers: &[Value]) -> Vec<&Value> {
+/// Members of a JetStream cluster that did not answer. A former meta leader may list them as well as the current one.
+pub fn silent(answers: &[Value]) -> BTreeSet<&str> {
     let members = answers
         .iter()
         .flat_map(|answer| items(&answer["statsz"]["jetstream"]["meta"]["replicas"]));
-    let names = members.map(|member| &member["name"]);
+    let names = members.filter_map(|member| member["name"].as_str());
     names
         .filter(|name| {
             !answers

@@ -48,6 +48,9 @@ pub struct Session {
     pub consumers: Cache,
     pub connections: Cache,
     pub closed_connections: Cache,
+    pub findings: Cache,
+    /// The brokers' latest reports, or the denial that ended the requests for them.
+    pub history: parking_lot::Mutex<(doctor::Observation, Option<Failure>)>,
 }
 
 /// The replies to one request.
@@ -72,11 +75,24 @@ impl Session {
             consumers: Cache::default(),
             connections: Cache::default(),
             closed_connections: Cache::default(),
+            findings: Cache::default(),
+            history: Default::default(),
         })
     }
 
     pub fn is_for(&self, login: &Login) -> bool {
         self.login.identity == login.identity
+    }
+
+    /// Whether its JetStream API is that of the servers which it connects to.
+    pub fn uses_local_api(&self) -> bool {
+        self.login.settings.api() == client::api_prefix(None)
+    }
+
+    /// The name of the server that it connects to.
+    pub async fn server_name(&self) -> Result<String, Failure> {
+        let client = self.client.get_or_try_init(|| self.connect()).await?;
+        Ok(client.server_info().server_name)
     }
 
     /// A request to the JetStream API.

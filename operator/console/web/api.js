@@ -1,6 +1,8 @@
 // The console's HTTP API, and the token that it requires.
 
 /**
+ * @typedef {{severity: "critical" | "warning", check: string, object: string, account?: string, stream?: string,
+ *   consumer?: string, title: string, evidence: string, remedy: string, runbook: string}} Finding
  * @typedef {{name: string, isCurrent: boolean, isOffline: boolean, lag: number}} Follower
  * @typedef {{leader: ?string, followers: Follower[]}} Group
  * @typedef {{name: string, isMirror: boolean, api: ?string, filters: string[],
@@ -8,11 +10,10 @@
  *   gap: ?{first: string, last: string, missing: number}}} Origin `silence` is in nanoseconds.
  * @typedef {{name: string, subjects: string[], origins: Origin[], retention: string, storage: string, history: number,
  *   deadLettersFrom: ?string, messages: number, bytes: number, lastSequence: number, lastTime: string,
- *   subjectCount: number, consumers: number, group: ?Group}} Stream
+ *   subjectCount: number, consumers: number, group: ?Group, findings: Finding[]}} Stream
  * @typedef {{stream: string, pending?: number, error?: string}} DeadLetter
  * @typedef {{name: string, stream: string, pending: number, unacknowledged: number, redelivered: number, delivered: number,
- *   lastActive: ?string, isPaused: boolean, deadLetter: ?DeadLetter, group: ?Group,
- *   scheduling: ?{blockedKeys: number, oldestAge: ?number, error: ?string}}} Consumer
+ *   lastActive: ?string, isPaused: boolean, deadLetter: ?DeadLetter, group: ?Group, findings: Finding[]}} Consumer
  * @typedef {{key: string, subject: string, stream_seq: string, deliveries: number, since: string, age: number}} BlockedKey
  * @typedef {{filter: string, weight?: number, passed_over?: number}} Priority
  * @typedef {{order_by?: string, on_max_deliver?: string, fair_by?: number, max_in_flight_per_tenant?: number,
@@ -59,6 +60,8 @@
  * @typedef {object} Routes
  * @property {string[]} accounts
  * @property {{servers: Server[], silent: string[], links: Link[], warnings: string[], at: number}} servers
+ * @property {{rows: Finding[]}} findings
+ * @property {{rows: Finding[]}} server-findings
  * @property {Listing<Stream>} streams
  * @property {Listing<Consumer>} consumers
  * @property {{stream: Stream, config: string, consumers: Omit<Listing<Consumer>, "at">}} stream

@@ -2,6 +2,7 @@
 
 import { get, takeToken } from "./api.js";
 import { failed, h, href, patch } from "./dom.js";
+import { audit } from "./views/audit.js";
 import { bridges } from "./views/bridges.js";
 import { bucket, buckets } from "./views/buckets.js";
 import { connection, connections } from "./views/connections.js";
@@ -30,6 +31,7 @@ const VIEWS = [
   { id: "bridges", title: "Bridges", all: bridges },
   { id: "connections", title: "Connections", all: connections, one: connection },
   { id: "mqtt", title: "MQTT sessions", all: mqtt },
+  { id: "audit", title: "Audit trail", all: audit },
   { id: "servers", title: "Servers", all: servers },
 ];
 

@@ -8,7 +8,6 @@ import { visible } from "./format.js";
  * @typedef {"good" | "warn" | "bad" | "info" | "plain"} Tone
  * @typedef {{account: string, name: string, item: string, left: AbortSignal}} Place A view may be about one stream, bucket or
  *   server (`name`), and about one of its consumers or connections (`item`). `left` aborts when another view is opened.
- * @typedef {{tone: Tone, title: string, text: string}} Problem
  * @typedef {{title: string, lead?: Child, parts: Section[]}} View
  * @typedef {{element: HTMLElement, refresh?: () => Promise<boolean>}} Section `refresh` tells whether it got data.
  */

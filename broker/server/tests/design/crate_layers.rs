@@ -28,7 +28,7 @@ const LAYERS: [(&str, &str, &str); 9] = [
     (
         "operator",
         "base support state",
-        "bridge-spec client bridge api reconcile migrate backups console convert controller",
+        "bridge-spec client bridge api reconcile migrate backups doctor console convert controller",
     ),
     (
         "programs",

@@ -6,7 +6,7 @@ import { ago, bytes, count } from "../format.js";
 import { field, pager } from "../pager.js";
 import { table } from "../table.js";
 import { entry, heads } from "./message.js";
-import { originBadge, originNotices } from "./origins.js";
+import { findingNotices, worstBadge } from "./findings.js";
 import { REPLICA_COLUMNS } from "./replicas.js";
 import { loadStreams } from "./streams.js";
 
@@ -32,7 +32,7 @@ export const keyOf = (message) => message.subject.split(".").slice(2).join(".");
 export function buckets({ account }) {
   /** @type {Column<Stream>[]} */
   const columns = [
-    { title: "Bucket", text: bucketName, cell: (row) => inline(label(bucketName(row), href("buckets", account, bucketName(row))), originBadge(row)) },
+    { title: "Bucket", text: bucketName, cell: (row) => inline(label(bucketName(row), href("buckets", account, bucketName(row))), worstBadge(row)) },
     { title: "Keys", number: (row) => row.subjectCount, cell: (row) => count(row.subjectCount) },
     { title: "Revisions", number: (row) => row.messages, cell: (row) => count(row.messages) },
     { title: "Size", number: (row) => row.bytes, cell: (row) => bytes(row.bytes) },
@@ -58,7 +58,7 @@ export function bucket({ account, name, left }) {
   const notices = h("div", { class: "stack notices" });
   const summary = section([notices, tiles], async () => {
     const { stream: row } = await get("stream", { account, stream });
-    patch(notices, originNotices(row));
+    patch(notices, findingNotices(row));
     patch(tiles, [
       tile("Keys", count(row.subjectCount), `last write: ${ago(row.lastTime)}`),
       tile("Revisions", count(row.messages), row.history > 0 && `up to ${row.history} for each key`),

@@ -6,7 +6,8 @@ import { ago, compact, count, counted, dateTime, duration } from "../format.js";
 import { Rates, record } from "../history.js";
 import { pager } from "../pager.js";
 import { plot } from "../plot.js";
-import { backlog, consumerProblems, sampleDeliveries } from "./consumers.js";
+import { backlog, sampleDeliveries } from "./consumers.js";
+import { findingNotices } from "./findings.js";
 import { entry, heads } from "./message.js";
 import { replicaSummary } from "./replicas.js";
 import { keyTiles, schedulingPanel } from "./scheduling.js";
@@ -37,7 +38,7 @@ function obstacles(detail) {
   const { consumer: row, settings, waitingPulls, isBound, delivered } = detail;
   const hasNoClient = waitingPulls === 0 && !isBound && row.pending > 0 && !(Date.now() - Date.parse(delivered.at ?? "") < IDLE_MS);
   const found = [
-    ...consumerProblems(row).map(({ tone, title, text }) => notice(tone, title, text)),
+    ...findingNotices(row),
     row.isPaused && notice("warn", "Paused", settings.pauseUntil && `Until ${dateTime(settings.pauseUntil)}.`),
     row.pending > 0 && row.unacknowledged - exempt(detail) >= limitOf(settings.maxAckPending) &&
       notice("warn", "At max_ack_pending", "It delivers no new message until one is acknowledged."),

@@ -2,38 +2,22 @@
 
 import { get } from "../api.js";
 import { badge, bar, h, href, inline, label, section } from "../dom.js";
-import { ago, compact, count, counted, rate, roughly, sum } from "../format.js";
+import { ago, compact, count, rate, sum } from "../format.js";
 import { historyOf, record } from "../history.js";
 import { plot } from "../plot.js";
 import { table } from "../table.js";
+import { findingBadge } from "./findings.js";
 import { REPLICA_COLUMNS } from "./replicas.js";
 
 /**
  * @import {Consumer} from "../api.js"
- * @import {Place, Problem, View} from "../dom.js"
+ * @import {Place, View} from "../dom.js"
  * @import {Rates} from "../history.js"
  * @import {Column} from "../table.js"
  */
 
 /** @param {Consumer} row */
 export const backlog = (row) => row.pending + row.unacknowledged;
-
-/**
- * @param {Consumer} row
- * @returns {Problem[]}
- */
-export function consumerProblems({ deadLetter, scheduling }) {
-  /** @type {Problem[]} */
-  const problems = [];
-  if (deadLetter?.error) problems.push({ tone: "bad", title: "dead letters blocked", text: `${deadLetter.stream}: ${deadLetter.error}` });
-  if (scheduling?.blockedKeys) {
-    const since = scheduling.oldestAge === null ? "" : ` The oldest has been blocked for ${roughly(scheduling.oldestAge / 1e9)}.`;
-    const text = `A blocked key delivers nothing until it is released.${since}`;
-    problems.push({ tone: "bad", title: counted(scheduling.blockedKeys, "blocked key"), text });
-  }
-  if (scheduling?.error) problems.push({ tone: "warn", title: "held back", text: scheduling.error });
-  return problems;
-}
 
 /**
  * Names contain no dots.
@@ -69,12 +53,12 @@ export function consumerTable(account, rates, options, without = []) {
   const all = [
     {
       title: "Consumer",
-      text: (row) => [row.name, ...consumerProblems(row).map(({ title }) => title)].join(" "),
+      text: (row) => [row.name, ...row.findings.map(({ title }) => title)].join(" "),
       cell: (row) =>
         inline(
           label(row.name, href("consumers", account, row.stream, row.name)),
           row.isPaused && badge("warn", "paused"),
-          ...consumerProblems(row).map(({ tone, title }) => badge(tone, title)),
+          ...row.findings.map(findingBadge),
         ),
     },
     { title: "Stream", text: (row) => row.stream, cell: (row) => label(row.stream, href("streams", account, row.stream)) },

@@ -6,7 +6,7 @@ import { ago, bytes, count, counted } from "../format.js";
 import { field, pager } from "../pager.js";
 import { table } from "../table.js";
 import { contents, expandable, heads } from "./message.js";
-import { originBadge, originNotices } from "./origins.js";
+import { findingNotices, worstBadge } from "./findings.js";
 import { REPLICA_COLUMNS } from "./replicas.js";
 import { loadStreams } from "./streams.js";
 
@@ -29,7 +29,7 @@ const bucketName = (row) => row.name.slice(PREFIX.length);
 export function objectBuckets({ account }) {
   /** @type {Column<Stream>[]} */
   const columns = [
-    { title: "Bucket", text: bucketName, cell: (row) => inline(label(bucketName(row), href("objects", account, bucketName(row))), originBadge(row)) },
+    { title: "Bucket", text: bucketName, cell: (row) => inline(label(bucketName(row), href("objects", account, bucketName(row))), worstBadge(row)) },
     { title: "Storage", text: (row) => row.storage, cell: (row) => row.storage },
     { title: "Size", number: (row) => row.bytes, cell: (row) => bytes(row.bytes) },
     { title: "Last write", number: (row) => Date.parse(row.lastTime), cell: (row) => ago(row.lastTime) },
@@ -59,7 +59,7 @@ export function objectBucket({ account, name, left }) {
   const [notices, tiles] = [h("div", { class: "stack notices" }), h("div", { class: "tiles" })];
   const summary = section([notices, tiles], async () => {
     const { stream: row } = await get("stream", { account, stream });
-    patch(notices, originNotices(row));
+    patch(notices, findingNotices(row));
     patch(tiles, [
       tile("Size", bytes(row.bytes), `${row.storage} storage`),
       tile("Last write", ago(row.lastTime), null),

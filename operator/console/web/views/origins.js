@@ -1,16 +1,15 @@
 // The mirror or the sources of a stream: whether they work, and how far they are behind.
 
-import { badge, h, href, inline, label, notice } from "../dom.js";
+import { badge, h, href, inline, label } from "../dom.js";
 import { count, counted, roughly } from "../format.js";
 
 /**
  * @import {Origin, Stream} from "../api.js"
- * @import {Problem, Tone} from "../dom.js"
+ * @import {Tone} from "../dom.js"
  * @import {Column} from "../table.js"
  * @typedef {Origin & {stream: string}} Copy
  */
 
-const NOTICES_MAX = 3;
 /** @type {Record<Origin["state"], Tone>} */
 const TONES = { failing: "bad", connecting: "warn", silent: "warn", copying: "good" };
 
@@ -34,28 +33,6 @@ function problem(origin) {
   ];
   return parts.filter(Boolean).join("; ");
 }
-
-/**
- * @param {Stream} stream
- * @returns {Problem[]} The worst first.
- */
-export const originProblems = (stream) =>
-  stream.origins.filter(problem).map((origin) => ({
-    tone: origin.state === "failing" ? "bad" : "warn",
-    title: `${kind(origin)} ${origin.state === "copying" ? "has a gap" : origin.state}`,
-    text: `${origin.name}: ${problem(origin)}`,
-  }));
-
-/** @param {Stream} stream */
-export function originBadge(stream) {
-  const [worst] = originProblems(stream);
-  if (!worst) return null;
-  return Object.assign(badge(worst.tone, worst.title), { title: worst.text });
-}
-
-/** @param {Stream} stream */
-export const originNotices = (stream) =>
-  originProblems(stream).slice(0, NOTICES_MAX).map(({ tone, title, text }) => notice(tone, title, text));
 
 /**
  * @param {Stream} stream

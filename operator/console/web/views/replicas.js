@@ -5,7 +5,6 @@ import { count } from "../format.js";
 
 /**
  * @import {Follower, Group} from "../api.js"
- * @import {Problem} from "../dom.js"
  * @import {Column} from "../table.js"
  */
 
@@ -19,17 +18,6 @@ const isBehind = (follower) => follower.isOffline || !follower.isCurrent;
 function trouble(group) {
   if (!group) return 0;
   return group.leader ? group.followers.filter(isBehind).length : Number.MAX_SAFE_INTEGER;
-}
-
-/**
- * @param {?Group} group
- * @returns {Problem[]}
- */
-export function replicaProblems(group) {
-  if (!group || trouble(group) === 0) return [];
-  if (!group.leader) return [{ tone: "bad", title: "no leader", text: "It serves nothing until a majority of its replicas is back." }];
-  const states = group.followers.filter(isBehind).map(({ name, isOffline }) => `${name} is ${isOffline ? "offline" : "catching up"}`);
-  return [{ tone: "warn", title: "degraded", text: states.join("; ") }];
 }
 
 /** @param {Follower} follower */

@@ -8,7 +8,8 @@ import { plot, sparkline } from "../plot.js";
 import { table } from "../table.js";
 import { backlog, consumerTable, sampleDeliveries } from "./consumers.js";
 import { messageBrowser } from "./messages.js";
-import { copiesOf, originBadge, originColumns, originNotices } from "./origins.js";
+import { findingNotices, worstBadge } from "./findings.js";
+import { copiesOf, originColumns } from "./origins.js";
 import { REPLICA_COLUMNS, followerState } from "./replicas.js";
 
 /**
@@ -43,7 +44,7 @@ export function streamColumns(account) {
       cell: (row) =>
         inline(
           label(row.name, href("streams", account, row.name)),
-          originBadge(row),
+          worstBadge(row),
           row.retention !== "limits" && badge("plain", row.retention),
           row.storage === "memory" && badge("plain", "memory"),
         ),
@@ -136,7 +137,7 @@ export function stream({ account, name, left }) {
     rates.update({ Stored: stored.total, Delivered: delivered.total });
     patch(replicas, row.group ? replicaRows(row.group) : []);
     group.hidden = !row.group;
-    patch(notices, originNotices(row));
+    patch(notices, findingNotices(row));
     origins.update(copiesOf(row));
     origins.element.hidden = row.origins.length === 0;
     consumers.update(rows);

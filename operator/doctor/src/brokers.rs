@@ -1,0 +1,341 @@
+//! Checks of brokers: membership, disks, capacities and links.
+
+use std::collections::BTreeMap;
+
+use diagnostics::{Disk, Member, Report, Usage};
+
+use crate::text::{bytes, counted, duration};
+use crate::{Check, Finding, Observation, Sample};
+
+/// A broker that has announced its shutdown may be away this long, as in a rolling update.
+const RESTART_SECONDS_MAX: f64 = 120.0;
+/// The mean time of a slow disk's syncs, and the age of an operation that shows it.
+const SLOW_SYNC_SECONDS_MIN: f64 = 0.25;
+const SLOW_OPERATION_SECONDS_MIN: f64 = 1.0;
+/// A volume is nearly full below both.
+const FREE_PERCENT_MIN: u64 = 15;
+const FREE_BYTES_MIN: u64 = 10 << 30;
+/// From this part of its limit on, storage refuses messages of a usual size.
+pub const FULL: f64 = 0.98;
+
+pub fn examine(observation: &Observation) -> Vec<Finding> {
+    let mut found = membership(observation);
+    if observation.listing.is_unavailable {
+        let evidence = "the JetStream API answers with error 10008";
+        found.push(Finding::new(
+            Check::NoQuorum,
+            "meta group".to_owned(),
+            "no leader",
+            evidence,
+        ));
+    }
+    for sample in &observation.samples {
+        found.extend(health(sample));
+        found.extend(disk(sample));
+        found.extend(
+            sample
+                .latest
+                .capacities
+                .iter()
+                .filter_map(|usage| capacity(&sample.latest, usage)),
+        );
+        found.extend(links(sample));
+    }
+    found
+}
+
+fn broker(name: &str) -> String {
+    format!("broker {name}")
+}
+
+fn members(report: &Report) -> impl Iterator<Item = &Member> {
+    report.cluster.iter().flat_map(|cluster| &cluster.members)
+}
+
+/// The members that are offline, each with the samples that say so.
+fn offline(observation: &Observation) -> BTreeMap<&str, Vec<(&Sample, &Member)>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for sample in &observation.samples {
+        for member in members(&sample.latest).filter(|it| !it.is_online) {
+            if sample.confirms(|earlier| {
+                members(earlier).any(|it| it.name == member.name && !it.is_online)
+            }) {
+                all.entry(member.name.as_str())
+                    .or_default()
+                    .push((sample, member));
+            }
+        }
+    }
+    all
+}
+
+fn membership(observation: &Observation) -> Vec<Finding> {
+    let (answering, offline) = (observation.answering(), offline(observation));
+    if answering.is_empty() && !observation.unreachable.is_empty() {
+        let errors = observation
+            .unreachable
+            .iter()
+            .map(|it| format!("{}: {}", it.name, it.error));
+        let evidence = Vec::from_iter(errors).join("; ");
+        return vec![Finding::new(
+            Check::ClusterUnavailable,
+            "cluster".to_owned(),
+            "no broker answers",
+            evidence,
+        )];
+    }
+    let error_of = |name: &str| {
+        observation
+            .unreachable
+            .iter()
+            .find(|it| it.name == name)
+            .map(|it| format!("; {}", it.error))
+    };
+    let mut found = Vec::new();
+    for (name, witnesses) in &offline {
+        let names = Vec::from_iter(
+            witnesses
+                .iter()
+                .map(|(sample, _)| sample.latest.server.as_str()),
+        )
+        .join(", ");
+        let evidence = format!(
+            "no route to it from {names}{}",
+            error_of(name).unwrap_or_default()
+        );
+        let itself = observation
+            .samples
+            .iter()
+            .find(|it| it.latest.server == *name);
+        found.push(match (itself, shutdown_age(observation, name)) {
+            (Some(itself), _) if error_of(name).is_none() => {
+                const CONNECT_SECONDS_MAX: f64 = 10.0;
+                let mut both_ends = witnesses.iter().map(|(sample, _)| *sample).chain([itself]);
+                Finding::new(
+                    Check::RouteDown,
+                    broker(name),
+                    "cut off",
+                    format!("it runs, but there is {evidence}"),
+                )
+                .note_if(both_ends.any(|it| it.latest.uptime < CONNECT_SECONDS_MAX))
+            }
+            (_, Some(age)) => Finding::new(
+                Check::BrokerMissing,
+                broker(name),
+                "shut down",
+                format!(
+                    "it announced its shutdown {} ago; {evidence}",
+                    duration(age)
+                ),
+            )
+            .note_if(age < RESTART_SECONDS_MAX),
+            _ => Finding::new(Check::BrokerMissing, broker(name), "missing", evidence),
+        });
+    }
+    // A broker that is cut off from all others is the cause, and those others are not.
+    let cut_off = |it: &Finding| it.check == Check::RouteDown;
+    found.sort_by_key(|it| {
+        std::cmp::Reverse(
+            offline
+                .iter()
+                .find(|(name, _)| cut_off(it) && broker(name) == it.object)
+                .map(|it| it.1.len()),
+        )
+    });
+    for one in observation
+        .unreachable
+        .iter()
+        .filter(|it| !offline.contains_key(&*it.name))
+    {
+        let is_member = observation
+            .reports()
+            .flat_map(members)
+            .any(|it| it.name == one.name);
+        // An address may be that of a member which is reported above.
+        let is_explained =
+            shutdown_age(observation, &one.name).is_some() || !is_member && !offline.is_empty();
+        found.push(
+            Finding::new(
+                Check::BrokerMissing,
+                broker(&one.name),
+                "does not answer",
+                &one.error,
+            )
+            .note_if(is_explained),
+        );
+    }
+    found
+}
+
+fn shutdown_age(observation: &Observation, name: &str) -> Option<f64> {
+    let seen = observation
+        .reports()
+        .flat_map(members)
+        .filter(|it| it.name == name);
+    seen.filter_map(|it| it.shutdown_age).min_by(f64::total_cmp)
+}
+
+fn health(sample: &Sample) -> Vec<Finding> {
+    let report = &sample.latest;
+    let is_leaderless = |report: &Report| {
+        report
+            .cluster
+            .as_ref()
+            .is_some_and(|it| !it.has_meta_leader)
+    };
+    let mut found = Vec::new();
+    if is_leaderless(report) && sample.confirms(is_leaderless) {
+        let evidence = format!(
+            "{} knows no leader, so streams and consumers cannot be created or changed through it",
+            report.server
+        );
+        found.push(
+            Finding::new(
+                Check::NoQuorum,
+                "meta group".to_owned(),
+                "no leader",
+                evidence,
+            )
+            .note_if(sample.is_starting()),
+        );
+    }
+    // The health check fails for a missing leader and a faulty disk too, which have findings of their own.
+    let is_explained =
+        is_leaderless(report) || report.disk.as_ref().is_some_and(|it| it.fault.is_some());
+    if !report.problems.is_empty() && !is_explained && sample.confirms(|it| !it.problems.is_empty())
+    {
+        let finding = Finding::new(
+            Check::BrokerUnhealthy,
+            broker(&report.server),
+            "unhealthy",
+            report.problems.join("; "),
+        );
+        found.push(finding.note_if(sample.is_starting()));
+    }
+    if let Some(count) = report
+        .cluster
+        .as_ref()
+        .map(|it| it.under_replicated)
+        .filter(|it| *it > 0)
+    {
+        let evidence = format!(
+            "{} with fewer replicas than configured, or moving",
+            counted(count as u64, "stream")
+        );
+        found.push(Finding::new(
+            Check::UnderReplicated,
+            "cluster".to_owned(),
+            "under-replicated",
+            evidence,
+        ));
+    }
+    found
+}
+
+fn disk(sample: &Sample) -> Option<Finding> {
+    let disk = sample.latest.disk.as_ref()?;
+    let finding = |check, title: &str, evidence| {
+        Some(Finding::new(
+            check,
+            broker(&sample.latest.server),
+            title,
+            evidence,
+        ))
+    };
+    let space = disk.free_bytes.zip(disk.size_bytes);
+    let free = space.map(|(free, size)| format!("{} of {} free", bytes(free), bytes(size)));
+    match disk.fault.as_deref() {
+        Some("full") => {
+            return finding(
+                Check::DiskFull,
+                "disk full",
+                free.unwrap_or_else(|| disk.problem.clone()),
+            );
+        }
+        Some(fault) => {
+            return finding(
+                Check::DiskNotWorking,
+                &format!("disk {fault}"),
+                disk.problem.clone(),
+            );
+        }
+        None => {}
+    }
+    let rate = |counter: fn(&Disk) -> f64| sample.rate(|report| report.disk.as_ref().map(counter));
+    let syncs = rate(|it| it.syncs as f64).filter(|syncs| *syncs > 0.0);
+    let mean = rate(|it| it.sync_time)
+        .zip(syncs)
+        .map(|(time, syncs)| time / syncs);
+    if let Some(mean) = mean.filter(|mean| *mean >= SLOW_SYNC_SECONDS_MIN) {
+        return finding(
+            Check::DiskSlow,
+            "disk slow",
+            format!(
+                "its syncs take {} on average, and publishes wait for them",
+                duration(mean)
+            ),
+        );
+    }
+    if disk.oldest_operation >= SLOW_OPERATION_SECONDS_MIN {
+        return finding(
+            Check::DiskSlow,
+            "disk slow",
+            format!(
+                "an operation has been running for {}",
+                duration(disk.oldest_operation)
+            ),
+        );
+    }
+    space.filter(|(free, size)| *free < FREE_BYTES_MIN.min(size / 100 * FREE_PERCENT_MIN))?;
+    finding(Check::VolumeNearlyFull, "volume nearly full", free?)
+}
+
+fn capacity(report: &Report, usage: &Usage) -> Option<Finding> {
+    let part = (usage.limit > 0).then(|| usage.used as f64 / usage.limit as f64)?;
+    // The thresholds are those of the alerts.
+    let (check, title) = match usage.resource.as_str() {
+        "file_store" | "memory_store" if part >= FULL => (Check::StoreFull, "store full"),
+        "file_store" | "memory_store" if part > 0.85 => {
+            (Check::StoreNearlyFull, "store nearly full")
+        }
+        "memory" if part > 0.7 => (Check::MemoryNearlyFull, "memory nearly full"),
+        "open_files" if part > 0.8 => (Check::FilesNearlyExhausted, "too many open files"),
+        _ => return None,
+    };
+    Some(Finding::new(check, broker(&report.server), title, describe(usage)).keyed(&usage.resource))
+}
+
+pub fn describe(usage: &Usage) -> String {
+    let is_count = ["streams", "consumers", "connections", "open_files"]
+        .iter()
+        .any(|it| usage.resource.starts_with(it));
+    let amount = |value: u64| {
+        if is_count {
+            value.to_string()
+        } else {
+            bytes(value)
+        }
+    };
+    format!(
+        "{}: {} of {} used",
+        usage.resource,
+        amount(usage.used),
+        amount(usage.limit)
+    )
+}
+
+fn links(sample: &Sample) -> impl Iterator<Item = Finding> {
+    let lasting =
+        sample.latest.links_down.iter().filter(|link| {
+            sample.confirms(|it| it.links_down.iter().any(|it| it.name == link.name))
+        });
+    lasting.map(|link| {
+        let (check, kind) = match link.is_gateway {
+            true => (Check::GatewayDown, "gateway"),
+            false => (Check::LeafnodeRemoteDown, "leafnode remote"),
+        };
+        let evidence = format!("{} is not connected: {}", sample.latest.server, link.error);
+        Finding::new(check, format!("{kind} {}", link.name), "down", evidence)
+            .note_if(sample.is_starting() && link.error.is_empty())
+    })
+}

@@ -1,0 +1,102 @@
+//! The table of checks.
+
+use serde::Serialize;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// Work has stopped, or one more failure would stop it.
+    Critical,
+    Warning,
+}
+
+macro_rules! checks {
+    ($($name:ident $severity:ident $runbook:literal $remedy:literal;)*) => {
+        /// Within one severity, a cause comes before its effects.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+        pub enum Check {
+            $($name,)*
+        }
+
+        impl Check {
+            pub const ALL: &[Check] = &[$(Check::$name,)*];
+
+            pub(crate) fn severity(self) -> Severity {
+                match self {
+                    $(Check::$name => Severity::$severity,)*
+                }
+            }
+
+            pub fn runbook(self) -> &'static str {
+                match self {
+                    $(Check::$name => concat!("docs/on-call/troubleshooting.md#", $runbook),)*
+                }
+            }
+
+            pub(crate) fn remedy(self) -> &'static str {
+                match self {
+                    $(Check::$name => $remedy,)*
+                }
+            }
+        }
+    };
+}
+
+checks! {
+    ClusterUnavailable Critical "weirclusterunavailable" "Start the brokers with their volumes, or correct the address. Delete no volume.";
+    DiskNotWorking Critical "weirdisknotworking" "Restart the broker on a working volume, and stop no other broker meanwhile.";
+    DiskFull Critical "weirdiskfull" "Enlarge the volume (storage.size), or purge streams.";
+    BrokerMissing Critical "weirbrokermissing" "Restart the broker with its volume, or repair its network. Stop no other broker meanwhile.";
+    RouteDown Critical "weirroutedown" "Repair the network between the brokers, and look for TLS errors in their logs.";
+    NoQuorum Critical "weirnoquorum" "Bring back a majority of the replicas with their volumes. Delete no volume.";
+    StreamOffline Critical "weirbrokerunhealthy" "Look for I/O errors in the broker's log. A replicated stream is rebuilt; restore any other from a backup.";
+    BrokerUnhealthy Critical "weirbrokerunhealthy" "Read the broker's log.";
+    Expired Critical "weircertificateexpiry" "Renew it.";
+    StoreFull Critical "weirstorenearlyfull" "Purge streams or lower their limits, or raise jetstream.fileStore or jetstream.memoryStore.";
+    QuotaFull Critical "weirquotanearlyfull" "Free what the account no longer needs, or raise its limit.";
+    DiskSlow Warning "weirdiskslow" "Move the broker to a faster volume or node, or reduce the writes.";
+    GatewayDown Warning "weirgatewaydown" "Check the gateway's addresses, credentials and CA on both sides.";
+    LeafnodeRemoteDown Warning "weirleafnoderemotedown" "Check the remote's URL, credentials and CA.";
+    LoginsFailing Warning "weirloginsfailing" "Give the client current credentials, and restart it.";
+    PermissionsDenied Warning "weirpermissionsdenied" "Widen the user's permissions, and have the client reconnect with its new credentials.";
+    SlowSubscriber Warning "weirslowconsumers" "Restart the client or make it read faster, or use a queue group or a pull consumer.";
+    HeavyTenant Warning "weirbackpressure" "Set rateLimits in the Account, or slow its publishers down.";
+    StreamFull Warning "weirworkrefused" "Consume or purge its messages, or raise its limits.";
+    WorkRefused Warning "weirworkrefused" "Raise the limit.";
+    DeadLettersBlocked Warning "weirdeadlettersblocked" "Create the dead-letter stream, let it accept this origin, or raise its limits.";
+    KeysBlocked Warning "weirkeysblocked" "Fix the worker, then run weir release STREAM CONSUMER --all --retry.";
+    DeliveryHeldBack Warning "weirdeliveryheldback" "Add workers, or raise the limit that the evidence names.";
+    ConsumerStalled Warning "weirconsumerstalled" "Start or restart its workers, and check that they may publish to $JS.ACK.>.";
+    PoisonMessage Warning "weirpoisonmessage" "Fix the worker or delete the message, and give the consumer a dead-letter stream.";
+    MessagesAbandoned Warning "weirmessagesabandoned" "Fix the workers, add a dead-letter stream, and publish the abandoned messages again.";
+    OriginFailing Warning "weiroriginfailing" "Make the origin exist and be reachable, or correct the stream's mirror or source.";
+    OriginGap Warning "weirorigingap" "Restore the range from a backup if you need it, then set the stream's metadata key weir.clear-gaps.";
+    OriginLagging Warning "weiroriginlagging" "Check the link's bandwidth and the copy's limits.";
+    OperatorAbsent Warning "weiroperatorabsent" "Check the operator's pods and logs.";
+    BridgeDown Warning "weirbridgedown" "Read the bridge's log.";
+    BridgeGap Warning "weirbridgegap" "Have the missing range sent again.";
+    ResourceStalled Warning "weirresourcestalled" "Do what the message says.";
+    ResourceNotReady Warning "weirreconciliationsfail" "Read its conditions and Events.";
+    BackupOverdue Warning "weirbackupoverdue" "Check the conditions of its latest Backup.";
+    BackupUnverified Warning "weirbackupunverified" "Check the conditions of its latest Backup.";
+    ReplicaLag Warning "weirreplicalag" "Start the replica's broker, or check its disk, CPU and network.";
+    UnderReplicated Warning "weirstreamsunderreplicated" "Read cluster.desired.status in the streams' info.";
+    VolumeNearlyFull Warning "weirvolumenearlyfull" "Enlarge the volume (storage.size), or purge streams.";
+    StoreNearlyFull Warning "weirstorenearlyfull" "Purge streams or lower their limits, or raise jetstream.fileStore or jetstream.memoryStore.";
+    MemoryNearlyFull Warning "weirmemorynearlyfull" "Delete unused streams and consumers, or raise the brokers' memory limit.";
+    FilesNearlyExhausted Warning "weirworkrefused" "Look for leaked connections, or raise the broker's limit on open files.";
+    QuotaNearlyFull Warning "weirquotanearlyfull" "Free what the account no longer needs, or raise its limit.";
+    ExpiresSoon Warning "weircertificateexpiry" "Renew it.";
+}
+
+impl Check {
+    /// While one of these is found, this check adds nothing but repetitions of it.
+    pub(crate) fn causes(self) -> &'static [Check] {
+        use Check::*;
+        match self {
+            ReplicaLag | UnderReplicated => &[BrokerMissing, RouteDown, DiskNotWorking, DiskFull],
+            ResourceNotReady => &[ClusterUnavailable, BrokerMissing, NoQuorum, OperatorAbsent],
+            _ => &[],
+        }
+    }
+}

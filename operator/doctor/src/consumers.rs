@@ -1,0 +1,177 @@
+//! Checks of consumers.
+
+use diagnostics::{Consumer, POISON_DELIVERIES_MIN, STALL_SECONDS_MIN};
+use serde_json::Value;
+
+use crate::accounts::RECENT_SECONDS_MAX;
+use crate::text::{counted, duration, number, string, unix_seconds};
+use crate::{Check, Finding, Observation};
+
+pub fn examine(observation: &Observation) -> Vec<Finding> {
+    let reported = observation.reports().flat_map(|report| &report.consumers);
+    let reported = reported.flat_map(|consumer| {
+        of_report(consumer)
+            .into_iter()
+            .map(|it| it.in_account(&consumer.account))
+    });
+    reported
+        .chain(observation.listing.consumers.iter().flat_map(of_consumer))
+        .collect()
+}
+
+/// What a consumer's info shows, the worst first. The length of a stall is an estimate.
+pub fn of_consumer(info: &Value) -> Vec<Finding> {
+    let found = held_up(info);
+    match found.is_empty() {
+        true => Vec::from_iter(estimate_stall(info).and_then(|seconds| stall(info, seconds))),
+        false => found,
+    }
+}
+
+fn of_report(consumer: &Consumer) -> Vec<Finding> {
+    let info = &consumer.info;
+    let mut found = held_up(info);
+    let is_poisoned = consumer.oldest_deliveries >= POISON_DELIVERIES_MIN;
+    // If other messages wait too, the workers have stopped; otherwise they fail only on this one.
+    let waiting = number(&info["num_ack_pending"]) + number(&info["num_pending"]);
+    let stalled =
+        stall(info, consumer.stalled).filter(|_| found.is_empty() && (!is_poisoned || waiting > 1));
+    if is_poisoned && stalled.is_none() {
+        let evidence = format!(
+            "the message at sequence {} was delivered {} times without an ack",
+            consumer.oldest_seq, consumer.oldest_deliveries
+        );
+        found.push(about(
+            info,
+            Check::PoisonMessage,
+            "poison message",
+            evidence,
+        ));
+    }
+    found.extend(stalled);
+    if let Some(age) = consumer
+        .abandoned_age
+        .filter(|age| *age < diagnostics::EVENT_SECONDS_MAX)
+    {
+        let evidence = format!(
+            "{} reached max_deliver and will not be delivered again, the last {} ago",
+            counted(consumer.abandoned, "message"),
+            duration(age)
+        );
+        found.push(
+            about(
+                info,
+                Check::MessagesAbandoned,
+                "messages abandoned",
+                evidence,
+            )
+            .note_if(age >= RECENT_SECONDS_MAX),
+        );
+    }
+    found
+}
+
+fn about(info: &Value, check: Check, title: &str, evidence: String) -> Finding {
+    let (stream, consumer) = (string(&info["stream_name"]), string(&info["name"]));
+    Finding {
+        stream: Some(stream.to_owned()),
+        consumer: Some(consumer.to_owned()),
+        ..Finding::new(
+            check,
+            format!("consumer {stream} > {consumer}"),
+            title,
+            evidence,
+        )
+    }
+}
+
+/// Why the broker itself holds messages back.
+fn held_up(info: &Value) -> Vec<Finding> {
+    let (dead_letter, scheduling) = (&info["dead_letter"], &info["scheduling"]);
+    let mut found = Vec::new();
+    if let Some(error) = dead_letter["error"].as_str() {
+        found.push(about(
+            info,
+            Check::DeadLettersBlocked,
+            "dead letters blocked",
+            format!("{}: {error}", string(&dead_letter["stream"])),
+        ));
+    }
+    if let count @ 1.. = number(&scheduling["blocked_keys"]) {
+        let oldest = &scheduling["oldest_blocked"][0];
+        let oldest = oldest["age"].as_f64().map(|ns| {
+            format!(
+                "; the oldest, {}, has been blocked for {}",
+                oldest["key"],
+                duration(ns / 1e9)
+            )
+        });
+        let evidence = format!(
+            "a blocked key delivers nothing until it is released{}",
+            oldest.unwrap_or_default()
+        );
+        found.push(about(
+            info,
+            Check::KeysBlocked,
+            &counted(count, "blocked key"),
+            evidence,
+        ));
+    }
+    if let Some(error) = scheduling["error"].as_str() {
+        found.push(about(
+            info,
+            Check::DeliveryHeldBack,
+            "held back",
+            error.to_owned(),
+        ));
+    }
+    found
+}
+
+fn is_at_ack_limit(info: &Value) -> bool {
+    (1..=number(&info["num_ack_pending"])).contains(&number(&info["config"]["max_ack_pending"]))
+}
+
+fn stall(info: &Value, seconds: f64) -> Option<Finding> {
+    let (in_flight, pending) = (
+        number(&info["num_ack_pending"]),
+        number(&info["num_pending"]),
+    );
+    // Workers may take the whole ack wait for a message, unless that stops all deliveries.
+    let is_working =
+        in_flight > 0 && !is_at_ack_limit(info) && number(&info["num_redelivered"]) == 0;
+    let allowed = if is_working {
+        number(&info["config"]["ack_wait"]) as f64 / 1e9
+    } else {
+        0.0
+    };
+    let cause = match in_flight {
+        0 => "no worker is asking for messages".to_owned(),
+        _ if is_at_ack_limit(info) => {
+            format!("{in_flight} are unacknowledged, which is its max_ack_pending")
+        }
+        _ => format!("{in_flight} are unacknowledged"),
+    };
+    let evidence = format!(
+        "no ack for {}; {} not delivered, and {cause}",
+        duration(seconds),
+        counted(pending, "message")
+    );
+    (seconds >= STALL_SECONDS_MIN.max(allowed))
+        .then(|| about(info, Check::ConsumerStalled, "stalled", evidence))
+}
+
+/// The time since the last activity, if messages wait and none can be delivered.
+fn estimate_stall(info: &Value) -> Option<f64> {
+    let has_worker = number(&info["num_waiting"]) > 0 || info["push_bound"] == true;
+    let is_stuck = is_at_ack_limit(info) || !has_worker && number(&info["num_ack_pending"]) == 0;
+    if !is_stuck || number(&info["num_pending"]) == 0 || info["paused"] == true {
+        return None;
+    }
+    let delivery =
+        Some(&info["delivered"]["last_active"]).filter(|_| number(&info["num_redelivered"]) == 0);
+    let times = [&info["created"], &info["ack_floor"]["last_active"]]
+        .into_iter()
+        .chain(delivery);
+    Some(unix_seconds(&info["ts"])? - times.filter_map(unix_seconds).max_by(f64::total_cmp)?)
+}

@@ -1,0 +1,211 @@
+//! Checks of streams: leaders, replicas, limits, mirrors and sources.
+
+use std::collections::BTreeSet;
+
+use diagnostics::{Replica, Report, Stream};
+use serde_json::Value;
+
+use crate::text::{bytes, counted, duration, items, number, string};
+use crate::{Check, Finding, Observation, Sample};
+
+/// An origin sends a heartbeat every second.
+const ORIGIN_SILENCE_SECONDS_MIN: f64 = 30.0;
+/// In messages of an origin, or entries of a log. Less is usual under load.
+const LAG_MIN: u64 = 10_000;
+
+pub fn examine(observation: &Observation) -> Vec<Finding> {
+    // A leader reports its stream whenever a replica is not current.
+    let led = observation.reports().flat_map(|report| &report.streams);
+    let led = BTreeSet::from_iter(led.map(key));
+    let is_any_starting = observation.samples.iter().any(Sample::is_starting);
+    let is_any_offline = observation
+        .reports()
+        .flat_map(|it| &it.cluster)
+        .flat_map(|it| &it.members)
+        .any(|it| !it.is_online);
+    let mut found = Vec::new();
+    for sample in &observation.samples {
+        let replicas = sample
+            .latest
+            .replicas
+            .iter()
+            .filter(|it| it.has_leader || !led.contains(&(&*it.account, &*it.stream)));
+        found.extend(replicas.filter_map(|it| replica(sample, it)));
+        for stream in &sample.latest.streams {
+            let before = |earlier: &Report| {
+                Vec::from_iter(
+                    earlier
+                        .streams
+                        .iter()
+                        .filter(|it| key(it) == key(stream))
+                        .flat_map(|it| of_stream(&it.info)),
+                )
+            };
+            let lasting = of_stream(&stream.info).into_iter().filter(|now| {
+                sample.confirms(|earlier| before(earlier).iter().any(|it| it.check == now.check))
+            });
+            found.extend(lasting.map(|it| {
+                // The broker's own finding says whether it is missing or only restarts.
+                let is_expected =
+                    it.check == Check::ReplicaLag && (is_any_starting || is_any_offline);
+                it.in_account(&stream.account).note_if(is_expected)
+            }));
+        }
+    }
+    found.extend(observation.listing.streams.iter().flat_map(of_stream));
+    let reported = BTreeSet::from_iter(
+        found
+            .iter()
+            .filter(|it| it.check <= Check::StreamOffline)
+            .filter_map(|it| it.stream.clone()),
+    );
+    let missing = observation
+        .listing
+        .missing_streams
+        .iter()
+        .filter(|name| !reported.contains(*name));
+    found.extend(missing.map(|name| {
+        about(
+            name,
+            Check::NoQuorum,
+            "no leader",
+            "no server reports on it: it is offline, or has lost its quorum".to_owned(),
+        )
+    }));
+    found
+}
+
+fn key(stream: &Stream) -> (&str, &str) {
+    (&stream.account, string(&stream.info["config"]["name"]))
+}
+
+fn about(stream: &str, check: Check, title: &str, evidence: String) -> Finding {
+    Finding {
+        stream: Some(stream.to_owned()),
+        ..Finding::new(check, format!("stream {stream}"), title, evidence)
+    }
+}
+
+fn replica(sample: &Sample, replica: &Replica) -> Option<Finding> {
+    let is_same = |it: &Replica| {
+        (&it.account, &it.stream, it.has_leader)
+            == (&replica.account, &replica.stream, replica.has_leader)
+    };
+    let (check, title) = match (replica.has_leader, replica.is_catching_up) {
+        (false, _) => (Check::NoQuorum, "no leader"),
+        (true, true) => (Check::ReplicaLag, "degraded"),
+        (true, false) => (Check::StreamOffline, "replica unhealthy"),
+    };
+    let evidence = format!("on {}, it {}", sample.latest.server, replica.problem);
+    let finding = about(&replica.stream, check, title, evidence).in_account(&replica.account);
+    let is_expected = sample.is_starting() && check != Check::StreamOffline;
+    sample
+        .confirms(|earlier| earlier.replicas.iter().any(is_same))
+        .then(|| finding.note_if(is_expected))
+}
+
+/// What a stream's info shows, the worst first.
+pub fn of_stream(info: &Value) -> Vec<Finding> {
+    let name = string(&info["config"]["name"]);
+    let mirror = Some(("mirror", &info["mirror"])).filter(|(_, mirror)| mirror.is_object());
+    let origins = mirror
+        .into_iter()
+        .chain(items(&info["sources"]).map(|source| ("source", source)));
+    let mut found =
+        Vec::from_iter(origins.flat_map(|(kind, origin)| of_origin(name, kind, origin)));
+    found.extend(of_group(name, &info["cluster"]));
+    found.extend(of_limits(name, &info["config"], &info["state"]));
+    found.sort_by_key(|it| (it.severity, it.check));
+    found
+}
+
+fn of_limits(name: &str, config: &Value, state: &Value) -> Option<Finding> {
+    let (messages, size) = (number(&state["messages"]), number(&state["bytes"]));
+    let limit = |field: &str| config[field].as_i64().unwrap_or_default();
+    let is_full =
+        diagnostics::is_stream_full((messages, limit("max_msgs")), (size, limit("max_bytes")));
+    let evidence = format!(
+        "it is at its limit with {} and {}, and refuses new messages",
+        counted(messages, "message"),
+        bytes(size)
+    );
+    (is_full && config["discard"] == "new")
+        .then(|| about(name, Check::StreamFull, "full", evidence))
+}
+
+fn of_group(name: &str, cluster: &Value) -> Option<Finding> {
+    if cluster["name"].is_null() && cluster["replicas"].is_null() {
+        return None;
+    }
+    if string(&cluster["leader"]).is_empty() {
+        return Some(about(
+            name,
+            Check::NoQuorum,
+            "no leader",
+            "it serves nothing until a majority of its replicas is back".to_owned(),
+        ));
+    }
+    let behind = items(&cluster["replicas"]).filter_map(|replica| {
+        match (string(&replica["name"]), number(&replica["lag"])) {
+            (name, _) if replica["offline"] == true => Some(format!("{name} is offline")),
+            (name, lag) if lag >= LAG_MIN && replica["current"] != true => {
+                Some(format!("{name} is {lag} entries behind"))
+            }
+            _ => None,
+        }
+    });
+    let behind = Vec::from_iter(behind);
+    (!behind.is_empty()).then(|| about(name, Check::ReplicaLag, "degraded", behind.join("; ")))
+}
+
+fn of_origin(stream: &str, kind: &str, origin: &Value) -> Vec<Finding> {
+    let name = string(&origin["name"]);
+    let finding = |check, state: &str, evidence: &str| {
+        about(
+            stream,
+            check,
+            &format!("{kind} {state}"),
+            format!("{name}: {evidence}"),
+        )
+        .keyed(name)
+    };
+    let silence = origin["active"]
+        .as_f64()
+        .filter(|ns| *ns >= 0.0)
+        .map(|ns| ns / 1e9);
+    let lag = number(&origin["lag"]);
+    let state = match silence {
+        _ if origin["error"].is_object() => Some(finding(
+            Check::OriginFailing,
+            "failing",
+            string(&origin["error"]["description"]),
+        )),
+        None => Some(finding(
+            Check::OriginFailing,
+            "connecting",
+            "the origin has not answered yet",
+        )),
+        Some(silence) if silence >= ORIGIN_SILENCE_SECONDS_MIN => Some(finding(
+            Check::OriginFailing,
+            "silent",
+            &format!("the origin last answered {} ago", duration(silence)),
+        )),
+        Some(_) => (lag >= LAG_MIN).then(|| {
+            finding(
+                Check::OriginLagging,
+                "lagging",
+                &format!("{lag} messages are not copied yet"),
+            )
+        }),
+    };
+    let gap = origin["gap"].is_object().then(|| {
+        let [first, last, missing] =
+            ["first_seq", "last_seq", "missing"].map(|field| number(&origin["gap"][field]));
+        let evidence = format!(
+            "may lack {} between sequences {first} and {last} of the origin",
+            counted(missing, "message")
+        );
+        finding(Check::OriginGap, "has a gap", &evidence)
+    });
+    state.into_iter().chain(gap).collect()
+}

@@ -1,0 +1,215 @@
+use diagnostics::Report;
+use serde_json::{Value, json};
+
+use crate::{Check, Diagnosis, Observation, Resource, Unreachable, diagnose, of_consumer};
+
+/// Two reports of a broker that has run for an hour, each with these fields.
+fn observe(observation: &mut Observation, server: &str, earlier: &Value, latest: &Value) {
+    for (uptime, fields) in [(3600.0, earlier), (3602.0, latest)] {
+        let report: Report = serde_json::from_value(fields.clone()).unwrap();
+        observation.add(Report {
+            server: server.to_owned(),
+            uptime,
+            ..report
+        });
+    }
+}
+
+fn changing(earlier: &Value, latest: &Value) -> Diagnosis {
+    let mut observation = Observation::default();
+    observe(&mut observation, "a", earlier, latest);
+    diagnose(&observation)
+}
+
+fn checks(diagnosis: &Diagnosis) -> Vec<Check> {
+    diagnosis.findings.iter().map(|it| it.check).collect()
+}
+
+fn lasting(report: &Value) -> Vec<Check> {
+    checks(&changing(report, report))
+}
+
+fn without_b(shutdown_age: Option<f64>) -> Value {
+    let members =
+        json!([{"name": "a", "is_online": true}, {"name": "b", "shutdown_age": shutdown_age}]);
+    let info = json!({"config": {"name": "S"}, "cluster": {"leader": "a", "replicas": [{"name": "b", "offline": true}]}});
+    json!({"cluster": {"has_meta_leader": true, "members": members}, "streams": [{"info": info}]})
+}
+
+#[test]
+fn every_check_has_a_runbook() {
+    let page = include_str!("../../../docs/on-call/troubleshooting.md").to_lowercase();
+    for check in Check::ALL {
+        let (_, heading) = check.runbook().split_once('#').unwrap();
+        assert!(page.contains(&format!("### {heading}\n")), "{check:?}");
+    }
+}
+
+#[test]
+fn a_missing_broker_is_reported_without_its_effects_unless_it_is_restarting() {
+    assert_eq!(lasting(&without_b(None)), [Check::BrokerMissing]);
+    assert_eq!(lasting(&without_b(Some(20.0))), []);
+    assert_eq!(lasting(&without_b(Some(200.0))), [Check::BrokerMissing]);
+    assert_eq!(checks(&changing(&json!({}), &without_b(None))), []);
+}
+
+#[test]
+fn a_broker_that_answers_but_has_no_route_is_cut_off() {
+    let mut observation = Observation::default();
+    observe(&mut observation, "a", &without_b(None), &without_b(None));
+    observe(&mut observation, "b", &json!({}), &json!({}));
+    assert_eq!(checks(&diagnose(&observation)), [Check::RouteDown]);
+}
+
+#[test]
+fn no_answer_is_never_healthy() {
+    let unreachable = vec![Unreachable {
+        name: "a".to_owned(),
+        error: "refused".to_owned(),
+    }];
+    let diagnosis = diagnose(&Observation {
+        unreachable,
+        ..Observation::default()
+    });
+    assert_eq!(checks(&diagnosis), [Check::ClusterUnavailable]);
+}
+
+#[test]
+fn an_election_is_no_loss_of_quorum() {
+    let leaderless = json!({"replicas": [{"stream": "S", "problem": "has no leader"}]});
+    assert_eq!(checks(&changing(&json!({}), &leaderless)), []);
+    assert_eq!(lasting(&leaderless), [Check::NoQuorum]);
+}
+
+#[test]
+fn a_disk_is_slow_by_its_recent_syncs() {
+    let disk = |syncs, time| json!({"disk": {"syncs": syncs, "sync_time": time}});
+    assert_eq!(
+        checks(&changing(&disk(1000, 1.0), &disk(1004, 3.0))),
+        [Check::DiskSlow]
+    );
+    assert_eq!(checks(&changing(&disk(10, 500.0), &disk(2010, 502.0))), []);
+}
+
+#[test]
+fn a_full_quota_is_named_once_with_its_account_s_name() {
+    let report = json!({
+        "quotas": [{"account": "AKEY", "resource": "file_bytes", "used": 90, "limit": 100}],
+        "events": [{"kind": "refusal", "account": "AKEY", "reason": "account_storage", "count": 7}],
+        "account_names": {"AKEY": "shop"},
+    });
+    let mut observation = Observation::default();
+    observe(&mut observation, "a", &report, &report);
+    observe(&mut observation, "b", &report, &report);
+    let diagnosis = diagnose(&observation);
+    assert_eq!(checks(&diagnosis), [Check::QuotaFull]);
+    assert!(
+        diagnosis
+            .to_string()
+            .starts_with("CRITICAL  account shop: quota full")
+    );
+}
+
+#[test]
+fn a_denied_ack_comes_before_the_stall_and_cannot_forge_a_line() {
+    let denied = |age| json!({"kind": "permission", "reason": "publish", "count": 9, "age": age, "detail": "$JS.ACK.S\n\u{1b}[2J"});
+    let consumer = json!({"info": {"num_pending": 5}, "stalled": 40.0});
+    let report = json!({"events": [denied(1.0)], "consumers": [consumer]});
+    assert_eq!(
+        lasting(&report),
+        [Check::PermissionsDenied, Check::ConsumerStalled]
+    );
+    assert!(
+        changing(&report, &report)
+            .to_string()
+            .contains(r"$JS.ACK.S\n\u{1b}[2J")
+    );
+    assert_eq!(lasting(&json!({"events": [denied(300.0)]})), []);
+}
+
+#[test]
+fn a_worker_may_use_its_whole_ack_wait_unless_deliveries_have_stopped() {
+    let consumer = |in_flight| {
+        let config = json!({"ack_wait": 600_000_000_000_u64, "max_ack_pending": 10});
+        json!({"consumers": [{"info": {"config": config, "num_ack_pending": in_flight, "num_pending": 5}, "stalled": 90.0}]})
+    };
+    assert_eq!(lasting(&consumer(1)), []);
+    assert_eq!(lasting(&consumer(10)), [Check::ConsumerStalled]);
+}
+
+#[test]
+fn a_stall_is_estimated_from_a_consumer_s_info() {
+    let mut info =
+        json!({"created": "2026-01-01T00:00:00Z", "ts": "2026-01-01T01:00:00Z", "num_pending": 5});
+    assert!(of_consumer(&info)[0].evidence.starts_with("no ack for 1 h"));
+    info["ack_floor"] = json!({"last_active": "2026-01-01T00:59:59Z"});
+    assert!(of_consumer(&info).is_empty());
+}
+
+#[test]
+fn heavy_load_is_a_finding_only_beside_other_tenants() {
+    let loads = |time: f64, other: u64| json!({"loads": [{"account": "bulk", "messages": (time * 1e5) as u64, "paused": time}, {"account": "shop", "messages": other}]});
+    assert_eq!(
+        checks(&changing(&loads(0.0, 1), &loads(2.0, 20))),
+        [Check::HeavyTenant]
+    );
+    let alone = changing(&loads(0.0, 1), &loads(2.0, 1));
+    assert_eq!((alone.findings.len(), alone.notes.len()), (0, 1));
+}
+
+#[test]
+fn bridges_backups_and_stalled_resources_are_found_by_their_status() {
+    let now = "2026-01-01T01:00:00Z";
+    let not_ready = |type_, status, reason| json!({"conditions": [{"type": type_, "status": status, "reason": reason, "lastTransitionTime": now}]});
+    let resources = [
+        ("Bridge", not_ready("Ready", "False", "SinkUnavailable")),
+        ("Bridge", not_ready("Ready", "False", "Paused")),
+        (
+            "Bridge",
+            json!({"gaps": [{"time": "2026-01-01T00:30:00Z"}]}),
+        ),
+        ("Stream", not_ready("Stalled", "True", "ApprovalNeeded")),
+        ("Stream", not_ready("Ready", "False", "NoLeader")),
+        (
+            "ScheduledBackup",
+            json!({"overdueTime": "2026-01-01T00:00:00Z", "verificationOverdueTime": "2026-01-02T00:00:00Z"}),
+        ),
+    ];
+    let resources = resources
+        .into_iter()
+        .enumerate()
+        .map(|(index, (kind, status))| Resource {
+            kind: kind.to_owned(),
+            name: index.to_string(),
+            status,
+            ..Resource::default()
+        });
+    let now = crate::text::unix_seconds(&json!(now)).unwrap();
+    let diagnosis = diagnose(&Observation {
+        resources: resources.collect(),
+        now,
+        ..Observation::default()
+    });
+    assert_eq!(
+        checks(&diagnosis),
+        [
+            Check::BridgeDown,
+            Check::BridgeGap,
+            Check::ResourceStalled,
+            Check::BackupOverdue
+        ]
+    );
+}
+
+#[test]
+fn many_findings_of_one_check_do_not_hide_another() {
+    let stalled = (0..100).map(
+        |index| json!({"info": {"name": index.to_string(), "num_pending": 1}, "stalled": 60.0}),
+    );
+    let expiry =
+        json!({"what": "the client certificate", "is_certificate": true, "left": 86_400.0});
+    let report = json!({"consumers": Vec::from_iter(stalled), "expiries": [expiry]});
+    let diagnosis = changing(&report, &report);
+    assert_eq!((diagnosis.findings.len(), diagnosis.omitted), (21, 80));
+    assert_eq!(checks(&diagnosis).last(), Some(&Check::ExpiresSoon));
+}
