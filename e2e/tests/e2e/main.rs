@@ -13,6 +13,7 @@ mod convert;
 mod copying;
 mod damage;
 mod dead_letters;
+mod doctor;
 mod domains;
 mod forming;
 mod full_disk;

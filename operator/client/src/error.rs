@@ -11,7 +11,9 @@ pub enum RequestError {
     #[error("broker not reachable: {0}")]
     NotReachable(String),
     /// A server was reached, but the request timed out or had no responders.
-    #[error("no response to {subject}; the cluster may have no leader yet")]
+    #[error(
+        "no response to {subject}; the user may lack permission for it, or the cluster may have no leader yet"
+    )]
     NoAnswer { subject: String },
     /// The server answered with an error, so the request had no effect.
     #[error("{description} ({error_code})")]

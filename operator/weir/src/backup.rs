@@ -11,8 +11,9 @@ use anyhow::{Context as _, Result, ensure};
 use backups::format::{Manifest, Missing, Selection, time_text};
 use backups::{Expiry, Repository, Request, Retention, ScratchOptions, Selector, keys, listed};
 use clap::{Args, Subcommand};
+use serde_json::{Value, json};
 
-use crate::output::print;
+use crate::output::{print, record, report};
 use crate::table::table;
 use places::{Location, Servers, read};
 
@@ -145,12 +146,16 @@ pub async fn run(command: Command) -> Result<()> {
         } => {
             let repository = location.open()?;
             let manifest = repository.latest(&choice.selector(None)).await?;
+            record(json!({"backup": summary(&manifest), "verified": false}));
             if restore {
                 return prove(&repository, &manifest, scratch_dir).await;
             }
             backups::verify(&repository, &manifest).await?;
             ensure_complete(&manifest)?;
-            print(format!("Backup {} is intact.\n", manifest.id))
+            report(
+                format!("Backup {} is intact.\n", manifest.id),
+                json!({"verified": true}),
+            )
         }
         Command::Prune {
             location,
@@ -185,12 +190,29 @@ async fn prove(
         .session(backups::prove(repository, manifest, &scratch))
         .await?;
     ensure_complete(manifest)?;
+    record(json!({"verified": true, "restored": true}));
     print(format!(
         "Backup {} restores: {} streams and {} messages came back equal.\n",
         manifest.id,
         manifest.streams.len(),
         manifest.messages()
     ))
+}
+
+/// For `-o json`.
+fn summary(manifest: &Manifest) -> Value {
+    json!({
+        "id": manifest.id,
+        "series": manifest.series,
+        "finished": time_text(manifest.finished_ns),
+        "streams": manifest.streams.len(),
+        "messages": manifest.messages(),
+        "bytes": manifest.objects().map(|object| object.bytes).sum::<u64>(),
+        "written": manifest.written_bytes,
+        "keys": manifest.keys.is_some(),
+        "complete": manifest.missing.is_empty(),
+        "missing": Vec::from_iter(manifest.missing.iter().map(ToString::to_string)),
+    })
 }
 
 fn ensure_complete(manifest: &Manifest) -> Result<()> {
@@ -206,6 +228,19 @@ fn ensure_complete(manifest: &Manifest) -> Result<()> {
 
 async fn prune(repository: &Repository, expiry: &Expiry) -> Result<()> {
     let pruned = backups::prune(repository, expiry).await?;
+    let ids = |stay| {
+        Vec::from_iter(
+            pruned
+                .series
+                .iter()
+                .filter(|it| it.1 == stay)
+                .map(|it| &it.0.id),
+        )
+    };
+    record(json!({"pruned": {
+        "kept": ids(true), "expired": ids(false), "backups": pruned.backups, "bytes": pruned.bytes,
+        "dry_run": pruned.is_dry_run, "postponed": pruned.is_postponed,
+    }}));
     if expiry.is_dry_run {
         let rows = pruned.series.iter().map(|(backup, stays)| {
             [
@@ -257,6 +292,7 @@ async fn create(options: Create) -> Result<()> {
     };
     let work = async {
         let manifest = backups::create(&repository, &accounts, request).await?;
+        record(json!({"backup": summary(&manifest)}));
         if manifest.missing.is_empty() {
             print(format!(
                 "Backup {} is complete: {} streams, {} messages, {} bytes written.\n",
@@ -286,30 +322,11 @@ async fn create(options: Create) -> Result<()> {
 
 async fn list(location: &Location) -> Result<()> {
     let repository = location.open()?;
-    let mut rows = Vec::new();
+    let mut backups = Vec::new();
     let mut unreadable = 0;
     for id in repository.ids().await? {
         match repository.manifest(&id).await {
-            Ok(manifest) => rows.push([
-                id,
-                manifest.series.clone(),
-                time_text(manifest.finished_ns),
-                manifest.streams.len().to_string(),
-                manifest.messages().to_string(),
-                manifest
-                    .objects()
-                    .map(|object| object.bytes)
-                    .sum::<u64>()
-                    .to_string(),
-                manifest.written_bytes.to_string(),
-                if manifest.keys.is_some() { "yes" } else { "no" }.to_owned(),
-                if manifest.missing.is_empty() {
-                    "yes"
-                } else {
-                    "no"
-                }
-                .to_owned(),
-            ]),
+            Ok(manifest) => backups.push(summary(&manifest)),
             Err(error) => {
                 unreadable += 1;
                 eprintln!("weir: {error:#}");
@@ -319,23 +336,32 @@ async fn list(location: &Location) -> Result<()> {
     let head = [
         "ID", "SERIES", "FINISHED", "STREAMS", "MESSAGES", "BYTES", "WRITTEN", "KEYS", "COMPLETE",
     ];
-    print(table("", head, &rows))?;
+    report(tabulate(head, &backups), json!({"backups": backups}))?;
     ensure!(unreadable == 0, "{unreadable} backups are unreadable");
     Ok(())
 }
 
+/// The fields that the headings name.
+fn tabulate<const N: usize>(head: [&str; N], objects: &[Value]) -> String {
+    let cell = |value: &Value| match value {
+        Value::Bool(is_true) => if *is_true { "yes" } else { "no" }.to_owned(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    };
+    let rows = objects
+        .iter()
+        .map(|object| head.map(|name| cell(&object[name.to_lowercase()])));
+    table("", head, &Vec::from_iter(rows))
+}
+
 fn list_streams(manifest: &Manifest) -> Result<()> {
-    let rows = manifest.streams.iter().map(|stream| {
-        [
-            stream.account.clone(),
-            stream.name.clone(),
-            stream.messages.to_string(),
-            stream.first_seq.to_string(),
-            stream.last_seq.to_string(),
-        ]
-    });
+    let streams = manifest.streams.iter().map(|it| json!({"account": it.account, "stream": it.name, "messages": it.messages, "first": it.first_seq, "last": it.last_seq}));
+    let streams = Vec::from_iter(streams);
     let head = ["ACCOUNT", "STREAM", "MESSAGES", "FIRST", "LAST"];
-    print(table("", head, &rows.collect::<Vec<_>>()))?;
+    report(
+        tabulate(head, &streams),
+        json!({"backup": summary(manifest), "streams": streams}),
+    )?;
     let mut missing = manifest.missing.iter();
     missing.try_for_each(|part| print(format!("Missing: {part}\n")))
 }

@@ -91,6 +91,12 @@ impl Bridges {
         Ok(())
     }
 
+    pub fn healths(&self) -> impl Iterator<Item = (&Name, &Health)> {
+        self.known
+            .iter()
+            .filter_map(|(name, local)| Some((name, local.printed.as_ref()?)))
+    }
+
     pub async fn stop(self) {
         let processes = self.known.into_values().filter_map(|local| local.process);
         let processes: Vec<Process> = processes.inspect(Process::terminate).collect();

@@ -1,5 +1,6 @@
 //! The broker processes: this very program, started again with a configuration file.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -16,6 +17,8 @@ use crate::private_file::write_private;
 /// The hidden first argument that makes this program a broker.
 pub const SUBCOMMAND: &str = "broker";
 
+const CONFIGURATION_FILE: &str = "broker.conf";
+const LOG_FILE: &str = "broker.log";
 /// Between the client port and the cluster port of one broker, and the monitoring port.
 const CLUSTER_PORT_OFFSET: u16 = 2000;
 const MONITOR_PORT_OFFSET: u16 = 4000;
@@ -73,6 +76,34 @@ pub fn count(data: &Path, flag: Option<u16>, declared: Option<u16>) -> anyhow::R
         data.display()
     );
     Ok(wanted)
+}
+
+/// A broker as the last run in a data directory configured it.
+pub struct Configured {
+    pub name: String,
+    pub monitor: SocketAddr,
+    pub log: PathBuf,
+}
+
+pub fn configured(data: &Path) -> anyhow::Result<Vec<Configured>> {
+    let names = (0..BROKERS_MAX)
+        .map(broker_name)
+        .take_while(|name| data.join(name).exists());
+    let brokers = names.map(|name| {
+        let path = data.join(&name).join(CONFIGURATION_FILE);
+        let text = std::fs::read_to_string(&path)
+            .with_context(|| format!("cannot read {}", path.display()))?;
+        let monitor = text
+            .lines()
+            .find_map(|line| line.strip_prefix("http: ")?.trim_matches('"').parse().ok());
+        Ok(Configured {
+            monitor: monitor
+                .with_context(|| format!("{} has no monitoring address", path.display()))?,
+            log: path.with_file_name(LOG_FILE),
+            name,
+        })
+    });
+    brokers.collect()
 }
 
 /// The default of `waitForStreams`: on for a new directory, which records that.
@@ -212,13 +243,13 @@ impl Brokers {
             let directory = layout.directory(&name);
             std::fs::create_dir_all(&directory)
                 .with_context(|| format!("cannot create data directory {}", directory.display()))?;
-            let configuration = directory.join("broker.conf");
+            let configuration = directory.join(CONFIGURATION_FILE);
             write_private(
                 &configuration,
                 &layout.configuration(index, bootstrap, &route_password),
             )
             .with_context(|| format!("cannot write configuration {}", configuration.display()))?;
-            let log = directory.join("broker.log");
+            let log = directory.join(LOG_FILE);
             let child = spawn(&configuration, &log)?;
             let started = Instant::now();
             processes.push(Broker {

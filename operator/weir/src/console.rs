@@ -1,7 +1,6 @@
 //! `weir console`: finds the logins that the `console` crate shows, for URLs, a Cluster or `weir up`.
 
 mod cluster;
-mod forward;
 pub mod local;
 
 use std::path::PathBuf;
@@ -13,10 +12,13 @@ use client::{Credentials, Flags};
 use console::Console;
 use reconcile::{Caller, Environment, Servers};
 
+use crate::kubeconfig::Kubeconfig;
 use crate::lifetime;
 use crate::output::print;
 
 #[derive(Args, Clone, Debug)]
+// Here `--context` is that of the nats CLI.
+#[command(mut_arg("kube_context", |it| it.long("kube-context").visible_alias(None).conflicts_with_all(["server", "context"])))]
 pub struct Options {
     /// Name of a Cluster, which is reached with `kubectl port-forward`. Default: the only one in the namespace.
     #[arg(conflicts_with_all = ["server", "context"])]
@@ -33,6 +35,8 @@ pub struct Options {
     /// Loopback port of the console. Default: any free port.
     #[arg(long)]
     port: Option<u16>,
+    #[command(flatten)]
+    kubeconfig: Kubeconfig,
     #[command(flatten)]
     connection: Flags,
 }
@@ -108,8 +112,10 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
 /// Variables and the selected context decide only where there is no Kubernetes to ask.
 async fn is_direct(options: &Options) -> bool {
     let is_given = |flag| !options.connection.values(flag).is_empty();
-    let names_cluster =
-        options.cluster.is_some() || options.namespace.is_some() || options.as_user.is_some();
+    let names_cluster = options.cluster.is_some()
+        || options.namespace.is_some()
+        || options.as_user.is_some()
+        || options.kubeconfig.is_given();
     is_given("server")
         || is_given("context")
         || !names_cluster && kube::Config::infer().await.is_err()
@@ -151,7 +157,7 @@ async fn start(
     console.with_context(|| format!("cannot serve the console on 127.0.0.1:{port}"))
 }
 
-fn console_login(
+pub fn console_login(
     servers: &Arc<Servers>,
     caller: Caller,
     inbox_prefix: Option<String>,

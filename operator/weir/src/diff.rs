@@ -2,11 +2,21 @@
 
 use api::FieldDiff;
 use serde::Deserialize as _;
+use serde_json::json;
 
 use crate::kubernetes::{self, Found, Where};
 
 pub async fn run(place: &Where) -> anyhow::Result<()> {
-    crate::output::print(diff(&kubernetes::read(place).await?))
+    let all = kubernetes::read(place).await?;
+    let with = |field: &str| {
+        let values = all.iter().map(|found| (found.id(), &found.status[field]));
+        let values = values.filter(|(_, value)| !value.is_null() && **value != json!([]));
+        Vec::from_iter(values.map(|(id, value)| json!({"resource": id, field: value})))
+    };
+    crate::output::report(
+        diff(&all),
+        json!({"drift": with("diff"), "unmanaged": with("unmanaged")}),
+    )
 }
 
 /// A paragraph for each resource that differs, with the reason why it does.
@@ -27,8 +37,6 @@ fn diff(all: &[Found]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

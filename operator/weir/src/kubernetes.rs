@@ -1,13 +1,15 @@
 //! Resources of a Kubernetes cluster, as they are reported.
 
-use anyhow::Context;
-use api::UnmanagedList;
+use anyhow::{Context, bail};
+use api::{Cluster, UnmanagedList};
 use clap::Args;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use serde::Deserialize as _;
 use serde_json::Value;
+
+use crate::kubeconfig::Kubeconfig;
 
 /// All kinds, brokers first.
 pub const KINDS: [&str; 8] = [
@@ -22,6 +24,7 @@ pub const KINDS: [&str; 8] = [
 ];
 /// How many objects are asked for at once.
 const PAGE: u32 = 500;
+pub const BROKER_PODS: &str = "app.kubernetes.io/component=broker";
 const OPERATOR_PODS: &str = "app.kubernetes.io/name=weir,app.kubernetes.io/component=operator";
 
 /// Which namespaces are looked at.
@@ -33,6 +36,8 @@ pub struct Where {
     /// List resources in all namespaces.
     #[arg(short = 'A', long, conflicts_with = "namespace")]
     all_namespaces: bool,
+    #[command(flatten)]
+    pub kubeconfig: Kubeconfig,
 }
 
 /// One object as the API server has it.
@@ -70,6 +75,12 @@ impl Found {
         UnmanagedList::deserialize(&self.status["unmanaged"]).unwrap_or_default()
     }
 
+    /// For `-o json`.
+    pub fn summary(&self) -> Value {
+        let (kind, namespace, name) = (self.kind, &self.namespace, &self.name);
+        serde_json::json!({"kind": kind, "namespace": namespace, "name": name, "ready": self.is_ready(), "status": self.status})
+    }
+
     /// Why it is not ready, in one line.
     pub fn why(&self) -> String {
         match (self.condition("Ready"), self.outdated) {
@@ -88,46 +99,62 @@ impl Found {
 /// # Errors
 /// If the API server can not be asked.
 pub async fn read(place: &Where) -> anyhow::Result<Vec<Found>> {
-    let client = Client::try_default()
-        .await
-        .context("cannot load a kubeconfig; set KUBECONFIG")?;
+    let client = place.kubeconfig.client().await?;
+    let namespace = place
+        .namespace
+        .as_deref()
+        .unwrap_or(client.default_namespace());
     let mut all = Vec::new();
     for kind in KINDS {
-        let resource = GroupVersionKind::gvk(api::GROUP, api::VERSION, kind);
-        let resource = ApiResource::from_gvk(&resource);
-        let client = client.clone();
-        let api: Api<DynamicObject> = match &place.namespace {
-            _ if place.all_namespaces => Api::all_with(client, &resource),
-            Some(namespace) => Api::namespaced_with(client, namespace, &resource),
-            None => Api::default_namespaced_with(client, &resource),
+        all.extend(
+            list(
+                &client,
+                kind,
+                Some(namespace).filter(|_| !place.all_namespaces),
+            )
+            .await?,
+        );
+    }
+    Ok(all)
+}
+
+/// The objects of one kind in a namespace, or in all.
+pub async fn list(
+    client: &Client,
+    kind: &'static str,
+    namespace: Option<&str>,
+) -> anyhow::Result<Vec<Found>> {
+    let mut all = Vec::new();
+    let resource = GroupVersionKind::gvk(api::GROUP, api::VERSION, kind);
+    let resource = ApiResource::from_gvk(&resource);
+    let client = client.clone();
+    let api: Api<DynamicObject> = match namespace {
+        Some(namespace) => Api::namespaced_with(client, namespace, &resource),
+        None => Api::all_with(client, &resource),
+    };
+    let mut page = ListParams::default().limit(PAGE);
+    loop {
+        let list = match api.list(&page).await {
+            // An older release of the operator has fewer CRDs.
+            Err(kube::Error::Api(status)) if status.code == 404 && kind != KINDS[0] => break,
+            list => list.with_context(|| format!("cannot list {kind} resources"))?,
         };
-        let mut page = ListParams::default().limit(PAGE);
-        loop {
-            let list = match api.list(&page).await {
-                // An older release of the operator has fewer CRDs.
-                Err(kube::Error::Api(status)) if status.code == 404 && kind != KINDS[0] => break,
-                list => list.with_context(|| format!("cannot list {kind} resources"))?,
-            };
-            let next = list
-                .metadata
-                .continue_
-                .clone()
-                .filter(|next| !next.is_empty());
-            all.extend(list.items.into_iter().map(|object| found(kind, object)));
-            let Some(next) = next else {
-                break;
-            };
-            page = ListParams::default().limit(PAGE).continue_token(&next);
-        }
+        let next = list
+            .metadata
+            .continue_
+            .clone()
+            .filter(|next| !next.is_empty());
+        all.extend(list.items.into_iter().map(|object| found(kind, object)));
+        let Some(next) = next else {
+            break;
+        };
+        page = ListParams::default().limit(PAGE).continue_token(&next);
     }
     Ok(all)
 }
 
 /// Whether no pod of the operator is ready. False if the caller may not list pods.
-pub async fn lacks_operator() -> bool {
-    let Ok(client) = Client::try_default().await else {
-        return false;
-    };
+pub async fn lacks_operator(client: Client) -> bool {
     let labelled = ListParams::default().labels(OPERATOR_PODS);
     let pods = Api::<Pod>::all(client).list(&labelled).await;
     pods.is_ok_and(|pods| {
@@ -135,6 +162,31 @@ pub async fn lacks_operator() -> bool {
         let mut conditions = statuses.flat_map(|status| &status.conditions).flatten();
         !conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
     })
+}
+
+/// The named Cluster, or the only one in the namespace.
+pub async fn find_cluster(
+    client: &Client,
+    namespace: &str,
+    name: Option<&str>,
+) -> anyhow::Result<Cluster> {
+    let clusters: Api<Cluster> = Api::namespaced(client.clone(), namespace);
+    if let Some(name) = name {
+        let cluster = clusters.get(name).await;
+        return cluster.with_context(|| format!("cannot read Cluster {namespace}/{name}"));
+    }
+    let all = clusters.list(&ListParams::default()).await;
+    let mut all = all
+        .with_context(|| format!("cannot list the Clusters in {namespace}"))?
+        .items;
+    match all.len() {
+        0 => bail!("namespace {namespace} has no Cluster; use -n for another, or pass --server"),
+        1 => Ok(all.remove(0)),
+        _ => {
+            let names: Vec<String> = all.iter().map(Cluster::name_any).collect();
+            bail!("name one of the Clusters: {}", names.join(", "))
+        }
+    }
 }
 
 pub fn found(kind: &'static str, mut object: DynamicObject) -> Found {

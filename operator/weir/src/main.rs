@@ -5,7 +5,7 @@
 //! into the desired state, and `watch` follows edits. `brokers` and `bridges` run the processes, `notice` is the output.
 //!
 //! Under the name `kubectl-weir` it is a plugin of kubectl. `status` and `diff` show what the operator
-//! reports (`kubernetes`), `export` words what any NATS servers have as resources.
+//! reports (`kubernetes`), `doctor` finds what is wrong, and `export` writes what any NATS servers have as resources.
 
 mod backup;
 mod bridges;
@@ -14,10 +14,14 @@ mod cluster;
 mod console;
 mod convert;
 mod diff;
+mod doctor;
 mod export;
 mod files;
+mod forward;
+mod kubeconfig;
 mod kubernetes;
 mod lifetime;
+mod local_status;
 mod logins;
 mod manifests;
 mod migrate;
@@ -39,9 +43,13 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 
+use output::{Output, Reporting};
+
 /// Brokers allocate like `weir-server` does, since they are started from this program.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Run Weir locally from manifests, or inspect it on Kubernetes (also as `kubectl weir`).
 #[derive(Parser)]
@@ -56,13 +64,15 @@ enum Command {
     /// Start a local cluster, apply manifests to it and watch them for changes.
     Up(up::Options),
     /// Show the status of Clusters, servers and stream replicas, and why resources are not ready.
-    Status(kubernetes::Where),
+    Status(Reporting<kubernetes::Where>),
+    /// Find what is wrong with a Cluster, a directory of `weir up` or any brokers. Exits with 1 if something is.
+    Doctor(Box<Reporting<doctor::Options>>),
     /// Show drift between resources and the configuration on the servers.
-    Diff(kubernetes::Where),
+    Diff(Reporting<kubernetes::Where>),
     /// Restart the brokers of a Cluster one at a time, as a rolling update does.
-    Restart(operations::Restart),
+    Restart(Reporting<operations::Restart>),
     /// Spread a Cluster's brokers over free nodes, and stream replicas evenly over its brokers.
-    Rebalance(operations::Target),
+    Rebalance(Reporting<operations::Target>),
     /// Serve a read-only web console for a Cluster or any NATS servers.
     Console(Box<console::Options>),
     /// Print system account credentials for a Cluster, for use with `nats server` commands.
@@ -72,16 +82,20 @@ enum Command {
     /// Translate NACK manifests and NATS chart values into Weir manifests, and list what does not carry over.
     Convert(convert::Options),
     /// Move streams, buckets and consumers from a running nats-server: plan, copy, verify, and cut over on request.
-    Migrate(Box<migrate::Options>),
+    Migrate(Box<Reporting<migrate::Options>>),
     /// Back up streams, consumer positions and keys to object storage or a directory, and manage the backups.
-    #[command(subcommand)]
-    Backup(Box<backup::Command>),
+    Backup {
+        #[command(flatten)]
+        output: Output,
+        #[command(subcommand)]
+        command: Box<backup::Command>,
+    },
     /// Verify a backup, then restore its streams or keys.
-    Restore(Box<backup::restore::Options>),
+    Restore(Box<Reporting<backup::restore::Options>>),
     /// Send dead letters back to the streams they came from.
-    Redrive(Box<redrive::Options>),
+    Redrive(Box<Reporting<redrive::Options>>),
     /// Let blocked keys of a consumer with per-key order continue.
-    Release(Box<release::Options>),
+    Release(Box<Reporting<release::Options>>),
     /// Print a shell completion script.
     Completions {
         /// The shell to complete for.
@@ -111,8 +125,17 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error.into()),
     };
-    match runtime.block_on(run(command)) {
+    let outcome = runtime.block_on(run(command));
+    // A name lookup that hangs must not delay the exit.
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    let error = outcome
+        .as_ref()
+        .err()
+        .filter(|error| !error.is::<doctor::Unhealthy>());
+    let printed = output::finish(error);
+    match outcome.and(printed) {
         Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.is::<doctor::Unhealthy>() => ExitCode::FAILURE,
         Err(error) => fail(&error),
     }
 }
@@ -120,19 +143,23 @@ fn main() -> ExitCode {
 async fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Up(options) => up::run(&options).await,
-        Command::Status(place) => status::run(&place).await,
-        Command::Diff(place) => diff::run(&place).await,
-        Command::Restart(options) => operations::restart(&options).await,
-        Command::Rebalance(target) => operations::rebalance(&target).await,
+        Command::Status(place) => status::run(&place.select()).await,
+        Command::Doctor(options) => doctor::run(&options.select()).await,
+        Command::Diff(place) => diff::run(&place.select()).await,
+        Command::Restart(options) => operations::restart(&options.select()).await,
+        Command::Rebalance(target) => operations::rebalance(&target.select()).await,
         Command::Console(options) => console::run(&options).await,
         Command::Creds(options) => system::run(&options).await,
         Command::Export(options) => export::run(&options).await,
         Command::Convert(options) => convert::run(options),
-        Command::Migrate(options) => migrate::run(*options).await,
-        Command::Backup(command) => backup::run(*command).await,
-        Command::Restore(options) => backup::restore::run(*options).await,
-        Command::Redrive(options) => redrive::run(*options).await,
-        Command::Release(options) => release::run(*options).await,
+        Command::Migrate(options) => migrate::run(options.select()).await,
+        Command::Backup { output, command } => {
+            output.select();
+            backup::run(*command).await
+        }
+        Command::Restore(options) => backup::restore::run(options.select()).await,
+        Command::Redrive(options) => redrive::run(options.select()).await,
+        Command::Release(options) => release::run(options.select()).await,
         Command::Completions { shell } => completions(shell),
     }
 }

@@ -4,6 +4,9 @@ use anyhow::bail;
 use clap::Args;
 use client::{Endpoint, Flags, Side};
 use migrate::{Choices, Migration};
+use serde_json::json;
+
+use crate::output::{print, record, report};
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
@@ -80,18 +83,23 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         },
     };
     let plan = migration.plan().await?;
+    record(json!({"streams": plan.summary(), "stage": "planned"}));
     if options.undo {
         migration.undo(&plan).await?;
-        return crate::output::print("Nothing of an unfinished migration is left.\n");
+        return report(
+            "Nothing of an unfinished migration is left.\n",
+            json!({"stage": "undone"}),
+        );
     }
-    crate::output::print(format!("{plan}\n"))?;
+    print(format!("{plan}\n"))?;
     if options.plan {
         return plan.check_unblocked();
     }
     if !options.cut_over {
         migration.copy(&plan).await?;
-        return crate::output::print(
+        return report(
             "The source is still in use, and live copies keep following it. Run again with --cut-over to switch.\n",
+            json!({"stage": "copied"}),
         );
     }
     tokio::select! {
@@ -100,5 +108,8 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
             bail!("interrupted; a stream may take no publishes until you run again with --cut-over or --undo");
         }
     }
-    crate::output::print("Cut-over complete. Connect the clients to the target.\n")
+    report(
+        "Cut-over complete. Connect the clients to the target.\n",
+        json!({"stage": "cut_over"}),
+    )
 }

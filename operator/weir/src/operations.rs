@@ -8,9 +8,10 @@ use api::cluster::{REBALANCE_ANNOTATION, RESTART_ANNOTATION};
 use clap::Args;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams};
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, ResourceExt};
 use serde_json::json;
 
+use crate::kubeconfig::Kubeconfig;
 use crate::kubernetes::{self, Found};
 use crate::output;
 
@@ -30,6 +31,8 @@ pub struct Target {
     /// How long to wait, such as 90s or 2h. The operator continues after a timeout.
     #[arg(long, value_name = "DURATION", default_value = "30m")]
     timeout: api::Duration,
+    #[command(flatten)]
+    kubeconfig: Kubeconfig,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -59,6 +62,8 @@ pub async fn restart(options: &Restart) -> anyhow::Result<()> {
     )?;
     let listed = uids.iter().cloned().collect::<Vec<_>>().join(",");
     session.annotate(RESTART_ANNOTATION, &listed).await?;
+    let chosen = pods.iter().filter(|(_, uid)| uids.contains(uid));
+    output::record(json!({"brokers": Vec::from_iter(chosen.map(|(name, _)| name))}));
     output::print(format!(
         "requested a rolling restart of {} brokers\n",
         uids.len()
@@ -132,9 +137,7 @@ struct Session<'a> {
 
 impl Session<'_> {
     async fn open(target: &Target) -> anyhow::Result<Session<'_>> {
-        let client = Client::try_default()
-            .await
-            .context("cannot load a kubeconfig; set KUBECONFIG")?;
+        let client = target.kubeconfig.client().await?;
         let namespace = target
             .namespace
             .as_deref()
@@ -159,8 +162,9 @@ impl Session<'_> {
     /// Name and UID of each broker's pod.
     async fn pods(&self) -> anyhow::Result<Vec<(String, String)>> {
         let selector = format!(
-            "weir.dev/cluster={},app.kubernetes.io/component=broker",
-            self.target.cluster
+            "weir.dev/cluster={},{}",
+            self.target.cluster,
+            kubernetes::BROKER_PODS
         );
         let pods = self
             .pods
@@ -193,6 +197,7 @@ impl Session<'_> {
         &self,
         progress: impl AsyncFn(&Found) -> anyhow::Result<(bool, String)>,
     ) -> anyhow::Result<()> {
+        output::record(json!({"cluster": self.target.cluster, "done": false}));
         if self.target.no_wait {
             return Ok(());
         }
@@ -202,6 +207,7 @@ impl Session<'_> {
                 tokio::time::sleep(POLL_EVERY).await;
                 let cluster = kubernetes::found("Cluster", self.cluster().await?);
                 let (is_done, message) = progress(&cluster).await?;
+                output::record(json!({"done": is_done, "message": message}));
                 if message != printed {
                     output::print(format!("{message}\n"))?;
                     printed = message;

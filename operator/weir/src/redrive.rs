@@ -8,7 +8,7 @@ use client::{Endpoint, Flags};
 use migrate::redrive::{Letter, Redrive, Selection, Summary};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::output::print;
+use crate::output::{print, record};
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
@@ -78,6 +78,9 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         outcome = redrive.run(&mut summary, |letter| print(line(letter))) => outcome,
         () = signals => Ok(()),
     };
+    record(
+        serde_json::json!({"stream": options.stream, "redriven": summary.redriven, "skipped": summary.skipped, "dry_run": options.dry_run}),
+    );
     for (why, count) in &summary.skipped {
         print(format!("skipped {count}: {why}\n"))?;
     }

@@ -6,7 +6,7 @@ use client::{Endpoint, Flags, RequestError};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::output::print;
+use crate::output::report;
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
@@ -69,5 +69,8 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         (_, false) => format!("released {released} keys and skipped a message of each"),
         (_, true) => format!("released {released} keys to retry a message of each"),
     };
-    print(outcome + "\n")
+    report(
+        outcome + "\n",
+        json!({"released": released, "retry": options.retry}),
+    )
 }

@@ -6,11 +6,17 @@ use crate::kubernetes::{self, Found, KINDS, Where};
 use crate::table::table;
 
 pub async fn run(place: &Where) -> anyhow::Result<()> {
-    let mut text = status(&kubernetes::read(place).await?);
-    if kubernetes::lacks_operator().await {
+    let all = kubernetes::read(place).await?;
+    let mut text = status(&all);
+    let lacks_operator = kubernetes::lacks_operator(place.kubeconfig.client().await?).await;
+    if lacks_operator {
         text += "warning: no pod of the operator is ready, so these statuses may be out of date\n";
     }
-    crate::output::print(text)
+    let resources = Vec::from_iter(all.iter().map(Found::summary));
+    crate::output::report(
+        text,
+        serde_json::json!({"resources": resources, "operator_missing": lacks_operator}),
+    )
 }
 
 fn status(all: &[Found]) -> String {

@@ -10,8 +10,10 @@ use anyhow::Context as _;
 use clap::Args;
 use identity::nkey::KeyPair;
 use k8s_openapi::api::core::v1::Secret;
-use kube::{Api, Client};
+use kube::Api;
 use reconcile::{Environment, Roots, system_creds};
+
+use crate::kubeconfig::Kubeconfig;
 
 /// Of the Secret in which the operator keeps a Cluster's keys.
 const SYSTEM_KEY: &str = "system.nk";
@@ -27,13 +29,13 @@ pub struct Options {
     /// Hours until the credentials expire.
     #[arg(long, value_name = "HOURS", default_value_t = 12)]
     expire_after: u32,
+    #[command(flatten)]
+    kubeconfig: Kubeconfig,
 }
 
 /// Prints credentials that only who may read the Cluster's keys can make.
 pub async fn run(options: &Options) -> anyhow::Result<()> {
-    let client = Client::try_default()
-        .await
-        .context("cannot load a kubeconfig; set KUBECONFIG")?;
+    let client = options.kubeconfig.client().await?;
     let secrets: Api<Secret> = match &options.namespace {
         Some(namespace) => Api::namespaced(client, namespace),
         None => Api::default_namespaced(client),

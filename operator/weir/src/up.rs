@@ -18,6 +18,7 @@ use crate::brokers::{self, Brokers, Layout};
 use crate::cluster::{LocalCluster, SIZES};
 use crate::console::local::Local;
 use crate::files::Files;
+use crate::local_status::StatusFile;
 use crate::logins::{self, LoginsFile};
 use crate::manifests::Manifests;
 use crate::output::print;
@@ -153,6 +154,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         system,
         console,
         logins,
+        status: StatusFile::new(&data),
         once: options.once,
         timeout: Duration::from_secs(options.timeout),
     };
@@ -228,6 +230,7 @@ struct Session {
     system: PathBuf,
     console: Option<Local>,
     logins: LoginsFile,
+    status: StatusFile,
     once: bool,
     timeout: Duration,
 }
@@ -338,6 +341,7 @@ impl Session {
                 };
                 self.bridges.tend(desired).await?;
             }
+            self.status.update(report, self.bridges.healths());
             tokio::select! {
                 () = sleep_until(until.min(Instant::now() + BRIDGE_POLL)) => {}
                 change = self.watch.next() => return self.handle(change),

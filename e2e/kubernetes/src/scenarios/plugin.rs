@@ -47,6 +47,8 @@ pub async fn asked(world: &mut World) -> anyhow::Result<Outcome> {
         ensure!(status.contains(part), "no {part:?} in\n{status}");
     }
 
+    examined().await?;
+
     let watch = json!({"spec": {"managementPolicy": "Observe"}});
     streams.patch(NAME, watch).await?;
     streams.ready(SOON, NAME).await;
@@ -68,9 +70,50 @@ pub async fn asked(world: &mut World) -> anyhow::Result<Outcome> {
     ensure!(messages == 1, "the adopted stream has {messages} messages");
     context.delete_stream(FOUND).await?;
     Ok(Outcome::Passed(format!(
-        "export words a stream that was there as a resource, which adopts it; status shows servers and streams; diff says: \
+        "export words a stream that was there as a resource, which adopts it; status shows servers and streams; doctor sees all brokers; diff says: \
          {difference}"
     )))
+}
+
+/// `kubectl weir doctor` reaches every broker of the named context, and bundles their logs.
+async fn examined() -> anyhow::Result<()> {
+    let context = kubectl(&["config", "current-context"]).await?;
+    let directory = tempfile::tempdir()?;
+    let bundle = directory.path().join("bundle.tar.gz");
+    let mut command = tokio::process::Command::new("kubectl");
+    command.args([
+        "weir",
+        "doctor",
+        BROKERS,
+        "-n",
+        NAMESPACE,
+        "--context",
+        context.trim(),
+        "-o",
+        "json",
+        "--bundle",
+    ]);
+    // Earlier scenarios may have left findings, so the exit code is not checked.
+    let output = command.arg(&bundle).output().await?;
+    let result: serde_json::Value = serde_json::from_slice(&output.stdout)?;
+    let has_seen_all =
+        result["brokers"].as_array().map(Vec::len) == Some(3) && result["unseen"] == json!([]);
+    ensure!(
+        has_seen_all && !result["findings"].to_string().contains("critical"),
+        "doctor says {result}"
+    );
+    let log = format!("weir-bundle/brokers/{BROKERS}-0/broker.log");
+    let log = tokio::process::Command::new("tar")
+        .arg("-xzOf")
+        .arg(&bundle)
+        .arg(log)
+        .output()
+        .await?;
+    ensure!(
+        String::from_utf8_lossy(&log.stdout).contains("[INF]"),
+        "the bundle has no log"
+    );
+    Ok(())
 }
 
 async fn plugin(command: &str) -> anyhow::Result<String> {

@@ -6,6 +6,27 @@ use indicatif::{HumanBytes, HumanCount};
 
 use super::{Method, Plan};
 
+/// The name of a method, and the lines that explain it.
+fn describe(method: &Method) -> (&'static str, Vec<String>) {
+    match method {
+        Method::Live => ("live", vec![]),
+        Method::Backup(reason) => ("backup", vec![format!("reason: {reason}")]),
+        Method::Finish => (
+            "finish",
+            vec!["note: its cut-over is unfinished: run with --cut-over".to_owned()],
+        ),
+        Method::Done => ("done", vec![]),
+        Method::NeedsLink => (
+            "blocked",
+            vec!["reason: the target cannot reach the source; see below".to_owned()],
+        ),
+        Method::Blocked { reason, remedy } => (
+            "blocked",
+            vec![format!("reason: {reason}"), format!("remedy: {remedy}")],
+        ),
+    }
+}
+
 impl Display for Plan {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if !self.mqtt_streams.is_empty() {
@@ -28,23 +49,7 @@ impl Display for Plan {
         };
         row(f, ["STREAM", "METHOD", "MESSAGES", "SIZE", "CONSUMERS"])?;
         for step in &self.steps {
-            let (method, details) = match &step.method {
-                Method::Live => ("live", vec![]),
-                Method::Backup(reason) => ("backup", vec![format!("reason: {reason}")]),
-                Method::Finish => (
-                    "finish",
-                    vec!["note: its cut-over is unfinished: run with --cut-over".to_owned()],
-                ),
-                Method::Done => ("done", vec![]),
-                Method::NeedsLink => (
-                    "blocked",
-                    vec!["reason: the target cannot reach the source; see below".to_owned()],
-                ),
-                Method::Blocked { reason, remedy } => (
-                    "blocked",
-                    vec![format!("reason: {reason}"), format!("remedy: {remedy}")],
-                ),
-            };
+            let (method, details) = describe(&step.method);
             let messages = HumanCount(step.state.messages).to_string();
             let size = HumanBytes(step.state.bytes).to_string();
             row(
@@ -86,6 +91,18 @@ impl Display for Plan {
 }
 
 impl Plan {
+    /// The rows of the table, for programs.
+    pub fn summary(&self) -> Vec<serde_json::Value> {
+        let rows = self.steps.iter().map(|step| {
+            let (method, details) = describe(&step.method);
+            serde_json::json!({
+                "name": step.name, "method": method, "details": details, "notes": step.notes,
+                "messages": step.state.messages, "bytes": step.state.bytes, "consumers": step.consumers,
+            })
+        });
+        rows.collect()
+    }
+
     fn link_remedy(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(
             "

@@ -8,10 +8,11 @@ use backups::{
 };
 use clap::Args;
 use k8s_openapi::jiff::Timestamp;
+use serde_json::json;
 
 use super::places::{DEFAULT_ACCOUNT, Location, Servers, read};
 use super::{Choice, key_files};
-use crate::output::print;
+use crate::output::{print, record, report};
 use crate::table::table;
 
 #[derive(Args, Clone, Debug)]
@@ -85,6 +86,7 @@ pub async fn run(options: Options) -> Result<()> {
     if let (Some(directory), Some(file)) = (&options.servers.keys, &options.passphrase_file) {
         let bundle = keys::open(&repository.keys(&chosen.manifest).await?, &read(file)?)?;
         key_files::write(directory, &bundle)?;
+        record(json!({"restored": {"key_files": bundle.len(), "backups": [&chosen.manifest.id]}}));
         return print(format!(
             "Restored {} key files of backup {} to {}.\n",
             bundle.len(),
@@ -156,6 +158,9 @@ async fn restore_streams(
     ids.sort();
     ids.dedup();
     let restored = restore.run(|_| {}).await?;
+    record(
+        json!({"restored": {"streams": restored.streams, "messages": restored.messages, "backups": ids, "safety_backups": restored.safety_backup_ids}}),
+    );
     for id in &restored.safety_backup_ids {
         print(format!("The replaced streams are in backup {id}.\n"))?;
     }
@@ -179,7 +184,15 @@ fn show(plan: &Plan) -> Result<()> {
         ]
     });
     let head = ["STREAM", "MESSAGES NOW", "AFTERWARDS", "LAST", "BACKUP"];
-    print(table("", head, &rows.collect::<Vec<_>>()))?;
+    let streams = plan.streams.iter().map(|it| {
+        let now = it.conflict.as_ref().map(|it| it.messages);
+        json!({"stream": it.stream, "messages_now": now, "messages": it.remaining(), "last": it.last_seq, "backup": it.backup_id})
+    });
+    let losses = Vec::from_iter(plan.losses.iter().map(ToString::to_string));
+    report(
+        table("", head, &rows.collect::<Vec<_>>()),
+        json!({"plan": Vec::from_iter(streams), "losses": losses}),
+    )?;
     for note in &plan.notes {
         eprintln!("weir: note: {note}");
     }

@@ -4,27 +4,30 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
+use api::User;
 use api::user::AuthMethod;
-use api::{Cluster, User};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use reconcile::{Caller, Environment, Servers, Tls};
 
-use super::forward::Forward;
 use super::{Access, Options, account_title, name_of};
-use crate::system;
+use crate::forward::{Forward, Remote};
+use crate::{kubernetes, system};
 
+const CLIENT_PORT: u16 = 4222;
 /// Users of one Account whose Secrets are tried.
 const CANDIDATES_MAX: usize = 8;
 
 pub async fn access(options: &Options) -> anyhow::Result<(Access, Forward)> {
-    let client = Client::try_default()
+    let client = options
+        .kubeconfig
+        .client()
         .await
-        .context("cannot load a kubeconfig; set KUBECONFIG, or pass --server")?;
+        .context("cannot reach Kubernetes; pass --server for other brokers")?;
     let namespace = options.namespace.as_deref();
     let namespace = namespace.unwrap_or(client.default_namespace());
-    let cluster = find(&client, namespace, options.cluster.as_deref()).await?;
+    let cluster = kubernetes::find_cluster(&client, namespace, options.cluster.as_deref()).await?;
     let name = cluster.name_any();
     let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
     let system = system::key(&secrets, &name).await;
@@ -63,7 +66,14 @@ pub async fn access(options: &Options) -> anyhow::Result<(Access, Forward)> {
             "Cluster {name} uses TLS, and no readable User's Secret has its ca.crt; pass --tlsca"
         );
     }
-    let forward = Forward::start(namespace, &name, 0).await?;
+    let remote = Remote {
+        kubeconfig: options.kubeconfig.clone(),
+        namespace: namespace.to_owned(),
+        object: format!("service/{name}"),
+        port: CLIENT_PORT,
+        is_quiet: false,
+    };
+    let forward = Forward::start(remote, 0).await?;
     login.urls = vec![format!("nats://127.0.0.1:{}", forward.port)];
     let inbox_prefix = login.inbox_prefix.take();
     let (mut servers, _) = Servers::with_login(login, Environment::system());
@@ -96,26 +106,6 @@ fn with_files(tls: Option<Tls>, login: &client::Login) -> anyhow::Result<Option<
         tls.identity = Some((read(certificate)?, reconcile::Secret::new(read(key)?)));
     }
     Ok(Some(tls))
-}
-
-async fn find(client: &Client, namespace: &str, name: Option<&str>) -> anyhow::Result<Cluster> {
-    let clusters: Api<Cluster> = Api::namespaced(client.clone(), namespace);
-    if let Some(name) = name {
-        let cluster = clusters.get(name).await;
-        return cluster.with_context(|| format!("cannot read Cluster {namespace}/{name}"));
-    }
-    let all = clusters.list(&ListParams::default()).await;
-    let mut all = all
-        .with_context(|| format!("cannot list the Clusters in {namespace}"))?
-        .items;
-    match all.len() {
-        0 => bail!("namespace {namespace} has no Cluster; use -n for another, or pass --server"),
-        1 => Ok(all.remove(0)),
-        _ => {
-            let names: Vec<String> = all.iter().map(Cluster::name_any).collect();
-            bail!("name one of the Clusters: {}", names.join(", "))
-        }
-    }
 }
 
 /// The Cluster's Users that have a credentials file, by Account, the least restricted first.

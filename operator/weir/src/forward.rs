@@ -1,4 +1,4 @@
-//! A `kubectl port-forward` to a Cluster's client port, restarted when its pod goes away.
+//! A `kubectl port-forward` to a Service or a pod.
 
 use std::convert::Infallible;
 use std::process::Stdio;
@@ -8,13 +8,24 @@ use anyhow::{Context as _, bail};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 
-const CLIENT_PORT: u16 = 4222;
+use crate::kubeconfig::Kubeconfig;
+
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const RESTART_DELAY: Duration = Duration::from_secs(2);
 
+#[derive(Clone)]
+pub struct Remote {
+    pub kubeconfig: Kubeconfig,
+    pub namespace: String,
+    /// Such as `service/main`.
+    pub object: String,
+    pub port: u16,
+    /// Whether kubectl's errors are returned instead of shown. Only for a short use, because nothing reads later ones.
+    pub is_quiet: bool,
+}
+
 pub struct Forward {
-    namespace: String,
-    service: String,
+    remote: Remote,
     /// On loopback.
     pub port: u16,
     child: Child,
@@ -23,12 +34,21 @@ pub struct Forward {
 
 impl Forward {
     /// Port 0 lets kubectl choose.
-    pub async fn start(namespace: &str, service: &str, port: u16) -> anyhow::Result<Forward> {
+    pub async fn start(remote: Remote, port: u16) -> anyhow::Result<Forward> {
+        let Remote {
+            namespace, object, ..
+        } = &remote;
         let mut child = Command::new("kubectl")
             .args(["port-forward", "--address=127.0.0.1"])
             .arg(format!("--namespace={namespace}"))
-            .arg(format!("service/{service}"))
-            .arg(format!("{port}:{CLIENT_PORT}"))
+            .args(remote.kubeconfig.arguments())
+            .arg(object)
+            .arg(format!("{port}:{}", remote.port))
+            .stderr(if remote.is_quiet {
+                Stdio::piped()
+            } else {
+                Stdio::inherit()
+            })
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
@@ -40,24 +60,33 @@ impl Forward {
         read.context("kubectl port-forward did not start in time")??;
         let port = line.strip_prefix("Forwarding from 127.0.0.1:");
         let Some(port) = port.and_then(|rest| rest.split(' ').next()?.parse().ok()) else {
-            bail!("kubectl cannot forward a port to Service {namespace}/{service}");
+            child.start_kill().ok();
+            let errors = child.wait_with_output().await?.stderr;
+            let failure =
+                format!("kubectl cannot forward a port to {object} in namespace {namespace}");
+            bail!(
+                [&failure, String::from_utf8_lossy(&errors).trim()]
+                    .join(": ")
+                    .trim_end_matches(": ")
+                    .to_owned()
+            );
         };
         Ok(Forward {
-            namespace: namespace.to_owned(),
-            service: service.to_owned(),
+            remote,
             port,
             child,
             output,
         })
     }
 
+    /// Restarts kubectl when its pod goes away.
     pub async fn keep_running(&mut self) -> Infallible {
         loop {
             // kubectl prints a line for each connection, and would block on a full pipe. Either step fails only if it is gone.
             let _ = tokio::io::copy(&mut self.output, &mut tokio::io::sink()).await;
             let _ = self.child.wait().await;
             tokio::time::sleep(RESTART_DELAY).await;
-            match Forward::start(&self.namespace, &self.service, self.port).await {
+            match Forward::start(self.remote.clone(), self.port).await {
                 Ok(forward) => *self = forward,
                 Err(error) => eprintln!("weir: {error:#}; retrying"),
             }
