@@ -6,6 +6,7 @@ import os
 import socket
 from typing import Any, NamedTuple
 
+from weirkit.creds import login
 from weirkit.ports import HOST
 from weirkit.waiting import DEADLINE
 
@@ -23,14 +24,18 @@ class Message(NamedTuple):
 class Client:
     """Reads only when asked. A read or write that takes longer than `timeout` seconds raises TimeoutError, and a read can be repeated."""
 
-    def __init__(self, port: int, timeout: float = DEADLINE, **options: object) -> None:
-        """`options` are further fields of CONNECT."""
+    def __init__(self, port: int, timeout: float = DEADLINE, creds: str = "", **options: object) -> None:
+        """`creds` is the text of a credentials file, and `options` are further fields of CONNECT."""
         self.timeout = timeout
         self.socket = socket.create_connection((HOST, port), timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._input = bytearray()
         self._sids = itertools.count(1)
         fields = {"verbose": False, "headers": True, "no_responders": True, **options}
+        if creds:
+            while b"\r\n" not in self._input:
+                self._fill(timeout)
+            fields |= login(creds, json.loads(self._input.split(b"\r\n")[0].removeprefix(b"INFO"))["nonce"])
         self.send(f"CONNECT {json.dumps(fields)}\r\n".encode())
 
     def send(self, data: bytes) -> None:
