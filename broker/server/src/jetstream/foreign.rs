@@ -5,17 +5,12 @@ use std::path::Path;
 use anyhow::bail;
 use storage::fs::FileSystem;
 
-use super::LOG_DIR;
-
 /// The folder of an account in which nats-server keeps its streams.
 const STREAMS_DIR: &str = "streams";
 
-/// Fails if the directory has nats-server streams and no Weir data: a user who only swapped the binary would find all
-/// streams missing.
+/// Fails if the directory has nats-server streams, also beside Weir's own data: a user who only swapped the binary
+/// would find those streams missing.
 pub fn refuse(fs: &dyn FileSystem, store_dir: &Path) -> anyhow::Result<()> {
-    if fs.exists(&store_dir.join(LOG_DIR))? {
-        return Ok(());
-    }
     let has_streams = |account: &str| {
         let streams = fs.read_dir(&store_dir.join(account).join(STREAMS_DIR));
         streams.is_ok_and(|streams| streams.iter().any(|stream| stream.is_dir))
@@ -26,9 +21,8 @@ pub fn refuse(fs: &dyn FileSystem, store_dir: &Path) -> anyhow::Result<()> {
     };
     bail!(
         "{} contains streams in nats-server's storage format (account {:?}), which Weir cannot \
-         read. To migrate them, start nats-server on this directory, run `nats stream backup`, \
-         then run `nats stream restore` against Weir with a different store_dir. If they are not \
-         needed, move the directory away",
+         read. Start nats-server on this directory and Weir on another, and move them with `weir migrate`. \
+         If they are not needed, move the account's directory away",
         store_dir.display(),
         account.name
     )
@@ -49,7 +43,7 @@ mod tests {
             .unwrap();
         let refusal = refuse(&fs, dir).unwrap_err().to_string();
         assert!(refusal.contains("\"$G\""), "{refusal}");
-        fs.create_dir_all(&dir.join(LOG_DIR)).unwrap();
-        refuse(&fs, dir).expect("Weir has been here before");
+        fs.create_dir_all(&dir.join(super::super::LOG_DIR)).unwrap();
+        refuse(&fs, dir).expect_err("an earlier trial of Weir changes nothing");
     }
 }
