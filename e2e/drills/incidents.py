@@ -94,6 +94,17 @@ def lost_quorum(rig: Rig) -> Course:
         follow(rig, "WeirBrokerMissing", BROKER=broker)
 
 
+@incident("WeirNoQuorum", "BrokerMissing", "weir-1", brokers=3)
+def only_replica_unreachable(rig: Rig) -> Course:
+    for number in range(6):
+        rig.add_stream(f"single{number}", replicas=1)
+    rig.start()
+    rig.send("weir-1", signal.SIGSTOP)
+    yield
+    assert any("replicas only on weir-1" in finding["evidence"] for finding in rig.doctor())
+    follow(rig, "WeirBrokerMissing")
+
+
 @incident("WeirClusterUnavailable", "ClusterUnavailable", "weir-2", brokers=3)
 def all_brokers_frozen(rig: Rig) -> Course:
     rig.start()

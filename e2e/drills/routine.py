@@ -2,6 +2,7 @@
 
 import signal
 from collections.abc import Callable
+from functools import partial
 
 from weirkit import until
 
@@ -28,9 +29,19 @@ def steady_load(rig: Rig) -> None:
     until("messages are processed", lambda: acknowledged(rig) > first + LOAD_MESSAGES, (OSError, AssertionError), pause=1, timeout=240)
 
 
+def has_examined(rig: Rig, count: int) -> bool:
+    return rig.examinations >= count
+
+
 def rolling_update(rig: Rig) -> None:
     for broker in rig.monitors:
-        rig.restart(broker, signal.SIGTERM)
+        # While `weir up` is frozen the broker stays away, as it does until its next pod has started.
+        former, examined = rig.pid(broker), rig.examinations
+        rig.up.freeze()
+        rig.send(broker, signal.SIGTERM)
+        until("weir doctor has looked meanwhile", partial(has_examined, rig, examined + 3))
+        rig.up.resume()
+        rig.wait_for_restart(broker, former)
         rig.wait_until_healthy(broker)
     steady_load(rig)
 

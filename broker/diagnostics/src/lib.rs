@@ -49,7 +49,7 @@ pub struct Report {
     /// Of the accounts with the most traffic or waiting.
     pub loads: Vec<Load>,
     pub slow_subscribers: Vec<Subscriber>,
-    /// The unhealthy replicas on this server.
+    /// The unhealthy replicas on this server, and the streams that have none on a server that is online.
     pub replicas: Vec<Replica>,
     /// The streams that it leads and that are full, or have a replica or an origin that is not current.
     pub streams: Vec<Stream>,
@@ -178,6 +178,8 @@ pub struct Replica {
     pub stream: String,
     pub has_leader: bool,
     pub is_catching_up: bool,
+    /// All replicas of the stream are on servers that are offline.
+    pub is_elsewhere: bool,
     pub problem: String,
 }
 

@@ -13,7 +13,8 @@ use std::time::Duration;
 use cluster::Standing;
 use cluster::candidates::desired_replicas;
 use cluster::drift::{self, Drift};
-use cluster::{Cluster, Registry};
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, Registry, Servers};
 use replicas::env::Env;
 use replicas::meta::{Assignment, MetaState, StreamKey};
 
@@ -149,6 +150,30 @@ fn is_under_replicated(
         || stream.moving.is_some()
         || registry.offline.is_known(&stream.key())
         || lacks_voter()
+}
+
+/// The streams that have no replica on a server that is online, with those servers. No replica can report them.
+pub(crate) fn unreachable_streams(
+    meta: &MetaGroup,
+    servers: &Servers,
+) -> Vec<(StreamKey, Vec<String>)> {
+    let unreachable: Vec<_> = meta.read(|meta| {
+        let streams = meta.streams().iter();
+        let streams = streams.filter(|it| {
+            !it.replicas.is_empty() && !it.replicas.iter().any(|peer| servers.is_online(*peer))
+        });
+        streams.map(|it| (it.key(), it.replicas.clone())).collect()
+    });
+    let named = unreachable.into_iter().map(|(key, peers)| {
+        (
+            key,
+            peers
+                .iter()
+                .map(|peer| servers.server_name(*peer))
+                .collect(),
+        )
+    });
+    named.collect()
 }
 
 pub(crate) fn under_replicated(cluster: &Cluster) -> usize {

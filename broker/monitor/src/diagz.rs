@@ -174,7 +174,7 @@ fn server_expiries(sources: &Sources) -> Vec<Expiry> {
         .certificate_ends
         .by_listener()
         .map(|(listener, end)| Expiry {
-            what: format!("the {listener} certificate"),
+            what: format!("the certificate of the {listener} listener"),
             is_certificate: true,
             left: unix_seconds(end) - now,
             ..Expiry::default()

@@ -18,8 +18,8 @@ const MAX_SHUTDOWNS: usize = 64;
 pub struct KnownServers {
     /// When each server was last heard, by ID.
     heard: Mutex<HashMap<String, Instant>>,
-    /// The names of the servers that announced a shutdown, and when; the latest last.
-    shutdowns: Mutex<VecDeque<(String, Instant)>>,
+    /// The names and IDs of the servers that announced a shutdown, and when; the latest last.
+    shutdowns: Mutex<VecDeque<(String, String, Instant)>>,
 }
 
 impl KnownServers {
@@ -34,17 +34,19 @@ impl KnownServers {
         fits && known.insert(id.to_owned(), now).is_none()
     }
 
-    pub fn note_shutdown(&self, name: String, now: Instant) {
+    pub fn note_shutdown(&self, name: String, id: String, now: Instant) {
         let mut shutdowns = self.shutdowns.lock();
         if shutdowns.len() == MAX_SHUTDOWNS {
             shutdowns.pop_front();
         }
-        shutdowns.push_back((name, now));
+        shutdowns.push_back((name, id, now));
     }
 
     /// Forgets the shutdown of a server that runs again, so that a later crash does not pass for it.
-    pub fn note_running(&self, name: &str) {
-        self.shutdowns.lock().retain(|(other, _)| other != name);
+    pub fn note_running(&self, name: &str, id: &str) {
+        self.shutdowns
+            .lock()
+            .retain(|(other, stopped_id, _)| other != name || stopped_id == id);
     }
 
     /// When the server of this name announced its shutdown, unless it has run since.
@@ -52,8 +54,8 @@ impl KnownServers {
         let shutdowns = self.shutdowns.lock();
         shutdowns
             .iter()
-            .rfind(|(other, _)| other == name)
-            .map(|(_, at)| *at)
+            .rfind(|(other, ..)| other == name)
+            .map(|(.., at)| *at)
     }
 
     pub fn forget(&self, id: &str) {

@@ -144,7 +144,16 @@ impl Bus for HubBus {
     }
 
     fn client(&self, connection: u64) -> Value {
-        let info = self.hub.router.client_info(connection);
+        // A client need not wait for the response to its request.
+        let closed = || {
+            let mut info = self
+                .hub
+                .router
+                .describe(&self.hub.shared.closed_connection(connection)?);
+            info.jwt.clear();
+            Some(info)
+        };
+        let info = self.hub.router.client_info(connection).or_else(closed);
         info.and_then(|info| serde_json::to_value(info).ok())
             .unwrap_or_default()
     }

@@ -53,9 +53,10 @@ impl Drop for SubscriptionGuard {
     }
 }
 
-/// With the server's ID and name.
+/// With the server's ID.
 enum Event {
-    Heartbeat(String, String),
+    Heartbeat(String),
+    /// Also with its name.
     Shutdown(String, String),
 }
 
@@ -69,32 +70,35 @@ pub async fn track(shared: Arc<Shared>) {
 
 async fn process_events(shared: &Shared, announce: &Arc<Notify>) {
     let (sender, mut events) = mpsc::channel(MAX_QUEUED_EVENTS);
-    let subscribe = |name, event| subscribe(shared, name, event, sender.clone(), announce.clone());
-    let mut subscriptions = Vec::new();
+    let shutdown = |id, payload: &[u8]| Event::Shutdown(id, name_in(payload));
+    let subscribe = |name, event: fn(String, &[u8]) -> Event| {
+        subscribe(shared, name, event, sender.clone(), announce.clone())
+    };
+    let (mut shutdowns, mut heartbeats) = (None, None);
     let mut sweeps = tokio::time::interval(SWEEP_INTERVAL);
     let servers = &shared.sources.servers;
     loop {
         tokio::select! {
             _ = sweeps.tick() => {
-                if !shared.may_have_links() {
-                    subscriptions.clear();
-                } else if subscriptions.is_empty() {
-                    subscriptions.push(subscribe("SHUTDOWN", Event::Shutdown as fn(String, String) -> Event));
-                    subscriptions.push(subscribe("STATSZ", Event::Heartbeat));
+                let has_links = shared.may_have_links();
+                let has_peers = has_links || shared.hub.routes.is_clustered();
+                shutdowns = has_peers.then(|| shutdowns.take().unwrap_or_else(|| subscribe("SHUTDOWN", shutdown)));
+                heartbeats = has_links.then(|| heartbeats.take().unwrap_or_else(|| subscribe("STATSZ", |id, _| Event::Heartbeat(id))));
+                for peer in shared.hub.routes.peers() {
+                    servers.note_running(&peer.server_name, &peer.server_id);
                 }
                 for id in servers.expire(Instant::now(), SERVER_TIMEOUT) {
                     shared.hub.clear_remote_counts(&id);
                 }
             }
             Some(event) = events.recv() => match event {
-                Event::Heartbeat(id, name) => {
+                Event::Heartbeat(id) => {
                     if servers.hear(&id, Instant::now()) {
-                        servers.note_running(&name);
                         announce.notify_one();
                     }
                 }
                 Event::Shutdown(id, name) => {
-                    servers.note_shutdown(name, Instant::now());
+                    servers.note_shutdown(name, id.clone(), Instant::now());
                     forget(shared, &id);
                 }
             },
@@ -107,7 +111,7 @@ async fn process_events(shared: &Shared, announce: &Arc<Notify>) {
 fn subscribe(
     shared: &Shared,
     name: &str,
-    event: fn(String, String) -> Event,
+    event: fn(String, &[u8]) -> Event,
     sender: mpsc::Sender<Event>,
     announce: Arc<Notify>,
 ) -> SubscriptionGuard {
@@ -116,7 +120,7 @@ fn subscribe(
         let id = delivery.subject.split(|byte| *byte == b'.').nth(2);
         if let Some(id) = id.filter(|id| *id != own_id.as_bytes()) {
             let id = String::from_utf8_lossy(id).into_owned();
-            sender.try_send(event(id, name_in(delivery.payload()))).ok();
+            sender.try_send(event(id, delivery.payload())).ok();
         }
     };
     let watcher: InterestWatcher = Arc::new(move || announce.notify_one());
@@ -127,7 +131,7 @@ fn subscribe(
     SubscriptionGuard::new(shared, &all, Arc::new(handler), (&own, watcher))
 }
 
-/// The server's name in a heartbeat or a shutdown event; empty if it has none.
+/// The server's name in a shutdown event; empty if it has none.
 fn name_in(event: &[u8]) -> String {
     #[derive(Default, Deserialize)]
     #[serde(default)]

@@ -23,6 +23,13 @@ groups:
           summary: Broker {{ $labels.member }} of cluster {{ $labels.cluster }} is missing
           description: Most of the other brokers have no route to it. One more failure may stop streams.
           runbook_url: docs/on-call/troubleshooting.md#weirbrokermissing
+      - alert: WeirBrokerRestarting
+        expr: resets(weir_server_uptime_seconds[30m]) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.pod }} has restarted {{ $value }} times in 30 minutes
+          description: Read the end of its previous log, and the reason for its container's last exit.
+          runbook_url: docs/on-call/troubleshooting.md#weirbrokerrestarting
       - alert: WeirBrokerUnhealthy
         expr: weir_server_healthy == 0
         for: 2m
@@ -32,10 +39,11 @@ groups:
           description: Its health check is failing. See /healthz?details=true on its monitoring port, and its log.
           runbook_url: docs/on-call/troubleshooting.md#weirbrokerunhealthy
       - alert: WeirNoQuorum
-        # Each replica reports separately. Fires when at least half of them have no leader.
+        # Each replica reports separately. Fires when at least half of them have no leader, or none is left to report.
         expr: |
           (count by (namespace, cluster, account, stream) (weir_raft_has_leader == 0))
           >= (count by (namespace, cluster, account, stream) (weir_raft_has_leader)) / 2
+          or max by (namespace, cluster, account, stream) (weir_stream_unreachable)
         for: 30s
         labels: {severity: critical}
         annotations:

@@ -467,3 +467,12 @@ tests:
               summary: Logins to account shop are refused (expired)
               description: The brokers' log line "authentication failed" names the user and its address.
               runbook_url: docs/on-call/troubleshooting.md#weirloginsfailing
+  - name: a broker in a crash loop, and one that was updated once
+    interval: 1m
+    input_series:
+      - {series: 'weir_server_uptime_seconds{pod="c-0"}', values: "900 10 70 10 70 10"}
+      - {series: 'weir_server_uptime_seconds{pod="c-1"}', values: "900 10+60x4"}
+    promql_expr_test:
+      - expr: 'count by (pod) (ALERTS{alertname="WeirBrokerRestarting", alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: [{labels: '{pod="c-0"}', value: 1}]

@@ -150,6 +150,29 @@ async fn a_hung_broker_is_named_first_even_if_its_address_comes_first() {
 }
 
 #[tokio::test]
+async fn a_graceful_stop_is_a_note_unless_a_stream_was_only_there() {
+    let mut cluster = Cluster::start(3).await;
+    let client = cluster.client().await;
+    let created = api(&client, "STREAM.CREATE.S", json!({"name": "S"})).await;
+    let holder = cluster.number(created["cluster"]["leader"].as_str().unwrap());
+    let url = cluster.broker((holder + 1) % 3).setup.url();
+    // This takes longer than the brokers need to subscribe to each other's shutdown.
+    doctor(&url, "sys", "sys", &[]).await;
+    cluster.stop(holder).await;
+    until("the stream is reported", async || {
+        let (_, result) = doctor(&url, "sys", "sys", &[]).await;
+        let is_noted = result["notes"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|note| note["title"] == "shut down");
+        let is_named = result["findings"][0]["object"] == "stream S";
+        (is_noted && is_named).then_some(()).ok_or(result)
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_bundle_has_reports_and_metrics_but_no_password_or_payload() {
     let dir = tempfile::tempdir().unwrap();
     let broker = tenants(&dir);

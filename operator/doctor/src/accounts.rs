@@ -109,10 +109,6 @@ fn event(sample: &Sample, event: &Event) -> Option<Finding> {
             "max_pending" | "write_deadline" | "stale_connection" | "stream_rate",
         )
         | (EventKind::Unknown, _) => return None,
-        // These are the examination's own requests.
-        (EventKind::Permission, _) if event.detail.contains("$SYS.REQ.SERVER.PING.") => {
-            return None;
-        }
         (EventKind::Refusal, reason) => (Check::WorkRefused, format!("work refused ({reason})")),
         (EventKind::Login, cause) => (Check::LoginsFailing, format!("logins failing ({cause})")),
         (EventKind::Permission, operation) => {

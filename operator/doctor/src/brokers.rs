@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use diagnostics::{Disk, Member, Report, Usage};
 
 use crate::text::{bytes, counted, duration};
-use crate::{Check, Finding, Observation, Sample};
+use crate::{Check, Finding, Observation, Sample, Unreachable};
 
 /// A broker that has announced its shutdown may be away this long, as in a rolling update.
 const RESTART_SECONDS_MAX: f64 = 120.0;
@@ -20,6 +20,23 @@ pub const FULL: f64 = 0.98;
 
 pub fn examine(observation: &Observation) -> Vec<Finding> {
     let mut found = membership(observation);
+    found.extend(observation.crash_loops.iter().map(|it| {
+        let evidence = format!(
+            "it has failed {}; the last time: {}",
+            counted(it.failures as u64, "time"),
+            it.cause
+        );
+        Finding::new(
+            Check::BrokerRestarting,
+            broker(&it.broker),
+            "keeps restarting",
+            evidence,
+        )
+    }));
+    let has_meta_leader = observation
+        .reports()
+        .flat_map(|it| &it.cluster)
+        .any(|it| it.has_meta_leader);
     if observation.listing.is_unavailable {
         let evidence = "the JetStream API answers with error 10008";
         found.push(Finding::new(
@@ -30,7 +47,12 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
         ));
     }
     for sample in &observation.samples {
-        found.extend(health(sample));
+        // A broker that alone knows no leader is cut off, which is reported above.
+        found.extend(
+            health(sample)
+                .into_iter()
+                .filter(|it| it.check != Check::NoQuorum || !has_meta_leader),
+        );
         found.extend(disk(sample));
         found.extend(
             sample
@@ -72,17 +94,7 @@ fn offline(observation: &Observation) -> BTreeMap<&str, Vec<(&Sample, &Member)>>
 fn membership(observation: &Observation) -> Vec<Finding> {
     let (answering, offline) = (observation.answering(), offline(observation));
     if answering.is_empty() && !observation.unreachable.is_empty() {
-        let errors = observation
-            .unreachable
-            .iter()
-            .map(|it| format!("{}: {}", it.name, it.error));
-        let evidence = Vec::from_iter(errors).join("; ");
-        return vec![Finding::new(
-            Check::ClusterUnavailable,
-            "cluster".to_owned(),
-            "no broker answers",
-            evidence,
-        )];
+        return vec![unavailable(&observation.unreachable)];
     }
     let error_of = |name: &str| {
         observation
@@ -92,7 +104,13 @@ fn membership(observation: &Observation) -> Vec<Finding> {
             .map(|it| format!("; {}", it.error))
     };
     let mut found = Vec::new();
+    // A broker that is cut off lacks routes to the others too, but they are not at fault.
+    let running = offline.iter().filter(|(name, _)| answering.contains(*name));
+    let witnesses_max = running.map(|(_, witnesses)| witnesses.len()).max();
     for (name, witnesses) in &offline {
+        if answering.contains(name) && Some(witnesses.len()) < witnesses_max {
+            continue;
+        }
         let names = Vec::from_iter(
             witnesses
                 .iter()
@@ -132,16 +150,6 @@ fn membership(observation: &Observation) -> Vec<Finding> {
             _ => Finding::new(Check::BrokerMissing, broker(name), "missing", evidence),
         });
     }
-    // A broker that is cut off from all others is the cause, and those others are not.
-    let cut_off = |it: &Finding| it.check == Check::RouteDown;
-    found.sort_by_key(|it| {
-        std::cmp::Reverse(
-            offline
-                .iter()
-                .find(|(name, _)| cut_off(it) && broker(name) == it.object)
-                .map(|it| it.1.len()),
-        )
-    });
     for one in observation
         .unreachable
         .iter()
@@ -165,6 +173,32 @@ fn membership(observation: &Observation) -> Vec<Finding> {
         );
     }
     found
+}
+
+/// Why no broker has answered.
+fn unavailable(unreachable: &[Unreachable]) -> Finding {
+    let errors = unreachable
+        .iter()
+        .map(|it| format!("{}: {}", it.name, it.error));
+    let evidence = Vec::from_iter(errors).join("; ");
+    let (check, title, remedy) = match evidence.to_lowercase() {
+        text if text.contains("maximum connections") => (
+            Check::WorkRefused,
+            "too many connections",
+            Some("Close leaked connections, or raise max_connections"),
+        ),
+        text if text.contains("certificate") && text.contains("expired") => {
+            (Check::Expired, "certificate expired", None)
+        }
+        text if text.contains("certificate") || text.contains("tls") => (
+            Check::ClusterUnavailable,
+            "TLS fails",
+            Some("Check --tlsca, --tlscert and the brokers' certificates"),
+        ),
+        _ => (Check::ClusterUnavailable, "no broker answers", None),
+    };
+
+    Finding::new(check, "cluster".to_owned(), title, evidence).with_remedy(remedy)
 }
 
 fn shutdown_age(observation: &Observation, name: &str) -> Option<f64> {

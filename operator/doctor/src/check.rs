@@ -47,6 +47,7 @@ checks! {
     DiskNotWorking Critical "weirdisknotworking" "Restart the broker on a working volume, and stop no other broker meanwhile.";
     DiskFull Critical "weirdiskfull" "Enlarge the volume (storage.size), or purge streams.";
     BrokerMissing Critical "weirbrokermissing" "Restart the broker with its volume, or repair its network. Stop no other broker meanwhile.";
+    BrokerRestarting Critical "weirbrokerrestarting" "Read the end of its previous log. If it was killed, raise its memory limit.";
     RouteDown Critical "weirroutedown" "Repair the network between the brokers, and look for TLS errors in their logs.";
     NoQuorum Critical "weirnoquorum" "Bring back a majority of the replicas with their volumes. Delete no volume.";
     StreamOffline Critical "weirbrokerunhealthy" "Look for I/O errors in the broker's log. A replicated stream is rebuilt; restore any other from a backup.";

@@ -148,9 +148,9 @@ fn stall(info: &Value, seconds: f64) -> Option<Finding> {
     let cause = match in_flight {
         0 => "no worker is asking for messages".to_owned(),
         _ if is_at_ack_limit(info) => {
-            format!("{in_flight} are unacknowledged, which is its max_ack_pending")
+            format!("{in_flight} unacknowledged, which is its max_ack_pending")
         }
-        _ => format!("{in_flight} are unacknowledged"),
+        _ => format!("{in_flight} unacknowledged"),
     };
     let evidence = format!(
         "no ack for {}; {} not delivered, and {cause}",

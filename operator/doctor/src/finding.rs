@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::text::{counted, printable};
+use crate::text::{counted, printable, sentence};
 use crate::{Check, Severity};
 
 #[derive(Clone, Debug, Serialize)]
@@ -80,7 +80,7 @@ impl Finding {
     }
 
     pub(crate) fn with_remedy(mut self, remedy: Option<&str>) -> Finding {
-        self.remedy = remedy.map_or(self.remedy, str::to_owned);
+        self.remedy = remedy.map_or(self.remedy, sentence);
         self
     }
 

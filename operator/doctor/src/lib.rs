@@ -19,7 +19,9 @@ use std::collections::BTreeSet;
 pub use check::{Check, Severity};
 pub use consumers::of_consumer;
 pub use finding::{Diagnosis, Finding};
-pub use observation::{Listing, Observation, Resource, SAMPLE_INTERVAL, Sample, Unreachable};
+pub use observation::{
+    CrashLoop, Listing, Observation, Resource, SAMPLE_INTERVAL, Sample, Unreachable,
+};
 pub use streams::of_stream;
 
 /// Findings of one check that are listed. The others are counted.

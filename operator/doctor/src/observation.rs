@@ -14,6 +14,7 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 pub struct Observation {
     pub samples: Vec<Sample>,
     pub unreachable: Vec<Unreachable>,
+    pub crash_loops: Vec<CrashLoop>,
     pub listing: Listing,
     pub resources: Vec<Resource>,
     pub lacks_operator: bool,
@@ -37,6 +38,20 @@ pub struct Unreachable {
     /// Its name, or else its address.
     pub name: String,
     pub error: String,
+}
+
+/// A broker that has failed at least [`CrashLoop::FAILURES_MIN`] times, the last of them within the [`CrashLoop::WINDOW`].
+#[derive(Clone, Debug)]
+pub struct CrashLoop {
+    pub broker: String,
+    pub failures: usize,
+    /// Of the last one.
+    pub cause: String,
+}
+
+impl CrashLoop {
+    pub const FAILURES_MIN: usize = 3;
+    pub const WINDOW: Duration = Duration::from_mins(10);
 }
 
 /// What the JetStream API shows of one account. It stands in for the reports that nats-server does not make.

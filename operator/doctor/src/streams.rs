@@ -96,9 +96,13 @@ fn replica(sample: &Sample, replica: &Replica) -> Option<Finding> {
         (true, true) => (Check::ReplicaLag, "degraded"),
         (true, false) => (Check::StreamOffline, "replica unhealthy"),
     };
-    let evidence = format!("on {}, it {}", sample.latest.server, replica.problem);
+    let evidence = format!(
+        "{} reports that it {}",
+        sample.latest.server, replica.problem
+    );
     let finding = about(&replica.stream, check, title, evidence).in_account(&replica.account);
-    let is_expected = sample.is_starting() && check != Check::StreamOffline;
+    let is_expected =
+        sample.is_starting() && check != Check::StreamOffline && !replica.is_elsewhere;
     sample
         .confirms(|earlier| earlier.replicas.iter().any(is_same))
         .then(|| finding.note_if(is_expected))

@@ -62,6 +62,24 @@ fn a_broker_that_answers_but_has_no_route_is_cut_off() {
 }
 
 #[test]
+fn only_the_minority_of_a_partition_is_reported() {
+    let members = |online: &str| {
+        ["a", "b", "c"].map(|name| json!({"name": name, "is_online": online.contains(name)}))
+    };
+    let mut observation = Observation::default();
+    for (server, online) in [("a", "ac"), ("b", "b"), ("c", "ac")] {
+        let report =
+            json!({"cluster": {"has_meta_leader": online.len() > 1, "members": members(online)}});
+        observe(&mut observation, server, &report, &report);
+    }
+    let found = diagnose(&observation).findings;
+    assert_eq!(
+        Vec::from_iter(found.iter().map(|it| (it.check, &*it.object))),
+        [(Check::RouteDown, "broker b")]
+    );
+}
+
+#[test]
 fn no_answer_is_never_healthy() {
     let unreachable = vec![Unreachable {
         name: "a".to_owned(),

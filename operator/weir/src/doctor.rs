@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use anyhow::{anyhow, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use client::{Credentials, Flags};
 use doctor::Observation;
@@ -69,6 +69,12 @@ struct Evidence {
 }
 
 pub async fn run(options: &Options) -> anyhow::Result<()> {
+    if let Some(path) = options.bundle.as_ref().filter(|path| path.is_dir()) {
+        bail!(
+            "--bundle names the archive to write, but {} is a directory; put what is examined first",
+            path.display()
+        );
+    }
     let mut evidence = gather(options).await?;
     evidence.observation.now = SystemTime::UNIX_EPOCH.elapsed()?.as_secs_f64();
     let diagnosis = doctor::diagnose(&evidence.observation);
@@ -127,6 +133,10 @@ async fn direct(options: &Options) -> anyhow::Result<Evidence> {
         login.urls.len() <= URLS_MAX,
         "name at most {URLS_MAX} servers; each one reaches the others"
     );
+    for url in &login.urls {
+        url.parse::<async_nats::ServerAddr>()
+            .context("invalid server URL")?;
+    }
     login.name.get_or_insert_with(|| "weir doctor".to_owned());
     let inbox_prefix = login.inbox_prefix.take();
     let logins = login.urls.iter().map(|url| {

@@ -60,7 +60,7 @@ fn stalled(replica: &Replica, name: &str, delivery: &Delivery, now_ns: i64) -> D
         };
         messages::collect_cold(oldest).ok()?
     });
-    let since_ns = delivery.wall_ns(delivery.liveness().last_ack_ns);
+    let since_ns = delivery.waiting_since_ns();
     elapsed(
         since_ns.max(stored_ns.unwrap_or(0)),
         delivery.wall_ns(now_ns),

@@ -114,6 +114,17 @@ impl Engine {
         health::problems(&self.cluster)
     }
 
+    /// The streams whose replicas are all on servers that are offline, with those servers. Empty on a server that is
+    /// itself cut off from the majority.
+    pub fn unreachable_streams(&self) -> Vec<(StreamKey, Vec<String>)> {
+        let online = Vec::from_iter(self.members().into_iter().map(|(_, is_online)| is_online));
+        let offline = online.iter().filter(|is_online| !**is_online).count();
+        match offline > 0 && offline * 2 < online.len() {
+            true => health::unreachable_streams(&self.cluster.meta, &self.cluster.servers),
+            false => Vec::new(),
+        }
+    }
+
     /// Why this server is not a full member of its cluster, if it is not.
     pub fn membership_problem(&self) -> Option<&'static str> {
         health::membership_problem(&self.cluster)

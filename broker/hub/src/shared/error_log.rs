@@ -11,6 +11,17 @@ use wire::Error;
 
 use super::Shared;
 
+/// Whether one of Weir's read-only tools is finding out what it may see, which must not count as an incident.
+fn is_probe(connection: &Connection, subject: &str) -> bool {
+    let is_request =
+        subject.starts_with("$SYS.REQ.SERVER.PING.") || subject.starts_with("$JS.API.");
+    is_request
+        && matches!(
+            &*connection.facts.lock().name,
+            "weir doctor" | "weir console"
+        )
+}
+
 impl Shared {
     /// Logs a rejected client operation.
     #[cold]
@@ -22,6 +33,7 @@ impl Shared {
         };
         self.router.log_error(line);
         let operation = match error {
+            Error::PublishDenied { subject } if is_probe(connection, subject) => return,
             Error::PublishDenied { .. } | Error::ReplyDenied { .. } => "publish",
             Error::SubscribeDenied { .. } => "subscribe",
             _ => return,

@@ -87,6 +87,10 @@ impl Shared {
         self.closed.lock().iter().cloned().collect()
     }
 
+    pub fn closed_connection(&self, cid: u64) -> Option<ConnectionSnapshot> {
+        self.closed.lock().iter().rfind(|it| it.cid == cid).cloned()
+    }
+
     /// Moves a client from the live connections to the closed ones.
     pub(crate) fn record_closed_client(
         &self,

@@ -32,9 +32,25 @@ pub(super) fn fill(engine: &Engine, only: Option<&str>, report: &mut Report) {
             problem,
             ReplicaProblem::CatchingUp | ReplicaProblem::Lagging(_)
         ),
+        is_elsewhere: false,
         problem: problem.to_string(),
     });
     report.replicas = replicas.collect();
+    let unreachable = engine.unreachable_streams().into_iter();
+    let unreachable =
+        unreachable.filter(|((account, _), _)| only.is_none_or(|only| only == account));
+    report
+        .replicas
+        .extend(unreachable.map(|((account, stream), servers)| Replica {
+            account,
+            stream,
+            problem: format!(
+                "is unavailable: it has replicas only on {}",
+                servers.join(", ")
+            ),
+            is_elsewhere: true,
+            ..Replica::default()
+        }));
     limit(&mut report.replicas, &mut report.omitted);
 
     let mut led = only.map_or_else(

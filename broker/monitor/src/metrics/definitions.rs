@@ -214,6 +214,8 @@ definitions! {
         "Stream replicas assigned to this server that are missing, out of service, leaderless or not current.";
     STREAMS_UNDER_REPLICATED: GAUGE "weir_streams_under_replicated" []
         "Streams of the cluster that have fewer replicas than configured, or are still adding some.";
+    STREAM_UNREACHABLE: GAUGE "weir_stream_unreachable" ["account", "stream"]
+        "1 for each stream whose replicas are all on brokers that are offline.";
     STREAM_DEPENDS_ON_ZONE: GAUGE "weir_stream_depends_on_zone" ["account", "stream", "zone"]
         "1 for each stream of three or more replicas, and for `_meta_`, that has no quorum without this zone. Absent in a cluster with fewer than two zones.";
     ARCHIVED: GAUGE "weir_archive_bytes" []

@@ -27,6 +27,9 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
     for (name, is_online) in engine.members() {
         sheet.count(&MEMBER_ONLINE, &[&name], is_online.into());
     }
+    for ((account, stream), _) in engine.unreachable_streams().iter().take(MAX_STREAMS) {
+        sheet.count(&STREAM_UNREACHABLE, &[account, stream], 1);
+    }
     sheet.count(&CLOCK_DOUBTED, &[], engine.env().clock.is_doubted().into());
     sheet.count(&FEATURE_LEVEL, &[], engine.env().level.get().0.into());
     sheet.count(&FEATURE_LEVEL_SUPPORTED, &[], Level::NEWEST.0.into());

@@ -4,9 +4,10 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use doctor::{Resource, Unreachable};
+use doctor::{CrashLoop, Resource, Unreachable};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, LogParams};
 use kube::{Api, Client, ResourceExt as _};
 use tokio::time::timeout;
@@ -106,6 +107,7 @@ async fn brokers(
             error: "it has no pods".to_owned(),
         });
     }
+    observation.crash_loops = pods.iter().filter_map(crash_loop).collect();
     for (name, outcome, log) in join_all(examined).await {
         match log {
             Some(Ok(log)) => evidence.logs.push((name.clone(), log)),
@@ -159,6 +161,31 @@ async fn examine(options: &Options, pod: &Pod) -> Outcome {
         )),
         Err(error) => Outcome::NotForwarded(error),
     }
+}
+
+fn crash_loop(pod: &Pod) -> Option<CrashLoop> {
+    pod.status
+        .as_ref()?
+        .container_statuses
+        .iter()
+        .flatten()
+        .find_map(|container| {
+            let ended = container.last_state.as_ref()?.terminated.as_ref()?;
+            let age = Timestamp::now()
+                .duration_since(ended.finished_at.as_ref()?.0)
+                .unsigned_abs();
+            let failures = usize::try_from(container.restart_count).ok()?;
+            let cause = format!(
+                "{}, exit code {}",
+                ended.reason.as_deref().unwrap_or("ended"),
+                ended.exit_code
+            );
+            (failures >= CrashLoop::FAILURES_MIN && age < CrashLoop::WINDOW).then(|| CrashLoop {
+                broker: pod.name_any(),
+                failures,
+                cause,
+            })
+        })
 }
 
 fn why_not_running(pod: &Pod) -> Option<String> {

@@ -5,7 +5,9 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
 use anyhow::ensure;
+use doctor::CrashLoop;
 use futures::future::join_all;
+use k8s_openapi::jiff::civil::DateTime;
 
 use super::bundle::LOG_BYTES_MAX;
 use super::{Evidence, monitor};
@@ -32,12 +34,24 @@ pub async fn gather(data: &Path, is_bundled: bool) -> anyhow::Result<Evidence> {
     let observation = &mut evidence.observation;
     for (broker, samples) in brokers.into_iter().zip(samples) {
         monitor::add(observation, broker.name.clone(), samples);
-        match is_bundled.then(|| tail(&broker.log)) {
-            Some(Ok(log)) => evidence.logs.push((broker.name, log)),
-            Some(Err(error)) => observation
+        match tail(&broker.log) {
+            Ok(log) => {
+                let sample = observation
+                    .samples
+                    .iter()
+                    .find(|it| it.latest.server == broker.name);
+                let is_recent =
+                    sample.is_none_or(|it| it.latest.uptime < CrashLoop::WINDOW.as_secs_f64());
+                observation
+                    .crash_loops
+                    .extend(crash_loop(&broker.name, &log).filter(|_| is_recent));
+                evidence
+                    .logs
+                    .extend(is_bundled.then_some((broker.name, log)));
+            }
+            Err(error) => observation
                 .unseen
                 .push(format!("the log of broker {}: {error}", broker.name)),
-            None => {}
         }
     }
     match local_status::read(data) {
@@ -59,4 +73,66 @@ fn tail(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     file.take(LOG_BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Looks for starts that follow no orderly exit, shortly before the last start.
+fn crash_loop(broker: &str, log: &str) -> Option<CrashLoop> {
+    let time = |line: &str| {
+        DateTime::strptime(
+            "%Y/%m/%d %H:%M:%S",
+            line.split_once("] ")?.1.split('.').next()?,
+        )
+        .ok()
+    };
+    let (mut failures, mut end, mut last_start) = (Vec::new(), None, None);
+    for line in log.lines() {
+        if line.ends_with("[INF] Starting nats-server") {
+            last_start = time(line);
+            failures.extend(last_start.zip(end));
+            end = Some("it was killed");
+        } else if line.contains("[INF] Server Exiting") {
+            end = None;
+        } else if let Some((_, fatal)) = line.split_once("[FTL] ") {
+            end = Some(fatal);
+        }
+    }
+    let last_start = last_start?;
+    failures
+        .retain(|(start, _)| last_start.duration_since(*start).unsigned_abs() < CrashLoop::WINDOW);
+    let cause = failures
+        .last()
+        .filter(|_| failures.len() >= CrashLoop::FAILURES_MIN)?
+        .1;
+    Some(CrashLoop {
+        broker: broker.to_owned(),
+        failures: failures.len(),
+        cause: cause.to_owned(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_recent_failures_make_a_crash_loop() {
+        let log = |times: [&str; 4], end: &str| {
+            times
+                .map(|time| {
+                    format!("[1] 2026/01/01 {time}.5 [INF] Starting nats-server\n[1] {end}\n")
+                })
+                .concat()
+        };
+        let quick = ["10:00:00", "10:00:10", "10:00:20", "10:00:30"];
+        let found = crash_loop("a", &log(quick, "[FTL] fsync failed")).unwrap();
+        assert_eq!((found.failures, &*found.cause), (3, "fsync failed"));
+        assert!(crash_loop("a", &log(quick, "[INF] Server Exiting..")).is_none());
+        assert!(
+            crash_loop(
+                "a",
+                &log(["07:00:00", "08:00:00", "09:00:00", "10:00:00"], "")
+            )
+            .is_none()
+        );
+    }
 }

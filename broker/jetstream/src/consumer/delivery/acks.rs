@@ -139,6 +139,8 @@ impl Delivery {
         let delay_ns = delay_ns.unwrap_or(0).max(0);
         self.free_slot(stream_seq);
         if delay_ns > 0 {
+            let until_ns = &mut self.liveness.delayed_until_ns;
+            *until_ns = now_ns.saturating_add(delay_ns).max(*until_ns);
             self.redelivery.take(stream_seq);
         } else {
             self.redelivery.queue(stream_seq);

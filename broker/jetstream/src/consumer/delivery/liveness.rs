@@ -13,6 +13,9 @@ pub struct Liveness {
     /// The stream times of the last of each.
     pub last_ack_ns: i64,
     pub last_abandoned_ns: i64,
+    /// When it was last resumed, and until when workers have put a message off.
+    pub(super) resumed_ns: i64,
+    pub(super) delayed_until_ns: i64,
 }
 
 impl Liveness {
@@ -31,6 +34,17 @@ impl Delivery {
         self.wall_ns(self.opened_ns)
     }
 
+    /// By the clock: the last ack, or the end of a pause if that is later.
+    pub fn waiting_since_ns(&self) -> i64 {
+        let Liveness {
+            last_ack_ns,
+            resumed_ns,
+            ..
+        } = self.liveness;
+        self.wall_ns(last_ack_ns.max(resumed_ns))
+            .max(self.config.pause_until.map_or(0, |until| until.0))
+    }
+
     /// The stream sequence of the oldest message in flight, and how often it was delivered.
     pub fn oldest_in_flight(&self) -> Option<(u64, u64)> {
         let state = Some(&self.state).filter(|state| state.in_flight() > 0)?;
@@ -42,16 +56,18 @@ impl Delivery {
     }
 
     /// If messages wait for workers: a sequence at or before the oldest of them. None wait if the broker itself holds them
-    /// back, or if the only ones in flight are within their first ack wait.
+    /// back, if the only ones in flight are within their first ack wait or a NAK's delay, or if it is about to expire.
     pub fn awaits_workers(&self, now_ns: i64) -> Option<u64> {
-        if self.config.direct || self.config.is_paused(self.wall_ns(now_ns)) {
+        let is_left_behind = !self.config.is_durable() && !self.is_wanted();
+        if is_left_behind || self.config.direct || self.config.is_paused(self.wall_ns(now_ns)) {
             return None;
         }
 
         let has_backlog = self.scheduler.num_pending() > 0;
         match self.oldest_in_flight() {
             Some((seq, deliveries)) => {
-                let is_overdue = deliveries > 1 || self.redelivery.queued() > 0;
+                let is_overdue = deliveries > 1 && now_ns >= self.liveness.delayed_until_ns
+                    || self.redelivery.queued() > 0;
                 (is_overdue || has_backlog).then_some(seq)
             }
             None => (has_backlog && !self.is_wanted()).then(|| self.state.first_undelivered()),

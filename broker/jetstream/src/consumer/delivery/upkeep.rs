@@ -145,6 +145,9 @@ impl Delivery {
             }
             Mode::Pull(_) => {}
         }
+        if config.pause_until != self.config.pause_until {
+            self.liveness.resumed_ns = now_ns;
+        }
         self.config = config;
         self.follow_config(now_ns, source);
     }
