@@ -27,7 +27,7 @@ use tokio_rustls::{
     },
 };
 
-pub(crate) use self::errors::describe;
+pub(crate) use self::errors::{describe, is_plain_text};
 
 use crate::{
     linger,

@@ -14,6 +14,7 @@
 //! - [`admission`]: authentication of peers.
 //! - [`lost_pulls`]: the pull requests that a failed route carried.
 //! - [`info`]: the INFO that servers exchange.
+//! - [`nats_server`]: what differs on a route to nats-server.
 
 mod additional;
 mod admission;
@@ -21,6 +22,7 @@ mod dialling;
 mod handshake;
 mod info;
 mod lost_pulls;
+mod nats_server;
 mod peer;
 mod pool;
 mod session;
@@ -30,7 +32,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Weak,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -110,6 +112,7 @@ pub struct Routes {
     peer_streams: Mutex<Option<PeerStreams>>,
     /// Counts changes of the table and of the options.
     changes: watch::Sender<u64>,
+    has_refused_jetstream: AtomicBool,
 }
 
 impl Routes {
@@ -130,6 +133,7 @@ impl Routes {
             notifying: Mutex::default(),
             peer_streams: Mutex::default(),
             changes: watch::Sender::new(0),
+            has_refused_jetstream: AtomicBool::new(false),
         })
     }
 

@@ -62,6 +62,7 @@ pub enum Dialect {
         carries: Carries,
         /// The peer understands sites and gateway reply prefixes. Older versions do not.
         knows_sites: bool,
+        is_nats_server: bool,
         pulls: ForwardedPulls,
     },
     Leaf {

@@ -14,6 +14,12 @@ pub(crate) fn describe(error: io::Error) -> io::Error {
     }
 }
 
+/// Whether a handshake failed because the peer sent something other than TLS.
+pub(crate) fn is_plain_text(error: &io::Error) -> bool {
+    let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
+    matches!(inner, Some(Error::InvalidMessage(_)))
+}
+
 fn text(error: &Error) -> Option<String> {
     match error {
         Error::InvalidCertificate(error) => Some(format!(

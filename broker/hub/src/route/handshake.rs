@@ -16,7 +16,7 @@ use wire::{ConnectOptions, Error, route::encode};
 
 use super::{
     info::{PeerInfo, info_line},
-    peer,
+    nats_server, peer,
     pool::Assignment,
     session::{Role, RouteSession},
 };
@@ -27,8 +27,8 @@ use crate::{
     close,
     compressed::{Compressed, CurrentLevel},
     drive::{Driver, Endpoint},
-    encrypted::Encrypted,
-    options::ClusterOptions,
+    encrypted::{Encrypted, is_plain_text},
+    options::{ClusterOptions, RouteTls},
     shared::Phase,
     stream::{AsyncStream, Tcp},
     transport::Transport,
@@ -38,12 +38,16 @@ use crate::{
 const LINE_MAX_BYTES: usize = 1024 * 1024;
 /// Bytes read at once while looking for that line.
 const READ_BYTES: usize = 4096;
+/// With TLS, the dialler starts. One that has not after this time is a release before 0.3.0, which waits for a plain INFO.
+const CLIENT_HELLO_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A connection to another server that has not become a route yet.
 pub(super) struct Opened {
     io: Io,
     pub peer: SocketAddr,
     pub info: PeerInfo,
+    /// The line of `info`, and whatever was read after it.
+    greeting: Vec<u8>,
 }
 
 pub(super) enum Io {
@@ -129,7 +133,7 @@ pub(super) fn host_of(address: &str) -> &str {
 }
 
 impl Routes {
-    /// Connects to a cluster port, reads the server's INFO, and upgrades to TLS if that is configured. The server's
+    /// Connects to a cluster port, starts TLS if that is configured, and reads the server's INFO. The server's
     /// certificate must be valid for `host`. Times out after `auth_timeout`.
     pub(super) async fn open(&self, address: &str, host: &str) -> io::Result<Opened> {
         let Some(cluster) = self.options() else {
@@ -142,25 +146,49 @@ impl Routes {
             let text = format!("{address} belongs to a different cluster: {theirs:?}");
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
         }
+        if self.refuses_jetstream_of(&opened.info) {
+            let text = "it is a nats-server with JetStream";
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+        }
         Ok(opened)
     }
 }
 
 async fn open(cluster: &ClusterOptions, address: &str, host: &str) -> io::Result<Opened> {
-    let mut stream = TcpStream::connect(address).await?;
-    let _ = stream.set_nodelay(true);
-    let peer = stream.peer_addr()?;
-    let mut buffer = Vec::new();
-    let line_len = read_line(&mut stream, &mut buffer).await?;
-    let line = buffer[..line_len].trim_ascii();
-    let json = line.strip_prefix(b"INFO ").unwrap_or_default();
-    let info = PeerInfo::parse(json, peer)?;
-    let io = match &cluster.tls {
-        Some(tls) => {
-            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-            let handshake = Encrypted::connect(stream, &tls.client, name);
-            Io::Tls(Box::new(timeout(tls.timeout, handshake).await??))
+    let connect = async || {
+        let stream = TcpStream::connect(address).await?;
+        let _ = stream.set_nodelay(true);
+        io::Result::Ok((stream.peer_addr()?, stream))
+    };
+    let encrypt = async |stream, tls: &RouteTls| {
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let handshake = Encrypted::connect(stream, &tls.client, name);
+        io::Result::Ok(Io::Tls(Box::new(timeout(tls.timeout, handshake).await??)))
+    };
+    let mut greeting = Vec::new();
+    if let Some(tls) = &cluster.tls {
+        let (peer, stream) = connect().await?;
+        match encrypt(stream, tls).await {
+            // Releases before 0.3.0 send their INFO first.
+            Err(error) if is_plain_text(&error) => {}
+            encrypted => {
+                let mut io = encrypted?;
+                let line_len = io.read_line(&mut greeting).await?;
+                let info = parse_info(&greeting[..line_len], peer)?;
+                return Ok(Opened {
+                    io,
+                    peer,
+                    info,
+                    greeting,
+                });
+            }
         }
+    }
+    let (peer, mut stream) = connect().await?;
+    let line_len = read_line(&mut stream, &mut greeting).await?;
+    let info = parse_info(&greeting[..line_len], peer)?;
+    let io = match &cluster.tls {
+        Some(tls) => encrypt(stream, tls).await?,
         None if info.tls_required => {
             let text =
                 format!("{address} requires TLS: add a tls block to the cluster configuration");
@@ -168,7 +196,17 @@ async fn open(cluster: &ClusterOptions, address: &str, host: &str) -> io::Result
         }
         None => Io::Plain(stream),
     };
-    Ok(Opened { io, peer, info })
+    Ok(Opened {
+        io,
+        peer,
+        info,
+        greeting,
+    })
+}
+
+fn parse_info(line: &[u8], peer: SocketAddr) -> io::Result<PeerInfo> {
+    let json = line.trim_ascii().strip_prefix(b"INFO ").unwrap_or_default();
+    Ok(PeerInfo::parse(json, peer)?)
 }
 
 /// A connection that is about to become a route.
@@ -181,6 +219,7 @@ struct Candidate {
     early: Vec<u8>,
     /// Set if everything after the first line is compressed.
     level: Option<Arc<CurrentLevel>>,
+    is_nats_server: bool,
 }
 
 impl Routes {
@@ -229,9 +268,15 @@ impl Routes {
         };
         let mut line = Vec::new();
         encode::connect(&mut line, &options);
+        let (json, is_nats_server) = (
+            self.info_with(Some(&assignment)),
+            opened.info.is_nats_server,
+        );
+        if is_nats_server {
+            info_line(&mut line, &json);
+        }
         let mut io = opened.io;
         timeout(cluster.auth_timeout, io.write(&line)).await??;
-        let json = self.info_with(Some(&assignment));
         let (connection, driver) = self.start_route(Candidate {
             io,
             peer: opened.peer,
@@ -240,10 +285,18 @@ impl Routes {
                 assignment: Arc::new(assignment),
             },
             first_line: Vec::new(),
-            early: Vec::new(),
+            // Without compression, nats-server sends no other INFO.
+            early: if is_nats_server && !is_compressed {
+                opened.greeting
+            } else {
+                Vec::new()
+            },
             level: is_compressed.then(|| CurrentLevel::new(mode.level(theirs, None))),
+            is_nats_server,
         });
-        connection.send(json.len(), |out| info_line(out, &json));
+        if !is_nats_server {
+            connection.send(json.len(), |out| info_line(out, &json));
+        }
         tokio::spawn(enforce_handshake_timeout(
             connection.clone(),
             cluster.auth_timeout,
@@ -262,6 +315,7 @@ impl Routes {
             first_line,
             early,
             level,
+            is_nats_server,
         } = candidate;
         let encrypted = match &io {
             Io::Plain(_) => None,
@@ -269,7 +323,12 @@ impl Routes {
         };
         let (socket, transport, leftover) = match (io, &level) {
             (io, Some(level)) => {
-                let compressed = Compressed::new(io.into_stream(), &early, level.clone());
+                let framed = if is_nats_server {
+                    Compressed::s2
+                } else {
+                    Compressed::new
+                };
+                let compressed = framed(io.into_stream(), &early, level.clone());
                 (
                     None,
                     Some(Transport::Compressed(Box::new(compressed))),
@@ -306,6 +365,21 @@ impl Routes {
         let cluster = self.options()?;
         (!theirs.is_empty()).then(|| CurrentLevel::new(cluster.compression.level(&theirs, None)))
     }
+
+    /// The same for nats-server, by the INFO at the start of `early`. If that only negotiates compression, it is removed.
+    fn level_for_nats_server(
+        &self,
+        early: &mut Vec<u8>,
+        line_len: usize,
+        peer: SocketAddr,
+    ) -> Option<Arc<CurrentLevel>> {
+        let theirs = parse_info(&early[..line_len], peer).ok()?.compression;
+        let cluster = self
+            .options()
+            .filter(|cluster| cluster.compression.agrees_with(&theirs))?;
+        early.drain(..line_len);
+        Some(CurrentLevel::new(cluster.compression.level(&theirs, None)))
+    }
 }
 
 /// Serves an inbound connection on the cluster port. The peer is not authenticated yet.
@@ -317,9 +391,18 @@ async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
         Ok((io, buffer, line_len)) if buffer.starts_with(peer::VERB) => {
             routes.accept_peer_stream(&buffer, line_len, io, peer).await;
         }
-        Ok((io, mut first_line, line_len)) => {
-            let early = first_line.split_off(line_len);
-            let level = routes.level_for(&first_line);
+        Ok((mut io, mut first_line, line_len)) => {
+            let mut early = first_line.split_off(line_len);
+            let is_nats_server = nats_server::is_its_connect(&first_line);
+            let level = match is_nats_server {
+                true => match timeout(limit, io.read_line(&mut early)).await {
+                    Ok(Ok(line_len)) => routes.level_for_nats_server(&mut early, line_len, peer),
+                    // It has a route to this server already.
+                    _ => return,
+                },
+                false => routes.level_for(&first_line),
+            };
+            let owes_info = is_nats_server && level.is_some();
             let (connection, driver) = routes.start_route(Candidate {
                 io,
                 peer,
@@ -327,7 +410,12 @@ async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
                 first_line,
                 early,
                 level,
+                is_nats_server,
             });
+            if owes_info {
+                let json = routes.info();
+                connection.send(json.len(), |out| info_line(out, &json));
+            }
             tokio::spawn(enforce_handshake_timeout(connection, limit));
             driver.run().await;
         }
@@ -362,14 +450,22 @@ async fn greet(routes: &Routes, mut stream: TcpStream) -> io::Result<Io> {
     let _ = stream.set_nodelay(true);
     let mut line = Vec::new();
     info_line(&mut line, &routes.info());
-    stream.write_all(&line).await?;
-    let tls = routes.options().and_then(|cluster| cluster.tls.clone());
-    Ok(match tls {
-        Some(tls) => Io::Tls(Box::new(
-            Encrypted::accept(stream, &tls.server, &routes.shared.server_share).await?,
-        )),
-        None => Io::Plain(stream),
-    })
+    let Some(tls) = routes.options().and_then(|cluster| cluster.tls.clone()) else {
+        stream.write_all(&line).await?;
+        return Ok(Io::Plain(stream));
+    };
+    let starts_with_tls = timeout(CLIENT_HELLO_TIMEOUT, stream.peek(&mut [0]))
+        .await
+        .is_ok();
+    if !starts_with_tls {
+        stream.write_all(&line).await?;
+    }
+    let encrypted = Encrypted::accept(stream, &tls.server, &routes.shared.server_share).await?;
+    let mut io = Io::Tls(Box::new(encrypted));
+    if starts_with_tls {
+        io.write(&line).await?;
+    }
+    Ok(io)
 }
 
 /// Closes a route whose peer does not complete the handshake within `limit`.

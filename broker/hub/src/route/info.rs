@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wire::{ServerInfo, SubjectPermission};
 
+use super::nats_server;
 use super::pool::{Assignment, Pool};
 
 use super::Routes;
@@ -55,6 +56,9 @@ pub(super) struct PeerInfo {
     /// See [`ServerInfo::weir_link`].
     pub link_version: u64,
     pub has_jetstream: bool,
+    pub is_nats_server: bool,
+    /// From nats-server: about a gateway or a connection for one account, and not about a server to route to.
+    pub is_irrelevant: bool,
     pub links: Advertisements,
     /// Its desired connection pool.
     pub pool: Pool,
@@ -109,28 +113,35 @@ impl PeerInfo {
     pub fn parse(json: &[u8], seen_at: SocketAddr) -> Result<PeerInfo, serde_json::Error> {
         let info = ServerInfo::parse(json)?;
         let value: Value = serde_json::from_slice(json)?;
+        let is_nats_server =
+            value.get(EXTENSION_KEY).is_none() && (!info.go.is_empty() || !info.gateway.is_empty());
         let extension = value.get(EXTENSION_KEY).cloned().unwrap_or_default();
         let mut extension: Extension = serde_json::from_value(extension).unwrap_or_default();
         extension.peers.truncate(PEERS_MAX);
-        let address = match extension.address {
-            address if address.is_empty() => reachable(&info.host, info.port, seen_at.ip()),
-            address => address,
+        let address = match nats_server::address_in(&info.ip) {
+            _ if !extension.address.is_empty() => extension.address,
+            Some(address) => address.to_owned(),
+            None => reachable(&info.host, info.port, seen_at.ip()),
         };
+        // nats-server goes on listing its URLs while it drains its clients.
+        let unless_draining = |urls: Vec<String>| if info.ldm { Vec::new() } else { urls };
         Ok(PeerInfo {
             server_id: info.server_id,
             server_name: info.server_name,
             cluster: info.cluster,
             is_cluster_dynamic: info.cluster_dynamic,
             address,
-            connect_urls: info.connect_urls,
-            ws_connect_urls: info.ws_connect_urls,
+            connect_urls: unless_draining(info.connect_urls),
+            ws_connect_urls: unless_draining(info.ws_connect_urls),
             peers: extension.peers,
             extra: extension.extra,
             tls_required: info.tls_required,
             compression: info.compression,
             import: info.import,
             export: info.export,
-            knows_sites: info.lnoc,
+            knows_sites: info.lnoc && (!is_nats_server || info.lnocu || info.ln),
+            is_nats_server,
+            is_irrelevant: !info.gateway.is_empty() || !info.route_account.is_empty(),
             link_version: info.weir_link,
             has_jetstream: info.jetstream,
             links: extension.links,
@@ -208,7 +219,10 @@ impl Routes {
             extension.address = advertise.map_or(String::new(), |address| with_port(address, port));
         }
         info.port = port;
-        info.lnoc = true;
+        (info.lnoc, info.lnocu) = (true, true);
+        if !extension.address.is_empty() {
+            info.ip = nats_server::url(&extension.address);
+        }
         info.ldm = self.shared.phase() >= Phase::LameDuck;
         if !info.ldm {
             info.connect_urls = self.shared.own_client_urls();
@@ -239,6 +253,7 @@ impl Routes {
 
     /// Sends the current INFO to every peer.
     pub(crate) fn announce(self: &Arc<Self>) {
+        self.close_refused_routes();
         self.broadcast(Extension::default());
     }
 

@@ -21,7 +21,7 @@ use wire::{
 use super::{
     ClusterChange, Routes,
     info::{PeerInfo, info_line},
-    lost_pulls,
+    lost_pulls, nats_server,
     pool::Assignment,
     table::{Peer, Registration, Route},
 };
@@ -58,6 +58,8 @@ pub(super) struct RouteSession {
     level: Option<Arc<CurrentLevel>>,
     /// The peer and the connection's assignment, once the route is registered.
     peer: Option<(PeerInfo, Arc<Assignment>)>,
+    /// A nats-server that has not shown yet that it keeps this connection.
+    unconfirmed: Option<Box<PeerInfo>>,
     /// Present once the route is registered.
     link: Option<(Arc<Link>, RemoteSubscriptions)>,
     /// Operations received before the registration.
@@ -190,6 +192,7 @@ impl RouteSession {
             role,
             level,
             peer: None,
+            unconfirmed: None,
             link: None,
             early: Vec::new(),
             inbound: InboundByAccount::default(),
@@ -215,6 +218,12 @@ impl RouteSession {
     }
 
     fn handle_op(&mut self, op: Op<'_>, bytes: &[u8]) -> Result<Option<Next>, Error> {
+        if let Some(info) = self
+            .unconfirmed
+            .take_if(|_| matches!(op, Op::Pong | Op::Sub(_) | Op::Msg(_)))
+        {
+            self.register(*info);
+        }
         match op {
             Op::Msg(_) | Op::Sub(_) | Op::Unsub(_) | Op::Invalid if !self.authorized => {
                 return Err(Error::AuthorizationViolation);
@@ -248,9 +257,11 @@ impl RouteSession {
             Op::Ok | Op::Invalid | Op::AccountSub(_) | Op::AccountUnsub(_) => {}
             Op::Err(text) => {
                 let (label, text) = (protocol_log::name(&self.connection), peer_error(text));
-                self.routes
-                    .shared
-                    .log_link_error(format_args!("{label} - Route Error '{text}'"));
+                if !text.starts_with(nats_server::NO_DEDICATED_ROUTE) {
+                    self.routes
+                        .shared
+                        .log_link_error(format_args!("{label} - Route Error '{text}'"));
+                }
                 self.connection.close(CloseReason::ClientClosed);
             }
         }
@@ -273,6 +284,22 @@ impl RouteSession {
         if !self.authorized {
             return Err(Error::AuthorizationViolation);
         }
+        if info.is_irrelevant {
+            return Ok(());
+        }
+        let known = self
+            .peer
+            .as_ref()
+            .map(|(known, _)| known)
+            .or(self.unconfirmed.as_deref());
+        if known.is_some_and(|known| known.is_nats_server && known.server_id != info.server_id) {
+            self.dial_if_unknown(&info.server_id, &info.address);
+            return Ok(());
+        }
+        if self.routes.refuses_jetstream_of(&info) {
+            self.connection.close(CloseReason::RouteRemoved);
+            return Ok(());
+        }
         if !self.routes.admit_to_cluster(&info) {
             tracing::warn!(peer = %self.connection.peer, cluster = %info.cluster, "route rejected: cluster name mismatch");
             self.connection.close(CloseReason::ClusterNameConflict);
@@ -283,6 +310,8 @@ impl RouteSession {
             return Ok(());
         }
         match &self.peer {
+            None if self.unconfirmed.is_some() => {}
+            None if info.is_nats_server => self.request_confirmation(info),
             None => {
                 self.register(info);
                 self.replay_early()?;
@@ -291,6 +320,17 @@ impl RouteSession {
             Some(_) => return Err(Error::AuthorizationViolation),
         }
         Ok(())
+    }
+
+    /// See [`nats_server`].
+    fn request_confirmation(&mut self, info: PeerInfo) {
+        if self.level.is_some() && matches!(self.role, Role::Dialled { .. }) {
+            let json = self.routes.info();
+            self.connection
+                .send(json.len(), |out| info_line(out, &json));
+        }
+        self.connection.send(0, encode::ping);
+        self.unconfirmed = Some(Box::new(info));
     }
 
     fn register(&mut self, info: PeerInfo) {
@@ -318,6 +358,7 @@ impl RouteSession {
             dialect: Dialect::Route {
                 carries: Box::new(move |account, hash| carried.carries(account, hash)),
                 knows_sites: info.knows_sites,
+                is_nats_server: info.is_nats_server,
                 pulls: ForwardedPulls::default(),
             },
             filter: Filter::default(),
@@ -351,6 +392,7 @@ impl RouteSession {
             let label = protocol_log::name(&self.connection);
             tracing::info!(server = %info.server_name, "{label} - Route connection created");
             self.routes.notify(&info, true);
+            self.routes.gossip_to_nats_servers(&info);
         }
         // This is also the reply on which the peer registers the route.
         self.routes.announce();
@@ -427,7 +469,7 @@ impl RouteSession {
         Ok(())
     }
 
-    fn update(&mut self, info: PeerInfo) {
+    fn update(&mut self, mut info: PeerInfo) {
         if let Some(identity) = &info.new_leaf {
             for observer in self.routes.observers() {
                 observer.leaf_connected(identity);
@@ -437,6 +479,10 @@ impl RouteSession {
         let Some((known, _)) = &mut self.peer else {
             return;
         };
+        if info.is_nats_server {
+            // Only its first INFO names the mode.
+            info.compression.clone_from(&known.compression);
+        }
         let known = std::mem::replace(known, info.clone());
         let routes = &self.routes;
         if !routes.update(&self.connection, &info) {
@@ -470,13 +516,17 @@ impl RouteSession {
 
     /// Dials the gossiped servers that are not connected yet.
     fn dial_unknown(&self, info: &PeerInfo) {
-        let own_id = &self.routes.shared.options().server.server_id;
         for peer in &info.peers {
-            let known = peer.id == *own_id || self.routes.is_connected(&peer.id);
-            if !known && !peer.address.is_empty() {
-                self.routes
-                    .dial_in_background(peer.address.clone(), None, false);
-            }
+            self.dial_if_unknown(&peer.id, &peer.address);
+        }
+    }
+
+    fn dial_if_unknown(&self, server_id: &str, address: &str) {
+        let is_known = server_id == self.routes.shared.options().server.server_id
+            || self.routes.is_connected(server_id);
+        if !is_known && !address.is_empty() {
+            self.routes
+                .dial_in_background(address.to_owned(), None, false);
         }
     }
 

@@ -75,14 +75,17 @@ pub(super) enum Registration {
 
 impl Routes {
     /// Registers a route after its handshake. Of two routes between the same servers, both ends keep the one that the
-    /// server with the lower ID dialled; of two that it dialled, the newer.
+    /// server with the lower ID dialled; of two that it dialled, the newer. A nats-server has made its choice by now.
     pub(super) fn register(&self, own_id: &str, peer: Peer) -> Registration {
         let mut table = self.table.lock();
         let server_id = peer.info.server_id.clone();
         let mut registration = Registration::New;
         if let Some(current) = table.peers.get(&server_id) {
             let preferred = own_id.min(server_id.as_str());
-            if current.dialler == preferred && peer.dialler != preferred {
+            if current.dialler == preferred
+                && peer.dialler != preferred
+                && !peer.info.is_nats_server
+            {
                 return Registration::Duplicate;
             }
             for loser in current.routes() {

@@ -44,8 +44,11 @@ static WARNINGS: LazyLock<Rate> = LazyLock::new(Rate::new);
 impl Link {
     fn shown_mark(&self) -> ShownMark {
         match self.dialect {
-            Dialect::Route { .. } => ON_ROUTES,
-            Dialect::Leaf { .. } | Dialect::Gateway { .. } => ON_OTHER_LINKS,
+            Dialect::Route {
+                is_nats_server: false,
+                ..
+            } => ON_ROUTES,
+            _ => ON_OTHER_LINKS,
         }
     }
 }
