@@ -4,6 +4,8 @@
 #
 # `--target bridge -t REGISTRY/weir-bridge:TAG` builds the image of weir-bridge instead, which alone has OpenSSL, for Kafka.
 #
+# `--target nats` builds the variant that replaces the image `nats`: the broker under that name, with BusyBox, as root.
+#
 # The same images without Docker: images/build. It reads its settings from the `scratch` stages of this file.
 FROM rust:1.95-bookworm AS build-bridge
 WORKDIR /weir
@@ -23,6 +25,17 @@ WORKDIR /weir
 COPY . .
 RUN release/compile weir-server weir-operator
 RUN images/rootfs /rootfs target/release/weir-server target/release/weir-operator
+
+FROM build AS build-nats
+RUN apt-get update && apt-get install --yes --no-install-recommends busybox-static
+RUN images/nats/rootfs /rootfs-nats target/release/weir-server
+
+FROM scratch AS nats
+COPY --from=build-nats /rootfs-nats/ /
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+EXPOSE 4222 6222 8222
+CMD ["nats-server", "--config", "/etc/nats/nats-server.conf"]
+ENTRYPOINT ["docker-entrypoint.sh"]
 
 FROM scratch AS weir
 COPY --from=build /rootfs/ /

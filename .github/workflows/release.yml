@@ -33,7 +33,7 @@ jobs:
           go-version-file: e2e/kubernetes/tools/go.mod
           cache: false
       - name: Install tools
-        run: apt-get update && apt-get install --yes --no-install-recommends fish jq umoci zsh
+        run: apt-get update && apt-get install --yes --no-install-recommends busybox-static fish jq umoci zsh
       - name: Name the image
         id: image
         run: echo "repository=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
@@ -72,6 +72,8 @@ jobs:
           archives=(dist/weir-*-image-*.tar)
           skopeo login --username "$GITHUB_ACTOR" --password-stdin "${REPOSITORY%%/*}" <<<"$TOKEN"
           skopeo copy "oci-archive:${archives[0]}" "docker://$REPOSITORY:${GITHUB_REF_NAME#v}"
+          archives=(dist/weir-*-nats-*.tar)
+          skopeo copy "oci-archive:${archives[0]}" "docker://$REPOSITORY:${GITHUB_REF_NAME#v}-nats"
           archives=(dist/weir-*-bridge-*.tar)
           skopeo copy "oci-archive:${archives[0]}" "docker://$REPOSITORY-bridge:${GITHUB_REF_NAME#v}"
       - name: Publish the files
