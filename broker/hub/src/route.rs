@@ -181,6 +181,7 @@ impl Routes {
         if name != current.name {
             tracing::info!("Cluster name updated to {name}");
         }
+        let has_other_compression = new.compression.name() != current.compression.name();
         self.options.store(Some(Arc::new(ClusterOptions {
             name,
             is_name_dynamic,
@@ -190,6 +191,9 @@ impl Routes {
         })));
         self.notify_change();
         self.renegotiate_compression();
+        if has_other_compression {
+            self.reconnect_nats_servers();
+        }
         true
     }
 

@@ -99,6 +99,18 @@ pub struct Link {
 }
 
 impl Link {
+    /// Whether it is a route to nats-server, which names a site plainly and knows no passes.
+    #[inline]
+    fn is_nats_server_route(&self) -> bool {
+        matches!(
+            self.dialect,
+            Dialect::Route {
+                is_nats_server: true,
+                ..
+            }
+        )
+    }
+
     #[inline]
     pub fn site(&self) -> Option<&Site> {
         match &self.dialect {

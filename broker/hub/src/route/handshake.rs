@@ -9,7 +9,7 @@ use routing::{
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tokio_rustls::rustls::pki_types::ServerName;
 use wire::{ConnectOptions, Error, route::encode};
@@ -148,7 +148,7 @@ impl Routes {
         }
         if self.refuses_jetstream_of(&opened.info) {
             let text = "it is a nats-server with JetStream";
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+            return Err(io::Error::new(io::ErrorKind::ConnectionRefused, text));
         }
         Ok(opened)
     }
@@ -188,6 +188,11 @@ async fn open(cluster: &ClusterOptions, address: &str, host: &str) -> io::Result
     let line_len = read_line(&mut stream, &mut greeting).await?;
     let info = parse_info(&greeting[..line_len], peer)?;
     let io = match &cluster.tls {
+        Some(_) if !info.tls_required => {
+            let text =
+                format!("{address} has no TLS: add a tls block to its cluster configuration");
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+        }
         Some(tls) => encrypt(stream, tls).await?,
         None if info.tls_required => {
             let text =
@@ -371,9 +376,8 @@ impl Routes {
         &self,
         early: &mut Vec<u8>,
         line_len: usize,
-        peer: SocketAddr,
     ) -> Option<Arc<CurrentLevel>> {
-        let theirs = parse_info(&early[..line_len], peer).ok()?.compression;
+        let theirs = nats_server::compression_in(&early[..line_len])?;
         let cluster = self
             .options()
             .filter(|cluster| cluster.compression.agrees_with(&theirs))?;
@@ -387,6 +391,7 @@ async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
     let limit = routes
         .options()
         .map_or(Duration::ZERO, |cluster| cluster.auth_timeout);
+    let deadline = Instant::now() + limit;
     match read_first_line(&routes, stream, limit).await {
         Ok((io, buffer, line_len)) if buffer.starts_with(peer::VERB) => {
             routes.accept_peer_stream(&buffer, line_len, io, peer).await;
@@ -395,8 +400,8 @@ async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
             let mut early = first_line.split_off(line_len);
             let is_nats_server = nats_server::is_its_connect(&first_line);
             let level = match is_nats_server {
-                true => match timeout(limit, io.read_line(&mut early)).await {
-                    Ok(Ok(line_len)) => routes.level_for_nats_server(&mut early, line_len, peer),
+                true => match timeout_at(deadline, io.read_line(&mut early)).await {
+                    Ok(Ok(line_len)) => routes.level_for_nats_server(&mut early, line_len),
                     // It has a route to this server already.
                     _ => return,
                 },

@@ -219,7 +219,7 @@ impl Routes {
             extension.address = advertise.map_or(String::new(), |address| with_port(address, port));
         }
         info.port = port;
-        (info.lnoc, info.lnocu) = (true, true);
+        (info.lnoc, info.lnocu, info.ln) = (true, true, true);
         if !extension.address.is_empty() {
             info.ip = nats_server::url(&extension.address);
         }

@@ -8,7 +8,7 @@
 //! - Compression starts after the dialler's first INFO, in the S2 stream format. Both sides then send another INFO.
 //! - A third server is gossiped as that server's own INFO.
 
-use std::sync::atomic::Ordering;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use serde_json::json;
 use wire::{CloseReason, ConnectOptions};
@@ -22,12 +22,31 @@ use super::{
 /// The start of the error with which it gives up the connection for its system account.
 pub(super) const NO_DEDICATED_ROUTE: &str = "Not possible to have a dedicated route";
 
+/// It dials again as soon as a route is closed, so a refusal waits this long.
+pub(super) const REFUSAL_DELAY: Duration = Duration::from_secs(1);
+pub(super) const JETSTREAM_REFUSAL: &str =
+    "Weir cannot join a JetStream cluster of nats-server; see weir migrate";
+
 /// Whether this first line of a connection is nats-server's. Weir's CONNECT has a server ID.
 pub(super) fn is_its_connect(line: &[u8]) -> bool {
     let options = line
         .strip_prefix(b"CONNECT ")
         .map(|json| ConnectOptions::parse(json.trim_ascii()));
-    matches!(options, Some(Ok(options)) if options.lnoc && options.server_id.is_empty())
+    matches!(options, Some(Ok(options)) if has_sent(&options))
+}
+
+pub(super) fn has_sent(options: &ConnectOptions) -> bool {
+    options.lnoc && options.server_id.is_empty()
+}
+
+/// The mode in an INFO line. The peer is not authenticated yet, so nothing else of it is kept in memory.
+pub(super) fn compression_in(line: &[u8]) -> Option<String> {
+    #[derive(serde::Deserialize)]
+    struct Info {
+        compression: String,
+    }
+    let info = serde_json::from_slice::<Info>(line.strip_prefix(b"INFO ")?);
+    Some(info.ok()?.compression)
 }
 
 impl Routes {
@@ -54,6 +73,14 @@ impl Routes {
             .filter(|peer| self.refuses_jetstream_of(&peer.info))
         {
             peer.first.connection.close(CloseReason::RouteRemoved);
+        }
+    }
+
+    /// Makes them negotiate compression again. Their INFO does not say whether they would now agree to it.
+    pub(super) fn reconnect_nats_servers(&self) {
+        let table = self.table.lock();
+        for peer in table.peers.values().filter(|peer| peer.info.is_nats_server) {
+            peer.first.connection.close(CloseReason::ClientClosed);
         }
     }
 

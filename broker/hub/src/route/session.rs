@@ -60,6 +60,9 @@ pub(super) struct RouteSession {
     peer: Option<(PeerInfo, Arc<Assignment>)>,
     /// A nats-server that has not shown yet that it keeps this connection.
     unconfirmed: Option<Box<PeerInfo>>,
+    is_dialled_by_nats_server: bool,
+    /// It is about to be closed, and what it sends is ignored.
+    is_refused: bool,
     /// Present once the route is registered.
     link: Option<(Arc<Link>, RemoteSubscriptions)>,
     /// Operations received before the registration.
@@ -111,7 +114,9 @@ impl Protocol for RouteSession {
     }
 
     async fn login(&mut self, options: Option<Box<ConnectOptions>>) -> Result<(), Next> {
-        let ConnectOptions { user, pass, .. } = *options.unwrap_or_default();
+        let options = options.unwrap_or_default();
+        self.is_dialled_by_nats_server = nats_server::has_sent(&options);
+        let ConnectOptions { user, pass, .. } = *options;
         self.credentials = Some((user, pass));
         self.authorize().await
     }
@@ -193,6 +198,8 @@ impl RouteSession {
             level,
             peer: None,
             unconfirmed: None,
+            is_dialled_by_nats_server: false,
+            is_refused: false,
             link: None,
             early: Vec::new(),
             inbound: InboundByAccount::default(),
@@ -208,6 +215,9 @@ impl RouteSession {
         };
         let certificates = self.connection.certificates();
         if !self.routes.admits(&certificates, user, pass).await {
+            if self.is_dialled_by_nats_server && self.peer.is_none() {
+                tokio::time::sleep(nats_server::REFUSAL_DELAY).await;
+            }
             return Err(self.fail(&Error::AuthorizationViolation));
         }
         (self.authorized, self.limits) = (true, route::Limits::default());
@@ -225,6 +235,7 @@ impl RouteSession {
             self.register(*info);
         }
         match op {
+            _ if self.is_refused => {}
             Op::Msg(_) | Op::Sub(_) | Op::Unsub(_) | Op::Invalid if !self.authorized => {
                 return Err(Error::AuthorizationViolation);
             }
@@ -297,7 +308,7 @@ impl RouteSession {
             return Ok(());
         }
         if self.routes.refuses_jetstream_of(&info) {
-            self.connection.close(CloseReason::RouteRemoved);
+            self.refuse_jetstream();
             return Ok(());
         }
         if !self.routes.admit_to_cluster(&info) {
@@ -320,6 +331,17 @@ impl RouteSession {
             Some(_) => return Err(Error::AuthorizationViolation),
         }
         Ok(())
+    }
+
+    fn refuse_jetstream(&mut self) {
+        self.is_refused = true;
+        let connection = self.connection.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep(nats_server::REFUSAL_DELAY).await;
+            let text = nats_server::JETSTREAM_REFUSAL;
+            connection.send(text.len(), |out| encode::err(out, text));
+            connection.close(CloseReason::RouteRemoved);
+        });
     }
 
     /// See [`nats_server`].

@@ -67,6 +67,7 @@ pub(super) fn decode<'a>(link: &'a Link, message: &route::Message<'a>) -> Fields
     let (passes, site) = match (link.site(), message.origin.map(Field::as_bytes)) {
         (Some(site), _) => (0, Some(site.as_bytes())),
         (None, None) => (0, None),
+        (None, site) if link.is_nats_server_route() => (0, site),
         (None, Some([digit])) => (digit.wrapping_sub(b'0').clamp(1, PASSES_MAX), None),
         (None, Some([digit, SITE_MARK, site @ ..])) => {
             (digit.wrapping_sub(b'0').min(PASSES_MAX), Some(site))
@@ -173,16 +174,16 @@ pub(crate) fn encode(
         (true, None) => (message.header_len, message.body),
         (false, _) => (0, payload),
     };
-    loop {
+    let has_passes = !link.is_nats_server_route();
+    // nats-server would give a message that is passed on to its plain subscribers again.
+    while has_passes || passes == 0 {
         let (now, later) = queues.split_at(fitting(queues, spare_bytes));
         let mut origin = smallvec::SmallVec::<[u8; 64]>::new();
-        if passes > 0 || site.is_some() {
+        if has_passes && (passes > 0 || site.is_some()) {
             origin.push(b'0' + passes);
+            origin.extend(site.map(|_| SITE_MARK));
         }
-        if let Some(site) = site {
-            origin.push(SITE_MARK);
-            origin.extend_from_slice(site);
-        }
+        origin.extend_from_slice(site.unwrap_or_default());
         let to = Address {
             origin: Field::new(&origin),
             account: Some(account),

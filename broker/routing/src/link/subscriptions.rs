@@ -22,6 +22,9 @@ pub struct RemoteSubscriptions {
     permissions: Permissions,
 }
 
+/// nats-server's origin for the interest of a leafnode without a cluster name.
+const NO_SITE: &[u8] = b"_";
+
 struct Entry {
     account: Arc<Account>,
     sub: Sub,
@@ -63,7 +66,14 @@ impl RemoteSubscriptions {
         if known.is_some_and(|known| known.sub.weight == weight) {
             return;
         }
-        let named = || interest.origin.map(|site| Site::new(&site));
+        let is_unnamed =
+            |site: &Field<'_>| self.link.is_nats_server_route() && site.as_bytes() == NO_SITE;
+        let named = || {
+            interest
+                .origin
+                .filter(|site| !is_unnamed(site))
+                .map(|site| Site::new(&site))
+        };
         let sub = Sub::new(NewSub {
             target: Target::Link(Remote {
                 link: self.link.clone(),
