@@ -9,6 +9,7 @@ use crate::objects::{SOON, wait};
 const NAME: &str = "FILL";
 const SUBJECT: &str = "fill";
 const MESSAGE_BYTES: usize = 900 * 1024;
+const REFILL_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
 /// More than fits into any volume that is used here.
 const MESSAGES_MAX: u64 = 2000;
 
@@ -30,9 +31,19 @@ pub async fn fills(
         ..stream::Config::default()
     };
     context.create_stream(config).await?;
-    let (stored, refusal) = fill(&context).await?;
-    lab.look().await?;
-    let said = lab.says("Stalled", "VolumeFull").await;
+    let (mut stored, refusal) = fill(&context).await?;
+    // A checkpoint frees the space of the log, so the volume stays full only if publishers go on.
+    let refill = async {
+        loop {
+            lab.look().await?;
+            tokio::time::sleep(REFILL_INTERVAL).await;
+            stored += fill(&context).await?.0;
+        }
+    };
+    let said = tokio::select! {
+        said = lab.says("Stalled", "VolumeFull") => said,
+        failed = refill => return failed,
+    };
     grow().await?;
     wait(SOON, "there is room again", async || {
         publish(&context).await
