@@ -13,9 +13,9 @@ from pathlib import Path
 from weirkit import clean_up_on_sigterm, until
 
 from application import acknowledge, publish
+from drill_rig import Rig
 from incidents import INCIDENTS, Incident
 from monitoring import PORT, Prometheus
-from rig import Rig
 from routine import OPERATIONS
 
 DRILLS_AT_ONCE = 10

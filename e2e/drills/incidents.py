@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from weirkit import Client, until
 
 from application import acknowledge, publish, reject, worker
-from rig import Rig
+from drill_rig import Rig
 from runbook import follow
 
 Course = Iterator[None]

@@ -6,7 +6,7 @@ from functools import partial
 
 from weirkit import until
 
-from rig import Rig
+from drill_rig import Rig
 
 LOAD_MESSAGES = 400
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from weirkit import HOST, output
 
-from rig import WEIR, Rig
+from drill_rig import WEIR, Rig
 
 PAGE = Path("docs/on-call/troubleshooting.md")
 KINDS = {f"{kind.lower()}s.weir.dev": kind for kind in ("Account", "User", "Stream", "Consumer")}
