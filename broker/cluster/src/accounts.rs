@@ -20,7 +20,7 @@ pub struct Accounts {
 
 #[derive(Default)]
 pub struct Account {
-    /// What it may use; `None` without JetStream, which it is told when it asks.
+    /// The account's quotas. `None` without JetStream, in which case its requests get an error.
     pub allowance: Option<Allowance>,
     /// Without JetStream: the subjects of the services it imports.
     pub imports: Vec<String>,
@@ -42,7 +42,7 @@ impl ApiCounters {
             .fetch_add(u64::from(is_refused), Ordering::Relaxed);
     }
 
-    /// All requests, and those that were refused.
+    /// The counts of all requests and of refused requests.
     fn get(&self) -> (u64, u64) {
         (
             self.total.load(Ordering::Relaxed),
@@ -68,7 +68,7 @@ impl Accounts {
         })
     }
 
-    /// What an account may use; `None` if it has no JetStream.
+    /// An account's quotas; `None` if it has no JetStream.
     pub fn allowance(&self, name: &str) -> Option<Allowance> {
         let accounts = self.by_name.read();
         accounts.get(name)?.allowance.clone()
@@ -108,7 +108,7 @@ impl Accounts {
         with_jetstream.map(|(name, _)| name.clone()).collect()
     }
 
-    /// What an account uses and has asked for on this server.
+    /// An account's usage and API request counts on this server.
     pub fn account_report(&self, registry: &Registry, account: &str) -> AccountReport {
         let accounts = self.by_name.read();
         let requests = accounts.get(account).map(|account| account.requests.get());
@@ -126,7 +126,7 @@ impl Accounts {
         self.stats.get()
     }
 
-    /// The same of one account.
+    /// One account's counts of all API requests and of refused ones.
     pub fn account_api_counts(&self, account: &str) -> (u64, u64) {
         let accounts = self.by_name.read();
         accounts

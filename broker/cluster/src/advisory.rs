@@ -1,4 +1,4 @@
-//! Events about who leads, and about servers.
+//! Advisories about leaders and servers.
 
 use consensus::NodeId;
 use jetstream::StreamConfig;
@@ -12,7 +12,7 @@ use replicas::replica::advisory::message;
 
 use crate::Servers;
 
-/// Tells that this server leads a replicated stream now, and its consumers with it.
+/// Publishes the advisories that this server now leads a replicated stream and its consumers.
 pub fn leader_elected(servers: &Servers, local: &LocalStream) {
     let Some(event) = leader(servers, local) else {
         return;
@@ -27,7 +27,8 @@ pub fn leader_elected(servers: &Servers, local: &LocalStream) {
     }
 }
 
-/// Tells that a new consumer of a replicated stream has a leader: that of the stream.
+/// Publishes the advisory that a new consumer of a replicated stream has a leader, which is the
+/// stream's.
 pub fn consumer_led(servers: &Servers, local: &LocalStream, consumer: &str) {
     let is_led = local.replica.read(|machine| {
         let consumer = machine.consumers().get(consumer);
@@ -40,7 +41,7 @@ pub fn consumer_led(servers: &Servers, local: &LocalStream, consumer: &str) {
     }
 }
 
-/// Tells that a stream, and its consumers with it, cannot go on: too many of its servers are away.
+/// Publishes the advisories that a stream and its consumers have lost their quorum.
 pub fn quorum_lost(servers: &Servers, local: &LocalStream) {
     let Some(event) = leader(servers, local) else {
         return;
@@ -59,7 +60,7 @@ pub fn quorum_lost(servers: &Servers, local: &LocalStream) {
     }
 }
 
-/// Tells the system account that this server leads the meta group now.
+/// Notifies the system account that this server now leads the meta group.
 pub fn domain_leader_elected(servers: &Servers) {
     let Some(info) = servers.meta_info(0) else {
         return;
@@ -73,7 +74,7 @@ pub fn domain_leader_elected(servers: &Servers) {
     publish_to_system(&servers.env, &Advisory::DomainLeaderElected(event));
 }
 
-/// Tells the system account that a server was taken out of the cluster.
+/// Notifies the system account that a server was removed from the cluster.
 pub fn server_removed(servers: &Servers, server: String, node: NodeId) {
     let event = ServerEvent {
         server,
@@ -84,8 +85,8 @@ pub fn server_removed(servers: &Servers, server: String, node: NodeId) {
     publish_to_system(&servers.env, &Advisory::ServerRemoved(event));
 }
 
-/// Tells the system account that this server has no room for what streams are sent; `stream` is one that
-/// noticed, if it was a stream.
+/// Notifies the system account that this server is out of storage. `stream` names the stream that
+/// noticed it, if any.
 pub fn out_of_storage(servers: &Servers, stream: String) {
     let event = ServerEvent {
         stream,
@@ -105,7 +106,7 @@ fn here(servers: &Servers) -> ServerEvent {
     }
 }
 
-/// Who leads a replicated stream; `None` if it has only one server.
+/// The leader of a replicated stream; `None` if the stream has only one server.
 fn leader(servers: &Servers, local: &LocalStream) -> Option<Leader> {
     let mut info = crate::info::cluster_info(servers, local)?;
     // Stream info shows no leader once a quorum is offline, which may be just after the election.
@@ -154,12 +155,14 @@ fn consumers(replica: &Replica) -> Vec<String> {
     })
 }
 
-/// One that asks for a single replica, as ephemeral ones do, has no leader as far as clients know.
+/// A consumer that requests a single replica, as ephemeral ones do, has no leader as far as clients
+/// know.
 fn has_leader(consumer: &ConsumerConfig, stream: &StreamConfig) -> bool {
     consumer.replicas(stream) > 1
 }
 
-/// The account is told without its name, and the system account with it.
+/// Publishes an advisory in the stream's account, without the account's name, and in the system account,
+/// with it.
 fn tell(env: &Env, event: &Leader, advisory: impl Fn(Leader) -> Advisory) {
     let own = advisory(Leader {
         account: String::new(),

@@ -1,4 +1,4 @@
-//! Whether dead letters can go from one stream to another, as far as the meta state tells.
+//! Checks against the meta state whether dead letters can go from one stream to another.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What a stream's info says about a change of servers.
+//! The part of a stream's info that describes a change of servers.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use replicas::meta::Assignment;
 use crate::Servers;
 use crate::candidates::{Candidates, desired_replicas, fitting};
 
-/// Where the stream is to be and what that waits for; `None` if it is where it belongs.
+/// The stream's desired placement and the step that it waits for; `None` if it is already in place.
 pub fn describe(
     servers: &Servers,
     stream: &Assignment,

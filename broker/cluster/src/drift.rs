@@ -15,7 +15,7 @@ use super::offline::Reason;
 /// The first difference between a stream's replica on this server and its assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Drift {
-    /// The replica is open, but this server is no longer a member, so its meta state says nothing.
+    /// The replica is open, but this server is no longer a member, so its meta state is not authoritative.
     Excluded,
     /// This group's replica is here, but its stream is deleted or assigned to other servers.
     Unassigned { group: u64 },
@@ -27,7 +27,7 @@ pub enum Drift {
     Failed(String),
     /// The replica has not been given the current assignment.
     Outdated,
-    /// The stream's log has another configuration or assignment version, or is too busy to tell.
+    /// The stream's log has another configuration or assignment version, or is too busy to be checked.
     Config,
     /// The Raft members are not the assigned ones, or the meta state has not recorded that they are.
     Members,

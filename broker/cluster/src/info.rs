@@ -8,7 +8,7 @@ use replicas::leader::LocalStream;
 use super::desired;
 use crate::Servers;
 
-/// What people call the group of a stream.
+/// The display name of a stream's Raft group.
 pub fn raft_group_name(group: u64) -> String {
     format!("S-{group:x}")
 }
@@ -105,7 +105,7 @@ pub struct MetaCluster {
     pub pending: u64,
     /// API requests that wait for this server.
     pub pending_requests: usize,
-    /// Entries that its log holds here, and their bytes: what came after the last checkpoint, and some
+    /// The number and bytes of the entries in the local log: those after the last checkpoint, and some
     /// before it.
     pub logged: (u64, u64),
     /// Names of servers that are being emptied.

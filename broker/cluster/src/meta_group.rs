@@ -144,7 +144,7 @@ impl MetaGroup {
         self.held.read().applied
     }
 
-    /// Whether it has stopped applying, at a command of a newer release.
+    /// Whether the meta group has stopped applying, at a command of a newer release.
     pub fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Acquire)
     }
@@ -330,7 +330,8 @@ impl MetaGroup {
         let command = match MetaCommand::decode(&encoded) {
             Ok(command) => command,
             Err(error) => {
-                // A newer server knows it. To go on without it would make this server's streams differ.
+                // The command comes from a newer server. Skipping it would make this server's streams differ from
+                // the others'.
                 tracing::error!(
                     index,
                     %error,
@@ -356,7 +357,7 @@ impl MetaGroup {
             self.level_raised.notify_one();
         }
         let event = held.state.apply(command);
-        // Under the lock: whoever reads the new state finds its event in the channel.
+        // Sent under the lock, so that a reader of the new state finds its event in the channel.
         self.changes.send(Change::Applied(event)).ok();
         if let Some(watcher) = self.take_watcher(&encoded) {
             watcher.send(()).ok();

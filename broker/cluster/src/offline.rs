@@ -66,7 +66,7 @@ pub struct OfflineReplica {
     pub group: u64,
     /// Why, as of the last attempt to open it.
     pub reason: String,
-    /// Only a newer server can serve it.
+    /// Only a newer server can serve the stream.
     pub is_unsupported: bool,
 }
 

@@ -25,17 +25,17 @@ pub struct Candidate {
     pub name: String,
     pub tags: Vec<String>,
     pub online: bool,
-    /// It is being emptied and gets nothing new.
+    /// The server is being evacuated, and gets no new replicas.
     pub evacuating: bool,
     /// Replicas of streams assigned to it.
     pub replicas: usize,
-    /// How many of them belong to streams that have others.
+    /// How many of the replicas belong to replicated streams.
     pub replicated: usize,
     /// Storage of the required kind that is not yet promised to other streams, in bytes.
     pub free_bytes: u64,
 }
 
-/// What a stream asks of its servers.
+/// A stream's requirements for its servers.
 #[derive(Debug, Clone, Default)]
 pub struct Requirements<'a> {
     pub replicas: usize,

@@ -28,15 +28,15 @@ const GRACE: Duration = Duration::from_secs(5);
 pub enum ReplicaProblem {
     Missing,
     Offline(String),
-    /// Only a newer release can open it.
+    /// Only a newer release can open the stream.
     Unsupported,
     Failed(String),
     NoLeader,
-    /// It does not vote yet.
+    /// The replica does not vote yet.
     CatchingUp,
     /// By this many entries.
     Lagging(u64),
-    /// Its log does not have the assigned configuration.
+    /// The replica's log does not have the assigned configuration.
     StaleConfig,
 }
 

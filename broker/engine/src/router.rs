@@ -34,7 +34,7 @@ use tokio::time::Instant;
 
 /// Time between two attempts to reach a leader.
 const RETRY: Duration = Duration::from_millis(10);
-/// How long a leader may take to say whether it takes something.
+/// How long a leader may take to accept or decline an offer.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most requests that wait for the interest in their replies.
 const AWAITING_INTEREST_MAX: usize = 16 * 1024;

@@ -37,7 +37,7 @@ impl Drop for Reservation {
 }
 
 impl Reservation {
-    /// Ends it once what was proposed for its stream is applied or lost.
+    /// Ends the claim once the proposals for its stream are applied or lost.
     pub fn settle(self) {
         let pending = self.federation.claims.lock();
         let Some(key) = pending.claims.get(&self.id).map(Claim::key) else {

@@ -39,9 +39,9 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use wire::{Call, Envelope, Heartbeat, Method};
 
-/// Most other clusters, extending leafnodes included. Each one hears all others.
+/// The maximum number of other clusters, including extending leafnodes. Each one receives from all the others.
 pub const MEMBERS_MAX: usize = 64;
-/// A cluster that was silent for so long is unreachable.
+/// A cluster that has been silent for this long is unreachable.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How long another cluster may take to answer.
 pub const CALL_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -52,14 +52,14 @@ const APPLY_POLL: Duration = Duration::from_millis(2);
 /// How this server takes part in a super-cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
-    /// What a standalone server is called. It must survive restarts.
+    /// The name of a standalone server. It must survive restarts.
     pub standalone_name: String,
     /// False for a leafnode, so that its hub never waits for it.
     pub votes: bool,
     /// False for a hub without gateways, which is silent until a leafnode extends it.
     pub initiates: bool,
     pub has_gateway: bool,
-    /// It creates no stream before it has joined its hub.
+    /// The server creates no stream before it has joined its hub.
     pub awaits_hub: bool,
 }
 
@@ -77,11 +77,11 @@ pub struct Federation {
     listing: Mutex<Option<sync::Cached>>,
 }
 
-/// What this server has heard of another cluster since it started.
+/// The state received from another cluster since this server started.
 #[derive(Default)]
 struct Peer {
     heard: Option<Instant>,
-    /// Of its listing, in its last heartbeat.
+    /// The digest of the cluster's listing, from its last heartbeat.
     digest: Option<u64>,
     usage: BTreeMap<String, TierUsage>,
     /// The accounts whose usage has changed since [`Federation::take_usage_changes`].
@@ -105,7 +105,7 @@ impl Federation {
         })
     }
 
-    /// Returns whether it is the first time.
+    /// Joins the super-cluster. Returns whether this is the first call.
     pub fn join(&self, membership: Membership) -> bool {
         self.servers
             .set_standalone_name(membership.standalone_name.clone());

@@ -68,8 +68,8 @@ async fn advance(federation: &Federation, stream: &Assignment) {
     }
     match departure.phase {
         Phase::Copying => {
-            // The client may know the move as accepted. A claim that timed out, or a target that has just started and
-            // has not heard the other clusters, is no reason to give it up.
+            // The client may already have seen the move accepted. So it is not cancelled because a claim timed out, or
+            // because the target has just started and has no contact with the other clusters.
             if let Some(Err(error)) = ownership::prepare(federation, stream, departure).await
                 && error.err_code != ApiError::CLUSTER_NOT_AVAIL.err_code
             {

@@ -103,7 +103,7 @@ fn entry_of(stream: &Assignment, domain: &str) -> Entry {
     }
 }
 
-/// What a cluster tells the others: its streams, and what it is asking for.
+/// The listing that a cluster sends to the others: its streams and its pending claims.
 pub fn listing<'a>(
     meta: &MetaState,
     domain: &str,
@@ -139,7 +139,7 @@ pub fn digest(listing: &Listing) -> u64 {
     entries(listing).fold(0, |sum, (_, _, entry)| sum.wrapping_add(entry.digest))
 }
 
-/// What a cluster with these digests lacks of a listing.
+/// The part of a listing that a cluster with these digests lacks.
 pub fn difference(listing: &Listing, theirs: &Digests) -> Difference {
     let ours = digests(listing);
     let differing = (0..=u8::MAX).filter(|bucket| ours.get(bucket) != theirs.get(bucket));
@@ -225,7 +225,7 @@ impl Claim {
             && (self.name == other.name || overlap(&self.subjects, &other.subjects))
     }
 
-    /// What the entries of all clusters but the claimant say against it; the strongest first.
+    /// The conflicts with the entries of all clusters but the claimant, the strongest first.
     pub fn objections(&self, directory: &Directory, claimant: &str) -> Vec<Verdict> {
         let (mut taken, mut contended) = (BTreeSet::new(), BTreeSet::new());
         for (cluster, name, entry) in directory.of(&self.account) {

@@ -16,7 +16,7 @@ use crate::rules::Difference;
 /// The syncs with one cluster. They run one at a time, so that no older answer replaces a newer one.
 #[derive(Default)]
 pub(super) struct State {
-    /// When the last one that succeeded began.
+    /// The start time of the last successful sync.
     last: tokio::sync::Mutex<Option<Instant>>,
     /// The claims granted since the cluster was last asked.
     pub(super) granted: Mutex<BTreeSet<StreamKey>>,
@@ -101,7 +101,8 @@ impl Federation {
         if last.is_some_and(|begun| begun > asked) {
             return true;
         }
-        // It has waited for an attempt that failed; the client is not kept waiting for another.
+        // This caller has already waited for an attempt that failed, so the client is not kept waiting
+        // for another.
         if asked.elapsed() > CALL_TIMEOUT / 2 {
             return false;
         }
@@ -116,14 +117,14 @@ impl Federation {
         false
     }
 
-    /// The same for all members. True if each one was reached.
+    /// Syncs with all members. Returns true if each one was reached.
     pub async fn sync_all(&self) -> bool {
         let members = self.members();
         let synced = join_all(members.iter().map(|member| self.sync(member))).await;
         !synced.contains(&false)
     }
 
-    /// The same for the members whose last heartbeat announced another listing than the directory has.
+    /// Syncs with the members whose last heartbeat announced a listing that differs from the directory.
     pub async fn sync_outdated(&self) {
         let mut members = self.reachable_members();
         members.retain(|member| {
@@ -133,7 +134,7 @@ impl Federation {
         join_all(members.iter().map(|member| self.sync(member))).await;
     }
 
-    /// One exchange. Returns whether more differs.
+    /// Pulls one set of differences from a cluster. Returns whether more remain.
     async fn pull(&self, cluster: &str, state: &State) -> Option<bool> {
         let elected = self.meta.leader_since();
         state.granted.lock().clear();

@@ -107,7 +107,7 @@ pub async fn until_servable(federation: &Federation, local: &Arc<LocalStream>, f
     }
 }
 
-/// This server may not have heard of the move yet, so it asks the meta leader first.
+/// This server may not know of the move yet, so it queries the meta leader first.
 async fn thaw(federation: &Federation, replica: &Replica) {
     while !read_index::catch_up(&federation.servers).await {
         tokio::time::sleep(RETRY).await;

@@ -1,4 +1,4 @@
-//! What clusters send each other in the system account. Clients cannot publish below `$JS.FED.`.
+//! The messages between clusters, in the system account. Clients cannot publish below `$JS.FED.`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,17 +20,17 @@ use super::rules::{Claim, Difference, Digests, Verdict, checksum};
 
 pub const HEARTBEATS: &str = "$JS.FED.ALL";
 
-/// Where the meta leader of a cluster takes [`Call`]s.
+/// The subject on which a cluster's meta leader receives [`Call`]s.
 pub fn calls_subject(cluster: &str) -> String {
     format!("$JS.FED.META.{:016x}", checksum(cluster.as_bytes()))
 }
 
-/// Where all servers of a cluster take relayed API requests.
+/// The subject on which all servers of a cluster receive relayed API requests.
 pub fn relay_subject(cluster: &str) -> String {
     format!("$JS.FED.API.{:016x}", checksum(cluster.as_bytes()))
 }
 
-/// Where the leader of an arriving stream takes its copy.
+/// The subject on which the leader of an arriving stream receives its copy.
 pub fn transfer_subject(id: u64) -> String {
     format!("$JS.FED.MOVE.{id:016x}")
 }
@@ -45,7 +45,7 @@ pub struct Heartbeat {
     pub cluster: String,
     pub node: NodeId,
     pub votes: bool,
-    /// Of its whole listing.
+    /// The digest of the cluster's whole listing.
     pub digest: u64,
     /// By account; mostly left out while it does not change.
     pub usage: Option<BTreeMap<String, TierUsage>>,
@@ -165,7 +165,7 @@ methods! {
 }
 
 impl Call {
-    /// Longer for those that make calls of their own.
+    /// The call's timeout, which is longer for calls that make calls of their own.
     pub(super) fn timeout(&self) -> Duration {
         match self {
             Call::Infos(_) | Call::Refresh | Call::Prepare(_) => 2 * CALL_TIMEOUT,

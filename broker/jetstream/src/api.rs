@@ -28,7 +28,7 @@ pub const LIST_PAGE: usize = 256;
 /// Most subjects in one page of a stream info response.
 pub const SUBJECTS_PAGE: usize = 100_000;
 
-/// Where a page starts, how long it can be, and how much there is.
+/// A page's offset and limit, and the total number of items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Paged {
     pub total: usize,
@@ -71,7 +71,7 @@ pub struct ClusterInfo {
     pub traffic_account: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<PeerInfo>,
-    /// Where the replicas are to be, while they are not all there.
+    /// The desired placement, while the replicas have not all reached it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub desired: Option<DesiredCluster>,
 }
@@ -84,7 +84,7 @@ pub struct DesiredCluster {
     pub name: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<DesiredPeer>,
-    /// What cancelling goes back to.
+    /// The placement that cancelling the move restores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<DesiredOrigin>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -126,7 +126,7 @@ pub struct PeerInfo {
     pub current: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub offline: bool,
-    /// Nanoseconds since the leader heard of it.
+    /// Nanoseconds since the leader's last contact with this peer.
     #[serde(rename = "active")]
     pub active_ns: i64,
     /// Commands it has not applied yet.
@@ -167,14 +167,14 @@ pub struct FenceRequest {
     pub peer_ids: Vec<String>,
 }
 
-/// A request to go on with so many servers, because the others are lost.
+/// A request to continue with this many servers, because the others are lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RescueRequest {
     pub quorum_needed: i64,
 }
 
-/// What one server says to a [`RescueRequest`].
+/// One server's response to a [`RescueRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RescueResponse {
     pub error: ApiError,
@@ -188,14 +188,14 @@ pub struct RescueResponse {
 pub struct StreamMoveRequest {
     /// The server that a replica leaves.
     pub server: String,
-    /// Where that server is, if its name does not say enough.
+    /// That server's cluster, if its name alone is ambiguous.
     pub cluster: String,
     pub domain: String,
     /// Further tags that the servers must carry.
     pub tags: Vec<String>,
 }
 
-/// The body of a response to what is carried out later.
+/// The body of a response to a request that is carried out later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Initiated {
     pub initiated: bool,
@@ -207,7 +207,7 @@ pub struct Success {
     pub success: bool,
 }
 
-/// What [`respond`] says when there is nothing to add to success.
+/// The body for [`respond`] when there is nothing to report but success.
 pub const SUCCESS: Success = Success { success: true };
 
 /// The `type` of a response, from its last part: `stream_info_response`.
@@ -244,7 +244,7 @@ pub fn refuse(name: &str, error: &ApiError) -> Vec<u8> {
     })
 }
 
-/// What a response says of what is not there, beside an error.
+/// The empty fields that accompany an error in a response.
 #[derive(Default, Serialize)]
 struct Nothing {
     #[serde(flatten)]

@@ -28,7 +28,7 @@ pub struct ObjectName {
     pub first_seq: u64,
     /// The version of the table that it was uploaded for.
     pub version: u64,
-    /// Tells it from other attempts.
+    /// Distinguishes this attempt from others.
     pub tag: u64,
     /// The cluster or standalone server that uploaded it. No other changes or deletes it.
     pub owner: u64,
@@ -79,7 +79,7 @@ pub struct ObjectTable {
     live: BTreeMap<u64, Object>,
     /// The first sequences of the live objects that have to be written again.
     outdated: BTreeSet<u64>,
-    /// Each with its last sequence and the version that retired it.
+    /// The retired objects, each with its last sequence and the version that retired it.
     retired: BTreeMap<ObjectName, (u64, u64)>,
     /// The last command that erased a message.
     erased_index: u64,

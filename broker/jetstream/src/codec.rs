@@ -108,7 +108,7 @@ impl Reader {
         }
     }
 
-    /// What was read is sound, but of a version that this one does not know.
+    /// The error for data that is intact, but has a version that this server does not know.
     pub fn newer(&self, what: impl Into<Cow<'static, str>>) -> Damaged {
         Damaged {
             what: what.into(),

@@ -56,7 +56,7 @@ pub enum Action {
     /// Messages to store, each judged on its own, in order. Some belong to fast batches.
     FastBatch {
         messages: Vec<Publish>,
-        /// Of each message its reply subject if it is for a fast batch, or nothing.
+        /// For each message, its reply subject if it belongs to a fast batch, or an empty one.
         replies: Vec<Bytes>,
         bounds: BatchBounds,
     },
@@ -113,12 +113,12 @@ pub enum Action {
     },
 }
 
-/// What the open batches of a stream may take up, as its leader sees it.
+/// The limits on a stream's open batches, as its leader sees them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BatchBounds {
     /// How many batches the stream may have at a time.
     pub count: u64,
-    /// A batch for which nothing comes for so long is given up, nanoseconds.
+    /// A batch that is idle for this many nanoseconds is abandoned.
     pub idle_ns: i64,
 }
 
@@ -135,7 +135,7 @@ pub struct Publish {
 pub struct Copied {
     /// The key of the source, see [`StreamSource::key`](crate::config::StreamSource::key).
     pub source: String,
-    /// Which stream of that name it is, as the origin says; empty if it does not.
+    /// The identity that the origin reports, which distinguishes streams of the same name; empty if it reports none.
     pub identity: String,
     /// The stretch begins after this sequence of the origin.
     pub after: u64,
@@ -144,8 +144,8 @@ pub struct Copied {
     pub messages: Vec<CopiedMessage>,
     /// A mirror adds the ids of these messages to its duplicate window. Needs feature level 2.
     pub remembers_ids: bool,
-    /// The origin removed these sequences before they were copied. Such a stretch has no messages; an empty one says that
-    /// gaps are watched for from here on. Needs feature level 3.
+    /// The origin removed these sequences before they were copied. Such a stretch has no messages. An empty one marks the
+    /// start of gap detection. Needs feature level 3.
     pub is_gap: bool,
     /// Comes with an empty stretch. Needs feature level 3.
     pub note: Option<OriginNote>,
@@ -166,8 +166,8 @@ pub enum OriginNote {
     },
 }
 
-/// A point that tells the history which was copied from others. For a source, it is a message that it copied. For a
-/// mirror, it is where the origin left the mirror's history.
+/// A point that distinguishes the copied history from other histories. For a source, it is a message that it copied. For a
+/// mirror, it is where the origin diverged from the mirror's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     pub seq: u64,
@@ -198,9 +198,9 @@ pub struct MessageId {
 /// One message of an origin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopiedMessage {
-    /// Its sequence there.
+    /// The sequence in the origin.
     pub seq: u64,
-    /// When it was stored there, nanoseconds since 1970.
+    /// When the origin stored the message, in nanoseconds since 1970.
     pub time_ns: i64,
     /// The message as it is to be stored here.
     pub message: Publish,
@@ -209,9 +209,9 @@ pub struct CopiedMessage {
 /// A part of a backup. They come in this order, consumers and messages any number of times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Restore {
-    /// What follows makes up the stream, which begins with this sequence.
+    /// The commands that follow make up the stream, which begins at this sequence.
     Begin { first_seq: u64 },
-    /// A consumer with what it has delivered.
+    /// A consumer with its delivery state.
     Consumer {
         name: String,
         config: Box<ConsumerConfig>,

@@ -217,7 +217,7 @@ pub struct StreamConfig {
     pub allow_batched: bool,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub metadata: BTreeMap<String, String>,
-    /// What a newer server wrote, if this one does not know all of it; see [`stored`].
+    /// The configuration as a newer server wrote it, if it has parts unknown to this one; see [`stored`].
     #[serde(skip)]
     pub newer: Option<Box<stored::Newer>>,
 }

@@ -59,13 +59,13 @@ use stall::Stall;
 pub const LOCAL_HEADER: &str = "Weir-Local-Reader";
 /// The origin sends a heartbeat this often, nanoseconds.
 const HEARTBEAT_NS: i64 = 1_000_000_000;
-/// Whoever lacks fewer messages counts as having caught up.
+/// A copy that lacks fewer messages than this counts as caught up.
 const CAUGHT_UP_LAG: u64 = 10;
 /// Shortest and longest pause before the origin is asked again, nanoseconds.
 const RETRY_NS: (i64, i64) = (250_000_000, 10_000_000_000);
 /// The origin drops a consumer nobody listens to after this time, nanoseconds.
 const INACTIVE_NS: i64 = 10_000_000_000;
-/// Most bytes that wait to be handed out. Beyond it the origin is not told to go on.
+/// The maximum of bytes that wait to be handed out. Beyond it, flow control replies are withheld from the origin.
 const MAX_WAITING_BYTES: usize = 64 * 1024 * 1024;
 
 /// Something to send.
@@ -87,7 +87,8 @@ pub enum Send {
         reply: String,
         payload: &'static str,
     },
-    /// An empty message that tells the origin to go on, and where it needs to know what is stored.
+    /// An empty flow control reply that lets the origin continue. If the origin needs it, the headers give the stored
+    /// position.
     FlowControl { subject: Bytes, headers: Bytes },
 }
 
@@ -118,7 +119,7 @@ enum Phase {
     },
 }
 
-/// A request of the origin to be told that all before it has come.
+/// A request from the origin to confirm that all earlier messages have arrived.
 #[derive(Debug)]
 struct FlowControl {
     subject: Bytes,
@@ -130,7 +131,7 @@ struct FlowControl {
 /// The state of flow control with the origin.
 #[derive(Default)]
 struct Flow {
-    /// The origin removes what it is told is stored.
+    /// The origin removes the messages that are confirmed as stored.
     is_acknowledging: bool,
     /// The origin waits for a reply to this.
     request: Option<FlowControl>,
@@ -140,7 +141,7 @@ struct Flow {
 /// The pauses between attempts.
 struct Backoff {
     next_ns: i64,
-    /// Where the stream last refused a message, and the pause after that.
+    /// The position at which the stream last refused a message, and the pause after that.
     refused: Option<(u64, i64)>,
 }
 
@@ -148,7 +149,7 @@ struct Backoff {
 #[derive(Default)]
 struct Gaps {
     watch: Watch,
-    /// The log has been told that gaps are watched for.
+    /// The start of gap detection has been written to the log.
     is_logged: bool,
 }
 
@@ -172,8 +173,7 @@ pub struct Copier {
 }
 
 impl Copier {
-    /// A copier that goes on at `position`. A source whose transforms are impossible copies
-    /// nothing; validation refuses those.
+    /// A copier that resumes at `position`. A source with invalid transforms copies nothing; validation refuses those.
     pub fn new(setup: Setup, position: Position) -> Copier {
         Copier {
             key: setup.source.key(),
@@ -265,7 +265,7 @@ impl Copier {
         self.history.take_restarted()
     }
 
-    /// Tells a mirror, if it needs them, the sequence of the last message that it holds and the time of the last one that it
+    /// Gives a mirror, if it needs them, the sequence of the last message that it holds and the time of the last one that it
     /// stored. Neither takes a read, which could fail. Call it before [`Copier::run`].
     pub fn note_last_message(&mut self, last: impl FnOnce() -> (Option<u64>, i64)) {
         if self.setup.is_mirror && matches!(self.phase, Phase::Waiting { .. }) {
@@ -284,8 +284,8 @@ impl Copier {
         }
     }
 
-    /// Does what is due. `token` gives a fresh subject token, `copied_seq` is how far the log says the
-    /// origin has been copied.
+    /// Performs the work that is due. `token` gives a fresh subject token, and `copied_seq` is the copy's position according
+    /// to the log.
     pub fn run(
         &mut self,
         now_ns: i64,
@@ -564,7 +564,7 @@ impl Copier {
         })
     }
 
-    /// An empty stretch with what the log should know about the origin.
+    /// An empty stretch that carries the notes about the origin for the log.
     pub fn take_noted(&mut self) -> Option<Copied> {
         self.history.take_note().map(|note| self.noted(note))
     }
@@ -582,7 +582,7 @@ impl Copier {
         }
     }
 
-    /// Begins anew at `position`: the stream could not take a stretch, because of `error`.
+    /// Restarts at `position`, because the stream refused a stretch with `error`.
     pub fn begin_anew(&mut self, now_ns: i64, position: Position, error: Option<ApiError>) {
         if self.setup.is_external() {
             // Each attempt sends a whole window over the link again.
@@ -603,7 +603,7 @@ impl Copier {
             && !self.history.has_forked()
     }
 
-    /// What the API tells of the origin.
+    /// The API's info about the origin.
     pub fn info(&self, now_ns: i64, copied_seq: u64) -> SourceInfo {
         let source = &self.setup.source;
         let heard = self.last_heard_ns.map(|heard_ns| now_ns - heard_ns);

@@ -16,7 +16,8 @@ use crate::timestamp::Timestamp;
 pub const ORIGINS_KEY: &str = "weir.dev/dead-letters-from";
 pub const ANY_STREAM: &str = "*";
 
-/// Headers of the original that start like this are renamed: they would act on the target, or pass for ours.
+/// Headers of the original with these prefixes are renamed, because they would act on the target or be mistaken for
+/// Weir's.
 const RESERVED_PREFIXES: [&str; 2] = ["Nats-", "Weir-Dead-Letter-"];
 const ORIGINAL_PREFIX: &str = "Weir-Dead-Letter-Original-";
 
@@ -27,7 +28,7 @@ impl StreamConfig {
         lists.flat_map(|list| list.split(',')).map(str::trim)
     }
 
-    /// Why it takes no dead letters of the stream `origin`, if it does not.
+    /// Fails if this stream cannot take dead letters from the stream `origin`.
     pub fn check_dead_letters_from(&self, origin: &str) -> Result<(), ApiError> {
         let mut origins = self.dead_letter_origins();
         if !origins.any(|name| name == origin || name == ANY_STREAM) {

@@ -1,4 +1,4 @@
-//! What the JetStream API answers when it refuses a request.
+//! The errors of the JetStream API.
 
 mod table;
 

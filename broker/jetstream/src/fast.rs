@@ -1,11 +1,10 @@
-//! What the reply subject of a message says of the fast batch that it belongs to:
-//! `PREFIX.ID.PACE.GAPS.SEQUENCE.OPERATION.$FI`.
+//! Parses the reply subject of a message in a fast batch: `PREFIX.ID.PACE.GAPS.SEQUENCE.OPERATION.$FI`.
 
 use bytes::Bytes;
 use serde::Deserialize;
 
 const SUFFIX: &[u8] = b".$FI";
-/// How often a publisher that names no number wants to be told.
+/// The default number of messages between acks, for a publisher that specifies none.
 const USUAL_PACE: u16 = 10;
 
 /// A message's place in its batch.
@@ -13,9 +12,9 @@ const USUAL_PACE: u16 = 10;
 pub struct Place<'a> {
     /// The id its publisher chose.
     pub id: &'a [u8],
-    /// The publisher wants to be told after so many messages, or more often.
+    /// The publisher requests an ack after at most this many messages.
     pub pace: u16,
-    /// Whether the batch goes on when messages of it were lost.
+    /// Whether the batch continues after some of its messages were lost.
     pub takes_gaps: bool,
     /// Counted from 1.
     pub sequence: u64,
@@ -25,14 +24,14 @@ pub struct Place<'a> {
 /// What a message does to its batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// It is the first one.
+    /// The message starts the batch.
     Start,
     Append,
-    /// It is the last one.
+    /// The message is the last of the batch.
     Commit,
-    /// It ends the batch and is no part of it.
+    /// The message ends the batch and is not part of it.
     End,
-    /// It is not stored, and asks how far the batch is.
+    /// The message is not stored, and requests the batch's progress.
     Ping,
 }
 
@@ -41,8 +40,8 @@ pub fn is_fast(reply: &[u8]) -> bool {
     reply.len() > SUFFIX.len() && reply.ends_with(SUFFIX)
 }
 
-/// The subject that says which place a message has in a fast batch: its reply subject, or the one that it
-/// had in the account where it comes from. `None` if it belongs to no such batch.
+/// The subject that encodes a message's position in a fast batch: its reply subject, or the one that it
+/// had in its original account. `None` if it is not in a fast batch.
 pub fn subject_of_place(reply: &Bytes, headers: &[u8]) -> Option<Bytes> {
     if is_fast(reply) {
         return Some(reply.clone());

@@ -27,7 +27,7 @@ fn or_no_fields(text: &[u8]) -> &[u8] {
     }
 }
 
-/// The same for the few requests that may not be empty.
+/// Parses one of the few requests that may not be empty.
 pub fn parse_document<T: DeserializeOwned>(text: &[u8]) -> Result<T, ApiError> {
     let value = serde_json::from_slice(text).map_err(refused)?;
     read(value, Unknown::Shown)
@@ -50,7 +50,7 @@ pub fn pass_over<T: DeserializeOwned>(text: &[u8]) -> Result<T, serde_json::Erro
     T::deserialize(Given { value, unknown })
 }
 
-/// What a value says as far as `T` knows it: the fields that can be read, each on its own.
+/// Reads the fields of `T` one by one, and skips those that cannot be read.
 pub(crate) fn understood<T: DeserializeOwned + Default>(text: &Value) -> T {
     let read = |fields: Map<String, Value>| read(fields.into(), Unknown::PassedOver);
     let fields = text.as_object().cloned().unwrap_or_default();
@@ -62,12 +62,12 @@ pub(crate) fn understood<T: DeserializeOwned + Default>(text: &Value) -> T {
     read(known).unwrap_or_default()
 }
 
-/// Whether a request is meant to be JSON. Some requests need not be: any other text says nothing there.
+/// Whether a request is meant to be JSON. For requests with an optional body, any other text counts as empty.
 pub fn is_structured(text: &[u8]) -> bool {
     matches!(text.trim_ascii_start(), [b'{' | b'[', ..])
 }
 
-/// Whether a request says nothing: clients send no bytes, white space, `null` or `{}` for that.
+/// Whether a request is empty: no bytes, white space, `null` or `{}`.
 pub fn says_nothing(text: &[u8]) -> bool {
     let text = text.trim_ascii();
     match text {
@@ -98,8 +98,8 @@ fn cut_off() -> ApiError {
 
 const CUT_OFF: &str = "unexpected end of JSON input";
 
-/// Says what nats-server says of an end that came too early and of values that a field does not know.
-/// Clients recognise an unknown field by the text `json: unknown field "name"`.
+/// Gives nats-server's texts for truncated input and for unknown values. Clients recognise an unknown field by the text
+/// `json: unknown field "name"`.
 pub(crate) fn words(error: &serde_json::Error) -> String {
     if error.is_eof() {
         return CUT_OFF.to_owned();

@@ -1,4 +1,5 @@
-//! API levels: which one this server speaks, which one a stream or consumer needs, and the metadata that say so.
+//! API levels: the one that this server supports, the one that a stream or consumer needs, and the metadata that records
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ pub const VERSION: &str = "2.15.3";
 
 /// Metadata with such keys are written by servers, not by people.
 const PREFIX: &str = "_nats.";
-/// With such keys a mirror or source says for which stream a consumer is.
+/// The prefixes of the metadata keys with which a mirror or source identifies itself on its consumer.
 const READERS: [&str; 2] = ["_nats.mirror.", "_nats.src."];
 /// The level that a stream or consumer needs; stored with it.
 const REQUIRED: &str = "_nats.req.level";
@@ -35,7 +36,7 @@ pub fn forget_base_level(metadata: &mut BTreeMap<String, String>) {
     metadata.retain(|key, level| key != REQUIRED || level != "0");
 }
 
-/// Adds what responses tell about this server.
+/// Adds this server's metadata, as shown in responses.
 pub fn add_server(metadata: &mut BTreeMap<String, String>) {
     metadata.remove(LOCAL_READER);
     metadata.insert(SERVER_LEVEL.to_owned(), API_LEVEL.to_string());

@@ -75,7 +75,7 @@ impl Lineage {
         if self.is_in_epoch(id) {
             return;
         }
-        // The first one stays even without messages, so that an empty stream is recognized.
+        // The first epoch is kept even without messages, so that an empty stream is recognized.
         let is_first_kept = self.epochs[0].after <= last_seq;
         let used = self.epochs.partition_point(|it| it.after < last_seq);
         self.epochs.truncate(used.max(is_first_kept.into()));
@@ -86,8 +86,8 @@ impl Lineage {
         self.epochs.push(Epoch { id, after });
     }
 
-    /// The sequence up to which `origin` has this history: `u64::MAX` if both are in the same epoch, and `None` if their
-    /// epochs do not tell.
+    /// The sequence up to which `origin` shares this history: `u64::MAX` if both are in the same epoch, and `None` if
+    /// their epochs are inconclusive.
     pub fn shared_with(&self, origin: &Lineage) -> Option<u64> {
         let mut newest_first = self.epochs.iter().rev();
         let shared = newest_first.find_map(|it| Some(self.end(it.id)?.min(origin.end(it.id)?)));

@@ -25,7 +25,7 @@ pub const MAX_DELETED_DETAILS: usize = 1_000_000;
 /// Why a read gave nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// What the client is told.
+    /// An error for the client.
     #[error(transparent)]
     Api(#[from] ApiError),
     /// The store of this server failed; a damaged message may exist on another replica.

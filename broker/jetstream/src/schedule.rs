@@ -16,7 +16,7 @@ const SECOND_NS: i64 = 1_000_000_000;
 pub enum Schedule {
     /// Once, nanoseconds since 1970.
     At(i64),
-    /// Again after so many nanoseconds.
+    /// Repeats at this interval, in nanoseconds.
     Every(i64),
     Cron(Box<Cron>, TimeZone),
 }

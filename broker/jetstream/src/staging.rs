@@ -27,14 +27,15 @@ const BATCH_COMMIT: &str = "Nats-Batch-Commit";
 /// What becomes of a message of a batch.
 #[derive(Debug, PartialEq)]
 pub enum Outcome {
-    /// It waits for the commit.
+    /// The message waits for the commit.
     Staged,
-    /// It is refused. If it belonged to a waiting batch, that is gone, for this reason.
+    /// The message is refused. If it belonged to a waiting batch, that batch is abandoned for this
+    /// reason.
     Refused {
         error: ApiError,
         abandoned: Option<Abandoned>,
     },
-    /// It commits its batch, which is now to be stored.
+    /// The message commits its batch, which must now be stored.
     Committed { id: String, messages: Vec<Publish> },
 }
 
@@ -65,9 +66,9 @@ struct Batch {
 enum Refusal {
     /// A message that changes nothing.
     Message(ApiError),
-    /// Its whole batch.
+    /// The message's whole batch is refused.
     Batch(ApiError),
-    /// Its whole batch, which others hear with this reason.
+    /// The message's whole batch is refused, and an advisory gives this reason.
     Abandoned(ApiError, &'static str),
 }
 
@@ -87,7 +88,7 @@ enum Commit {
     WithoutThis,
 }
 
-/// Where a message of a batch says it stands.
+/// A message's stated position in its batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     pub batch: String,

@@ -104,11 +104,11 @@ pub struct StreamMachine {
     /// Fast batches that are not complete.
     batches: Batches,
     restoration: Restoration,
-    /// An empty stream says that it begins at sequence 1, since it was told to or was purged.
+    /// An empty stream reports 1 as its first sequence, because it was configured so or was purged.
     begins_at_one: bool,
     /// The last sequence after the last command; 0 if none was applied to this store.
     checked_last_seq: u64,
-    /// Where the configuration has each source, by its key.
+    /// The index of each source in the configuration, by its key.
     source_indexes: BTreeMap<String, usize>,
     prefetched: prefetch::Prefetched,
     transform: Option<Transform>,
@@ -249,7 +249,7 @@ impl StreamMachine {
         self.created_ns
     }
 
-    /// Tells this stream from others that had its name before.
+    /// Distinguishes this stream from earlier ones of the same name.
     pub fn identity(&self) -> String {
         let unique = format!("{} {}", self.config.name, self.created_ns);
         crate::config::source::short_hash(unique.as_bytes())
@@ -345,7 +345,7 @@ impl StreamMachine {
         &self.timeline
     }
 
-    /// What a stream that never had a message calls its first sequence.
+    /// The first sequence that a stream reports if it never had a message.
     pub(crate) fn lowest_first_seq(&self) -> u64 {
         u64::from(self.begins_at_one)
     }

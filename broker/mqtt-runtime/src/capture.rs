@@ -25,7 +25,7 @@ use tokio::sync::{OnceCell, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
 const RETRY: Duration = Duration::from_millis(50);
-/// After so long without an outcome, all writes to the stream fail.
+/// After this long without an outcome, all writes to the stream fail.
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
 /// A writer without work ends after this.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -145,7 +145,7 @@ impl Writer {
             }
             if let Err(reason) = self.commit(batch).await {
                 self.warn(reason);
-                // They would overtake what the clients are going to repeat.
+                // Queued messages would overtake those that the clients are going to resend.
                 while queue.try_recv().is_ok() {}
             }
         }

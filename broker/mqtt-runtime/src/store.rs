@@ -43,7 +43,7 @@ type ListingRequest = (String, oneshot::Sender<Listing>);
 #[derive(Default)]
 pub struct Stores(Mutex<BTreeMap<u64, Arc<Handle>>>);
 
-/// What other tasks can get from a running store.
+/// The interface of a running store for other tasks.
 struct Handle {
     account: String,
     /// `None` until its first round.

@@ -18,8 +18,7 @@ use jetstream::StreamConfig;
 use jetstream::config::Storage;
 use parking_lot::{Mutex, RwLock};
 
-/// Says of a stream when its segments are archived, whatever the server does with others: a duration
-/// such as `1h`, or `never`.
+/// The metadata key that overrides, for one stream, when segments are archived: a duration such as `1h`, or `never`.
 pub const AFTER_KEY: &str = "weir.archive.after";
 const NEVER: &str = "never";
 const CONCURRENT_DELETES: usize = 16;
@@ -59,12 +58,12 @@ pub trait ObjectStorage: Send + Sync {
     }
 }
 
-/// What a person decides about the archive.
+/// The administrator's settings for the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rules {
     /// Age of the newest message of a segment that is archived.
     pub after: Duration,
-    /// How much of what was brought back to be read stays on the disk, over all streams.
+    /// The maximum disk space for archived data that was downloaded for reads, over all streams.
     pub max_cache_bytes: u64,
 }
 
@@ -86,7 +85,7 @@ pub trait CopyHolder: Send + Sync {
     fn drop_copy(&self, seq: u64);
 }
 
-/// What was brought back, the oldest first.
+/// The local copies of downloaded data, the oldest first.
 #[derive(Default)]
 struct Copies {
     list: VecDeque<(Weak<dyn CopyHolder>, u64, u64)>,
@@ -100,7 +99,7 @@ struct Counts {
     failures: AtomicU64,
 }
 
-/// What the archive has of this server, and what became of requests since the server started.
+/// This server's usage of the archive, and the outcomes of requests since it started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ArchiveNumbers {
     pub segments: u64,
@@ -183,7 +182,7 @@ impl Archive {
         }
     }
 
-    /// Notes that a group cannot go on without what it has archived.
+    /// Records that a group needs its archived data on the local disk to continue.
     pub(crate) fn keep_home(&self, group: u64) {
         self.homebound.lock().insert(group);
     }

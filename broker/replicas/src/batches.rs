@@ -7,7 +7,7 @@ use budget::{Lease, Slots};
 use jetstream::command::{BatchBounds, MAX_ATOMIC_MESSAGES};
 use parking_lot::RwLock;
 
-/// Limits of what publishers leave open. They concern atomic and fast batches, each on their own.
+/// Limits on open batches. They apply to atomic and to fast batches separately.
 #[derive(Debug, Clone, Default)]
 pub struct BatchLimits {
     /// Batches of one stream; `None` for 50 atomic and 1000 fast ones.
@@ -16,7 +16,7 @@ pub struct BatchLimits {
     pub total: Option<u64>,
     /// Messages of an atomic batch; `None` for 1000.
     pub messages: Option<u64>,
-    /// A batch for which nothing comes for so long is given up; `None` for ten seconds.
+    /// A batch that is idle for this long is abandoned; `None` means ten seconds.
     pub idle: Option<Duration>,
 }
 
@@ -50,7 +50,7 @@ impl Batches {
         }
     }
 
-    /// Changes the limits while batches are open, which go on.
+    /// Changes the limits. Open batches continue.
     pub fn set_limits(&self, limits: BatchLimits) {
         *self.limits.write() = limits;
     }
@@ -94,12 +94,12 @@ pub(crate) struct OpenBatches {
 }
 
 impl OpenBatches {
-    /// The stream has so many now.
+    /// Sets the stream's current number of open batches.
     pub fn set(&self, count: usize) {
         self.own.set(count as u64);
     }
 
-    /// What the stream's batches may take up now.
+    /// The current limits on the stream's batches.
     pub(crate) fn bounds(&self) -> BatchBounds {
         let limits = self.limits.read();
         let total = limits.total.unwrap_or(self.total);

@@ -34,15 +34,15 @@ pub struct Incoming<'a> {
     pub trace: Option<&'a dyn Trace>,
 }
 
-/// Notes what becomes of a message, for who asked.
+/// Records the fate of a message, for the client that requested a trace.
 pub trait Trace: fmt::Debug + Send + Sync {
-    /// A stream has the message before it. What it decides is told to the follower.
+    /// Records that the message has reached a stream. The stream reports its decision to the returned follower.
     fn enter(&self, stream: &str) -> Arc<dyn Follower>;
     /// The header block with which the message is kept, so that it is not followed again when it is sent on.
     fn kept_headers(&self, headers: &[u8]) -> Vec<u8>;
 }
 
-/// Is told what a stream does with one message.
+/// Receives a stream's decision about one message.
 pub trait Follower: fmt::Debug + Send + Sync {
     /// How the stream keeps it, or why it does not take it.
     fn decided(&self, outcome: Result<Kept<'_>, String>);
@@ -63,7 +63,7 @@ pub struct Kept<'a> {
 /// A message that JetStream sends.
 #[derive(Debug, Clone)]
 pub struct Outgoing {
-    /// Where it goes.
+    /// The subject that the message is sent to.
     pub subject: Bytes,
     /// The subject the receiver sees; `None` if it is the one above. A consumer sends a message to
     /// its reader's inbox under the subject it was stored with.
@@ -112,13 +112,13 @@ pub trait Handler: Send + Sync {
 /// The state of the connections that a message would go to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// They have so much unsent that whoever can wait should.
+    /// The subscribers have so much unsent data that senders should wait if they can.
     pub is_congested: bool,
-    /// One of them leads to another server, which knows about its own clients.
+    /// One of the connections leads to another server, which knows about its own clients.
     pub is_remote: bool,
 }
 
-/// What JetStream needs from the connected world.
+/// JetStream's interface to core NATS.
 pub trait Bus: Send + Sync {
     /// Subscribes in `account`; the interest is visible in the whole cluster.
     fn subscribe(&self, account: &str, subject: &str, handler: Arc<dyn Handler>) -> SubscriptionId;
@@ -173,7 +173,7 @@ pub trait Bus: Send + Sync {
     fn max_payload(&self, _account: &str) -> u64 {
         1024 * 1024
     }
-    /// What is known of a client of this server, as the server describes clients; null if it is gone.
+    /// Describes a client of this server, in the server's format for client info; null if it is gone.
     fn client(&self, _connection: u64) -> Value {
         Value::Null
     }

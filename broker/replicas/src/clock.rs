@@ -24,7 +24,7 @@ const EARLIEST_NS: i64 = 1_735_689_600_000_000_000;
 const ANCHOR_AGE_MAX_NS: i64 = 100_000_000;
 const ANCHOR_ERROR_MAX_NS: u64 = 5_000;
 
-/// Tells the time; the simulation has its own, with jumps.
+/// The source of time. The simulation has its own, which can jump.
 pub trait Clock: Send + Sync {
     /// Nanoseconds since the Unix epoch. May jump in either direction.
     fn wall_ns(&self) -> i64;

@@ -46,7 +46,7 @@ impl fmt::Display for DiskProblem {
 /// Turns the symptoms of a disk over time into its problem.
 #[derive(Default)]
 pub struct Diagnosis {
-    /// With the time of its last symptom.
+    /// The disk's problem, with the time of its last symptom.
     problem: Option<(DiskProblem, Instant)>,
     /// Whether the previous check found an overdue operation too. After a pause of the whole process, only one does.
     was_stalled: bool,
@@ -106,7 +106,8 @@ impl From<RequestTimeout> for messages::Error {
 pub struct Disk {
     /// Sees every operation of the server's file system.
     pub watch: Arc<DiskWatch>,
-    /// As of the last probe, so that monitoring need not ask the disk. `None` if the file system does not tell.
+    /// The disk space at the last probe, so that monitoring need not access the disk. `None` if the file system does not
+    /// report it.
     pub space: Mutex<Option<Space>>,
     problem: Mutex<Option<DiskProblem>>,
     /// The faults of peers, and when each was last reported.

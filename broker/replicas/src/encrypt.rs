@@ -7,9 +7,9 @@ use storage::fs::{FileSystem, refresh_file};
 /// Longest file that is encrypted as a whole, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// Writes the files anew that are not encrypted with the newest key: checkpoints and the like. To be
-/// called before streams are opened. The log and the messages themselves follow while the server
-/// runs: the log is given up by checkpoints, segments are repacked.
+/// Rewrites the files, such as checkpoints, that are not encrypted with the newest key. Call it
+/// before streams are opened. The log and the messages follow while the server runs: checkpoints
+/// retire the log, and segments are repacked.
 pub fn encrypt_files(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<()> {
     if fs.keys().is_none() {
         return Ok(());

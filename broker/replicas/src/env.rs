@@ -1,4 +1,4 @@
-//! What every part of the engine is given from outside.
+//! The external dependencies that all parts of the engine share.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -54,7 +54,8 @@ pub struct Options {
 /// The share of memory and free space that is offered if no limit is configured.
 pub const OFFERED_PERCENT: u64 = 75;
 
-/// What this server offers to streams. Can be changed while it runs: streams that exist stay as they are.
+/// The resources that this server offers to streams. They can change while it runs, which does not affect existing
+/// streams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Offer {
     pub max_file_bytes: u64,
@@ -71,8 +72,8 @@ impl Offer {
     }
 }
 
-/// What a person allows the streams and consumers of this server at most, whatever their accounts
-/// may. Zero is no ceiling, unless said.
+/// The configured maximums for this server's streams and consumers, regardless of their accounts' limits. Zero means no
+/// limit, unless a field states otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ceilings {
     pub max_ack_pending: i64,
@@ -176,7 +177,7 @@ impl Env {
         self.clock.now_ns()
     }
 
-    /// What is offered now.
+    /// The resources that this server currently offers.
     pub fn offer(&self) -> Offer {
         *self.offer.read()
     }

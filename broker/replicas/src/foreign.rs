@@ -9,9 +9,9 @@ use consensus::formation::ClusterId;
 /// What a server announces about its store. Older releases announce neither.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StoreState {
-    /// Its metadata is loaded and has no streams.
+    /// The server's metadata is loaded and has no streams.
     pub is_empty: bool,
-    /// Its cluster came from a forced recovery, and has a meta leader.
+    /// The server's cluster came from a forced recovery, and has a meta leader.
     pub is_recovered: bool,
 }
 

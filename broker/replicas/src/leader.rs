@@ -59,7 +59,7 @@ const MAX_BATCHES_PER_ROUND: usize = 16;
 /// Bounds of the longest sleep of a leader that has consumers or deadlines. It doubles while nothing wakes the leader.
 const RECHECK_MIN: Duration = Duration::from_millis(500);
 const RECHECK_MAX: Duration = Duration::from_secs(60);
-/// Longest wait of who changed a stream for its leader to work by that.
+/// How long a client that changed a stream waits at most for the leader to adopt the change.
 const MAX_FOLLOWING: Duration = Duration::from_secs(1);
 
 /// Pause after a quorum has failed to confirm that this replica leads.
@@ -73,7 +73,7 @@ pub struct Leadership {
     consumers: Mutex<Consumers>,
 
     consumer_locks: consumer_lock::ConsumerLocks,
-    /// What the stream's mirror or sources bring.
+    /// The state of copying for the stream's mirror or sources.
     pub copying: Mutex<Copying>,
     mailbox: Arc<Mailbox>,
     /// The others are being asked whether this replica still leads.
@@ -84,7 +84,7 @@ pub struct Leadership {
     pub order: order::Order,
     /// How many changes of the configuration this leader works by.
     configs_followed: watch::Sender<u64>,
-    /// Whether it hears nothing more from clients.
+    /// Whether this leader has stopped receiving from clients.
     is_over: watch::Sender<bool>,
 }
 
@@ -119,7 +119,7 @@ impl Leadership {
         tokio::time::timeout(MAX_FOLLOWING, follows).await.ok();
     }
 
-    /// Returns once this leader hears nothing more from clients, or after a while.
+    /// Returns once this leader has stopped receiving from clients, or after a timeout.
     pub async fn over(&self) {
         let mut is_over = self.is_over.subscribe();
         let over = is_over.wait_for(|is_over| *is_over);
@@ -140,8 +140,8 @@ impl Leadership {
         work(&mut consumers)
     }
 
-    /// The same, with the requests that clients sent before: who acknowledges and then asks finds
-    /// the acknowledgement counted.
+    /// Accesses the consumers after the requests that clients sent earlier, so that a query that follows an ack reflects
+    /// it.
     pub fn with_settled_consumers<T>(
         &self,
         replica: &Replica,
@@ -196,7 +196,7 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Makes this replica the one that works for the stream. Clients can use all of it when this returns.
+    /// Starts this replica's work as the stream's leader. The stream is fully available to clients when this returns.
     pub fn start(local: &Arc<LocalStream>, role_count: u64) -> Leader {
         let leadership = begin(local);
         let mut subscriptions = Subscriptions::open(local, &leadership);
@@ -346,7 +346,7 @@ async fn lead(
     }
 }
 
-/// Tells publishers that their fast batches go on here, and how far they are.
+/// Notifies publishers that their fast batches continue on this leader, and of their progress.
 fn greet_batches(replica: &Replica) {
     let greetings: Vec<Outgoing> = replica.read(|machine| {
         let batches = machine.open_batches().filter(|_| !machine.config().no_ack);

@@ -68,7 +68,7 @@ impl ActiveLevel {
         *self.0.borrow()
     }
 
-    /// What this server announces to its peers.
+    /// The feature levels that this server announces to its peers.
     pub fn range(&self) -> LevelRange {
         LevelRange {
             min: self.get(),
@@ -77,7 +77,7 @@ impl ActiveLevel {
     }
 
     /// Whether a client's request may use this level. A new cluster starts at the base level and raises it within moments, so
-    /// this waits before it says no.
+    /// this waits before it refuses.
     pub async fn allows(&self, level: Level) -> bool {
         let mut levels = self.changes();
         let raised = levels.wait_for(|active| *active >= level);

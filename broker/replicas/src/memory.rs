@@ -20,7 +20,7 @@ const DISK_WRITES_MAX: usize = 32;
 const DISK_READ_BYTES: usize = 256 << 10;
 /// The checkpoints that run at once take at most this part of the pool, unless one alone needs more.
 const POOL_PER_CHECKPOINTS: u64 = 16;
-/// That part is handed out in so many units.
+/// The number of units into which the memory for checkpoints is divided.
 const CHECKPOINT_UNITS: u32 = 1024;
 /// A transfer to or from the archive holds a segment in two forms.
 const TRANSFER_BYTES: u64 = 16 << 20;
@@ -46,7 +46,7 @@ pub struct Memory {
     disk_reads: Arc<Semaphore>,
     disk_writes: Arc<Semaphore>,
     checkpoints: Semaphore,
-    /// Apart from downloads, since an upload may have to wait for one.
+    /// Separate from the permits for downloads, because an upload may have to wait for a download.
     uploads: Semaphore,
     downloads: Semaphore,
     /// The accounts that were short of memory here when they were last looked at.
@@ -85,7 +85,7 @@ impl Memory {
             .set(self.read_cache.fit_into(ceiling) as u64);
     }
 
-    /// Has the account included in this server's reports, if it is short of memory.
+    /// Includes the account in this server's reports whenever it is short of memory.
     pub fn watch(&self, share: &Arc<Share>) {
         if share.pressure() >= Pressure::Short {
             let account = share.account().to_owned();
@@ -94,7 +94,7 @@ impl Memory {
         }
     }
 
-    /// What this server has to tell its peers.
+    /// This server's report of memory pressure, for its peers.
     pub fn own_report(&self) -> PressureReport {
         let mut watched = self.watched.lock();
         watched.retain(|_, share| share.pressure() >= Pressure::Short);
@@ -148,7 +148,7 @@ impl Memory {
         self.admit_transfer(&self.uploads).await
     }
 
-    /// The same for bringing a segment back.
+    /// Waits until a segment may be downloaded.
     pub(crate) async fn admit_download(&self) -> (SemaphorePermit<'_>, Holding) {
         self.admit_transfer(&self.downloads).await
     }
@@ -182,7 +182,7 @@ impl Memory {
         permit.await.expect("the semaphore is never closed")
     }
 
-    /// The same, if it may begin now.
+    /// Admits a disk read if it may begin now.
     pub(crate) fn try_admit_disk_read(&self, size_bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.disk_reads
             .clone()

@@ -120,7 +120,8 @@ impl MetaState {
         self.streams.get(account, name)
     }
 
-    /// Whether a group was a stream's once and is none of this server's any more, by a command that said so.
+    /// Whether the group was once assigned to a stream, and an applied command has since taken it from
+    /// `node`.
     pub fn has_left(&self, group: u64, node: NodeId) -> bool {
         let mut held = self.streams.iter().filter(|stream| stream.is_held_by(node));
         self.stream_groups().contains(&group) && !held.any(|stream| stream.group == group)
@@ -185,7 +186,7 @@ impl MetaState {
                 MetaEvent::ServerChanged
             }
             MetaCommand::FenceStores { nodes } => {
-                // One may have been admitted again since this was proposed.
+                // A server may have been admitted again since this was proposed.
                 let is_gone = |node: &NodeId| !self.servers.contains_key(node);
                 self.fenced_stores.extend(nodes.into_iter().filter(is_gone));
                 MetaEvent::ServerChanged
@@ -294,7 +295,7 @@ impl MetaState {
     }
 
     fn finish_move(&mut self, key: StreamKey, group: u64, replicas: &[NodeId]) -> MetaEvent {
-        // It may have been told to move elsewhere meanwhile.
+        // The stream may have been reassigned meanwhile.
         let is_meant = |stream: &&Assignment| stream.group == group && stream.replicas == replicas;
         if let Some(finished) = self.stream(&key.0, &key.1).filter(is_meant) {
             let mut stream = finished.clone();

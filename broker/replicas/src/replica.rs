@@ -94,7 +94,7 @@ pub struct Replica {
 pub struct Reopening {
     /// The corrupt message without which a command could not be applied.
     pub missing_seq: Option<u64>,
-    /// Its voter sets, if they have lost their quorum and it is to continue as the only voter.
+    /// The replica's voter sets, if they have lost their quorum and it is to continue as the only voter.
     pub lost_voters: Option<Vec<BTreeSet<NodeId>>>,
 }
 

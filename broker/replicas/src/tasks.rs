@@ -19,7 +19,7 @@ impl Tasks {
         self.spawn_as("jetstream", task);
     }
 
-    /// The same, with its own label in the metrics of CPU time.
+    /// Spawns a task with its own label in the metrics of CPU time.
     pub fn spawn_as(&self, kind: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         // Boxed, so that the runtime's generic task code is compiled only once.
         let task: BoxFuture<'static, ()> = Box::pin(task);

@@ -106,7 +106,7 @@ pub struct Account {
     pub(crate) pauses: Pauses,
     pub rate_limits: Arc<RateLimits>,
     pub remote_clients: RemoteCounts,
-    /// Its leafnode links on other servers.
+    /// The account's leafnode links on other servers.
     pub remote_leaves: RemoteCounts,
     pub in_messages: AtomicU64,
     pub in_bytes: AtomicU64,
@@ -214,7 +214,7 @@ impl Account {
         leafnodes.store(limits.max_leafnodes, Ordering::Relaxed);
     }
 
-    /// Its share of the server's memory, which also records its refusals.
+    /// The account's share of the server's memory, which also records its refusals.
     #[inline]
     pub fn share(&self) -> &Arc<Share> {
         self.memory.share()

@@ -27,11 +27,11 @@ const NOTICES_MAX: usize = 64;
 pub enum Lag {
     #[default]
     None,
-    /// It is a client with more than one write queued.
+    /// The receiver is a client with more than one write queued.
     Backlog,
-    /// Its backlog is large enough to slow publishers down.
+    /// The receiver's backlog is large enough to slow publishers down.
     Behind,
-    /// It is about to exceed `max_pending`.
+    /// The receiver is about to exceed `max_pending`.
     Critical,
 }
 
@@ -42,7 +42,7 @@ pub struct Notice {
     pub ticket: Ticket,
 }
 
-/// What the messages of one read have met.
+/// The backpressure that the messages of one read have encountered.
 #[derive(Default)]
 pub struct Feedback {
     pub lag: Lag,
@@ -60,7 +60,7 @@ thread_local! {
 
 /// Runs `read` as one [batch](batch::run), and returns what its messages have met.
 pub fn watch<R>(read: impl FnOnce() -> R) -> (R, Feedback) {
-    /// Also after a panic, nothing is left for the next connection of this thread.
+    /// Clears the thread's state even after a panic, so that its next connection inherits nothing.
     struct Watch;
     impl Drop for Watch {
         fn drop(&mut self) {

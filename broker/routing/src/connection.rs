@@ -72,7 +72,7 @@ pub mod traits {
 /// Whether a connection accepts messages.
 mod state {
     pub const OPEN: u8 = 0;
-    /// So far behind that some messages are dropped.
+    /// The connection is so far behind that some messages are dropped.
     pub const FULL: u8 = 1;
     pub const CLOSED: u8 = 2;
 }
@@ -150,16 +150,16 @@ pub struct Facts {
     pub mqtt_client: Box<str>,
     /// The unverified identity; `login` has the verified one.
     pub claimed: Claimed,
-    /// It sent a CONNECT.
+    /// The peer has sent a CONNECT.
     pub introduced: bool,
     /// The whole CONNECT, kept when it carried credentials: they may have to be checked again.
     pub options: Option<Box<ConnectOptions>>,
     pub login: Option<Box<Login>>,
     /// Changed by [`Connection::set_account`].
     pub account: Option<Arc<Account>>,
-    /// It was admitted to the account.
+    /// The connection was admitted to the account.
     pub was_admitted: bool,
-    /// It holds one of the account's reserved connections.
+    /// The connection is one of the account's reserved connections.
     pub is_reserved: bool,
     /// The account whose auth callout refused it; empty if none did.
     pub refused_by: Box<str>,

@@ -67,7 +67,8 @@ pub enum Dialect {
     },
     Leaf {
         site: Site,
-        /// It is a hub that this server chose to dial. A peer that dials may call itself the hub, but gains no trust by it.
+        /// The peer is a hub that this server chose to dial. A peer that dials may call itself the hub, but gains no trust
+        /// by it.
         is_trusted: bool,
         /// The interest of other leafnodes is not announced to it.
         is_isolated: bool,
@@ -94,7 +95,7 @@ pub struct Link {
     pub filter: Filter,
     /// The peer supports headers.
     pub has_headers: bool,
-    /// Its name in gateway reply prefixes: the hash of a route's server id, or of a gateway's cluster name.
+    /// The peer's name in gateway reply prefixes: the hash of a route's server id, or of a gateway's cluster name.
     pub reply_hash: Hash,
 }
 

@@ -30,13 +30,14 @@ pub struct Timeouts {
 #[derive(Debug, Clone, Copy)]
 pub struct Sample {
     pub now: Duration,
-    /// The nominal time between checks. Counting it keeps a pause of this process from looking like the peer's.
+    /// The nominal time between checks. Silence is counted in these steps, so that a pause of this process is not
+    /// mistaken for the peer's silence.
     pub step: Duration,
     pub last_received: Duration,
     pub rtt: Duration,
     /// The socket is full.
     pub is_blocked: bool,
-    /// Its path may be narrow, and drop packets when its queue is full.
+    /// The network path may have little bandwidth, and drop packets when its queue is full.
     pub crosses_wan: bool,
 }
 

@@ -10,7 +10,8 @@ pub(crate) const CONNECTION_BYTES: u64 = 2048;
 /// A subscription and its entry in the index, and each level of the index that it may add.
 const SUBSCRIPTION_BYTES: usize = 256;
 const WILDCARD_TOKEN_BYTES: usize = 128;
-/// Its names are in the subscription, in the index, and in the interest that links announce or receive.
+/// A subscription's names are stored three times: in itself, in the index, and in the interest that links
+/// announce or receive.
 const NAME_COPIES: usize = 3;
 
 /// The estimated memory of a subscription whose queue and sid together are `other_bytes` long.

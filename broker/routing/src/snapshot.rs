@@ -48,10 +48,10 @@ pub struct ConnectionSnapshot {
     pub is_websocket: bool,
     /// The client id of an MQTT connection; empty before its CONNECT.
     pub mqtt_client: Option<String>,
-    /// It is a leafnode link.
+    /// The connection is a leafnode link.
     pub is_leaf: bool,
     pub account: String,
-    /// It was admitted to that account, and counted there.
+    /// The connection was admitted to that account, and counted there.
     pub was_admitted: bool,
     /// The account's display name.
     pub account_tag: String,

@@ -30,7 +30,7 @@ pub(crate) struct Observer<'a> {
 /// How stale an observation may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Freshness {
-    /// It may come from a cached listing of all streams.
+    /// The observation may come from a cached listing of all streams.
     Listed,
     Now,
 }

@@ -151,7 +151,7 @@ impl<'a> Plan<'a> {
     /// The names of this cluster's streams that take messages of a configuration's subjects now, or will.
     pub fn takers(&self, account: &str, config: &StreamConfig) -> Vec<String> {
         let subjects = match config.subjects.as_slice() {
-            // It will get its name as its only subject.
+            // A stream without subjects gets its name as its only subject.
             [] => std::slice::from_ref(&config.name),
             subjects => subjects,
         };

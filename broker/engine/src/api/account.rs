@@ -1,4 +1,4 @@
-//! What an account uses and may use.
+//! An account's usage and limits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ pub async fn info(api: &Arc<Api>, job: &Job) -> Outcome {
     Outcome::respond(Verb::AccountInfo, &info)
 }
 
-/// What an account with tiers is shown in place of limits for all its streams.
+/// The account-wide limits that are reported for an account with tiers.
 const NO_LIMITS_AT_ALL: AccountLimits = AccountLimits {
     max_memory: 0,
     max_storage: 0,
@@ -100,7 +100,7 @@ fn tier(meta: &MetaGroup, job: &Job, usage: &TierUsage, is_meant: impl Fn(u64) -
     }
 }
 
-/// What an account uses and has asked for in the whole cluster.
+/// An account's usage and API request counts in the whole cluster.
 async fn report(api: &Arc<Api>, account: &str) -> AccountReport {
     let mut report = api.accounts.account_report(&api.cluster.registry, account);
     let here = api.cluster.env.node();
@@ -133,7 +133,7 @@ pub(super) fn config_fits<T: serde::Serialize>(share: &Share, new: &T, old: Opti
             .saturating_add(share.headroom())
 }
 
-/// What an account may use; everything if it is not known.
+/// An account's quotas; unlimited if the account is unknown.
 pub(super) fn allowance_of(accounts: &Accounts, account: &str) -> Allowance {
     let unlimited = || Allowance::Flat(AccountLimits::default());
     accounts.allowance(account).unwrap_or_else(unlimited)

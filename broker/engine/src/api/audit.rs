@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use crate::router::{Job, Router};
 
 const SUBJECT: &str = "$JS.EVENT.ADVISORY.API";
-/// How long another server may take to say whose request it was.
+/// How long another server may take to identify the client that sent a request.
 const CALL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Whether the advisory has a subscriber.
@@ -25,7 +25,7 @@ pub fn has_subscriber(env: &Env, account: &str) -> bool {
     env.bus.has_interest(account, SUBJECT)
 }
 
-/// Who asks, also if it is a client of another server.
+/// Describes the client that sent the request, even if it is connected to another server.
 pub async fn client(cluster: &Arc<Cluster>, job: &Job) -> Value {
     let shared = wire::headers::request_info(&job.headers, job.reply.as_bytes());
     if let Some(Ok(info)) = shared.map(serde_json::from_slice) {
@@ -35,7 +35,7 @@ pub async fn client(cluster: &Arc<Cluster>, job: &Job) -> Value {
         0 => client_elsewhere(cluster, job).await,
         connection => cluster.env.bus.client(connection),
     };
-    // What is known of another account's client is that account's to share.
+    // The details of a client of another account are shown only as far as that account shares them.
     match client["acc"] == *job.account {
         true => client,
         false => json!({ "acc": job.account }),

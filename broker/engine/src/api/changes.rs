@@ -354,7 +354,7 @@ impl StreamChanges {
 /// The outcome of validating a creation.
 enum New {
     Proposed(Outcome),
-    /// It is there already, or about to be.
+    /// The stream exists already, or is being created.
     Exists {
         created_ns: i64,
     },
@@ -365,7 +365,7 @@ enum Update {
     Proposed(Outcome),
     /// The consumers of the stream have to be looked at first.
     LimitsConsumers(Box<Assignment>, ConsumerLimits),
-    /// Its leader has to say first which replicas are current.
+    /// The change drops replicas, so the stream's leader must first report which are current.
     DropsReplicas(Box<Assignment>),
 }
 

@@ -245,7 +245,7 @@ impl ConsumerRequests {
     }
 }
 
-/// What a create request comes down to.
+/// The result of preparing a create request.
 enum Prepared {
     Unchanged(String),
     Change {
@@ -342,7 +342,7 @@ fn prepare(
         if !config_fits(replica.memory_share(), &config, Some(&existing.config)) {
             return Err(replica.refusal(replica.memory_share().state_limit(), 1));
         }
-        // Only a request of its own changes a pause.
+        // Only a pause request changes a pause.
         config.pause_until = existing.config.pause_until;
         if existing.config.is_kept_for_copying() && config.is_kept_for_copying() {
             let asked = Box::new(config.clone());
@@ -379,7 +379,8 @@ fn prepare(
             return Ok(Prepared::Unchanged(name));
         }
         if body.action == CreateAction::Create {
-            // What no consumer could be is said before there is one of this name.
+            // An invalid configuration is reported before a conflict with an existing consumer of
+            // this name.
             rules::checked(config, &facts, &limits)?;
             return Err(ApiError::CONSUMER_ALREADY_EXISTS);
         }
@@ -391,7 +392,7 @@ fn prepare(
     })
 }
 
-/// The durable names in the subject and in the body must say the same.
+/// The durable names in the subject and in the body must match.
 fn check_names(config: &ConsumerConfig, request: &ApiRequest<'_>) -> Result<(), ApiError> {
     let name = match request.consumer {
         "" => &config.name,
@@ -437,7 +438,7 @@ fn chosen_name(random: &Random) -> String {
     letters.collect()
 }
 
-/// What a consumer with this number of replicas must keep to.
+/// The limits that apply to a consumer with this number of replicas.
 pub fn limits(
     env: &Env,
     accounts: &Accounts,
@@ -544,7 +545,7 @@ pub async fn pause(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>
     }
 }
 
-/// Has the events that a change brings sent before its answer.
+/// Publishes the events that a change causes, so that they precede its response.
 fn publish_events(local: &LocalStream) {
     if let Some(leadership) = local.leadership() {
         leadership.with_consumers(&local.replica, |_| ());

@@ -1,4 +1,4 @@
-//! What dead letters add to the requests that create, update and delete a consumer.
+//! The handling of dead letters in the requests that create, update and delete a consumer.
 
 use std::time::Duration;
 

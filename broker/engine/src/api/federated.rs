@@ -74,7 +74,7 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
             // A stream that was created this moment is known only as a claim.
             let claim = claim_of(job, request.stream, Vec::new(), None);
             if federation.owner(&job.account, request.stream).is_none() {
-                // One that was created while this cluster was cut off is not known at all.
+                // A stream that was created while this cluster was cut off is not known at all.
                 let rivals = federation.refresh_rivals(&claim);
                 futures::future::join(rivals, federation.sync_outdated()).await;
             }

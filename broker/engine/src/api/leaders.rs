@@ -1,4 +1,4 @@
-//! Leadership: who leads, and who leads next.
+//! API requests about leadership and its transfer.
 
 use std::sync::Arc;
 

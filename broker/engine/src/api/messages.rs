@@ -19,7 +19,7 @@ pub async fn get(local: &LocalStream, job: &Job) -> Outcome {
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    // Another server may lead by now and have taken messages that this one has not heard of.
+    // Another server may be the leader by now, and have stored messages that this one lacks.
     if !read_index::reach(local).await {
         return Outcome::Leaderless;
     }
@@ -58,7 +58,7 @@ pub async fn delete(replica: &Replica, job: &Job) -> Outcome {
     }
 }
 
-/// The body of a request that has to say something.
+/// Parses the body of a request that must not be empty.
 pub(super) fn stated<T: DeserializeOwned>(job: &Job) -> Result<T, ApiError> {
     match jetstream::json::says_nothing(&job.payload) {
         true => Err(ApiError::BAD_REQUEST),

@@ -20,7 +20,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct SessionsRequest {
-    /// Only client ids that contain it.
+    /// Selects only the client IDs that contain this text.
     filter: String,
 }
 

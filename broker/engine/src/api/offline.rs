@@ -1,4 +1,4 @@
-//! What clients are told of streams that are out of service.
+//! Responses about streams that are offline.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::api::Api;
 
 /// Requests that wait to be refused. More are refused at once.
 pub const MAX_WAITING: usize = 1024;
-/// Whoever does answer after all, because only this server has lost sight of it, is heard first.
+/// Delays the refusal, so that a real response arrives first if only this server has lost contact with the stream.
 const REFUSAL_DELAY: Duration = Duration::from_millis(500);
 
 /// Refuses a request about a stream of this server that is out of service.
@@ -28,8 +28,8 @@ pub fn refusal(verb: Verb, reason: &str) -> ApiError {
     }
 }
 
-/// Why a stream is out of service, if this server is to tell: it has the only replica, or the first of several that
-/// are all of a newer server.
+/// The reason why a stream is offline, if this server must report it. That is so if it has the only replica, or the
+/// first of several that were all written by a newer server.
 pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String> {
     let key = (job.account.clone(), stream.to_owned());
     let assignment = cluster
@@ -55,7 +55,7 @@ pub fn is_absent(servers: &Servers, stream: &Assignment) -> bool {
     stream.holders().all(|node| !servers.is_online(node))
 }
 
-/// The stream, if all servers that have it are away and this one is to tell.
+/// The stream, if all its servers are offline and this server must report that.
 fn absent(meta: &MetaGroup, servers: &Servers, account: &str, stream: &str) -> Option<Assignment> {
     let stream = meta.read(|meta| meta.stream(account, stream).cloned())?;
     let is_told = meta.is_leader() && is_absent(servers, &stream);
@@ -94,7 +94,7 @@ pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Out
     Outcome::Silent
 }
 
-/// What lists tell of a stream if all servers that have it are away.
+/// The list entry of a stream whose servers are all offline.
 pub fn absent_info(
     env: &Env,
     meta: &MetaGroup,

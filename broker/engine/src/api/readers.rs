@@ -1,4 +1,4 @@
-//! What this JetStream system knows of the mirror or source for which a consumer is.
+//! Looks up, in this JetStream system, the mirror or source that a consumer serves.
 
 use cluster::meta_group::MetaGroup;
 use jetstream::ApiError;
@@ -11,7 +11,7 @@ use wire::headers::Builder;
 
 use super::{Job, Outcome};
 
-/// The header in which streams that copy each other say which stream of a name they mean.
+/// The header that distinguishes streams of the same name, for mirrors and sources.
 const IDENTITY: &str = "Nats-Stream-Identity";
 
 /// Refuses a mirror or source that has copied another history than that of `origin`. Returns the headers of the response.
@@ -43,8 +43,8 @@ pub(super) async fn check_history(origin: &Replica, job: &Job) -> Result<Vec<u8>
     })
 }
 
-/// Whether a stream of this system asks for the consumer. Account, name and domain alone do not tell: a stream behind a
-/// leafnode link can have the same.
+/// Whether the consumer is requested by a stream of this system. Account, name and domain are not enough to decide: a
+/// stream behind a leafnode link can have the same.
 pub(super) fn is_local(
     env: &Env,
     meta: &MetaGroup,

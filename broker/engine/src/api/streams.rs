@@ -157,7 +157,7 @@ impl Infos {
                     .sort_by_key(|it| checksum(it.cluster.as_bytes()) != origin);
             }
         }
-        // Who asks a server of its own learns its name this way, too.
+        // A standalone server also reports its name in this field.
         info.cluster.get_or_insert_with(|| ClusterInfo {
             leader: self.env.options.server_name.clone(),
             ..ClusterInfo::default()
@@ -190,11 +190,11 @@ impl Infos {
         if found.len() > 1 { found } else { Vec::new() }
     }
 
-    /// Everything the API tells about a stream led here.
+    /// The full stream info of a stream that this server leads.
     pub fn stream_info(&self, local: &LocalStream) -> StreamInfo {
         let group = cluster::info::cluster_info(&self.servers, local);
         let group = group.or_else(|| {
-            // A standalone server that shares its namespace says where the stream is.
+            // A standalone server that shares its namespace reports the stream's location.
             let is_federated = self
                 .meta
                 .read(|meta| !meta.directory().members().is_empty());
@@ -347,7 +347,7 @@ impl Infos {
         infos
     }
 
-    /// The info of a stream, whoever leads it.
+    /// The info of a stream, on whichever server it is led.
     pub async fn gathered_info(&self, account: &str, name: &str, verb: Verb) -> Outcome {
         let infos = self.gather_infos(account, &[name.to_owned()]).await;
         match infos.first() {

@@ -68,7 +68,7 @@ async fn work(api: Arc<Api>, lane: Lane) {
             return;
         }
         tokio::select! {
-            // Else the simulation would not play the same way twice.
+            // A random choice of branch would make the simulation non-deterministic.
             biased;
             _ = begun.next() => {}
             () = std::future::ready(()), if has_more => {}

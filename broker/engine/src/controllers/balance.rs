@@ -64,7 +64,7 @@ impl Balancer {
         }
     }
 
-    /// Hands over some of what this server leads beyond others.
+    /// Hands over some leaderships if this server has more than others.
     pub(super) async fn spread_leaderships(&self, leaders: &mut Leaders) {
         leaders.update(&self.env, &self.registry);
         let mut led = leaders.led.clone();
@@ -135,8 +135,9 @@ fn is_at_rest(local: &Arc<LocalStream>) -> bool {
 /// How many groups this server leads and how many another one does, of those that both take part in.
 type Led = BTreeMap<NodeId, (usize, usize)>;
 
-/// Compares this server with the others, by the leaders and replicas of its groups. What others lead beside these is
-/// not known here: who counted only his own of that kind would hand over what he gets back.
+/// Compares this server with the others, by the leaders and replicas of its own groups. The other groups that they
+/// lead are unknown here. If each server counted such groups only for itself, leaderships would be handed back and
+/// forth.
 fn compare(here: NodeId, groups: impl Iterator<Item = (NodeId, Vec<NodeId>)>) -> Led {
     let mut led = Led::new();
     for (leader, replicas) in groups {

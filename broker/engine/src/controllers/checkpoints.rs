@@ -20,7 +20,7 @@ use replicas::replica::Replica;
 use tokio::time::Instant;
 
 const TICK: Duration = Duration::from_millis(250);
-/// The same while the log is above its limit and checkpoints help.
+/// The tick while the log is above its limit and checkpoints help.
 const PRESSED_TICK: Duration = Duration::from_millis(20);
 /// Groups that write a checkpoint at the same time.
 const CONCURRENCY: usize = 8;
@@ -257,7 +257,7 @@ impl Checkpointer {
     }
 }
 
-/// What checkpoints would free, if that is worth their cost.
+/// The bytes that checkpoints would free, if that is worth their cost.
 fn garbage_bytes(replica: &Replica) -> Option<u64> {
     let bytes = replica.reclaimable_bytes();
     (bytes > IDLE_BYTES_MAX.max(replica.files.checkpoint_bytes())).then_some(bytes)

@@ -210,12 +210,12 @@ pub(crate) fn vote(env: &Env) -> Option<i64> {
     env.clock.vote_ns().filter(|_| !abstains)
 }
 
-/// What peers have said about the time.
+/// The peers' reports about the time.
 #[derive(Default)]
 pub(crate) struct Votes {
     /// Each peer's clock minus this broker's monotonic clock, and when it was measured.
     clocks: BTreeMap<NodeId, (i64, Instant)>,
-    /// Who was asked last, and when.
+    /// The peers that were queried last, and when.
     asked: Option<(BTreeSet<NodeId>, Instant)>,
     /// No peer answered at the start.
     is_downtime_open: bool,
@@ -256,7 +256,7 @@ async fn ask(env: &Env, peer: NodeId) -> Option<Option<i64>> {
     is_timely.then(|| time_ns.map(|ns| ns.saturating_sub(sent_ns + round_trip_ns / 2)))
 }
 
-/// What the log has said about the clock.
+/// The clock's state as last logged.
 #[derive(Default)]
 struct Report {
     is_on_probation: bool,

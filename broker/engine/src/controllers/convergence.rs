@@ -67,8 +67,8 @@ impl Convergence {
     async fn claim(&self, replica: &Replica, assignment: &Assignment) -> bool {
         let logged = replica.read(|machine| machine.assignment_version());
         let is_versioned = assignment.version > 0 || self.env.level.get() >= Level::V3;
-        // Below level 3 only the meta leader can tell. It also has the last word after a forced recovery, in which a corrupt
-        // replica can keep a version that the meta state never received.
+        // Below feature level 3, only the meta leader can decide. It also decides after a forced recovery, in which a
+        // corrupt replica can keep a version that the meta state never received.
         if !is_versioned || assignment.version < logged {
             let is_current = read_index::catch_up(&self.servers).await
                 && self.meta.assignment(&assignment.key()).as_ref() == Some(assignment);

@@ -32,7 +32,7 @@ const LOOK: Duration = Duration::from_secs(10);
 struct Abandoned {
     local: Arc<LocalStream>,
     name: String,
-    /// Whoever asks for the consumer again has it deliver elsewhere.
+    /// A new request for the consumer changes its deliver subject.
     deliver_subject: String,
 }
 

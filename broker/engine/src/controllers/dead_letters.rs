@@ -87,7 +87,7 @@ struct Next {
     batch: DeadLetterBatch,
     /// The stream sequence of each letter in the batch.
     seqs: Vec<u64>,
-    /// Those whose message has left the stream.
+    /// The dead letters whose message has left the stream.
     gone: Vec<u64>,
     /// Why the one after them could not be read.
     unreadable: Option<messages::Error>,

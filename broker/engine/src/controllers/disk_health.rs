@@ -81,7 +81,7 @@ fn record(env: &Env, problem: Option<DiskProblem>) -> bool {
 
 #[derive(Default)]
 struct Reporter {
-    /// Each returns its peer, unless that has replied.
+    /// Each call returns its peer, unless the peer has replied.
     calls: JoinSet<Option<NodeId>>,
     /// When peers did not reply that may be of an earlier release. They log each report that they refuse.
     refused_at: BTreeMap<NodeId, Instant>,

@@ -10,7 +10,7 @@ use replicas::memory::{PressureReport, REPORT_LIFETIME};
 use replicas::peer::rpc;
 use tokio::time::{Instant, sleep};
 
-/// A follower has to be heard before it has applied much more.
+/// Short, so that a follower's report arrives before it has applied much more.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 const REPEAT_INTERVAL: Duration = REPORT_LIFETIME.checked_div(5).unwrap();
 

@@ -76,8 +76,8 @@ impl Relocator {
         }
     }
 
-    /// On the meta leader: reassigns streams that are not where they may be. A stream for which there is no server stays
-    /// where it is; its info says what it waits for. True if there were none, which holds until the meta state changes.
+    /// On the meta leader: reassigns misplaced streams. A stream without an eligible server stays where it is, and its
+    /// info gives the reason. Returns true if none was misplaced, which holds until the meta state changes.
     fn keep_placed(&self) -> bool {
         let unique_tag = self.env.options.unique_tag.as_deref();
         let mut plan = self.meta.plan();

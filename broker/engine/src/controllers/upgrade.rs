@@ -139,7 +139,7 @@ async fn record(meta: &MetaGroup, level: Level) {
     }
 }
 
-/// The level that a server accepts; the base level if it does not say.
+/// The feature level that a server accepts; the base level if it reports none.
 async fn ask(env: &Env, node: NodeId) -> Level {
     if node == env.node() {
         return accepted(env);

@@ -321,7 +321,7 @@ fn offered(env: &Env, storage: Storage) -> Option<u64> {
     let offer = env.offer();
     match storage {
         Storage::Memory => Some(offer.max_memory_bytes),
-        // What was free on the disk when the server started says nothing of what was stored before.
+        // The free disk space at startup excludes the data already stored, so it is no limit on the total.
         Storage::File => Some(offer.ceilings.max_stored_bytes).filter(|limit| *limit > 0),
     }
 }

@@ -30,13 +30,13 @@ pub struct QuorumReport {
     /// Explains each server with a store of another cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conflicts: Vec<String>,
-    /// This server leads the meta group and hears a majority.
+    /// This server leads the meta group and is in contact with a majority.
     pub leads: bool,
     /// The index of the last entry in its meta log.
     pub meta_index: u64,
     /// The voters of the meta group.
     pub members: Vec<Member>,
-    /// The other clusters of the super-cluster that this server does not hear.
+    /// The other clusters of the super-cluster that this server cannot reach.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreachable_clusters: Vec<String>,
     /// Streams that have fewer replicas than they ask for, or are still adding some.

@@ -31,28 +31,28 @@ const META_NAME: &str = "_meta_";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct StopSafety {
     pub server: String,
-    /// Its node ID.
+    /// The server's node ID.
     pub peer: String,
     /// The server can be stopped: every replicated stream it holds, and the meta group, has a
     /// quorum of current replicas without it. Streams of one or two replicas do not count, see
     /// [`StopSafety::unreplicated`] and [`StopSafety::paired`].
     pub safe: bool,
-    /// It votes in all its groups, and has everything that they had committed when the check began.
+    /// The server votes in all its groups, and has everything that they had committed when the check began.
     pub current: bool,
     pub online: bool,
-    /// Its replicas and leaderships are leaving, or have left.
+    /// The server's replicas and leaderships are moving away, or have moved.
     pub evacuating: bool,
-    /// Its disk is full, so it acknowledges nothing.
+    /// The server's disk is full, so it acknowledges nothing.
     pub full: bool,
     /// Replicas of streams that it holds.
     pub replicas: usize,
-    /// Groups that it leads, the meta group among them.
+    /// The number of groups that the server leads, including the meta group.
     pub leaders: usize,
     /// Streams with their only replica here, which are unavailable while it is stopped.
     pub unreplicated: usize,
     /// Streams with two current replicas. They pause while it is stopped, and lose nothing.
     pub paired: usize,
-    /// Groups in which its replica is not current, or that have no leader to tell.
+    /// The number of groups in which the server's replica is not current, or that have no leader to confirm it.
     pub behind: usize,
     /// Groups that keep the server from being stopped.
     pub blocked: usize,
@@ -91,7 +91,7 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
     }
     // A lagging meta state would leave streams out, and a stream that is created meanwhile has no report yet.
     let is_meta_current = read_index::catch_up(&cluster.servers).await;
-    // One reading for both, or a takeover in between would be in neither.
+    // Both are read at once, or a takeover between two reads would appear in neither.
     let (mut expected_before, inherited) = cluster.meta.read(|meta| {
         let former = meta.namesakes(node);
         let inherited = former.map(|old| meta.streams().load(old).replicas.streams + 1);

@@ -60,8 +60,8 @@ pub(crate) fn report(meta: &MetaGroup, listed: usize) -> ZoneReport {
     })
 }
 
-/// The streams that one of several zones can stop, each with that zone. A stream that is moving also depends on where it
-/// comes from.
+/// The streams that the loss of one zone would stop, each with that zone. A moving stream also depends on its former
+/// servers.
 fn dependent_streams(meta: &MetaState) -> impl Iterator<Item = (&Assignment, &str)> {
     let streams = (zones(meta).len() > 1).then(|| meta.streams().iter());
     streams.into_iter().flatten().filter_map(move |stream| {

@@ -11,7 +11,8 @@ use super::Listening;
 
 /// Time between two looks whether a replica that has just begun has what the others have.
 const LOOK: Duration = Duration::from_millis(250);
-/// As many entries it may still have to apply: under load there are always some.
+/// The number of entries that a current replica may still have to apply. Under load there are
+/// always some.
 const NEARLY_ALL: usize = 100;
 
 /// Takes direct gets until it is dropped.
@@ -48,7 +49,7 @@ async fn run(stream: Arc<LocalStream>) {
     }
 }
 
-/// Whether a replica has what the group had committed when its leader was last heard of.
+/// Whether a replica has all that the group had committed at the last contact with its leader.
 fn is_current(replica: &Replica) -> bool {
     let here = replica.env.node();
     replica.group().is_some_and(|group| {

@@ -29,30 +29,30 @@ pub struct Job {
     pub client: Value,
     /// The API advisory has a subscriber.
     pub is_audited: bool,
-    /// It belongs in the audit trail.
+    /// The request belongs in the audit trail.
     pub is_recorded: bool,
     /// Unknown fields are ignored.
     pub is_tolerated: bool,
     pub routing: Routing,
 }
 
-/// What the router knows of one copy of a request.
+/// The routing state of one copy of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Routing {
     pub arrived: Instant,
-    /// How long it waits for a leader, once it was parked or forwarded.
+    /// The deadline for finding a leader, once the request was parked or forwarded.
     pub(super) waits_until: Option<Instant>,
-    /// It was queued for so long that a leader may have executed it and failed meanwhile.
+    /// The request was queued for so long that a leader may have executed it and failed meanwhile.
     pub(super) is_delayed: bool,
-    /// Its client has sent the same with the same reply subject before, so copies cannot be told apart.
+    /// The client has sent the same request with the same reply subject before, so copies cannot be distinguished.
     pub(super) is_repeat: bool,
     /// The cluster that relayed it has set `is_repeat`. A second copy may come from its next meta leader, not the client.
     pub(super) is_repeat_known: bool,
     /// This copy is the one that this server executes.
     pub(super) is_claimed: bool,
-    /// How often it was relayed from one cluster to another.
+    /// How often the request was relayed from one cluster to another.
     pub hops: u8,
-    /// The checksum of the name of its client's cluster, if that relayed it and said so.
+    /// The checksum of the name of the client's cluster, if that cluster relayed the request and identified itself.
     pub origin: Option<u64>,
 }
 
@@ -161,7 +161,7 @@ impl Job {
         }
     }
 
-    /// What the request says, read by a function that refuses unknown fields.
+    /// Parses the request's body with a function that refuses unknown fields.
     pub fn read<T: DeserializeOwned>(
         &self,
         parse: impl Fn(&[u8]) -> Result<T, ApiError>,
@@ -169,7 +169,7 @@ impl Job {
         self.read_or(parse, json::parse_tolerantly)
     }
 
-    /// The same for requests that need not say anything: what is not meant to be JSON says nothing.
+    /// Parses an optional body. A body that is not meant to be JSON counts as empty.
     pub fn read_if_any<T: DeserializeOwned + Default>(&self) -> Result<T, ApiError> {
         match json::is_structured(&self.payload) {
             true => self.read(json::parse),
@@ -177,7 +177,7 @@ impl Job {
         }
     }
 
-    /// The same for requests that are a stream's configuration.
+    /// Parses a request whose body is a stream's configuration.
     pub fn read_config(&self) -> Result<ConfigRequest, ApiError> {
         self.read_or(
             |text| ConfigRequest::parse(text, Unknown::Shown),

@@ -1,4 +1,4 @@
-//! Who answers a request, as far as this server knows.
+//! Finds the servers that should respond to a request, from this server's view.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +52,7 @@ pub fn is_for_others(cluster: &Cluster, job: &Job) -> bool {
         && !cluster.member.is_unavailable()
 }
 
-/// Whether a request may be answered by the next leader. Who is asked to let another one lead is not.
+/// Whether a request may wait for the next leader. A request to step down may not.
 pub fn may_wait(verb: Verb) -> bool {
     let is_for_leader = matches!(
         verb,
@@ -106,7 +106,7 @@ pub fn is_answered_here(cluster: &Arc<Cluster>, account: &str, request: &ApiRequ
     answering(cluster, account, request).contains(&cluster.env.node())
 }
 
-/// The servers one of which answers the request now, as far as this one can tell; none while there is no leader.
+/// The servers that could respond to the request now, from this server's view; none while there is no leader.
 pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> Vec<NodeId> {
     if !cluster.member.is_ready() {
         return Vec::new();
@@ -133,16 +133,16 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
             .meta
             .read(|meta| meta.stream(account, request.stream).cloned())
         {
-            // It was deleted this moment.
+            // The stream has just been deleted.
             None => Vec::new(),
-            // It is about to be opened here.
+            // The stream is about to be opened on this server.
             Some(stream)
                 if stream.is_held_by(here)
                     && cluster.registry.offline.reason(&stream.key()).is_none() =>
             {
                 Vec::new()
             }
-            // Others know who leads.
+            // The stream's replicas know its leader.
             Some(stream) => stream.replicas,
         },
     }
@@ -182,7 +182,8 @@ pub fn has_just_led(
     ended.is_some_and(|ended| ended.elapsed() < SKEW)
 }
 
-/// If this server took over shortly before a request arrived, or since: when, and who may have led before.
+/// If this server took over shortly before a request arrived, or since: the time of that, and the possible former
+/// leaders.
 pub fn recent_predecessors(
     cluster: &Arc<Cluster>,
     account: &str,

@@ -7,7 +7,8 @@ use budget::{Lease, Slots};
 use parking_lot::Mutex;
 use replicas::meta::StreamKey;
 
-/// Requests that wait, a large one counting as several. One stream gets at most half of what the others leave.
+/// The maximum of waiting requests; a large one counts as several. One stream gets at most half of what the
+/// others leave.
 const SLOTS: u64 = 2048;
 const SLOT_BYTES: usize = 8 * 1024;
 

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::lookup::stream_leader;
 use super::{Listening, RETRY, Router, offer, publishes, reply};
 
-/// Requests that wait for a leader; clients ask again for what comes on top.
+/// The maximum of requests that wait for a leader. Clients repeat any beyond that.
 const WAITING_MAX: usize = 10_000;
 /// The room that acks leave for pulls.
 const RESERVED_FOR_PULLS: usize = 2_000;
@@ -34,10 +34,10 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long a new leader's interest may take to be known everywhere.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// The group of all who take pull requests of one stream: the leader, and while there is none the others.
+/// The queue group for a stream's pull requests. Its member is the leader, or the other replicas while there is no leader.
 pub(super) const PULL_GROUP: &str = "_sys_";
 
-/// Where clients ask the consumers of a stream for messages.
+/// The subject of the pull requests for a stream's consumers.
 pub(super) fn pull_subject(stream: &str) -> String {
     format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.*")
 }
@@ -225,7 +225,7 @@ async fn send_after(replica: &Replica, parked: Vec<Parked>) {
     }
 }
 
-/// Gives requests to whoever leads; those that waited too long are refused.
+/// Passes parked requests to the current leader, and refuses those that have waited too long.
 async fn place(router: &Router, local: &LocalStream, parked: &mut Vec<Parked>) {
     while !parked.is_empty() && !has_moved(&local.replica) {
         let requests: Vec<Forwarded> = parked

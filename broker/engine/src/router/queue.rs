@@ -23,7 +23,7 @@ use super::{Job, lookup};
 const SHARDS: usize = 32;
 /// Dropped requests that wait to be refused. Further ones get no response.
 const SHED_MAX: usize = 10_000;
-/// Latest requests of clients here of which it is known who asked.
+/// The number of recent requests from local clients whose sender is remembered.
 const REQUESTERS_MAX: usize = 1024;
 
 /// Cheap to clone.

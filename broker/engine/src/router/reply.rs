@@ -12,14 +12,14 @@ use tokio::time::{Instant, sleep};
 
 use super::Router;
 
-/// How much longer the interest may take. Whoever has not been heard of then is gone.
+/// How much longer to wait for the client's interest. After that, the client counts as gone.
 const GRACE: Duration = Duration::from_secs(1);
-/// Time between the first two looks at the interest. Each next one is twice as long, up to the second: who is not
-/// heard of soon is mostly gone.
+/// The time between the first two checks for interest. It doubles each time, up to a second, because a client
+/// whose interest does not arrive soon is usually gone.
 const LOOK_MIN: Duration = Duration::from_millis(1);
 const LOOK_MAX: Duration = Duration::from_millis(50);
 
-/// Has the leader take a request that another replica passed on, once it can be answered.
+/// Gives the leader a request that another replica forwarded, once a reply can reach the client.
 pub fn take(router: &Router, handler: &Arc<dyn Handler>, message: &Incoming<'_>) {
     let bus = &router.cluster.env.bus;
     let place = match is_awaited(&**bus, message) {

@@ -31,13 +31,13 @@ const FAILOVER_MIN: Duration = Duration::from_millis(50);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
     Serve,
-    /// Another copy of it was served.
+    /// Another copy of the request was served.
     Duplicate,
     /// A leader that cannot be asked may have executed it.
     InDoubt,
     /// This server led until a moment ago. If it has no answer, the next leader is to be asked.
     Late,
-    /// It waited for a leader in vain. If this server has no response, no other has one.
+    /// The request timed out waiting for a leader. If this server has no response, no other has one.
     Overdue,
 }
 
@@ -63,7 +63,7 @@ impl Router {
             .waits_until
             .get_or_insert(Instant::now() + WAIT_MAX);
         let Some(permit) = self.reserve(&job).filter(|_| Instant::now() < deadline) else {
-            // Without space to wait it is overdue at once.
+            // If there is no space to wait, the request is overdue at once.
             job.routing.waits_until = Some(deadline.min(Instant::now()));
             return Some(job);
         };
@@ -103,7 +103,8 @@ impl Router {
             return;
         };
         let cluster = &self.cluster;
-        // A server that has just been started may be the only one that got it: others do not hear its clients yet.
+        // A server that has just started may be the only one that got the request, because its clients' messages do not
+        // reach the others yet.
         let is_starting = !cluster.member.is_ready() && job.connection != 0;
         let has_led = has_just_led(&cluster.meta, &cluster.registry, &job.account, &request);
         let taken_before = taken(&cluster.meta, &cluster.registry, &job.account, &request);
@@ -113,8 +114,8 @@ impl Router {
         if has_led && !leaders.is_empty() && !leaders.contains(&here) {
             return self.forward(job);
         }
-        // To do a change again might undo what came after it. So it is passed on only to who cannot have got it, and
-        // done here only if no other leader can have done it.
+        // Repeating a change might undo a later one. So it is forwarded only to a server that cannot have received it, and
+        // executed here only if no other leader can have executed it.
         let has_missed =
             |node: &NodeId| *node != here && (is_read || !connected_before.contains(node));
         if is_starting && !leaders.is_empty() && leaders.iter().all(has_missed) {
@@ -131,7 +132,8 @@ impl Router {
         }
     }
 
-    /// Has a request answered by whoever leads next: the others kept silent when it came, because this server led.
+    /// Forwards a request to the next leader. The other servers ignored it when it arrived, because this server was the
+    /// leader.
     pub fn forward(self: &Arc<Self>, mut job: Job) {
         if std::mem::take(&mut job.routing.is_claimed) {
             self.cluster.env.executions.replace(job.id(), false);

@@ -106,7 +106,7 @@ impl StreamRoutes {
     }
 
     fn buffer_pulls(&mut self) {
-        // They are for the cluster that the stream comes from.
+        // While a stream is arriving, its messages are handled by the source cluster.
         if self.local.replica.assignment.read().is_arriving() {
             return;
         }
@@ -128,7 +128,7 @@ impl Handler for ToLeader {
     fn deliver(&self, message: &Incoming<'_>) {
         match message.connection {
             0 => reply::take(&self.router, &self.handler, message),
-            // What clients of this server listen to is known.
+            // The subscriptions of this server's own clients are already known.
             _ => self.handler.deliver(message),
         }
     }

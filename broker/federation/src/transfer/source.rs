@@ -32,7 +32,7 @@ enum Failure {
 
 /// Returns once the copy is close behind the stream.
 pub(super) async fn catch_up(federation: &Federation, local: &LocalStream, departure: &Departure) {
-    // Without a log, what an earlier run of this server sent is of messages that are gone.
+    // Without a log, the messages that an earlier run of this server sent are gone.
     let mut resumes = local.replica.group().is_some();
     loop {
         let attempt = async {
@@ -113,7 +113,7 @@ async fn complete(
     }
 }
 
-/// Tells the meta leader until the change of ownership ends this task.
+/// Keeps notifying the meta leader until the change of ownership ends this task.
 async fn conclude(
     federation: &Federation,
     replica: &Replica,
@@ -140,7 +140,7 @@ struct Session<'a> {
     number: u64,
     timeout: Duration,
     unconfirmed: VecDeque<BoxFuture<'static, Option<Reply>>>,
-    /// As the target last reported it.
+    /// The progress that the target last reported.
     progress: Progress,
 }
 

@@ -1,4 +1,4 @@
-//! What the two leaders of a moving stream send each other.
+//! The messages between the two leaders of a moving stream.
 
 use bytes::Bytes;
 use jetstream::Command;

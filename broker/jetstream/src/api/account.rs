@@ -45,7 +45,7 @@ impl Default for AccountLimits {
     }
 }
 
-/// What streams of one kind use.
+/// The usage of the streams of one tier.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Tier {
     pub memory: u64,

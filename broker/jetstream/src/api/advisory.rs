@@ -6,7 +6,7 @@ use super::PeerInfo;
 use super::stream::StreamState;
 use crate::timestamp::Timestamp;
 
-/// What every event begins with.
+/// The fields that every event begins with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Envelope {
     #[serde(rename = "type")]
@@ -16,7 +16,7 @@ pub struct Envelope {
     pub timestamp: Timestamp,
 }
 
-/// One event: where it goes, and what it says after the envelope.
+/// One event: its subject, and its fields after the envelope.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum Advisory {
@@ -115,7 +115,7 @@ pub struct Leader {
 /// The server that leads the meta group now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DomainLeader {
-    /// Its id in the group.
+    /// The leader's ID in the group.
     pub leader: String,
     pub replicas: Vec<PeerInfo>,
     pub cluster: String,
@@ -157,7 +157,7 @@ pub struct Pin {
 /// An atomic batch that will not be stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct BatchAbandoned {
-    /// Only told to the system account.
+    /// Sent only to the system account.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub account: String,
     pub stream: String,
@@ -174,7 +174,7 @@ pub struct BatchAbandoned {
 pub struct SnapshotCreate {
     pub stream: String,
     pub state: StreamState,
-    /// Who asked, as the server describes clients.
+    /// The requesting client, in the server's format for client info.
     pub client: serde_json::Value,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub domain: String,
@@ -189,7 +189,7 @@ pub struct SnapshotComplete {
     pub client: serde_json::Value,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub domain: String,
-    /// Why it ended early; empty if all of it was sent.
+    /// The reason why the transfer ended early; empty if it is complete.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
 }
@@ -220,7 +220,7 @@ pub struct RestoreComplete {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ApiAudit {
     pub server: String,
-    /// Who asked, as the server describes clients.
+    /// The requesting client, in the server's format for client info.
     pub client: serde_json::Value,
     pub subject: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -230,7 +230,7 @@ pub struct ApiAudit {
     pub domain: String,
 }
 
-/// So many requests were dropped because too many waited.
+/// Requests were dropped because too many were queued.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ApiLimitReached {
     pub server: String,

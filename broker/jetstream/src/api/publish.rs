@@ -101,7 +101,7 @@ impl PubAckWriter {
         }
     }
 
-    /// Appends what the publisher of a fast batch is told to `out`.
+    /// Appends the reply for the publisher of a fast batch to `out`.
     pub fn write_batch_reply(&self, reply: &BatchReply, out: &mut Vec<u8>) {
         match reply {
             BatchReply::End(outcome) => self.write(outcome, out),

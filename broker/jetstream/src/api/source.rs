@@ -1,4 +1,4 @@
-//! What the API tells of a mirror's or source's origin.
+//! The API's info about the origin of a mirror or source.
 
 use serde::Serialize;
 
@@ -14,10 +14,10 @@ pub struct SourceInfo {
     pub external: Option<External>,
     /// Messages of the origin that are not here yet.
     pub lag: u64,
-    /// The origin's last sequence that is here; 0 for a mirror, whose own sequence says it.
+    /// The last sequence copied from the origin; 0 for a mirror, whose own last sequence is the same.
     #[serde(skip_serializing_if = "is_default")]
     pub seq: u64,
-    /// When the origin was last heard of, nanoseconds ago; -1 for never.
+    /// Nanoseconds since the last contact with the origin; -1 for never.
     #[serde(rename = "active")]
     pub active_ns: i64,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -153,7 +153,7 @@ pub struct ReplaceRequest {
     pub weir_replacement: Timestamp,
 }
 
-/// What a backup holds, as far as it matters before it comes.
+/// The part of a backup's state that is needed before its data arrives.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct BackupState {
@@ -200,7 +200,7 @@ pub struct Alternate {
     pub cluster: String,
 }
 
-/// Everything the API tells about a stream.
+/// The API's full info about a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct StreamInfo {
     pub config: StreamConfig,
@@ -214,7 +214,7 @@ pub struct StreamInfo {
     pub mirror: Option<SourceInfo>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<SourceInfo>,
-    /// Where the same messages are in this cluster, the stream among them, if it has mirrors.
+    /// If the stream has mirrors: the streams of this cluster that hold the same messages, itself included.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub alternates: Vec<Alternate>,
     /// When this was gathered.

@@ -1,6 +1,6 @@
-//! What the subject of an API request asks for.
+//! Parses the subject of an API request.
 
-/// A request of the JetStream API, as far as its subject tells.
+/// A request of the JetStream API, as parsed from its subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiRequest<'a> {
     pub verb: Verb,
@@ -8,7 +8,8 @@ pub struct ApiRequest<'a> {
     pub stream: &'a str,
     /// The consumer, empty if the verb concerns none.
     pub consumer: &'a str,
-    /// What follows: the filter subject of a create, the subject of a direct get, an account.
+    /// The rest of the subject: the filter subject of a create, the subject of a direct get, or an
+    /// account.
     pub rest: &'a str,
     /// The domain in `$JS.<domain>.API`.
     pub domain: Option<&'a str>,
@@ -16,7 +17,7 @@ pub struct ApiRequest<'a> {
 
 macro_rules! verbs {
     ($($verb:ident $name:literal $response:literal;)*) => {
-        /// What a request wants.
+        /// The operation that a request names.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Verb {
             $(#[doc = $name] $verb,)*

@@ -141,7 +141,8 @@ impl Publish {
 }
 
 impl Action {
-    /// Whether every replica will be able to read it. What is in the log stays there.
+    /// Whether every replica will be able to decode the command. It cannot be removed from the log
+    /// later.
     pub fn is_readable(&self) -> bool {
         let mut out = Writer::default();
         write_action(&mut out, self);

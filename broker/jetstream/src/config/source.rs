@@ -1,4 +1,4 @@
-//! The origin of a mirror or source: what tells it from others, and what it marks messages with.
+//! The origin of a mirror or source: its key, and the header with which its messages are marked.
 
 use sha2::{Digest, Sha256};
 
@@ -11,7 +11,7 @@ const BETWEEN_FILTERS: &str = "\x0c";
 const HASH_LENGTH: usize = 8;
 
 impl StreamSource {
-    /// Tells the sources of one stream apart: origin, filters and what they are rewritten to.
+    /// Distinguishes the sources of one stream by origin, filters and subject transforms.
     pub fn key(&self) -> String {
         let (filters, destinations) = self.routes();
         format!("{} {filters} {destinations}", self.origin())

@@ -9,11 +9,11 @@ use serde_json::Value;
 use super::StreamConfig;
 use crate::json;
 
-/// What a newer server wrote.
+/// A configuration that a newer server wrote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Newer {
     text: Value,
-    /// What this server does not know in it.
+    /// The part of it that this server does not support.
     pub(super) reason: String,
 }
 

@@ -24,12 +24,12 @@ pub const MAX_DESCRIPTION_BYTES: usize = 4096;
 pub const MAX_METADATA_BYTES: usize = 128 * 1024;
 /// The duplicate window of a stream that asks for none, nanoseconds.
 pub const DEFAULT_DUPLICATE_WINDOW_NS: i64 = 120_000_000_000;
-/// Highest sequence with which a stream may begin, so that it has room for as many messages as anybody sends.
+/// The highest sequence at which a stream may begin. It leaves more sequences than can ever be used.
 pub const MAX_FIRST_SEQ: u64 = 1 << 62;
 /// Shortest age limit and duplicate window, nanoseconds.
 pub const MIN_AGE_NS: i64 = 100_000_000;
 
-/// Limits of the server and the account a stream lives in. Zero means no limit, unless said.
+/// The limits of a stream's server and account. Zero means no limit, unless a field states otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     /// Longest duplicate window, nanoseconds.
@@ -63,7 +63,7 @@ pub struct Origin {
 }
 
 impl StreamSubjects {
-    /// What others need to know of a stream.
+    /// The part of a configuration that is needed to validate other streams.
     pub fn of(config: &StreamConfig) -> StreamSubjects {
         let origins = config.mirror.iter().chain(&config.sources);
         StreamSubjects {
@@ -91,7 +91,7 @@ fn overlap(ours: &[String], theirs: &[String]) -> bool {
     ours.iter().any(is_theirs)
 }
 
-/// What the rules need to know besides the configuration.
+/// The inputs of validation besides the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Context {
     pub limits: Limits,

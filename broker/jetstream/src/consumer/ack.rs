@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use wire::encode::number as push_number;
 
-/// What the tail of an ack subject says about one delivery.
+/// The fields at the end of an ack subject, which identify one delivery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AckToken {
     /// How often the message was delivered, this delivery included.
@@ -22,7 +22,7 @@ pub struct AckToken {
 pub struct AckPrefix(Bytes);
 
 impl AckPrefix {
-    /// What all ack subjects of the consumer begin with.
+    /// The prefix of all the consumer's ack subjects.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -138,13 +138,13 @@ fn take_number(rest: &mut &[u8]) -> Option<u64> {
     }
     *rest = &text[length..];
     match length {
-        // These cannot overflow.
+        // Numbers with fewer than 20 digits cannot overflow.
         1..20 => Some(number),
         _ => str::from_utf8(&text[..length]).ok()?.parse().ok(),
     }
 }
 
-/// What a client says about a delivered message.
+/// A client's response to a delivered message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AckVerb<'a> {
     /// Done.

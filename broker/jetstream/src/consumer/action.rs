@@ -1,4 +1,4 @@
-//! What a consumer's delivery asks the engine to do.
+//! The actions that a consumer's delivery requests from the engine.
 
 use bytes::Bytes;
 
@@ -12,8 +12,8 @@ pub enum Action {
     /// Send a message. The reply subject is the consumer's
     /// [`AckPrefix`](super::AckPrefix) followed by `ack`.
     Deliver {
-        /// Whose subscribers receive it: a pull request's reply subject, or the deliver subject.
-        /// They see the message's own subject.
+        /// The subject whose subscribers receive the message: a pull request's reply subject, or the deliver
+        /// subject. They see the message's own subject.
         to: Bytes,
         message: StoredMessage,
         ack: AckToken,

@@ -64,7 +64,7 @@ pub enum AckPolicy {
 pub enum ReplayPolicy {
     #[default]
     Instant,
-    /// With the pauses with which they were stored.
+    /// Messages are replayed at the intervals at which they were stored.
     Original,
 }
 
@@ -179,7 +179,7 @@ impl ConsumerConfig {
         !self.durable_name.is_empty()
     }
 
-    /// Its number of replicas, which says which of the account's limits count for it.
+    /// The consumer's number of replicas, which selects the tier of the account's limits.
     pub fn replicas(&self, stream: &StreamConfig) -> u64 {
         let of_stream = stream.num_replicas.max(1);
         let replicas = match self.num_replicas {

@@ -185,8 +185,8 @@ impl Delivery {
         &self.ack_prefix
     }
 
-    /// What happened since the last call. The engine must get it into the stream's log, in the
-    /// order of the calls, or drop this delivery. Call until it returns `None`.
+    /// The progress since the last call. The engine must append it to the stream's log, in the order of the calls, or
+    /// drop this delivery. Call until it returns `None`.
     pub fn take_progress(&mut self) -> Option<Progress> {
         if let Some(barrier) = (self.scheduler.lanes_mut()).and_then(|lanes| lanes.next_barrier()) {
             self.record(barrier);
@@ -199,7 +199,7 @@ impl Delivery {
         !self.progress.is_empty() || (self.scheduler.lanes()).is_some_and(|it| it.has_upkeep())
     }
 
-    /// Tells that a [`Fact::Barrier`] of its progress has been applied. Run it afterwards.
+    /// Records that a [`Fact::Barrier`] of this delivery's progress has been applied. Run the delivery afterwards.
     pub fn barrier_committed(&mut self, number: u64) {
         if let Some(lanes) = self.scheduler.lanes_mut() {
             lanes.barrier_committed(number);
@@ -211,7 +211,7 @@ impl Delivery {
         self.scheduler.is_suspended()
     }
 
-    /// Tells that the feature level allows lanes.
+    /// Enables scheduling. Call it once the feature level allows lanes.
     pub fn allow_scheduling(&mut self, now_ns: i64, source: &dyn MessageSource) {
         if self.awaits_feature_level() {
             let (scheduler, mut cx) = self.scheduling(source);
@@ -219,7 +219,7 @@ impl Delivery {
         }
     }
 
-    /// An estimate of the memory that grows with what it has to deliver and what is unacknowledged.
+    /// An estimate of the memory that grows with the undelivered and unacknowledged messages.
     pub fn memory_bytes(&self) -> u64 {
         // Twice: the replicated state has them too.
         let dead = self
@@ -289,8 +289,8 @@ impl Delivery {
         }
     }
 
-    /// A client's reply to a flow control request, by the subject it was sent to. Where such replies
-    /// acknowledge, its headers say up to which message.
+    /// Handles a client's reply to a flow control request, identified by its subject. If such replies act as acks, the
+    /// headers give the last acknowledged message.
     pub fn flow_control_reply(&mut self, now_ns: i64, subject: &[u8], headers: &[u8]) {
         let Mode::Push(push) = &mut self.mode else {
             return;
@@ -508,7 +508,7 @@ impl Delivery {
         }
     }
 
-    /// Sends one message and returns its size, or tells why none can be sent.
+    /// Sends one message and returns its size, or the reason why none can be sent.
     fn send_one(
         &mut self,
         now_ns: i64,
@@ -554,7 +554,7 @@ impl Delivery {
                     now_ns,
                     size,
                     load: Load {
-                        // With this one, which may have been delivered before.
+                        // Includes this message, which may have been delivered before.
                         num_pending: ack.num_pending + 1,
                         num_ack_pending: self.state.pending().len() as u64,
                     },
@@ -608,7 +608,7 @@ impl Delivery {
         }
     }
 
-    /// What counts as the size of a message towards byte limits and windows.
+    /// The size of a message for the purposes of byte limits and windows.
     fn size_of(&self, message: &StoredMessage, ack: &AckToken) -> u64 {
         let body = if self.config.headers_only {
             status::headers_only_length(&message.headers, message.payload.len())

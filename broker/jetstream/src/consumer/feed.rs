@@ -76,7 +76,7 @@ pub struct Subscription {
     has_unfinished: bool,
 }
 
-/// What recorded changes leave to do.
+/// The wake-ups that the recorded changes require.
 #[derive(Default)]
 pub struct Wakeups {
     /// Members that may have something to send.
@@ -127,7 +127,7 @@ impl Feed {
         }
     }
 
-    /// Says which changes a member is to be woken for.
+    /// Sets the changes for which a member is woken.
     pub fn set_interest(
         &mut self,
         subscription: &mut Subscription,
@@ -214,7 +214,7 @@ impl Feed {
         }
     }
 
-    /// What a member has not read yet, if anything, and where it need not search.
+    /// The changes that a member has not read yet, if any, and the ranges that it need not search.
     pub fn read(&mut self, subscription: &mut Subscription) -> (Option<News<'_>>, Gaps) {
         let topic = self.topic_mut(subscription.topic);
         let added = topic.added - std::mem::replace(&mut subscription.added, topic.added);

@@ -1,4 +1,4 @@
-//! What the API says about a consumer.
+//! The API's info about a consumer.
 
 use serde::{Deserialize, Serialize};
 
@@ -167,7 +167,7 @@ pub struct PriorityGroupState {
     pub pinned_ts: Timestamp,
 }
 
-/// What only the leader's delivery knows; all zero on other servers.
+/// The state that only the leader's delivery has; all zero on other servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LiveInfo {
     pub num_waiting: u64,
@@ -221,7 +221,7 @@ impl<Cluster> ConsumerInfo<Cluster> {
     }
 }
 
-/// Only the first group is of effect.
+/// Only the first group has an effect.
 fn priority_groups(
     config: &ConsumerConfig,
     pinned: Option<(String, i64)>,

@@ -14,7 +14,7 @@ pub const MAX_FACTS: usize = 16_384;
 
 /// Longest key of a lane: a stored subject, and a byte for its priority class.
 const MAX_LANE_KEY_BYTES: usize = u16::MAX as usize + 1;
-/// So many bytes of a lane's key weigh as much as a fact.
+/// This many bytes of a lane's key count as one fact in the weight.
 const KEY_BYTES_PER_FACT: usize = 32;
 
 /// Names a [lane](super::Scheduling::lane_of).
@@ -23,11 +23,11 @@ pub type LaneKey = Arc<[u8]>;
 /// Why a pending message is not in flight, and so takes no slot of `max_ack_pending`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hold {
-    /// It waits for a retry, after a NAK or an ack timeout.
+    /// The message waits for a retry, after a NAK or an ack timeout.
     Delayed,
-    /// It reached `max_deliver`, and blocks its key.
+    /// The message reached `max_deliver`, and blocks its key.
     Blocked,
-    /// It was blocked, and may be delivered once more.
+    /// The message was blocked, and may be delivered once more.
     Released,
 }
 
@@ -143,7 +143,7 @@ pub enum Fact {
 }
 
 impl Fact {
-    /// Its encoded size, in units of an ordinary fact.
+    /// The fact's encoded size, in units of an ordinary fact.
     fn weight(&self) -> usize {
         match self {
             Fact::Deferred { lane, .. }
@@ -195,7 +195,7 @@ impl Progress {
         }
     }
 
-    /// Adds a fact, joining it with the one before where both together say the same.
+    /// Adds a fact, and merges it with the previous one if a single fact can express both.
     pub fn push(&mut self, fact: Fact) {
         if let Some(last) = self.facts.last_mut()
             && join(last, &fact)

@@ -16,7 +16,7 @@ pub(super) const KEYS: [&str; 4] = [RATE, BURST, TENANT_RATE, TENANT_BURST];
 const MAX_COUNT: u64 = 1_000_000;
 /// Longest period, in its unit.
 const MAX_PERIOD: u64 = 9999;
-/// With their lengths in nanoseconds, the longest first.
+/// The units with their lengths in nanoseconds, the longest first.
 const UNITS: [(&str, i64); 4] = [
     ("h", 3_600_000_000_000),
     ("m", 60_000_000_000),

@@ -25,7 +25,8 @@ pub(super) struct Redelivery {
     last_ticket: u64,
 }
 
-/// How long after a delivery a message keeps its slot. With lanes, the rest of a longer backoff is a wait for a retry.
+/// How long a message keeps its slot after a delivery. With lanes, this is at most the first ack wait; for the rest of a longer
+/// backoff, the message waits without a slot.
 pub(super) fn slot_wait_ns(
     config: &ConsumerConfig,
     state: &State,
@@ -118,7 +119,7 @@ impl Redelivery {
         }
     }
 
-    /// The same with every pending message, where messages are ever sent again.
+    /// Queues every pending message, if the consumer redelivers at all.
     pub(super) fn queue_all(&mut self, config: &ConsumerConfig, state: &State) {
         if config.ack_policy != AckPolicy::FlowControl {
             let alive = state.pending().keys().filter(|seq| !state.is_parked(**seq));
@@ -137,7 +138,7 @@ impl Redelivery {
         None
     }
 
-    /// For a caller that orders redeliveries itself: the next queued message that it has not been told of. The message
+    /// For a caller that orders redeliveries itself: the next queued message that has not been announced to it. The message
     /// stays queued until it is [taken](Redelivery::take).
     pub(super) fn next_announced(&mut self) -> Option<u64> {
         let stream_seq = self.front()?;

@@ -4,7 +4,7 @@ use serde::Deserialize;
 
 use crate::json;
 
-/// What a client asks for.
+/// The parameters of a pull request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PullRequest {
     /// How many messages, at least 1.
@@ -20,11 +20,11 @@ pub struct PullRequest {
     pub idle_heartbeat_ns: i64,
     /// The priority group it belongs to. `None` without JSON, which cannot name one.
     pub group: Option<String>,
-    /// Serve it only if so many messages wait; 0 for any number.
+    /// Serve the request only if at least this many messages wait; 0 for any number.
     pub min_pending: u64,
-    /// Serve it only if so many messages lack an acknowledgement; 0 for any number.
+    /// Serve the request only if at least this many messages are unacknowledged; 0 for any number.
     pub min_ack_pending: u64,
-    /// The pin its client was told of.
+    /// The pin ID that the client was given.
     pub id: String,
     /// 0 is served first, 9 last; others are refused.
     pub priority: i64,
@@ -68,7 +68,7 @@ impl PullRequest {
                 .and_then(|text| text.parse::<i64>().ok());
             return Ok(PullRequest::of(positive(number).max(1)));
         }
-        // Most clients name all fields as they are; who does not is read a second time.
+        // Most clients use the exact field names. Any other request is parsed a second time.
         let body: Body = serde_json::from_slice(text)
             .or_else(|_| json::pass_over(text))
             .map_err(|error| BadRequest(json::words(&error)))?;

@@ -73,7 +73,7 @@ impl Budget {
 pub(super) struct Admission {
     /// One more message may be in flight.
     pub has_slot: bool,
-    /// And it may be one that is not pending yet.
+    /// A message that is not pending yet may be sent too.
     pub takes_new: bool,
     /// Under a delivery rate, redeliveries alternate with new messages. Otherwise a few failing ones would take every token.
     pub prefers_new: bool,
@@ -118,7 +118,7 @@ pub(super) enum Wait {
 
 enum Policy {
     StreamOrder,
-    /// It has scheduling settings, but the feature level does not allow their facts yet. Nothing is sent.
+    /// The consumer has scheduling settings, but the feature level does not allow their facts yet. Nothing is sent.
     Suspended,
     Lanes(Box<LaneScheduler>),
 }

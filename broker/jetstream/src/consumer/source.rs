@@ -15,7 +15,7 @@ pub trait MessageSource {
     /// The first sequence at or after `from_seq` that matches the filters.
     fn next_matching(&self, from_seq: u64) -> Result<Option<u64>, Error>;
 
-    /// The same with other filters, which are within the consumer's.
+    /// The next matching sequence for other filters, which must be within the consumer's.
     fn next_in(&self, filters: &Filters, from_seq: u64) -> Option<u64>;
 
     /// How many messages at or after `from_seq` match such filters.
@@ -52,7 +52,7 @@ pub trait MessageSource {
     fn is_congested(&self, subject: &[u8]) -> bool;
 }
 
-/// The state of those who listen on a subject.
+/// The state of a subject's subscribers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
     Nobody,
@@ -60,12 +60,12 @@ pub enum Reach {
     Congested,
 }
 
-/// Where no message matches, as far as that is known without searching.
+/// The ranges that are known, without a search, to have no matching message.
 #[derive(Debug, Clone, Copy)]
 pub struct Gaps {
-    /// None does between these two sequences.
+    /// No message matches between these two sequences.
     pub between: (u64, u64),
-    /// None does after this one.
+    /// No message matches after this sequence.
     pub after: u64,
 }
 

@@ -62,7 +62,7 @@ pub struct State {
     lanes: Option<Box<Lanes>>,
 }
 
-/// What a backup says of a consumer.
+/// A consumer's state as a backup records it.
 #[derive(Clone, Debug, Default)]
 pub struct Restored {
     /// The last delivery; nothing at or below its message is left to deliver for the first time.
@@ -114,7 +114,7 @@ impl State {
         if highest.into_iter().any(|seq| seq > MAX_SEQ) {
             return None;
         }
-        // What was never delivered is not delivered again but for the first time.
+        // A message that was never delivered cannot be pending; it gets a first delivery instead.
         pending.retain(|seq, _| *seq > 0 && *seq <= delivered.stream_seq);
         exhausted.retain(|seq, _| *seq > 0 && *seq <= delivered.stream_seq);
         while exhausted.len() > MAX_EXHAUSTED {
@@ -190,7 +190,7 @@ impl State {
         self.delivered.consumer_seq.saturating_sub(unfinished)
     }
 
-    /// Where the next new message is looked for.
+    /// The sequence at which the search for the next new message starts.
     pub fn next_seq(&self) -> u64 {
         self.delivered.stream_seq.max(self.passed) + 1
     }
@@ -278,7 +278,7 @@ impl State {
         self.dead_letters().map_or(0, |dead| dead.waiting().len())
     }
 
-    /// Whether the message is one of them.
+    /// Whether the message is a dead letter.
     pub fn is_dead(&self, stream_seq: u64) -> bool {
         self.dead_letters()
             .is_some_and(|dead| dead.waiting().contains_key(&stream_seq))
@@ -393,7 +393,8 @@ impl State {
             Fact::Purged { first_seq } => self.purge(first_seq),
             Fact::Reset { stream_seq } => {
                 if policy == AckPolicy::FlowControl {
-                    // Whoever starts there has stored what came before, and may not have said so.
+                    // A reader that starts there has stored the earlier messages, but may not have acknowledged
+                    // them.
                     self.ack_through(stream_seq, 0, done);
                 }
                 self.restart_after(stream_seq);
@@ -554,7 +555,7 @@ impl State {
                 self.ack_floor = self.delivered;
             }
             Some((&next_seq, _)) if gone > self.ack_floor.stream_seq => {
-                // As if what is gone had been acknowledged.
+                // Removed messages count as acknowledged.
                 let stream_seq = match forgotten.is_empty() {
                     true => gone,
                     false => next_seq - 1,

@@ -27,7 +27,7 @@ pub fn line(status: &str) -> Bytes {
     Builder::with_status_line(status).build().into()
 }
 
-/// A status line that says what is left of a pull request.
+/// A status line with the messages and bytes that remain of a pull request.
 pub fn with_pending(status: &str, messages: u64, bytes: u64) -> Bytes {
     Builder::with_status_line(status)
         .add_number("Nats-Pending-Messages", messages)
@@ -47,7 +47,7 @@ pub fn idle_heartbeat(consumer_seq: u64, stream_seq: u64, stalled_on: Option<&By
     block.build().into()
 }
 
-/// The header block of a reply to a flow control request that says what has been stored.
+/// The header block of a flow control reply, with the last stored sequences.
 pub fn stored_through(consumer_seq: u64, stream_seq: u64) -> Bytes {
     Bytes::from(format!(
         "NATS/1.0\r\nNats-Last-Consumer: {consumer_seq}\r\nNats-Last-Stream: {stream_seq}\r\n\r\n"

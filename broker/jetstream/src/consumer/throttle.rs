@@ -49,7 +49,7 @@ impl Bucket {
         self.empty_at_ns.saturating_add(rate.interval_ns())
     }
 
-    /// Its content, as the time that it took to gain.
+    /// The bucket's level, expressed as the time that it takes to refill that much.
     fn level_ns(self, rate: &Rate, now_ns: i64) -> i64 {
         now_ns.saturating_sub(self.empty_at_ns).min(rate.fill_ns())
     }
@@ -59,7 +59,7 @@ impl Bucket {
         Bucket { empty_at_ns }
     }
 
-    /// The same number of tokens at another rate. Without a former rate it is full.
+    /// Converts the bucket to another rate, with the same number of tokens. Without a former rate it is full.
     fn converted(self, from: Option<Rate>, to: Option<Rate>, now_ns: i64) -> Bucket {
         let (Some(from), Some(to)) = (from, to) else {
             return Bucket::FULL;
@@ -76,7 +76,7 @@ impl Bucket {
 struct Tenant {
     bucket: Bucket,
     is_throttled: bool,
-    /// When it has a token again if it is throttled, and else when it is full.
+    /// If the tenant is throttled, when it has a token again; otherwise, when its bucket is full.
     timer_ns: i64,
 }
 

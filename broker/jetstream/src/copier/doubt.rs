@@ -13,14 +13,14 @@ pub(super) struct Trace {
     pub stored_ns: i64,
 }
 
-/// What is known about an origin in doubt.
+/// The evidence about an origin that may have been replaced.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Doubt {
     /// When the origin was created, if it replaced the one that the mirror copied.
     pub replaced_ns: Option<i64>,
-    /// Its messages from before this time come from the stream that the mirror copied.
+    /// The origin's messages from before this time come from the stream that the mirror copied.
     pub inherited_before_ns: i64,
-    /// It is followed unless a message contradicts the mirror.
+    /// The origin is followed unless a message contradicts the mirror.
     pub is_credible: bool,
 }
 

@@ -57,7 +57,7 @@ impl Watch {
         }
     }
 
-    /// The consumer passed over `span`, which may be empty. `has_lost_pending` says that messages it had counted are gone.
+    /// The consumer skipped `span`, which may be empty. `has_lost_pending` means that messages it had counted are gone.
     pub(super) fn passed(&mut self, span: Span, has_lost_pending: bool) {
         let after = span.after.max(*self.floor.get_or_insert(span.up_to));
         let up_to = match self.is_filtered && !has_lost_pending {

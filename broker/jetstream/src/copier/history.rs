@@ -26,14 +26,16 @@ pub(super) use times::Comparison;
 /// How the stream that has the origin's name relates to what was copied.
 #[derive(Clone, Copy, Debug)]
 enum Standing {
-    /// It continues the copy.
+    /// The origin continues the copied history.
     Continuous,
-    /// For a source: it has replaced the copied stream, and is read from its start. What a restore has brought back is
-    /// not copied twice.
+    /// For a source: the origin has replaced the copied stream, and is read from its start. Messages that a restore has
+    /// brought back are not copied twice.
     Replacing(Earlier),
-    /// For a mirror: it or the mirror was restored. Nothing is copied until its messages have been compared.
+    /// For a mirror: either the origin or the mirror was restored. Nothing is copied until their messages have been
+    /// compared.
     InDoubt(Doubt),
-    /// For a mirror: it has had another history since the mark. Only proof of the mirror's own history ends that.
+    /// For a mirror: the origin has had another history since the mark. Only proof of the mirror's own history ends
+    /// this state.
     Forked(Doubt, Mark),
 }
 
@@ -73,7 +75,7 @@ pub(super) struct Cursor {
     pub lag: u64,
 }
 
-/// What the log or the operator has yet to be told.
+/// Findings that have yet to be reported to the log or the operator.
 #[derive(Debug, Default)]
 struct Unreported {
     mark: bool,

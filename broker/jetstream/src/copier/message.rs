@@ -1,4 +1,4 @@
-//! What an origin's consumer sends.
+//! The messages that an origin's consumer sends.
 
 use bytes::Bytes;
 use wire::headers::{Builder, SERVICE_REPLY};
@@ -8,7 +8,7 @@ use super::Delivered;
 use crate::consumer::ack::{AckSubject, AckToken};
 use crate::consumer::status::NEW_LEADER_HEADER;
 
-/// What a message that arrived is.
+/// The kind of a received message.
 pub(super) enum Kind<'a> {
     Message(AckToken),
     FlowControl,
@@ -64,7 +64,7 @@ fn number(delivered: &Delivered, header: &str) -> u64 {
         .unwrap_or(0)
 }
 
-/// What was meant for the origin alone: what its publisher expected, and the batch that the message came in.
+/// Whether a header applies only to the origin: the publisher's expectations, and the batch that the message came in.
 fn is_for_origin(name: &[u8]) -> bool {
     name.starts_with(b"Nats-Expected-") || name.starts_with(b"Nats-Batch-")
 }
@@ -77,7 +77,7 @@ pub(super) fn mirrored_headers(headers: &Bytes) -> Bytes {
     }
 }
 
-/// The headers of a message with its origin. What was meant for the origin alone is left out.
+/// A message's headers with its source added. Headers that apply only to the origin are left out.
 pub(super) fn sourced_headers(headers: &[u8], source: &[u8]) -> Bytes {
     let kept = wire::headers::without(headers, |name| {
         name == b"Nats-Stream-Source" || is_for_origin(name)

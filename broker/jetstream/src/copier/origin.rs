@@ -22,7 +22,7 @@ pub(super) const SOURCING_LEVEL: u32 = 4;
 /// What is known about the server of the origin.
 #[derive(Debug, Default)]
 pub(super) struct Knowledge {
-    /// It does not know sourcing consumers.
+    /// The origin's server does not support sourcing consumers.
     pub is_legacy: bool,
     /// Each attempt begins with its stream info.
     pub needs_info: bool,
@@ -161,8 +161,8 @@ impl Info {
             || self.state.first_seq <= trace.position && !self.inherits(trace.stored_ns)
     }
 
-    /// What it shows of its history to a mirror that copied its predecessor. `forked_ns` is the time since which another
-    /// history is known to exist.
+    /// The evidence of the origin's history, for a mirror that copied its predecessor. `forked_ns` is the time since
+    /// which another history is known to exist.
     pub(super) fn doubt(&self, setup: &Setup, trace: Trace, forked_ns: Option<i64>) -> Doubt {
         let (state, created_ns) = (&self.state, self.created.0);
         let mut doubt = Doubt {

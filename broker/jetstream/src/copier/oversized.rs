@@ -6,7 +6,7 @@ use super::{Copier, Delivered, HEARTBEAT_NS, RETRY_NS};
 use crate::consumer::ack::AckSubject;
 use crate::error::ApiError;
 
-/// The longest pause after an attempt that made the link carry later messages in vain, nanoseconds.
+/// The longest pause, in nanoseconds, after an attempt that wasted the link on later messages.
 const PAUSE_MAX_NS: i64 = 300 * HEARTBEAT_NS;
 
 /// Lasts across attempts, until the copy gets past the message.

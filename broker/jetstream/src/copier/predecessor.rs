@@ -25,7 +25,8 @@ impl Earlier {
     }
 }
 
-/// What the predecessor still had for the source, less what a restore has brought back.
+/// The predecessor's messages that the source had not copied, except those that a restore has
+/// brought back.
 #[derive(Debug)]
 pub(super) struct Owed {
     pub identity: String,

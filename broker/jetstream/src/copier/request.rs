@@ -40,7 +40,7 @@ struct Answer {
     delivered: SequenceInfo,
 }
 
-/// What matters of its configuration.
+/// The relevant fields of the consumer's configuration.
 #[derive(Deserialize)]
 struct Agreed {
     #[serde(default)]
@@ -73,11 +73,11 @@ pub(super) fn deliver_subject(setup: &Setup, token: &str) -> String {
     }
 }
 
-/// What matters of the consumer that the origin agreed to.
+/// The relevant properties of the consumer that the origin created.
 pub(super) struct Agreement {
     /// How many messages the origin has for it.
     pub num_pending: u64,
-    /// It keeps messages until it hears that they are stored.
+    /// The origin keeps messages until they are confirmed as stored.
     pub is_acknowledging: bool,
     /// The origin dropped the `sourcing` field, which it does not know.
     pub is_legacy: bool,
@@ -86,7 +86,7 @@ pub(super) struct Agreement {
     pub delivered_seq: u64,
 }
 
-/// What a request for a consumer depends on besides the source's configuration.
+/// The inputs of a consumer request besides the source's configuration.
 pub(super) struct Terms<'a> {
     pub position: &'a Position,
     /// See [`Copier::claim`](super::Copier::claim).
@@ -103,7 +103,7 @@ pub(super) struct Terms<'a> {
     pub inactive_ns: i64,
 }
 
-/// Where to ask for a consumer of this name, or for the reset of the durable one.
+/// The subject for creating a consumer of this name, or for resetting the durable one.
 pub(super) fn subject(setup: &Setup, name: &str) -> String {
     let origin = &setup.source.name;
     setup.api_subject(
@@ -259,7 +259,7 @@ pub(super) fn read_answer(setup: &Setup, payload: &[u8]) -> Result<Agreement, Ap
     };
     if let Some(durable) = &setup.source.consumer {
         let delivers = agreed.is_some_and(|agreed| {
-            // One of another account delivers under that account's name of the subject.
+            // A consumer of another account delivers under that account's name for the subject.
             setup.source.external.is_some() || agreed.deliver_subject == durable.deliver_subject
         });
         return match (setup.is_mirror, acknowledges, delivers) {
@@ -273,7 +273,7 @@ pub(super) fn read_answer(setup: &Setup, payload: &[u8]) -> Result<Agreement, Ap
     Ok(agreement)
 }
 
-/// Which stream of the origin's name answered; empty if it does not say, or nothing that a stream would.
+/// The identity of the stream that responded; empty if it is missing or invalid.
 pub(super) fn identity(headers: &[u8]) -> String {
     let identity = wire::headers::get(headers, IDENTITY).unwrap_or_default();
     match std::str::from_utf8(identity) {

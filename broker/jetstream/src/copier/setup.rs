@@ -6,7 +6,7 @@ use super::request;
 use crate::config::source::short_hash;
 use crate::config::{StreamConfig, StreamSource};
 
-/// Who copies.
+/// Describes the stream that copies.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Setup {
     pub account: String,

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 
-/// So many heartbeats in a row say that the origin still waits, before the replies pass for lost.
+/// After this many consecutive heartbeats that report a stall, the flow control replies count as lost.
 const COMPLAINTS: u32 = 3;
 
-/// The flow control reply that was sent last, and how often the origin has said since that it waits for it.
+/// The last flow control reply that was sent, and how often the origin has since reported that it waits for
+/// it.
 #[derive(Debug, Default)]
 pub(super) struct Stall(Option<(Bytes, u32)>);
 
@@ -28,7 +29,7 @@ impl Stall {
         }
     }
 
-    /// The origin goes on.
+    /// Records that the origin has resumed.
     pub(super) fn over(&mut self) {
         self.0 = None;
     }

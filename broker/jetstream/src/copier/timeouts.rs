@@ -25,7 +25,7 @@ impl Timeouts {
         }
     }
 
-    /// Something arrived, so long after what came before it.
+    /// Records an arrival, `gap_ns` after the previous one.
     pub(super) fn heard(&mut self, gap_ns: i64) {
         let gap_ns = gap_ns.max(0);
         self.set_silence((self.silence_ns - gap_ns / RECOVERY).max(gap_ns.saturating_mul(3)));

@@ -1,4 +1,4 @@
-//! Gives structures their fields the way clients of nats-server expect it: names in any case, `null` for what is not said.
+//! Deserializes structures as clients of nats-server expect: names match in any case, and `null` means unset.
 
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IntoDeserializer, MapAccess, Visitor};
@@ -8,7 +8,7 @@ use serde_json::{Error, Map, Value, map};
 /// What happens to fields that a structure does not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unknown {
-    /// The structure sees them, and may refuse them.
+    /// The fields are passed to the structure, which may refuse them.
     Shown,
     PassedOver,
 }
@@ -130,7 +130,7 @@ impl<'de> Deserializer<'de> for Given {
     }
 }
 
-/// The fields of one structure. An error tells which one it is about.
+/// The fields of one structure. An error names the field that caused it.
 struct Fields {
     rest: map::IntoIter,
     unknown: Unknown,

@@ -14,7 +14,7 @@ use crate::timestamp::Timestamp;
 
 /// Most subjects a request for the last message of many can match.
 pub const MULTI_LAST_MAX: usize = 1024;
-/// What the headers added to a message take, besides the names of its stream and its subject.
+/// The size of the headers added to a message, without the names of its stream and its subject.
 const HEADERS_BYTES: usize = 208;
 /// The header blocks of a batch share allocations of this size.
 const HEADER_BLOCKS_BYTES: usize = 4096;
@@ -315,7 +315,7 @@ fn status(code: u16, description: &str) -> DirectReply {
 }
 
 impl Malformed {
-    /// What the client is sent.
+    /// The reply for the client.
     pub fn reply(self) -> DirectReply {
         status(408, "Malformed Request")
     }

@@ -9,7 +9,7 @@ const ENTRY_BYTES: usize = 192;
 /// This much is part of the fixed estimate for each stream and consumer.
 const ORDINARY_BYTES: usize = 16 * 1024;
 
-/// It goes by the JSON, so that no field can be forgotten.
+/// The estimate is based on the JSON, so that no field can be forgotten.
 pub fn of(config: &impl Serialize) -> u64 {
     let json = crate::json::to_vec(config);
     let entries = json

@@ -19,7 +19,7 @@ pub struct Consumer {
     /// When it was created, nanoseconds since 1970.
     pub created_ns: i64,
     pub state: State,
-    /// The subjects it wants.
+    /// The subjects that the consumer selects.
     pub filters: Filters,
     /// Parsed from `config`.
     pub scheduling: Option<Arc<Scheduling>>,
@@ -50,7 +50,8 @@ impl Consumer {
         }
     }
 
-    /// Whether it is not done with a message that matches its filters. `subject` is `None` if it was lost to corruption.
+    /// Whether the consumer still needs a message that matches its filters. `subject` is `None` if it was lost to
+    /// corruption.
     pub fn needs(&self, seq: u64, subject: Option<&[u8]>) -> bool {
         let waits_in_lane = || {
             let (lanes, settings) = (self.state.lanes()?, self.scheduling.as_ref()?);
@@ -74,7 +75,7 @@ pub(super) fn filters_of(config: &ConsumerConfig) -> Filters {
 pub struct ConsumerSet {
     all: Registry<String, Consumer>,
     by_filter: FilterIndex,
-    /// Those that mirrors and sources read with.
+    /// The consumers that mirrors and sources read with.
     copying: BTreeSet<u32>,
     /// How many the API does not show.
     direct: usize,
@@ -134,7 +135,7 @@ impl ConsumerSet {
         self.iter().map(|(name, _)| name)
     }
 
-    /// Those that mirrors and sources read with.
+    /// The consumers that mirrors and sources read with.
     pub fn copying(&self) -> impl Iterator<Item = (&String, &Consumer)> {
         self.copying.iter().filter_map(|id| self.all.get(*id))
     }
@@ -160,7 +161,7 @@ impl ConsumerSet {
         others.map(|(_, count)| count).sum::<usize>() - copying.count()
     }
 
-    /// Those that share a subject with `filters`, in the order of their names.
+    /// The consumers that share a subject with `filters`, in the order of their names.
     pub(super) fn overlapping(&self, filters: &Filters) -> BTreeMap<&String, &Consumer> {
         let ids = filters
             .each()
@@ -169,7 +170,7 @@ impl ConsumerSet {
         ids.filter_map(|id| self.all.get(*id)).collect()
     }
 
-    /// Those that match a subject, once for each filter that does.
+    /// The consumers that match a subject, once for each matching filter.
     pub(super) fn matching<'a>(&'a self, subject: &'a [u8]) -> impl Iterator<Item = &'a Consumer> {
         self.by_filter
             .matching(subject)
@@ -177,7 +178,7 @@ impl ConsumerSet {
             .filter_map(|id| Some(self.all.get(*id)?.1))
     }
 
-    /// Whether one that matches the subject has not finished with the message.
+    /// Whether any consumer that matches the subject has not finished with the message.
     pub(super) fn is_needed(&mut self, subject: &[u8], seq: u64) -> bool {
         let slowest = self.slowest;
         let mut ids = self

@@ -144,7 +144,7 @@ impl StreamMachine {
     ) -> Result<(), messages::Error> {
         let mut done = Vec::new();
         for ConsumerProgress { consumer, progress } in progress {
-            // One that starts anew further on leaves out messages that perhaps only it had not finished.
+            // A consumer that is reset forwards skips messages, which it may have been the last to need.
             let starts_anew = |fact: &Fact| matches!(fact, Fact::Reset { .. });
             let is_reset = progress.facts().iter().any(starts_anew);
             let former = is_reset
@@ -269,8 +269,9 @@ impl StreamMachine {
         })
     }
 
-    /// On a stream with interest retention, removes what consumers have finished with, or all if there are none. What none
-    /// of them asks for was stored under other rules: it stays until limits or a purge remove it.
+    /// On a stream with interest retention, removes the messages that consumers have finished with, or all if there are no
+    /// consumers. A message that matches no consumer was stored under other rules, and stays until limits or a purge
+    /// remove it.
     pub(super) fn remove_unwanted(&mut self, changes: &mut Changes) -> Result<(), messages::Error> {
         if self.config.retention != Retention::Interest {
             return Ok(());

@@ -33,12 +33,12 @@ const MAX_IDENTITY_BYTES: usize = 64 * 1024;
 pub struct Position {
     /// The last sequence of the origin that was taken or passed over.
     pub seq: u64,
-    /// Which stream of that name it was; empty if the origin did not say.
+    /// The origin's identity, which distinguishes streams of the same name; empty if it reported none.
     pub identity: String,
 }
 
 impl Position {
-    /// Whether `identity` is another stream of that name, which begins anew.
+    /// Whether `identity` belongs to a new stream that has replaced the origin under the same name.
     fn is_replaced_by(&self, identity: &str) -> bool {
         !self.identity.is_empty() && !identity.is_empty() && self.identity != identity
     }
@@ -244,8 +244,8 @@ impl StreamMachine {
         Ok(stalled)
     }
 
-    /// Forgets origins beyond the limit that are no sources any more. The others are remembered:
-    /// who adds a source again goes on where it was.
+    /// Forgets former sources beyond the limit. The others are remembered, so that a source that is added again
+    /// resumes at its position.
     pub(super) fn forget_old_sources(&mut self) {
         if self.copied.len() <= MAX_POSITIONS {
             return;

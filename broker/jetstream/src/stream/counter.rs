@@ -31,7 +31,7 @@ struct Value {
     val: String,
 }
 
-/// What other streams have contributed: by stream, by subject there.
+/// The contributions of other streams, by stream and by their subject.
 type Shares = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The state of one counter.

@@ -1,4 +1,4 @@
-//! What applying a command asks the outside world to do.
+//! The side effects of applying a command, for the caller to carry out.
 
 use std::ops::RangeInclusive;
 
@@ -20,13 +20,12 @@ pub enum Effect {
         position: usize,
         outcome: Result<PubAck, ApiError>,
     },
-    /// What became of message `position`, which belongs to a fast batch. Its publisher hears no more than
-    /// [`Effect::BatchTold`] says.
+    /// The outcome of message `position` of a fast batch. Its publisher gets only the replies in [`Effect::BatchTold`].
     Judged {
         position: usize,
         outcome: Result<PubAck, ApiError>,
     },
-    /// What the publisher of a fast batch is told because of message `position`.
+    /// The reply that message `position` causes for the publisher of a fast batch.
     BatchTold { position: usize, reply: BatchReply },
     /// Messages of a source or mirror were taken as far as the stream allows.
     Copied {
@@ -72,7 +71,7 @@ pub enum Answer {
     Published { seq: u64 },
     /// The message is gone.
     MsgDeleted,
-    /// So many messages are gone.
+    /// The number of messages that were purged.
     Purged { purged: u64 },
     /// The configuration of the stream changed; read it from the machine.
     ConfigUpdated,

@@ -20,15 +20,16 @@ use crate::timeline::Timeline;
 
 /// First byte of an encoded state.
 const VERSION: u8 = 6;
-/// The same with message ids in pages of their own. For checkpoints only; needs feature level 2.
+/// The version with message IDs in pages of their own. For checkpoints only; needs feature level 2.
 const VERSION_PAGED: u8 = 7;
 /// Both again, if the state of a consumer has dead letters. They need feature level 2.
 const VERSION_DEAD_LETTERS: u8 = 8;
 const VERSION_DEAD_LETTERS_PAGED: u8 = 9;
-/// Says in a second byte whether it is paged, and ends with tagged fields. It is written only if one of them is set
-/// or a consumer has lanes, which takes a command of feature level 3.
+/// In this version, a second byte marks whether the state is paged, and tagged fields follow at the end. It is written only
+/// if one of them is set or a consumer has lanes, which takes a command of feature level 3.
 const VERSION_TAGGED: u8 = 10;
-/// The same if a consumer has leases, which need feature level 4. Older releases then see a newer state, not a corrupt one.
+/// The version for a state in which a consumer has leases, which need feature level 4. Older releases then see a newer
+/// state, not a corrupt one.
 const VERSION_LEASES: u8 = 11;
 const TAG_CLOCK: u8 = 1;
 const TAG_ASSIGNMENT_VERSION: u8 = 2;
@@ -59,7 +60,7 @@ impl StreamMachine {
         self.encode_with(&[])
     }
 
-    /// The same for a checkpoint, which leaves most message ids to `pages`.
+    /// Encodes the state for a checkpoint, and leaves most message IDs to `pages`.
     pub fn encode_paged_state(&self, pages: &mut dyn PageStore) -> Bytes {
         self.encode_with(&self.dedupe.store_pages(pages))
     }
@@ -152,7 +153,7 @@ impl StreamMachine {
         Self::decode_paged_state(input, store, None)
     }
 
-    /// The same for a state that may refer to `pages`.
+    /// Decodes a state that may refer to `pages`.
     pub fn decode_paged_state(
         input: Bytes,
         store: Box<dyn MessageStore>,

@@ -333,7 +333,7 @@ impl StreamMachine {
         Ok(())
     }
 
-    /// The subject of a message, unless the message itself says that it was deleted.
+    /// The subject of a message, unless the message is itself a delete marker.
     fn subject_to_mark(&self, seq: u64) -> Result<Option<Bytes>, messages::Error> {
         Ok(match self.read_to_decide(seq)? {
             Some(message) => (!is_delete_marker(&message.headers)).then_some(message.subject),
@@ -344,7 +344,7 @@ impl StreamMachine {
         })
     }
 
-    /// Stores a message that tells readers that their subject has expired, with the message `last_seq`.
+    /// Stores a delete marker for a subject whose last message, `last_seq`, has expired.
     fn mark_deleted(
         &mut self,
         subject: &Bytes,
@@ -376,7 +376,7 @@ impl StreamMachine {
         if let Some(message) = self.republished(subject, &marker, place) {
             changes.republish(message);
         }
-        // It may be larger than what it stands for.
+        // The marker may be larger than the message that it replaces.
         self.trim_stream(changes)
     }
 
@@ -400,7 +400,7 @@ impl StreamMachine {
     }
 }
 
-/// Whether a message says that its subject was deleted.
+/// Whether a message is a delete marker.
 fn is_delete_marker(headers: &[u8]) -> bool {
     wire::headers::get(headers, "Nats-Marker-Reason").is_some()
         || wire::headers::get(headers, "KV-Operation") == Some(b"PURGE")

@@ -47,8 +47,8 @@ impl StreamMachine {
         Ok(())
     }
 
-    /// How publishers that wait for a word hear that their batches go on: a reply subject and what
-    /// to say there for each.
+    /// For each open batch, the reply subject and the reply that lets its waiting publisher
+    /// continue.
     pub fn open_batches(&self) -> impl Iterator<Item = (&[u8], BatchReply)> {
         self.batches.greetings()
     }
@@ -69,7 +69,7 @@ impl StreamMachine {
     ) -> Result<Result<PubAck, ApiError>, messages::Error> {
         let place = match self.admit(message, reply, bounds, told) {
             Ok(Some(place)) => place,
-            // It said something of its batch, and that is all.
+            // The message only controlled its batch, and is not stored.
             Ok(None) => return Ok(Ok(PubAck::default())),
             Err(error) => {
                 told.push(BatchReply::End(Err(error.clone())));

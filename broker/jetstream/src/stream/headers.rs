@@ -80,7 +80,8 @@ impl<'a> PublishHeaders<'a> {
     }
 }
 
-/// A sequence in a header. What is not a number is no sequence any stream can have.
+/// Parses a sequence in a header. Text that is not a number yields a sequence that no stream can
+/// have.
 pub(super) fn sequence(text: &[u8]) -> u64 {
     decimal(text).unwrap_or(u64::MAX)
 }

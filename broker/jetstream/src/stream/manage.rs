@@ -87,8 +87,8 @@ impl StreamMachine {
         if self.remove(seq, erase, changes)? {
             return Ok(Ok(Answer::MsgDeleted));
         }
-        // Clients tell these apart: never used yet, gone from the middle, gone from the beginning. Of a
-        // stream in memory they hear the same of all.
+        // Clients distinguish a sequence that is not used yet, one deleted from the middle, and one removed
+        // from the beginning. A memory stream returns the same error for all three.
         let state = self.store.state();
         Ok(Err(if self.config.storage == Storage::Memory {
             ApiError::sequence_not_found(seq)
@@ -138,15 +138,16 @@ impl StreamMachine {
         }
         self.begins_at_one |= everything && purge.upto_seq == 0 && purge.keep == 0;
         if everything {
-            // Whoever purges up to a message that is still to come wants that one to be the next.
+            // After a purge up to a future sequence, the next message gets that sequence.
             self.store.skip_to(purge.upto_seq.min(MAX_SEQ));
         }
         self.consumers_forget_purged(&filters, effects);
         Ok(Ok(Answer::Purged { purged }))
     }
 
-    /// Tells consumers where the stream begins for them after a purge of what `purged` matches: for one that
-    /// wants nothing else with the first such message that is left, for others with the first of all.
+    /// Gives each consumer its new first sequence after a purge of the messages that match `purged`. For a
+    /// consumer that selects no others, it is the first such message that remains. For the rest, it is the
+    /// stream's first message.
     pub(super) fn consumers_forget_purged(&mut self, purged: &Filters, effects: &mut Vec<Effect>) {
         let state = self.store.state();
         let left = self.store.next_matching(purged, 0);
@@ -158,7 +159,7 @@ impl StreamMachine {
                 _ => state.first_seq,
             };
             if first_seq <= consumer.state.ack_floor_seq() + 1 {
-                // It is done with all that.
+                // This consumer is already past the purged messages.
                 continue;
             }
             told.push((name.clone(), first_seq));

@@ -1,4 +1,4 @@
-//! One published message: may it be stored, and what follows from storing it.
+//! Validates one published message, and applies the effects of storing it.
 
 use std::borrow::Cow;
 
@@ -82,9 +82,9 @@ pub(super) struct Accepted<'a> {
     ttl: Ttl,
     /// Whether the stream's retention wants the message at all.
     is_wanted: bool,
-    /// What it adds to the stream's bytes.
+    /// The bytes that the message adds to the stream.
     pub(super) size: u64,
-    /// The counter after it, on a stream of counters.
+    /// On a stream of counters, the counter's value after this message.
     pub(super) counter: Option<Counter>,
     value: Option<String>,
     scheduling: Scheduling,
@@ -150,7 +150,7 @@ impl StreamMachine {
         }
     }
 
-    /// Applies every rule to a message, without changing anything. `ahead` is what the batch it belongs to stores before it.
+    /// Applies every rule to a message, without changing anything. `ahead` describes the earlier messages of its batch.
     pub(super) fn judge<'a>(
         &self,
         message: &'a Publish,
@@ -163,7 +163,8 @@ impl StreamMachine {
         self.check_features(&headers, message, origin, ahead)?;
         self.check_named_stream(&headers)?;
         self.check_ttl(&headers, origin)?;
-        // Who repeats a batch, or a publish to a replicated stream, hears that it was stored, whatever it expected then.
+        // A repeated batch, or a repeated publish to a replicated stream, is reported as stored without a check of its
+        // expectations.
         let is_seen_first = self.config.num_replicas > 1 || ahead.is_batch();
         if is_seen_first && let Some(seen) = self.seen(&headers, ahead)? {
             return Ok(Err(seen));
@@ -288,7 +289,7 @@ impl StreamMachine {
         })
     }
 
-    /// What a message would add to the stream's bytes.
+    /// The bytes that a message would add to the stream.
     pub fn size_of(&self, message: &Publish) -> u64 {
         self.size(&message.subject, message)
     }
@@ -382,7 +383,7 @@ impl StreamMachine {
         subject: &[u8],
         ahead: &Ahead,
     ) -> Result<(), ApiError> {
-        // Who expects two things wrongly hears of one.
+        // If two expectations fail, only one is reported, so the order of the checks matters.
         if self.config.num_replicas > 1 || ahead.is_batch() {
             self.check_last_seq(headers, ahead)?;
             self.check_last_subject_seq(headers, subject, ahead)
@@ -398,7 +399,8 @@ impl StreamMachine {
             if headers::sequence(expected) != last {
                 return Err(ApiError::stream_wrong_last_sequence(last));
             }
-            // The sequence before a later message is no news to the batch, and says nothing about the stream.
+            // For a later message of a batch, the previous sequence follows from the batch, and reveals nothing about the
+            // stream.
             if ahead.messages > 0 {
                 return Err(ApiError::STREAM_WRONG_LAST_SEQUENCE_CONSTANT);
             }
@@ -461,7 +463,7 @@ impl StreamMachine {
         if !self.config.allow_rollup_hdrs || self.config.deny_purge {
             return Err(ApiError::stream_rollup_failed("rollup not permitted"));
         }
-        // Clients write it in any case.
+        // Clients write the value in upper or lower case.
         if rollup.eq_ignore_ascii_case(b"sub") {
             return Ok(Rollup::Subject);
         }

@@ -1,4 +1,4 @@
-//! What would become of a message, for who follows one without publishing it.
+//! A dry run of a publish, for a message that is traced but not delivered.
 
 use bytes::Bytes;
 

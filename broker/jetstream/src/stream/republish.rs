@@ -8,7 +8,7 @@ use super::effect::Effect;
 use crate::command::Publish;
 use crate::timestamp::Timestamp;
 
-/// Where in the stream a message is that is published again.
+/// The position in the stream of a message that is republished.
 pub(super) struct Place {
     pub(super) seq: u64,
     /// When it was stored, nanoseconds since 1970.

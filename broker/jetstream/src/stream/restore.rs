@@ -24,7 +24,7 @@ pub enum Restoration {
     Complete,
     /// Nothing of the backup has come.
     Awaited,
-    /// Some of the backup is here. Who does not hold the rest can not go on.
+    /// Part of the backup has been applied. A leader without the rest cannot continue the restore.
     Begun,
     /// The rest will not come.
     Abandoned,
@@ -206,7 +206,7 @@ impl StreamMachine {
         }
     }
 
-    /// A message that was copied says of which source it is, and how far that was copied.
+    /// Restores a source's position from the header of a message that was copied from it.
     fn restore_position(&mut self, header: &[u8]) {
         let Ok(header) = std::str::from_utf8(header) else {
             return;

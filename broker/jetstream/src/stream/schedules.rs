@@ -27,7 +27,7 @@ use crate::timestamp::Timestamp;
 const MAX_SCHEDULES: usize = 256 * 1024 * 1024;
 /// Longest subject, bytes.
 const MAX_SUBJECT_BYTES: usize = 64 * 1024;
-/// Most schedules that one command carries out. The next tick goes on.
+/// The maximum of schedules that one command fires. The next tick continues with the rest.
 const MAX_DUE: usize = 1000;
 /// A publisher that names a time this soon by a clock that took a large step is taken to agree with that clock.
 const SOON_NS: RangeInclusive<i64> = 1_000_000_000..=60_000_000_000;
@@ -123,14 +123,14 @@ impl Schedules {
     }
 }
 
-/// What a message has to do with schedules.
+/// A message's effect on schedules.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Scheduling {
-    /// It is a schedule.
+    /// The message starts this schedule.
     pub(super) begins: Option<Schedule>,
-    /// It ends the schedule of this subject.
+    /// The message ends the schedule of this subject.
     ends: Option<Bytes>,
-    /// It has nothing to do with schedules, so that its own subject has none any more.
+    /// The message has no scheduling headers, so it ends any schedule on its own subject.
     is_plain: bool,
 }
 
@@ -166,7 +166,7 @@ pub(super) fn judge_begin(
         return Err(ApiError::MESSAGE_TTL_DISABLED);
     }
     judge_subjects(headers, subject, config)?;
-    // Only this one, which all messages can have, may be in any case.
+    // Only this header, which any message can have, is case-insensitive.
     let rollup = headers.rollup.unwrap_or(b"sub");
     if !rollup.eq_ignore_ascii_case(b"sub") {
         return Err(ApiError::MESSAGE_SCHEDULES_ROLLUP_INVALID);
@@ -266,7 +266,7 @@ impl StreamMachine {
         if !self.config.allow_msg_schedules {
             return Err(ApiError::MESSAGE_SCHEDULES_DISABLED);
         }
-        // Where there is no message any more, its schedule may just have ended by itself.
+        // If the subject has no message any more, its schedule may just have ended by itself.
         match self.store.last_for(scheduler) {
             Some(last_seq) if self.schedules.seq(scheduler) != Some(last_seq) => Err(invalid),
             _ => Ok(Some(Bytes::copy_from_slice(scheduler))),
@@ -421,7 +421,8 @@ impl StreamMachine {
         };
         let made = self.made_by(subject, message, &headers, next_ns)?;
         match self.publish(&made, Origin::Schedule, changes, effects) {
-            // What the stream can not take now is missed, and comes the next time.
+            // If the stream refuses the message, this firing is skipped, and the schedule fires again at its next
+            // time.
             Ok(_) | Err(Refusal::Rule(_)) => {}
             Err(Refusal::Store(error)) => return Err(error),
         }

@@ -14,7 +14,7 @@ use crate::command::{
     MessageId, Publish, Restore,
 };
 
-/// Upper bound of what a command needs for one message id besides its text, bytes.
+/// An upper bound on the bytes that a command needs for one message ID, besides its text.
 const ID_OVERHEAD_BYTES: usize = 32;
 /// Keeps a command with lanes below [`MAX_BATCH_BYTES`].
 const LANE_FACTS_PER_PART: usize = 8192;
@@ -60,7 +60,8 @@ impl StreamMachine {
         parts.map(Action::Restore).collect()
     }
 
-    /// What completes a copy that has been given all messages. It may be given any prefix of these more than once.
+    /// The actions that complete a copy once it has all messages. Any prefix of them may be applied more than
+    /// once.
     pub fn closing_actions(&self) -> Vec<Action> {
         let state = self.store.state();
         let before_first = (state.first_seq > 1).then(|| 1..=state.first_seq - 1);

@@ -1,4 +1,4 @@
-//! What has arrived for a session store.
+//! The queued input of a session store.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -71,7 +71,7 @@ impl Inbox {
 
     fn add(&self, input: Input, max_bytes: usize) -> bool {
         let mut waiting = self.waiting.lock();
-        // One always fits, so that the store works while publishes hold all of the memory.
+        // One input always fits, so that the store works while publishes hold all of the memory.
         if waiting.inputs.is_empty() {
             self.queue.push(input.size() as u64);
         } else if waiting.bytes >= max_bytes || !self.queue.try_push(input.size() as u64) {

@@ -16,7 +16,7 @@ use replicas::replica::repair::repair_if_corrupt;
 use tokio::sync::oneshot;
 use wire::headers::Builder;
 
-/// What a replay reads before it lets other tasks run.
+/// The amount that a replay reads before it yields to other tasks.
 const READ: ReadLimits = ReadLimits {
     messages_max: 1024,
     bytes_max: 1 << 20,

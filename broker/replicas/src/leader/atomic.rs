@@ -17,7 +17,7 @@ use crate::replica::traces::Traces;
 
 pub struct AtomicBatches {
     staging: Staging,
-    /// Their number among those on this server.
+    /// The stream's share of the open batches on this server.
     open: OpenBatches,
     memory: Holding,
     /// Followers of their messages, by batch.
@@ -43,7 +43,8 @@ impl AtomicBatches {
         }
     }
 
-    /// Sets a message aside until its batch is complete. `out` is what its publisher and others are told.
+    /// Sets a message aside until its batch is complete. `out` collects the messages for its publisher
+    /// and others.
     pub fn accept(
         &mut self,
         replica: &Replica,

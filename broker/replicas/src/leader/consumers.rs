@@ -41,7 +41,7 @@ const TIMER_SLACK_NS: i64 = 20_000_000;
 const DISTANT_NS: i64 = 1_000_000_000;
 /// How long the progress of ordered consumers may wait, so that a watched put costs one log entry instead of two.
 const ORDERED_PROGRESS_DELAY_NS: i64 = 10_000_000;
-/// The same for the consumers of mirrors and sources, whose position is kept by the copy.
+/// The delay of progress for the consumers of mirrors and sources, whose position is kept by the copy.
 const DIRECT_PROGRESS_DELAY_NS: i64 = 1_000_000_000;
 
 /// All deliveries of the stream, and which of them have something to do.
@@ -75,7 +75,7 @@ pub struct Consumers {
     /// When to check whether a consumer has passed its inactivity threshold.
     inactivity_checks: BTreeSet<(i64, u32)>,
     config_changes: u64,
-    /// Outcomes of copying, for whoever copies.
+    /// The outcomes of copying, for the mirror or sources.
     copied: Vec<(String, Option<ApiError>)>,
     /// The leadership is over: what clients still send here is for the next leader.
     has_ended: bool,
@@ -117,13 +117,13 @@ impl Queue {
     }
 }
 
-/// What a round leaves to be done.
+/// The work that remains after a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rest {
     Nothing,
     More,
-    /// There is more, once it is certain that no other replica leads: that one would know of
-    /// acknowledgements for what seems overdue here.
+    /// There is more work once the leadership is confirmed. Another leader would know of acks for messages that seem overdue
+    /// here.
     Unconfirmed,
     /// Deliveries and requests wait for the outcome of a leadership transfer.
     Suspended,
@@ -135,22 +135,22 @@ struct Consumer {
     subscription: Subscription,
     pacer: Pacer,
     load: Option<loads::Load>,
-    /// The work of its last run, in small messages.
+    /// The cost of the consumer's last run, in units of a small message.
     last_cost: usize,
-    /// What the delivery holds of the server's budget for state.
+    /// The delivery's share of the server's memory budget for state.
     memory: Holding,
     deadline_ns: Option<i64>,
-    /// Its entry in `inactivity_checks`.
+    /// The consumer's entry in `inactivity_checks`.
     inactivity_check_ns: Option<i64>,
-    /// Its deletion for inactivity has been proposed.
+    /// The consumer's deletion for inactivity has been proposed.
     is_expiring: bool,
-    /// The end of a pause that is not told yet.
+    /// The end of a pause, until that end has been announced.
     paused_until: Option<Timestamp>,
     /// Watches the deliver subject of a push consumer.
     interest: Option<InterestWatch>,
 }
 
-/// Progress for the log, and whom to tell once it is in there.
+/// Progress for the log, and the clients to notify once it is there.
 #[derive(Default)]
 pub struct Collected {
     pub progress: Vec<ConsumerProgress>,
@@ -189,7 +189,7 @@ impl Consumers {
         Some(self.all.get(self.all.id(name)?)?.1)
     }
 
-    /// Its count of pending messages may be out of date; see [`Consumers::inspect`].
+    /// A consumer's delivery. Its count of pending messages may be out of date; see [`Consumers::inspect`].
     pub fn delivery(&self, name: &str) -> Option<&Delivery> {
         self.get(name).map(|consumer| &consumer.delivery)
     }
@@ -219,7 +219,7 @@ impl Consumers {
         self.config_changes
     }
 
-    /// What came of stretches of sources since the last call.
+    /// The outcomes of the stretches copied from sources since the last call.
     pub fn take_copied(&mut self) -> Vec<(String, Option<ApiError>)> {
         std::mem::take(&mut self.copied)
     }
@@ -346,8 +346,8 @@ impl Consumers {
         })
     }
 
-    /// Has a consumer that was kept for a mirror or source go on with the first message that is not known to
-    /// be stored there, or with an earlier one where the consumer that is asked for now would start.
+    /// Resumes a consumer that was kept for a mirror or source, at the first message that is not known to be stored there. If the
+    /// requested configuration would start earlier, it resumes there instead.
     pub fn resume(&mut self, replica: &Replica, name: &str, asked: &ConsumerConfig) {
         let Some(id) = self.wake(name) else { return };
         let now_ns = replica.now_ns();

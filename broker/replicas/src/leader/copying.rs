@@ -138,7 +138,7 @@ impl Copying {
         deadlines.chain(self.retired.next_deadline()).min()
     }
 
-    /// What the API tells of all origins, in the order of the configuration.
+    /// The API's info about all origins, in the order of the configuration.
     pub fn infos(&self, replica: &Replica) -> Vec<SourceInfo> {
         let now_ns = replica.now_ns();
         let sources = self.order.iter().filter_map(|key| self.sources.get(key));
@@ -154,8 +154,8 @@ impl Copying {
     }
 }
 
-/// What this server's own domain is asked for under the subject that it has here: only what clients publish
-/// is mapped.
+/// Rewrites a request for this server's own domain to the local API subject, because the domain mapping
+/// applies only to clients' messages.
 fn without_domain(domain: &str, subject: String) -> String {
     let call = subject
         .strip_prefix("$JS.")

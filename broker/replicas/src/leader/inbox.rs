@@ -25,7 +25,7 @@ use crate::replica::traces::{DryRun, Traces};
 
 /// Most acknowledgements and pull requests waiting for one stream.
 const MAX_WAITING_REQUESTS: usize = 200_000;
-/// Most bytes of them, and of the messages that are only followed.
+/// The maximum bytes of queued requests and of dry runs.
 const MAX_REQUEST_BYTES: usize = 64 * 1024 * 1024;
 /// Senders wait while a stream has more than this of requests, or of publishes that are not applied yet. The second keeps
 /// a slow disk busy; more would only add latency.
@@ -176,7 +176,7 @@ impl Inbox {
         self.settled.queue.ticket()
     }
 
-    /// The same for the sender of the last request.
+    /// What the sender of the last request has to wait for, if anything.
     pub fn request_ticket(&self) -> Option<Ticket> {
         self.requests.ticket()
     }
@@ -242,8 +242,8 @@ impl Inbox {
         Ok(())
     }
 
-    /// Takes a request, or tells its sender that too many wait. Any answer would confirm an acknowledgement, so that
-    /// gets none, and its message is delivered again.
+    /// Queues a request, or notifies its sender that too many are queued. An ack gets no response, because any response
+    /// would confirm it; its message is redelivered.
     pub fn request_or_refuse(&self, bus: &dyn Bus, kind: RequestKind, message: &Incoming<'_>) {
         let Err(reason) = self.request(kind, message) else {
             return;
@@ -320,7 +320,7 @@ impl Inbox {
         self.take_while(|_| true)
     }
 
-    /// The same, but ends before the first publish whose size `fits` rejects.
+    /// Takes publishes up to the first whose size `fits` rejects.
     pub fn take_while(&self, mut fits: impl FnMut(usize) -> bool) -> PublishBatch {
         let mut queues = self.queues.lock();
         if queues.publishes.is_empty() {
@@ -428,7 +428,7 @@ impl Inbox {
 }
 
 impl Drop for Inbox {
-    /// Releases the senders of what arrived after the leadership had ended.
+    /// Releases the senders of messages that arrived after the leadership had ended.
     fn drop(&mut self) {
         while !self.take_batch().publishes.is_empty() {}
         self.requests.set(0);

@@ -12,7 +12,7 @@ const INTERACTIVE_MESSAGES_MAX: usize = 4;
 
 pub(super) struct Intake {
     turns: Turns,
-    /// Since when it waits for its next turn, and until when at most.
+    /// The start of the wait for the next turn, and its deadline.
     wait: Option<(Instant, Instant)>,
 }
 

@@ -20,7 +20,7 @@ const OPEN: Duration = Duration::from_secs(5);
 /// Publishers and subjects that are remembered; with more nothing is handed over.
 const HEARD_MAX: usize = 100_000;
 
-/// Who has published here since a leadership began, as long as it matters.
+/// The publishers seen since this leadership began, kept for as long as they affect the order.
 pub struct Order {
     is_open: AtomicBool,
     begun: Instant,
@@ -51,7 +51,8 @@ impl Order {
         }
     }
 
-    /// Has a message of the last leader taken, unless its publisher was heard here. `None` if it is left out.
+    /// Takes a message that the previous leader handed over, unless its publisher has already published here. Returns `None`
+    /// if the message is dropped.
     pub fn hand_over<T>(&self, message: &Incoming<'_>, take: impl FnOnce() -> T) -> Option<T> {
         let heard = self.heard.lock();
         let is_in_time = self.is_open.load(Ordering::Relaxed) && heard.len() < HEARD_MAX;

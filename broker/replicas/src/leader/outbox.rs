@@ -1,4 +1,4 @@
-//! What a leader has for the log, in order.
+//! A leader's ordered queue of proposals for the log.
 
 use std::collections::VecDeque;
 
@@ -27,7 +27,7 @@ const TICK_INTERVAL_NS: i64 = 10_000_000;
 const MAX_COMMAND_FACTS: usize = 16_384;
 const NAME_FACTS: usize = 8;
 
-/// What a round found out and the log has not taken yet.
+/// The output of a round that the log has not accepted yet.
 pub struct Outbox {
     /// The leadership it is for.
     role_count: u64,
@@ -209,7 +209,7 @@ impl Outbox {
         )
     }
 
-    /// Has what is due expire.
+    /// Triggers expiry if any is due.
     pub fn tick_if_due(&mut self, replica: &Replica) {
         let now_ns = replica.now_ns();
         if now_ns >= self.next_tick_ns
@@ -362,7 +362,7 @@ fn leave(replica: &Replica, proposal: Proposal) {
     }
 }
 
-/// What messages add to the stream's bytes.
+/// The bytes that messages add to the stream.
 fn size(replica: &Replica, messages: &[Publish]) -> u64 {
     replica.read(|machine| {
         let store = machine.store();
@@ -375,7 +375,8 @@ fn size(replica: &Replica, messages: &[Publish]) -> u64 {
     })
 }
 
-/// Tells publishers why nothing was stored. Nothing else changes: the next publish is tried anew.
+/// Sends publishers the reason why nothing was stored. Nothing else changes: the next publish is attempted as
+/// usual.
 fn refuse(replica: &Replica, proposal: &Proposal, error: ApiError) {
     proposal.traces().refuse(&error.to_string());
     replica.refuse(proposal.replies().into_iter().flatten(), error);

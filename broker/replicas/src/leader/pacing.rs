@@ -13,7 +13,7 @@ use crate::env::Env;
 use crate::peer::rpc;
 
 const PROBE_BYTES: usize = 1024 * 1024;
-/// What may be sent while a probe is unanswered.
+/// The bytes that may be sent while a probe is unanswered.
 const WINDOW_BYTES: usize = 8 * PROBE_BYTES;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -30,7 +30,7 @@ pub struct Subscriptions {
     no_ack: Arc<AtomicBool>,
 }
 
-/// The group of all who answer direct gets of one stream.
+/// The queue group of the servers that answer a stream's direct gets.
 pub const DIRECT_GROUP: &str = "_sys_";
 
 /// Both forms of the stream's ack subjects. They are exact, so that permission for one consumer reaches no other.
@@ -174,7 +174,7 @@ impl Handler for Publishes {
 
     fn deliver(&self, message: &Incoming<'_>) {
         if self.captured.ignores(message.subject, message.headers) {
-            // It arrives by another way, but still counts towards the rate.
+            // The message arrives by another path, but still counts towards the rate.
             self.rate_limit.admits(message);
             return;
         }
@@ -205,7 +205,7 @@ impl Handler for Publishes {
     fn start_dry_run(&self, message: &Incoming<'_>) {
         if let Some(trace) = message.trace {
             let follower = trace.enter(&self.stream);
-            // One too many is told that the stream has it before it, and no more.
+            // A dry run beyond the limit only reports that the message reached the stream.
             self.leadership.inbox.start_dry_run(message, follower).ok();
         }
     }

@@ -1,4 +1,4 @@
-//! What accounts may use, by the number of replicas of their streams.
+//! The quotas of accounts, by the number of replicas of their streams.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::meta::{Promised, Promises};
 
-/// What an account may use.
+/// An account's quotas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Allowance {
     /// The same limits for all its streams together, every replica counted.
@@ -70,7 +70,7 @@ impl Allowance {
         bytes.min(i64::MAX.unsigned_abs())
     }
 
-    /// What was promised to streams that share limits with those of this number of replicas.
+    /// The reservations of the streams that share limits with streams of this number of replicas.
     pub fn promised(&self, promises: &Promises, replicas: u64) -> Promised {
         let shared = promises.iter();
         shared
@@ -79,8 +79,8 @@ impl Allowance {
             .sum()
     }
 
-    /// What the streams of this number of replicas may still store, every replica counted; `None`
-    /// is no limit.
+    /// The bytes that streams of this number of replicas may still store, counting every replica;
+    /// `None` means no limit.
     pub fn left(&self, replicas: u64, storage: Storage, used: &TierUsage) -> Option<i64> {
         let Some(limits) = self.of(replicas) else {
             return Some(0);
@@ -137,13 +137,13 @@ impl Allowance {
         uses.collect()
     }
 
-    /// What tells limits of the account apart: the number of replicas where there are tiers.
+    /// The tier whose limits apply: the number of replicas, if the account has tiers.
     pub fn tier(&self, replicas: u64) -> Option<u64> {
         matches!(self, Allowance::Tiered(_)).then_some(replicas)
     }
 }
 
-/// Bytes that one replica of a stream may grow to; zero if that is not said.
+/// The bytes that one replica of a stream may grow to; zero if there is no limit.
 pub fn max_bytes(config: &StreamConfig) -> u64 {
     u64::try_from(config.max_bytes).unwrap_or(0)
 }

@@ -10,7 +10,7 @@ use storage::wal::GroupId;
 
 use super::{Departure, Ownership};
 
-/// What a stream is known by: its account and its name.
+/// A stream's key: its account and its name.
 pub type StreamKey = (String, String);
 
 /// Ends the key of a [staged](Ownership::Staged) stream. No stream's name has a dot, so no request can address it.
@@ -49,7 +49,7 @@ pub struct Assignment {
     /// The stream begins as a backup that a client sends.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_restored: bool,
-    /// What the configuration was before its first change; see [`Assignment::first_config`].
+    /// The configuration before its first change; see [`Assignment::first_config`].
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -71,7 +71,7 @@ pub struct Move {
     pub begun_ns: i64,
     /// Servers that held the stream before. They hold it until the others have it.
     pub leaving: Vec<NodeId>,
-    /// What cancelling goes back to; nothing if a server's state made the stream move.
+    /// The placement that cancelling restores; `None` if a server's state caused the move.
     pub origin: Option<Origin>,
 }
 
@@ -132,8 +132,8 @@ impl Assignment {
         }
     }
 
-    /// What is under way once `new` takes the place of this. A move goes on until the stream's
-    /// leader reports that the members are those assigned, also when it was taken back.
+    /// The move that is in progress once `new` replaces this assignment. A move, even a cancelled one, lasts until
+    /// the stream's leader reports that the members match the assignment.
     fn next_move(&self, new: &Assignment) -> Option<Move> {
         let set = |nodes: &[NodeId]| nodes.iter().copied().collect::<BTreeSet<_>>();
         if self.moving.is_none() && set(&self.replicas) == set(&new.replicas) {
@@ -172,7 +172,7 @@ impl Assignment {
         unsupported.or_else(|| self.first_config().unsupported())
     }
 
-    /// Its move to another cluster.
+    /// The stream's move to another cluster.
     pub fn departure(&self) -> Option<&Departure> {
         match &self.ownership {
             Some(Ownership::Leaving(departure)) => Some(departure),

@@ -20,7 +20,7 @@ pub struct ReplyTo {
     /// Older releases ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<RequestId>,
-    /// Who asks, as the server describes clients.
+    /// The requesting client, in the server's format for client info.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub client: Value,
     /// Present if the request is to be reported with its response.
@@ -59,7 +59,7 @@ pub enum MetaCommand {
         group: u64,
         reply: Option<ReplyTo>,
     },
-    /// The members of the stream's group are those assigned: whoever else holds it lets it go.
+    /// The members of the stream's group match the assignment, so any other server drops its replica.
     FinishMove {
         account: String,
         name: String,
@@ -112,12 +112,12 @@ impl MetaCommand {
         }
     }
 
-    /// Whether every server will be able to read it. What is in the log stays there.
+    /// Whether every server will be able to decode the command. It cannot be removed from the log later.
     pub fn is_readable(&self) -> bool {
         MetaCommand::decode(&self.encode()).is_ok()
     }
 
-    /// Who is told of the outcome.
+    /// The recipient of the outcome.
     pub fn reply(&self) -> Option<&ReplyTo> {
         match self {
             MetaCommand::AddStream { reply, .. }
@@ -151,8 +151,8 @@ impl MetaCommand {
     }
 }
 
-/// What an applied command changed, for the server that runs the assigned streams. It looks at that
-/// later, when another stream may have the name: the group tells which one is meant.
+/// A change made by an applied command, for the server that runs the assigned streams. The server handles it
+/// later, when another stream may have the name, so the group identifies the stream.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MetaEvent {
     ServerChanged,

@@ -22,7 +22,7 @@ pub struct Directory {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Member {
-    /// It counts towards the majority that a new name or subject needs. Leafnodes do not.
+    /// The cluster counts towards the majority that a new name or subject needs. Leafnodes do not.
     pub votes: bool,
     pub streams: Listing,
 }
@@ -35,7 +35,7 @@ pub struct Entry {
     /// Stays the same when the stream moves; 0 while it is only claimed.
     pub created_ns: i64,
     pub subjects: Vec<String>,
-    /// Subjects that it has asked for and may be about to get.
+    /// Subjects that the stream has claimed and may be about to get.
     pub claimed: Vec<String>,
     pub origins: Vec<CopiedOrigin>,
     pub is_mirror: bool,
@@ -44,7 +44,7 @@ pub struct Entry {
     pub replicas: u64,
     pub storage: Storage,
     pub max_bytes: u64,
-    /// Its owner's checksum of the fields above.
+    /// The owning cluster's checksum of the fields above.
     pub digest: u64,
 }
 
@@ -166,7 +166,7 @@ impl Entry {
         self.state != EntryState::Claimed
     }
 
-    /// What validation needs to know of it.
+    /// The part of this entry that validation needs.
     pub fn neighbour(&self, name: &str) -> StreamSubjects {
         let origins = self.origins.iter().filter(|origin| !origin.is_external);
         let origins = origins.map(|origin| Origin {

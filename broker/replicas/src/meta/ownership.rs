@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "snake_case")]
 pub enum Ownership {
     Leaving(Box<Departure>),
-    /// It receives the copy of a move, and serves nothing until the source activates it.
+    /// The stream receives the copy of a move, and serves nothing until the source activates it.
     Arriving {
         id: u64,
         from: String,
@@ -22,7 +22,8 @@ pub enum Ownership {
     Staged {
         /// The group of the live stream.
         replaces: u64,
-        /// So many of its bytes do not count towards the account's quota, because the live stream will free them.
+        /// This many of the stream's bytes do not count towards the account's quota, because the live stream will
+        /// free them.
         credit_bytes: u64,
     },
 }

@@ -40,7 +40,7 @@ impl AccountStreams {
     }
 }
 
-/// What was promised to some streams with `max_bytes`. It may be more than there is anywhere.
+/// The bytes reserved for a set of streams with `max_bytes`. The sum may exceed any real capacity.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Promised {
     pub streams: usize,
@@ -48,14 +48,14 @@ pub struct Promised {
     pub memory_bytes: u128,
 }
 
-/// What was promised to an account, by the number of replicas. One replica of each stream is counted.
+/// An account's reservations, by the number of replicas. One replica of each stream is counted.
 pub type Promises = BTreeMap<u64, Promised>;
 
-/// What a server holds, or will.
+/// A server's current and planned load.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
     pub replicas: Promised,
-    /// How many of them belong to streams that have others.
+    /// How many of the replicas belong to replicated streams.
     pub replicated: usize,
 }
 
@@ -84,7 +84,7 @@ impl Promised {
         *self.bytes_of(config.storage) -= u128::from(max_bytes(config));
     }
 
-    /// The same with each byte counted several times.
+    /// These reservations with each byte counted `weight` times.
     pub fn weighted(self, weight: u64) -> Promised {
         Promised {
             file_bytes: self.file_bytes * u128::from(weight),

@@ -30,12 +30,12 @@ pub fn consumer_created(replica: &Replica, consumer: &str) {
     replica.env.bus.publish(&replica.account(), &[event]);
 }
 
-/// Tells that the consumers of a stream were created, because a backup had them.
+/// Publishes the advisories for the consumers that were restored from a backup.
 pub fn consumers_created(replica: &Replica) {
     of_all_consumers(replica, ActionKind::Create);
 }
 
-/// Tells that the consumers of a stream are deleted, because the stream is.
+/// Publishes the advisories for the consumers that are deleted with their stream.
 pub fn consumers_deleted(replica: &Replica) {
     of_all_consumers(replica, ActionKind::Delete);
 }
@@ -64,7 +64,7 @@ fn consumer_action(replica: &Replica, consumer: &str, action: ActionKind) -> Out
     message(&replica.env, &Advisory::ConsumerAction(event))
 }
 
-/// The event about deliveries of a consumer that stop until a time, or go on.
+/// Publishes the advisory that a consumer pauses until a given time, or resumes.
 pub fn consumer_paused(replica: &Replica, consumer: &str, until: Option<Timestamp>) -> Outgoing {
     let now_ns = replica.env.now_ns();
     let event = ConsumerPause {
@@ -77,7 +77,7 @@ pub fn consumer_paused(replica: &Replica, consumer: &str, until: Option<Timestam
     message(&replica.env, &Advisory::ConsumerPause(event))
 }
 
-/// Tells of a pause again, when a consumer is created that exists and pauses.
+/// Repeats the pause advisory when a create request names an existing, paused consumer.
 pub fn consumer_still_paused(replica: &Replica, consumer: &str) {
     let until = replica.read(|machine| machine.consumers().get(consumer)?.config.pause_until);
     if until.is_some_and(|until| until.0 > replica.env.now_ns()) {
@@ -86,7 +86,7 @@ pub fn consumer_still_paused(replica: &Replica, consumer: &str) {
     }
 }
 
-/// Tells the account, and the system account with it, of an atomic batch that will not be stored.
+/// Notifies the account and the system account of an atomic batch that will not be stored.
 pub fn batch_abandoned(replica: &Replica, batch: Abandoned) {
     let (account, stream) = replica.key();
     let event = BatchAbandoned {
@@ -107,11 +107,11 @@ pub fn batch_abandoned(replica: &Replica, batch: Abandoned) {
     }
 }
 
-/// A backup on its way.
+/// A backup that is being transferred.
 #[derive(Debug, Clone)]
 pub struct Transfer {
     begun_ns: i64,
-    /// Who asked, as the server describes clients.
+    /// The requesting client, in the server's format for client info.
     client: Value,
     /// How much was received.
     pub bytes: u64,
@@ -127,12 +127,12 @@ impl Transfer {
     }
 }
 
-/// Tells what the API was asked and what it answered.
+/// Publishes the audit advisory with an API request and its response.
 pub fn api_audit(env: &Env, account: &str, event: ApiAudit) {
     publish(env, account, &Advisory::ApiAudit(event));
 }
 
-/// Tells the system account that requests were dropped because too many waited.
+/// Notifies the system account that requests were dropped because too many were queued.
 pub fn api_limit_reached(env: &Env, dropped: u64) {
     let options = &env.options;
     let event = ApiLimitReached {
@@ -158,7 +158,8 @@ pub fn snapshot_begun(replica: &Replica, state: &StreamState, transfer: &Transfe
     );
 }
 
-/// Tells that no more of a backup is sent; `error` says why if it ended early, and is empty else.
+/// Publishes the advisory that a backup has ended. `error` is the reason if it ended early, and
+/// empty otherwise.
 pub fn snapshot_complete(replica: &Replica, transfer: &Transfer, error: String) {
     let event = SnapshotComplete {
         stream: replica.name(),

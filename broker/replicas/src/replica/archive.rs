@@ -54,7 +54,7 @@ pub struct Archiving {
     pub(super) sharing: Mutex<Sharing>,
 }
 
-/// What one pass leaves to the next. After a restart, the first pass finds it again.
+/// The state that one pass keeps for the next. After a restart, the first pass rebuilds it.
 #[derive(Default)]
 struct PassMemory {
     /// Objects that are garbage or may become so.
@@ -147,14 +147,14 @@ pub fn inherited_objects(replica: &Replica) -> u64 {
     replica.files.archiving.inherited.load(Ordering::Relaxed)
 }
 
-/// Has the folders of a replica checked that was deleted or replaced.
+/// Schedules a check of the folders of a replica that was deleted or replaced.
 pub(super) fn note_leftovers(replica: &Replica) {
     if let Some(archive) = &replica.env.archive {
         archive.check_later(own_folder(replica));
     }
 }
 
-/// What a follower must have applied before it acts on the object table; `None` unless this replica leads.
+/// The index that a follower must have applied before it acts on the object table; `None` unless this replica leads.
 pub async fn confirmed_index(replica: &Replica) -> Option<u64> {
     (replica.is_leader() && replica.confirm_leader().await)
         .then(|| replica.read(StreamMachine::applied_index))
@@ -202,7 +202,7 @@ impl Pass<'_> {
                 self.unless_unreadable(fetch::restore(replica, self.archive, work).await)?,
                 first,
             ) {
-                // Its index stays in memory until a checkpoint.
+                // The segment's index stays in memory until a checkpoint.
                 (Some(true), _) => self.memory.no_checkpoint_until = None,
                 // Another replica may still have it.
                 (None, Some(seq)) => {

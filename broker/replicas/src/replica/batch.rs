@@ -57,7 +57,7 @@ impl PublishBatch {
         publishes.any(|(publish, reply)| place(publish, reply.as_ref()).is_some())
     }
 
-    /// For each publish the subject that says where in a fast batch it belongs, or nothing.
+    /// For each publish, the subject that encodes its position in a fast batch, or an empty one.
     pub fn places(&self) -> Vec<Bytes> {
         let publishes = self.publishes.iter().zip(&self.replies);
         let places = publishes.map(|(publish, reply)| place(publish, reply.as_ref()));
@@ -74,13 +74,13 @@ impl PublishBatch {
     }
 }
 
-/// The subject that says where in a fast batch a publish belongs.
+/// The subject that encodes a publish's position in a fast batch.
 pub fn place(publish: &Publish, reply: Option<&Bytes>) -> Option<Bytes> {
     subject_of_place(reply?, &publish.headers)
 }
 
-/// Publishes whose publisher is not told when they are stored. Whoever reads after them cannot know
-/// that it has to wait, so its request waits here; the end of the last copy of this settles them.
+/// Publishes whose publisher gets no ack. A client that reads after them cannot know that it has to
+/// wait, so its request waits here. Dropping the last copy of this value settles them.
 #[derive(Debug, Clone, Default)]
 pub struct Unanswered {
     pub(crate) _unsettled: Option<Arc<Unsettled>>,
@@ -97,7 +97,7 @@ pub(crate) struct Unsettled {
     /// When the first publish of the batch reached the leader.
     pub arrived: Instant,
     pub count: u64,
-    /// What all of the batch holds of the memory for queues.
+    /// The whole batch's share of the memory for queues.
     pub bytes: u64,
     pub settled: Arc<Settled>,
     pub wake: Arc<Notify>,

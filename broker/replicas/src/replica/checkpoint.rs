@@ -129,7 +129,7 @@ impl Replica {
         let placed = directory.make_durable(fs);
         let done = match placed.and_then(|()| directory.pages.write(fs, &captured.pages)) {
             Ok(()) => captured.store.run(),
-            // It is the store that reports a full volume.
+            // The store is responsible for reporting a full volume.
             Err(error) => captured.store.fail(error.into()),
         };
         let ended = self.owner.end_checkpoint(done);

@@ -43,7 +43,7 @@ pub struct Directory {
 #[derive(Default)]
 struct Generations {
     in_force: u64,
-    /// Those of snapshots that are being received or installed.
+    /// The generations of the snapshots that are being received or installed.
     coming: BTreeSet<u64>,
     /// Whether a crash may take directories away.
     are_at_risk: bool,
@@ -54,7 +54,7 @@ type OpenedStore = (Box<dyn MessageStore>, Option<Bytes>, Orphans);
 
 /// The blob that a checkpoint stores beside the messages.
 pub struct Sealed {
-    /// What consensus wants back: the applied position and the members.
+    /// The state that consensus needs on reopening: the applied position and the members.
     pub consensus: Bytes,
     pub machine: Bytes,
 }
@@ -111,7 +111,7 @@ impl Directory {
         let Some(seal) = seal else {
             orphans.remove(fs)?;
             let config = match is_volatile(env, assignment) {
-                // It has no log that would bring the changes again.
+                // There is no log from which the changes could be replayed.
                 true => &assignment.config,
                 false => assignment.first_config(),
             };
@@ -164,7 +164,7 @@ impl Directory {
         Ok(generation)
     }
 
-    /// Deletes what was in force once, and what will never be.
+    /// Deletes the former generations, and those that will never become current.
     fn clear(&self, fs: &dyn FileSystem, generations: &Generations) -> io::Result<()> {
         if !fs.exists(&self.dir)? {
             return Ok(());
@@ -216,7 +216,7 @@ impl Directory {
         self.generations.lock().coming.remove(&generation);
     }
 
-    /// Deletes a generation, unless it is in force. What is left goes with the next change.
+    /// Deletes a generation, unless it is the current one. Any remains are deleted with the next change.
     pub(super) fn give_up(&self, fs: &dyn FileSystem, generation: u64) {
         let mut generations = self.generations.lock();
         generations.coming.remove(&generation);

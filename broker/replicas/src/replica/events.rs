@@ -1,4 +1,4 @@
-//! What the log changed, as far as live deliveries care.
+//! The changes from the log that affect live deliveries.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ impl Mailbox {
 /// A change that live deliveries have to follow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangeEvent {
-    /// Which ones is told by the journal of the store.
+    /// Messages changed. The store's journal lists which.
     MessagesChanged,
     ConsumerChanged(String),
     ConsumerDeleted(String),

@@ -1,4 +1,4 @@
-//! A replica's files: who may work on them, and how they are closed and deleted.
+//! Access to a replica's files, and how they are closed and deleted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -131,7 +131,7 @@ impl Replica {
         Self::discard_group(env, assignment.group_id()).await
     }
 
-    /// The same for a stream that may no longer exist.
+    /// Discards the files of a stream that may no longer exist.
     pub async fn discard_group(env: &Arc<Env>, group: GroupId) -> Result<(), MachineError> {
         let files = env.clone();
         // A large stream has thousands of them.

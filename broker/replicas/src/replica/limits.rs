@@ -12,12 +12,12 @@ use crate::batches::OpenBatches;
 use crate::env::Env;
 use crate::memory;
 
-/// What a replica has taken of the limits of its account and its server.
+/// A replica's usage against the limits of its account and its server.
 pub struct Admission {
     /// The memory of its state.
     pub(super) memory: Holding,
     storage: RwLock<Share>,
-    /// Its open fast batches.
+    /// The stream's open fast batches.
     pub(crate) batches: OpenBatches,
 }
 
@@ -50,7 +50,7 @@ impl Admission {
 }
 
 impl Replica {
-    /// Its account's share of the server's memory.
+    /// The account's share of the server's memory.
     pub fn memory_share(&self) -> &Arc<budget::Share> {
         self.admission.memory.share()
     }

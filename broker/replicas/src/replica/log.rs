@@ -28,7 +28,7 @@ pub struct Log {
     pub applied: Notify,
 }
 
-/// Where proposals go.
+/// The destination of proposals.
 pub(super) enum Sink {
     Group(Group),
     /// The last index of a memory stream on a standalone server. Nothing of it survives a restart, so a proposal is applied

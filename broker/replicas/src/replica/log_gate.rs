@@ -7,7 +7,7 @@ use std::time::Duration;
 use jetstream::command::{Action, Restore};
 use tokio::time::Instant;
 
-/// What a stream may append while the log is ahead of the checkpoints. The last command may overshoot.
+/// The bytes that a stream may append while the log is ahead of the checkpoints. The last command may overshoot.
 const QUOTA_BYTES: usize = 1 << 20;
 
 #[derive(Default)]

@@ -17,7 +17,7 @@ use crate::executions::RequestId;
 const MEMORY_REPORT_MESSAGES: u64 = 4096;
 const MEMORY_REPORT_BYTES: u64 = 1 << 20;
 
-/// What decides whether a stream reports its memory and its storage.
+/// The sizes that decide whether a stream reports its memory and its storage.
 #[derive(Clone, Copy, Default)]
 struct Sizes {
     bytes: u64,
@@ -103,7 +103,7 @@ impl Observer for Outcome<'_> {
             }
             Failure::Apply(ref error @ ApplyError::Store(ref cause)) => {
                 match (cause, &replica.env.archive) {
-                    // It is opened again with all its messages here.
+                    // The replica is reopened with all its messages on the local disk.
                     (messages::Error::Archived { .. }, Some(archive)) => {
                         archive.keep_home(replica.assignment.read().group);
                     }

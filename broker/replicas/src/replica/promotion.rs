@@ -20,7 +20,7 @@ use messages::{Error, Filters, StoredMessage};
 use crate::level::Level;
 use crate::replica::Replica;
 
-/// Upper bound of what a command needs for one id besides its text, bytes.
+/// An upper bound on the bytes that a command needs for one ID, besides its text.
 const ID_OVERHEAD_BYTES: usize = 32;
 
 /// Whether the stream is a mirror that records the ids of the messages it copies.

@@ -1,4 +1,4 @@
-//! Commands this server proposed and is waiting for: who gets the outcome.
+//! The commands that this server has proposed, and the waiters for their outcomes.
 
 use std::collections::HashMap;
 
@@ -12,24 +12,24 @@ use crate::bus::Outgoing;
 use crate::executions::RequestId;
 use crate::replica::traces::Traces;
 
-/// Who waits for a command to be applied.
+/// A party that waits for a command to be applied.
 #[derive(Debug)]
 pub enum Waiter {
     /// Publishers, by position in the batch; `None` where no acknowledgement was asked for.
     Publishers(Vec<Option<Bytes>>, Unanswered, Traces),
-    /// What clients are told then: their consumer acknowledgement counts, their consumer is reset.
+    /// The confirmations to send to clients once it is applied: of a consumer ack, or of a consumer reset.
     Confirmations(Vec<Outgoing>),
     /// An API request, or a request of the server itself.
     Request(Option<RequestId>, oneshot::Sender<Decision>),
 }
 
-/// What the log made of an API request.
+/// The outcome of an API request that was proposed to the log.
 pub type Decision = Result<Result<Answer, ApiError>, Undecided>;
 
 /// Why a request has no outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Undecided {
-    /// It is not in the log and never will be: another leader may do it.
+    /// The command is not in the log and never will be, so another leader may execute it.
     Refused,
     /// The leadership ended, and this server does not know the outcome.
     Unknown,
@@ -79,8 +79,8 @@ impl Proposals {
         self.waiting.remove(&id.number)
     }
 
-    /// Forgets all waiters: nothing that is still to be applied was proposed by them. Until then they are told of what
-    /// is applied, also under another leader.
+    /// Forgets all waiters, because none of them proposed a command that remains to be applied. Until then they are
+    /// notified of applied commands, even under another leader.
     pub fn forget_all(&mut self) {
         self.waiting.clear();
     }

@@ -31,7 +31,8 @@ impl Replica {
         self.decide(None, action).await.ok()
     }
 
-    /// The same for a client's request, which every replica then knows as executed. Says why there is no outcome.
+    /// Proposes the action of a client's request, which every replica then records as executed. The error gives
+    /// the reason if there is no outcome.
     pub async fn execute(&self, request: RequestId, action: Action) -> Decision {
         self.decide(Some(request), action).await
     }

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use jetstream::ApiError;
 
-/// What streams that share limits may still store in memory or in files, every replica counted.
-/// It is set from time to time to what all servers report, and in between follows what streams
-/// that are led here store and remove.
+/// The bytes that streams with shared limits may still store in memory or in files, counting every replica.
+/// It is periodically set from all servers' reports. In between, it tracks what the streams led here store
+/// and remove.
 #[derive(Debug)]
 pub struct Quota {
     /// [`Quota::UNLIMITED`], or bytes; negative when more is stored than allowed.
@@ -25,10 +25,10 @@ impl Default for Quota {
 impl Quota {
     const UNLIMITED: i64 = i64::MAX;
 
-    /// What is left if nothing may be stored, however much is removed.
+    /// The remaining quota if nothing may be stored, however much is removed.
     pub const NOTHING: i64 = i64::MIN / 2;
 
-    /// What is left of a limit; `None` is no limit.
+    /// Sets the remaining quota; `None` means no limit.
     pub fn set(&self, left: Option<i64>) {
         let left = left.map_or(Quota::UNLIMITED, |left| left.min(Quota::UNLIMITED - 1));
         self.left.store(left, Ordering::Relaxed);
@@ -54,7 +54,7 @@ impl Quota {
 #[derive(Debug, Clone, Default)]
 pub struct Share {
     pub room: Arc<Quota>,
-    /// What this server offers to all streams of this storage; every replica here counts.
+    /// This server's quota for all streams of this storage type. Every local replica counts.
     pub server: Arc<Quota>,
     /// How often each byte counts.
     pub replicas: u64,

@@ -29,7 +29,7 @@ impl Replica {
             if self.next_repack().is_none() {
                 return Ok(is_changed);
             }
-            // It is chosen again, because the wait for the files can be long.
+            // The next repack is chosen again, because the wait for the files can be long.
             let repacked = self.with_files(|replica| match replica.next_repack() {
                 Some(work) => replica.owner.repacked(work.run()?),
                 None => Ok(false),

@@ -57,7 +57,7 @@ pub fn known(replica: &Replica) -> Vec<u64> {
     damaged
 }
 
-/// Repairs many messages, and says how many.
+/// Repairs many messages, and reports how many.
 pub async fn repair_all(replica: &Arc<Replica>, seqs: Vec<u64>) {
     let mut missing = Vec::new();
     let count = seqs.len();
@@ -72,7 +72,7 @@ pub async fn repair_all(replica: &Arc<Replica>, seqs: Vec<u64>) {
         }
         missing.extend(repairs.join_all().await.into_iter().flatten());
     }
-    // Its stream may have no use for one any more, or another task has repaired it.
+    // The stream may have removed a message meanwhile, or another task may have repaired it.
     let damaged: BTreeSet<u64> = known(replica).into_iter().collect();
     missing.retain(|seq| damaged.contains(seq));
     let (account, stream) = replica.key();

@@ -1,4 +1,4 @@
-//! Publishes whose way is followed: what the stream does with them is told to who asked.
+//! Traced publishes: the stream's decision about each is reported to the client that requested the trace.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl Traces {
         self.0.push((position, follower));
     }
 
-    /// Takes those of the first `count` publishes; the others move up.
+    /// Takes the traces of the first `count` publishes; the others move up.
     pub fn split_to(&mut self, count: usize) -> Traces {
         if self.is_empty() {
             return Traces::default();
@@ -99,7 +99,7 @@ impl Traces {
                     let number = decisive + 1;
                     follower.decided(Err(format!("batch rejected at message {number}: {error}")));
                 }
-                // It only committed the batch.
+                // The message only committed the batch.
                 (None, Ok(_)) => {}
             }
         }
@@ -158,7 +158,8 @@ pub struct DryRun {
     pub after: u64,
 }
 
-/// Finds out what would become of a message, and tells its follower. Its publisher is told only if it would be refused.
+/// Starts a dry run of a message, and reports the outcome to its follower. The publisher is notified only if the
+/// message would be refused.
 pub fn start_dry_run(replica: &Replica, dry_run: DryRun, out: &mut Vec<Outgoing>) {
     let DryRun {
         message,

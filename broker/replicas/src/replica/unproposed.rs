@@ -22,7 +22,7 @@ const ACCEPTED_MAX: usize = 1024;
 pub struct Unproposed {
     /// The number of the first batch, and the batches.
     waiting: Mutex<(u64, VecDeque<PublishBatch>)>,
-    /// Wakes whoever forwards them.
+    /// Wakes the task that forwards them.
     pub arrived: Notify,
     /// The latest batches that other servers forwarded to this one.
     accepted: Mutex<VecDeque<BatchId>>,

@@ -47,7 +47,7 @@ pub(super) fn redirect(message: &Message<'_>, prefix: ReplyPrefix) -> bool {
     }
 }
 
-/// Takes a message with a prefixed subject one hop towards the server that it names, where it is published anew.
+/// Forwards a message with a prefixed subject one hop towards the server that it names, which republishes it.
 #[cold]
 pub(crate) fn to_requester(message: &Message<'_>) -> bool {
     let mesh = &message.account.mesh;

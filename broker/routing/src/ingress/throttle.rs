@@ -17,8 +17,8 @@ use crate::{
 
 /// Acknowledgements and answers to flow control are free up to this size: delaying them only causes redeliveries.
 const FREE_ACK_BYTES: usize = 256;
-/// That holds for so many of them for each message that a consumer has delivered to the connection, because anybody can
-/// publish to their subjects.
+/// The number of acks that are exempt for each message that a consumer has delivered to the connection. It is bounded
+/// because any client can publish to ack subjects.
 const FREE_ACKS_PER_DELIVERY: u64 = 4;
 
 /// The account's and the user's limits, as applied to one connection.

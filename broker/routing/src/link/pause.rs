@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::subscription::Sub;
 
-/// What may be sent to a paused subscription before its publishers stop in the middle of a read.
+/// The bytes that may be sent to a paused subscription before its publishers stop in the middle of a read.
 const WINDOW_BYTES: u64 = 4 << 20;
 /// After a pause, the waiting publishers resume in order at this rate, so that the next pause can stop the rest of them.
 const RESUMED_BYTES_PER_MS: u64 = 1 << 20;

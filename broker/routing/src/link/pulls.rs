@@ -66,7 +66,7 @@ struct Request {
 pub struct Interrupted {
     pull: Forwarded,
     request: Request,
-    /// The other server was last heard of after the pull's expiry.
+    /// The last contact with the other server was after the pull's expiry.
     had_expired: bool,
 }
 

@@ -28,7 +28,7 @@ struct AccountCopy {
     _memory: Attribution,
 }
 
-/// What one recipient gets of that: with or without the headers, and with or without the line end.
+/// One recipient's view of a message: with or without the headers, and with or without the line end.
 pub(super) struct Payload {
     held: Arc<AccountCopy>,
     range: Range<u32>,

@@ -67,7 +67,7 @@ pub struct ClientInfo {
     /// The reply subject in the client's account, if the service needs it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reply: String,
-    /// It is its account's management user.
+    /// The client is its account's management user.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub management: bool,
 }

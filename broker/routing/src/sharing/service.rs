@@ -91,7 +91,7 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
     {
         return false;
     }
-    // Its new reply subject would hide that from `Handler::reads_consumers`.
+    // The request's new reply subject would hide that from `Handler::reads_consumers`.
     if reserved::is_server_api(&subject)
         && import_chain::includes(Some(&chain), Crossing::FromConsumer)
     {

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 use wire::reserved::AUDIT;
 
-/// A client chooses its name, so that is cut to this many characters.
+/// A client chooses its own name, so the name is cut to this many characters.
 const NAME_CHARS_MAX: usize = 256;
 
 #[derive(Serialize)]

@@ -23,7 +23,7 @@ use super::{Backoff, interval};
 /// The time between two cleanups when no stream or server is removed.
 const FULL_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// What the meta state says about folders.
+/// The meta state's view of the archive's folders.
 struct Assignments {
     groups: Range<u64>,
     holders: BTreeMap<u64, Vec<NodeId>>,
@@ -43,7 +43,7 @@ impl Assignments {
         }
     }
 
-    /// This never changes back, so a meta state of any age may say it.
+    /// A deletion is final, so even a stale meta state can be trusted on it.
     fn is_deleted(&self, folder: Folder) -> bool {
         self.groups.contains(&folder.group) && !self.holders.contains_key(&folder.group)
     }

@@ -16,7 +16,7 @@ const RUNNING_MAX: usize = 64;
 /// The fewest creations that may run at the same time.
 const CREATIONS_MIN: usize = 2;
 
-/// What an operation mostly waits for.
+/// The resource that an operation mostly waits for.
 #[derive(Clone, Copy)]
 pub(super) enum Bound {
     Disk,

@@ -26,7 +26,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(15);
 const FULL_INTERVAL: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What has been received from one peer.
+/// The usage received from one peer.
 #[derive(Default)]
 pub(super) struct Report {
     /// Amendments since the last full report.

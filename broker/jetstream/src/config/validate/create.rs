@@ -204,7 +204,8 @@ fn complete_policies(config: &mut StreamConfig, context: &Context) -> Result<(),
     Ok(())
 }
 
-/// What counters exclude. Those times to live that delete markers bring with them are added later, and allowed.
+/// Rejects the options that conflict with counters. The TTLs that delete markers imply are added later, and are
+/// allowed.
 fn check_counters(config: &StreamConfig) -> Result<(), ApiError> {
     if config.discard == Discard::New {
         return refuse("counter stream cannot use discard new");
@@ -221,7 +222,7 @@ fn check_counters(config: &StreamConfig) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// What schedules, batches and asynchronous persistence exclude and need.
+/// Applies the conflicts and requirements of schedules, batches and asynchronous persistence.
 fn complete_features(config: &mut StreamConfig, context: &Context) -> Result<(), ApiError> {
     if config.allow_msg_schedules && config.mirror.is_none() && config.sources.is_empty() {
         if config.discard == Discard::New {

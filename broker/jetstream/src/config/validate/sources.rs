@@ -225,7 +225,8 @@ fn check_external(
     }
 }
 
-/// What is delivered from elsewhere must not be taken for messages of the streams copied from here.
+/// Checks that messages delivered from another account or domain cannot be mistaken for those of
+/// local origins.
 fn check_delivery(prefix: &str, config: &StreamConfig, context: &Context) -> Result<(), ApiError> {
     let origins = StreamSubjects::of(config).origins;
     let streams = origins

@@ -63,7 +63,7 @@ pub(super) fn seal(config: &mut StreamConfig) {
     config.allow_rollup_hdrs = false;
 }
 
-/// What can not be changed at all, or not be taken back.
+/// Rejects changes to immutable fields, and to settings that cannot be turned off again.
 fn check_fixed(old: &StreamConfig, new: &StreamConfig) -> Result<(), ApiError> {
     if new.storage != old.storage {
         return refuse("stream configuration update can not change storage type");

@@ -36,8 +36,9 @@ impl ConsumerConfig {
         self.inactive_threshold_ns = 0;
     }
 
-    /// What takes the place of the consumer of a mirror or source that ends by itself, once the stream removes what
-    /// was read; `None` for all others. It keeps messages, and delivers none before who copies asks for it.
+    /// The configuration that replaces the ephemeral consumer of a mirror or source, once the stream removes messages
+    /// that were read; `None` for all other consumers. The replacement retains messages, and delivers none until the
+    /// mirror or source requests it.
     pub fn kept_successor(&self) -> Option<ConsumerConfig> {
         if !self.direct || !self.sourcing {
             return None;
@@ -68,19 +69,19 @@ impl ConsumerConfig {
         self.metadata.insert(LOCAL_READER.to_owned(), String::new());
     }
 
-    /// Whether [`adapt_to_origin`](Self::adapt_to_origin) made it one that stays.
+    /// Whether [`adapt_to_origin`](Self::adapt_to_origin) made this a consumer that is kept.
     pub fn is_kept_for_copying(&self) -> bool {
         self.sourcing && self.is_durable() && self.ack_policy == AckPolicy::FlowControl
     }
 
-    /// Takes over where another configuration of the consumer said to start, which never changes.
+    /// Copies the start position from the consumer's former configuration, because it never changes.
     pub fn start_like(&mut self, former: &ConsumerConfig) {
         self.deliver_policy = former.deliver_policy;
         self.opt_start_seq = former.opt_start_seq;
         self.opt_start_time = former.opt_start_time;
     }
 
-    /// The mirror or source that asked for it, by what it said of itself.
+    /// The mirror or source that requested this consumer, as it identified itself.
     pub fn copying_stream(&self) -> Option<CopyingStream<'_>> {
         let read = |kind: &str| {
             let entry = |what| self.metadata.get(&format!("_nats.{kind}.{what}"));

@@ -1,4 +1,4 @@
-//! What the server fills in where a configuration says nothing.
+//! The defaults for the fields that a configuration leaves unset.
 
 use super::{AckPolicy, ConsumerConfig, PriorityPolicy};
 use crate::error::ApiError;

@@ -11,7 +11,7 @@ impl ConsumerConfig {
         self.state_required_level();
     }
 
-    /// Replaces what a client claims about API levels by what the configuration needs.
+    /// Replaces the API levels that a client claims with those that the configuration needs.
     pub(super) fn state_required_level(&mut self) {
         let pauses = self.pause_until.is_some_and(|until| !until.is_unset());
         let needed = match self.ack_policy {

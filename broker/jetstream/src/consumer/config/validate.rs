@@ -21,7 +21,7 @@ pub const MAX_METADATA_BYTES: usize = 128 * 1024;
 /// Longest name of a priority group, bytes.
 const MAX_GROUP_BYTES: usize = 16;
 
-/// What the rules need to know of the stream.
+/// The properties of the stream that validation needs.
 #[derive(Clone, Copy, Debug)]
 pub struct StreamFacts<'a> {
     pub config: &'a StreamConfig,

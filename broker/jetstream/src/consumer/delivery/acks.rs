@@ -37,12 +37,13 @@ impl Delivery {
         let verb = AckVerb::parse(payload);
         self.follow_worker(now_ns, token, &verb);
         let answer = match verb {
-            // A former leader may have delivered it. This one will do so again, and that delivery can be acknowledged.
+            // A former leader may have delivered the message. This leader will deliver it again, and that delivery can
+            // be acknowledged.
             AckVerb::Ack | AckVerb::Terminate { .. } if is_undelivered => Answer::Silence,
             AckVerb::Next(request) if is_undelivered || self.state.is_dead(token.stream_seq) => {
                 return self.pull(now_ns, request, reply, source, out);
             }
-            // Its copy may be stored already, so there is no way back.
+            // The dead letter may be stored already, so it cannot be withdrawn.
             _ if self.state.is_dead(token.stream_seq) => Answer::Confirm,
             AckVerb::Ack => self.acknowledge(now_ns, token, out),
             AckVerb::Next(request) => {
@@ -52,7 +53,7 @@ impl Delivery {
             AckVerb::Nak { .. } | AckVerb::InProgress if self.state.is_parked(token.stream_seq) => {
                 Answer::Confirm
             }
-            // It would take the message, and with it the key or the last attempt, from the current worker.
+            // This NAK would take the message, and with it the key or the last attempt, from the current worker.
             AckVerb::Nak { .. } if self.gives_up_at_once() && self.is_superseded(token) => {
                 Answer::Confirm
             }

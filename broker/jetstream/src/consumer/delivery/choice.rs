@@ -12,14 +12,15 @@ use super::{Delivery, MAX_BLOCKED_KEYS, MAX_DEAD_LETTERS_WAITING};
 
 /// The default `max_ack_pending`, which also holds for consumers with a higher one while the server is short of memory.
 pub(super) const ACK_PENDING_WHEN_SHORT: usize = 1000;
-/// The same once it is overdrawn. This much is part of the estimate for an idle consumer.
+/// The limit on unacknowledged messages once the account's memory is overdrawn. This much is part of the estimate for
+/// an idle consumer.
 const ACK_PENDING_WHEN_OVERDRAWN: usize = 16;
 
 /// A message to send.
 pub(super) struct Candidate {
     pub(super) pick: Pick,
     pub(super) message: StoredMessage,
-    /// How often it will have been delivered then.
+    /// The message's delivery count, including this delivery.
     pub(super) deliveries: u32,
 }
 

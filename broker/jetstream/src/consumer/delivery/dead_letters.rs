@@ -24,19 +24,19 @@ impl Delivery {
         self.dead_letters.is_configured
     }
 
-    /// Tells whether the feature level allows dead letters.
+    /// Sets whether the feature level allows dead letters.
     pub fn allow_dead_letters(&mut self, is_allowed: bool) {
         self.dead_letters.is_allowed = is_allowed;
     }
 
-    /// Tells that the dead-letter stream has committed the copy of this message.
+    /// Records that the dead-letter stream has committed the copy of this message.
     pub fn dead_letter_stored(&mut self, stream_seq: u64) {
         if self.state.is_dead(stream_seq) {
             self.record(Fact::DeadLetterStored { stream_seq });
         }
     }
 
-    /// Tells that the stream no longer has the message of a waiting dead letter.
+    /// Records that the stream no longer has the message of a waiting dead letter.
     pub fn dead_letter_gone(&mut self, stream_seq: u64) {
         if self.state.is_dead(stream_seq) {
             self.forget(stream_seq, &mut Vec::new());

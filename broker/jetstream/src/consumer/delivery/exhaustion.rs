@@ -53,7 +53,7 @@ impl Delivery {
         if !self.blocks_keys() {
             return self.abandon(now_ns, stream_seq);
         }
-        // A blocked message has no ack wait, so its time says since when it blocks.
+        // A blocked message has no ack wait, so its timestamp records when it began to block.
         let (time_ns, hold) = (now_ns, Some(Hold::Blocked));
         self.record(Fact::Rescheduled {
             stream_seq,

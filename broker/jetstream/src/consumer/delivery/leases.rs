@@ -1,4 +1,4 @@
-//! Tells which delivery an answer is for, and ends the [leases](Lease) of keys.
+//! Matches an ack to its delivery, and ends the [leases](Lease) of keys.
 
 use crate::consumer::ack::{AckToken, AckVerb};
 use crate::consumer::progress::{Fact, Lease};
@@ -7,7 +7,7 @@ use crate::consumer::state::Leases;
 use super::Delivery;
 
 impl Delivery {
-    /// Tells whether the feature level allows leases in the log. Until it does, only this leader has them.
+    /// Sets whether the feature level allows leases in the log. Until it does, only this leader has them.
     pub fn replicate_leases(&mut self, is_allowed: bool) {
         self.replicates_leases = is_allowed;
     }

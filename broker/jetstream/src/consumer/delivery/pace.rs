@@ -7,8 +7,8 @@ use crate::consumer::config::{ConsumerConfig, ReplayPolicy};
 const SECOND_NS: u128 = 1_000_000_000;
 /// Pauses up to this long are not replayed: 1 ms.
 const MIN_PAUSE_NS: i64 = 1_000_000;
-/// Who waits for a deadline is called somewhat later. Up to this much of it is caught up with, or many small messages
-/// would fall behind their rate: 20 ms.
+/// Timers fire somewhat late. Up to this much delay is made up for, or many small messages would fall behind their
+/// rate: 20 ms.
 const LATENESS_NS: i64 = 20_000_000;
 
 /// Shortest and longest wait for a congested receiver.
@@ -16,7 +16,7 @@ const BACKOFF_NS: (i64, i64) = (1_000_000, 50_000_000);
 
 #[derive(Debug)]
 pub(super) struct Pace {
-    /// Since when nothing was sent because of congestion.
+    /// The time since which congestion has prevented sending.
     congested_since_ns: Option<i64>,
     rate: Option<Box<Rate>>,
     replay: Option<Box<Replay>>,
@@ -126,7 +126,7 @@ impl Pace {
             .filter(|_| is_new)
             .and_then(|r| r.due_ns(message));
         let rate_ns = self.rate.as_ref().map(|rate| {
-            // What is larger than the bucket has to pass a full one.
+            // A message larger than the bucket is sent once the bucket is full.
             let cost_ns = rate.cost_ns(size).min(rate.burst_ns);
             rate.full_at_ns
                 .max(now_ns)

@@ -12,17 +12,17 @@ use crate::consumer::action::{Action, Advisory};
 use crate::consumer::config::{ConsumerConfig, PriorityPolicy};
 use crate::consumer::request::PullRequest;
 
-/// What is served last.
+/// The priority that is served last.
 const MAX_PRIORITY: i64 = 9;
 /// Letters of a pin's id.
 const PIN_ID_LENGTH: usize = 22;
 
-/// What a request asks of its group.
+/// A pull request's options for its priority group.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Terms {
     min_pending: u64,
     min_ack_pending: u64,
-    /// The pin its client was told of; empty if it has none.
+    /// The pin ID that the client was given; empty if it has none.
     pub(super) pin_id: String,
     /// A request without a group is served while no client is pinned, and pins none.
     pub(super) has_group: bool,

@@ -83,12 +83,12 @@ pub(super) struct Receiver {
     pub(super) pin_id: Option<Bytes>,
 }
 
-/// What a message is offered with.
+/// The context in which a message is offered to pull requests.
 pub(super) struct Offer<'a> {
     pub(super) now_ns: i64,
     pub(super) size: u64,
     pub(super) load: Load,
-    /// Tells the consumer from others in the ids of pins.
+    /// Makes this consumer's pin IDs differ from those of other consumers.
     pub(super) seed: &'a [u8],
     pub(super) config: &'a ConsumerConfig,
 }
@@ -192,7 +192,7 @@ impl Pulls {
         if let Some(refusal) = priority::refusal(&request, config) {
             return send(reply, status::line(refusal), out);
         }
-        // While no client is pinned, who was before waits until there is a message for another.
+        // While no client is pinned, the formerly pinned client waits until there is a message for another.
         if !request.id.is_empty() && self.pinning.pin().is_some() {
             if !self.pinning.is(&request.id) {
                 return send(reply, status::line(status::PIN_ID_MISMATCH), out);
@@ -297,7 +297,7 @@ impl Pulls {
     /// The first request of the pinned client or, without a pin, the first candidate for it.
     fn pinned_request(&mut self, out: &mut Vec<Action>) -> Option<usize> {
         if self.pinning.pin().is_none() {
-            // Requests of a client that was pinned before are answered, so that it asks anew.
+            // The requests of a formerly pinned client get a response, so that it pulls again.
             self.remove_if(
                 |waiting| !waiting.terms.pin_id.is_empty(),
                 |waiting| waiting.send(status::WRONG_PIN_ID, out),

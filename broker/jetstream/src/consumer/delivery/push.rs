@@ -86,7 +86,7 @@ impl Push {
         self.deliver_subject.clone()
     }
 
-    /// Delivers where the configuration says; true if that is news.
+    /// Adopts the configuration's deliver subject. Returns true if it changed.
     pub(super) fn set_deliver_subject(&mut self, config: &ConsumerConfig) -> bool {
         let is_new = self.deliver_subject != config.deliver_subject.as_bytes();
         if is_new {
@@ -120,7 +120,7 @@ impl Push {
         true
     }
 
-    /// Stalls on a flow control request, and says so at once.
+    /// Stalls on a flow control request, and notifies the client at once.
     pub(super) fn fence(&mut self, now_ns: i64) {
         if let Some(window) = &mut self.window {
             window.request();
@@ -128,7 +128,7 @@ impl Push {
         }
     }
 
-    /// Whoever listens now owes no replies.
+    /// Resets flow control, because the current subscriber owes no replies.
     pub(super) fn restart(&mut self) {
         self.is_fenced = false;
         if let Some(window) = &mut self.window {
@@ -141,8 +141,8 @@ impl Push {
         (self.active && self.idle_heartbeat_ns > 0).then_some(self.heartbeat_due_ns)
     }
 
-    /// Sends a heartbeat if one is due, and asks for acknowledgements if there are messages without.
-    /// `last` is the last consumer and stream sequence.
+    /// Sends a heartbeat if one is due, and requests acks if any message is unacknowledged. `last` is the last consumer and
+    /// stream sequence.
     pub(super) fn keep_time(
         &mut self,
         now_ns: i64,

@@ -58,7 +58,8 @@ impl Delivery {
         if has_more { Step::More } else { Step::Idle }
     }
 
-    /// Lets a message that waits for a retry give up its slot, if the consumer allows one more to. It is then not queued.
+    /// Frees the slot of a message that waits for a retry, if the consumer's limit on such messages allows. The message
+    /// is then not queued.
     pub(super) fn free_slot(&mut self, stream_seq: u64) {
         let Some(lanes) = self.scheduler.lanes() else {
             return;

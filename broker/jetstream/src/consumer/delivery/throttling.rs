@@ -39,7 +39,7 @@ impl Delivery {
         }
     }
 
-    /// Lets the tenants be served that have a token again.
+    /// Unthrottles the tenants that have a token again.
     pub(super) fn refill_tokens(&mut self, now_ns: i64) {
         if let (Some(throttle), Some(lanes)) = (&mut self.throttle, self.scheduler.lanes_mut()) {
             while let Some(tenant) = throttle.next_refilled(now_ns) {
@@ -91,7 +91,7 @@ impl Delivery {
         }
     }
 
-    /// Until when all messages wait for a token, if there are any and they do.
+    /// If there are messages and all of them wait for a token, the end of that wait.
     fn held_until_ns(&self, now_ns: i64) -> Option<i64> {
         let opens_at_ns = self.throttle.as_ref()?.opens_at_ns();
         (opens_at_ns > now_ns && self.has_messages()).then_some(opens_at_ns)

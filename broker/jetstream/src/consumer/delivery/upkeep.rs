@@ -17,7 +17,7 @@ use crate::error::ApiError;
 const REASON_REMOVED: &str = "Unacknowledged message was deleted";
 
 impl Delivery {
-    /// Tells that the consumer comes from an earlier leader.
+    /// Records that the consumer was taken over from an earlier leader.
     pub fn take_over(&mut self, now_ns: i64) {
         if let Some(throttle) = &mut self.throttle {
             throttle.empty(now_ns);
@@ -25,8 +25,8 @@ impl Delivery {
         self.take_over_push(now_ns);
     }
 
-    /// Takes account of what happened to matching messages since the last call. Call it before anything else
-    /// whenever the source has changed.
+    /// Applies the changes to matching messages since the last call. Call it before anything else whenever the source
+    /// has changed.
     pub fn catch_up(&mut self, news: &News<'_>, source: &dyn MessageSource, out: &mut Vec<Action>) {
         let has_unfinished = self.has_unfinished();
         let (scheduler, cx) = self.scheduling(source);
@@ -68,7 +68,7 @@ impl Delivery {
             || self.state.lanes().is_some_and(|lanes| !lanes.is_empty())
     }
 
-    /// Tells that by a purge there is nothing for this consumer below `first_seq`, before the removals are told.
+    /// Records that a purge left nothing for this consumer below `first_seq`. Call it before reporting the removals.
     pub fn purged(&mut self, first_seq: u64) {
         self.record(Fact::Purged { first_seq });
         self.redelivery.take_through(first_seq.saturating_sub(1));

@@ -18,7 +18,8 @@ pub(super) struct Cursor {
     newest: SeqList,
     /// Matching messages at or after `next_seq`.
     remaining: u64,
-    /// It starts at a sequence that the stream has not reached, so not all new messages count.
+    /// The consumer starts at a sequence that the stream has not reached, so not all new messages
+    /// count.
     starts_beyond_end: bool,
     skipped_seq: u64,
 }

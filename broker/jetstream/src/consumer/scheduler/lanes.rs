@@ -27,9 +27,9 @@ use crate::consumer::state::{Lanes, Leases, State};
 
 /// The most that lanes may add to a consumer's encoded state, which has to fit into one command and one backup entry.
 const MAX_ENCODED_LANE_BYTES: u64 = 24 << 20;
-/// So many lanes are allowed even while the account's memory is tight.
+/// The number of lanes that are allowed even while the account's memory is tight.
 const LANES_WHEN_TIGHT: usize = 1000;
-/// So many once it is short, which bounds what an account with many consumers can take.
+/// The number of lanes that are allowed once memory is short. It bounds the use of an account with many consumers.
 const LANES_WHEN_SHORT: usize = 16;
 
 /// Lanes whose messages a rebuild counts at once. The others are counted in the next turns.
@@ -58,7 +58,7 @@ struct Waiting {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Status {
-    /// Its messages are not in the count of waiting ones yet, and the head may be gone.
+    /// The lane's messages are not in the count of waiting ones yet, and its head may be gone.
     Uncounted,
     /// The head may be gone.
     Unverified,
@@ -73,11 +73,11 @@ struct Tracked {
     class: u8,
     tenant: TenantName,
     is_in_flight: bool,
-    /// It waits for a retry without a slot.
+    /// The message waits for a retry without a slot.
     is_delayed: bool,
-    /// Its last delivery has neither been answered nor timed out.
+    /// The message's last delivery has neither been answered nor timed out.
     has_worker: bool,
-    /// Where it is queued for redelivery.
+    /// The message's position in the redelivery queue.
     place: Option<Place>,
 }
 
@@ -216,7 +216,7 @@ impl LaneScheduler {
         this
     }
 
-    /// Whether it needs no rebuild for this configuration.
+    /// Whether the lanes fit this configuration without a rebuild.
     pub(super) fn is_for(&self, settings: &Scheduling, cx: &Context<'_>) -> bool {
         self.settings == *settings && cx.config.filters().eq(&self.filters)
     }

@@ -18,17 +18,18 @@ const TENANT_BYTES: u64 = 768;
 /// With this many of a tenant's messages of one class waiting for a retry, its new ones of that class wait. So one
 /// tenant cannot use up what the consumer allows.
 const MAX_RETRIES_PER_TENANT: u64 = 50_000;
-/// The same while the account's memory is tight.
+/// The limit on a tenant's waiting retries while the account's memory is tight.
 const RETRIES_PER_TENANT_WHEN_TIGHT: u64 = 500;
 
 pub(super) type TenantName = Arc<[u8]>;
 
-/// What sending a message takes. A tenant's kinds are served in rotation, so that none starves the others.
+/// The kind of capacity that sending a message needs. A tenant's kinds are served in rotation, so that none
+/// starves the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// Nothing: it is in flight already.
+    /// Needs no capacity, because the message is in flight already.
     Redelivery,
-    /// A slot, which it gave up while it was delayed or blocked.
+    /// Needs a slot, which the message gave up while it was delayed or blocked.
     Return,
     /// A slot, and room for one more pending message.
     First,
@@ -69,7 +70,7 @@ struct Tenant {
     due: u64,
     /// For each class, how many messages wait for a retry without a slot. No count is 0.
     retries: BTreeMap<u8, u64>,
-    /// It has used up its delivery rate.
+    /// The tenant has used up its delivery rate.
     is_throttled: bool,
     /// When it was last served. A new tenant goes just before the one that was served last.
     turn: u64,
@@ -136,7 +137,7 @@ impl Class {
 pub(super) struct Choice {
     pub place: Place,
     pub entry: Entry,
-    /// Whether it is the turn of a first delivery, of which the tenant has none queued.
+    /// Whether it is the turn of a first delivery, but the tenant has none queued.
     pub skips_first: bool,
 }
 
@@ -182,7 +183,7 @@ impl Queues {
         }
     }
 
-    /// Without the entries, which their lanes and messages account for.
+    /// The memory of the queues without their entries, which the lanes and messages account for.
     pub(super) fn memory_bytes(&self) -> u64 {
         self.tenants.len() as u64 * TENANT_BYTES + self.name_bytes
     }

@@ -222,7 +222,7 @@ impl ConsumerConfig {
         }
     }
 
-    /// Also true without filters.
+    /// Whether any filter satisfies `fits`. Also true if there are no filters.
     fn has_filter_that(&self, fits: impl Fn(&[u8]) -> bool) -> bool {
         self.filters().next().is_none() || self.filters().any(|filter| fits(filter.as_bytes()))
     }

@@ -23,7 +23,7 @@ pub struct DeadLetter {
 /// Exists from a consumer's first dead letter on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeadLetters {
-    /// The first number. Tells this consumer from others that had its name.
+    /// The first number. It distinguishes this consumer from earlier ones of the same name.
     epoch: u64,
     last_number: u64,
     /// How many the target has confirmed.
@@ -84,7 +84,7 @@ impl DeadLetters {
         true
     }
 
-    /// Gives up those below a stream sequence.
+    /// Drops the dead letters below a stream sequence.
     pub(super) fn drop_below(&mut self, stream_seq: u64) {
         while let Some((&oldest, _)) = self.waiting.range(..stream_seq).next() {
             self.remove(oldest);

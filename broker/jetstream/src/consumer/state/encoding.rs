@@ -33,7 +33,7 @@ impl State {
             out.u64(stream_seq);
             out.u64(u64::from(deliveries));
         }
-        // Needs feature level 2, and a stream state version that says so.
+        // Needs feature level 2, and a stream state version that indicates it.
         match (&self.dead_letters, &self.lanes) {
             (Some(dead), _) => dead.encode(&mut out),
             (None, Some(_)) => DeadLetters::default().encode(&mut out),

@@ -16,7 +16,7 @@ use crate::consumer::progress::{Hold, LaneKey, lane_key, sequence};
 /// Estimated memory of a lane without its key, and of a hold.
 const LANE_BYTES: u64 = 128;
 const HOLD_BYTES: u64 = 32;
-/// Upper bound of what the encoding of a lane adds to its key, for streams of up to 2^35 messages.
+/// An upper bound on a lane's encoded size besides its key, for streams of up to 2^35 messages.
 const ENCODED_LANE_BYTES: u64 = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl Lanes {
             + self.leases.memory_bytes()
     }
 
-    /// What the lanes add to an encoded state.
+    /// The bytes that the lanes add to an encoded state.
     pub fn encoded_bytes(&self) -> u64 {
         self.len() as u64 * ENCODED_LANE_BYTES + self.key_bytes
     }

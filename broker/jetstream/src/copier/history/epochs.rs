@@ -16,7 +16,7 @@ use crate::stream::Position;
 pub(super) struct Epochs {
     /// The log can store lineages.
     is_enabled: bool,
-    /// That of the messages which are handed out.
+    /// The lineage of the messages that are handed out.
     lineage: Option<Lineage>,
     logging: Logging,
     /// Where a source was in the origin's predecessor, until it copies from the new origin. An empty stream is often
@@ -35,10 +35,10 @@ enum Logging {
     Applied,
 }
 
-/// What an origin's lineage has shown.
+/// The result of comparing an origin's lineage with the copy's.
 #[derive(Debug, PartialEq)]
 pub(in crate::copier) struct Continuation {
-    /// It has an epoch in common with the copy, so no other evidence is needed.
+    /// The origin has an epoch in common with the copy, so no other evidence is needed.
     pub is_related: bool,
     /// The request to which it responded named another position than the copier has now.
     pub has_moved: bool,

@@ -7,7 +7,7 @@ use crate::copier::doubt::Trace;
 use crate::copier::origin::Info;
 use crate::copier::predecessor::Earlier;
 
-/// What the messages of an origin in doubt have shown so far.
+/// The result so far of comparing the messages of an origin that may have been replaced.
 #[derive(Debug, PartialEq)]
 pub(in crate::copier) enum Comparison {
     Unfinished,

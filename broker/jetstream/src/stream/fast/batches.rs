@@ -1,4 +1,4 @@
-//! How far each fast batch of a stream is, and when its publisher is told.
+//! The progress of each fast batch of a stream, and the timing of its acks.
 
 use std::collections::BTreeMap;
 
@@ -27,9 +27,9 @@ pub(in crate::stream) struct Batches {
 struct Batch {
     /// The last message that was dealt with.
     last: u64,
-    /// Up to which message the publisher was told.
+    /// The last message that was acknowledged to the publisher.
     told: u64,
-    /// It is told after so many messages.
+    /// The number of messages between acks.
     pace: u16,
     /// The highest pace that it allows.
     pace_max: u16,
@@ -275,8 +275,8 @@ impl Batches {
 }
 
 impl Batch {
-    /// Tells the publisher how far the batch is if it is time for that, and how often it will be
-    /// told from then on; whether it was time.
+    /// If an ack is due, acknowledges the batch's progress and announces the new ack interval.
+    /// Returns whether one was due.
     fn keep_pace(&mut self, pace_of_each: u16, told: &mut Vec<BatchReply>) -> bool {
         let pace = u64::from(self.pace);
         let due = self.last.saturating_sub(self.told) / pace * pace;

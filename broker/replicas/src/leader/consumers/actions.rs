@@ -1,4 +1,4 @@
-//! What deliveries want to be done becomes messages.
+//! Turns the actions of deliveries into outgoing messages.
 
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use super::Consumers;
 use crate::replica::Replica;
 
 impl Consumers {
-    /// Has the consumer's committed dead letters copied.
+    /// Starts copying the consumer's committed dead letters.
     pub(super) fn copy_dead_letters(&self, name: String) {
         self.mailbox.dead_letters.lock().insert(name);
         self.mailbox.dead_letters_arrived.notify_one();

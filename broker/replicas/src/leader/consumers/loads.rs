@@ -21,7 +21,7 @@ pub(super) struct Loads {
     finished: Arc<Mutex<Vec<(u32, Load)>>>,
 }
 
-/// What the disk has returned for a consumer.
+/// The result of a disk read for a consumer.
 pub(super) struct Load {
     /// After a timeout, the consumer requests it again.
     _loaded: Option<Loaded>,

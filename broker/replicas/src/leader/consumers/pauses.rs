@@ -1,4 +1,4 @@
-//! Tells who listens when consumers pause and go on.
+//! Publishes advisories when consumers pause and resume.
 
 use jetstream::timestamp::Timestamp;
 
@@ -8,13 +8,13 @@ use crate::replica::Replica;
 use crate::replica::advisory::consumer_paused;
 
 impl Consumers {
-    /// Until when a consumer is to pause; nothing if there is no such consumer.
+    /// The end of a consumer's pause; `None` if there is no such consumer.
     pub(super) fn pause_of(&self, name: &str) -> Option<Option<Timestamp>> {
         let delivery = self.delivery(name)?;
         Some(delivery.config().pause_until)
     }
 
-    /// Tells of a pause that a change of the consumer brought; `before` is what was set before.
+    /// Announces a pause that an update of the consumer caused. `before` is the previous setting.
     pub(super) fn announce_pause(
         &self,
         replica: &Replica,
@@ -35,7 +35,7 @@ impl Consumers {
         }
     }
 
-    /// Tells that a consumer goes on because its pause is over.
+    /// Announces that a consumer resumes because its pause is over.
     pub(super) fn announce_resume(
         &mut self,
         replica: &Replica,

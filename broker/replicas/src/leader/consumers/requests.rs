@@ -1,4 +1,4 @@
-//! What clients send to consumers, and what does not reach them.
+//! Handles clients' requests to consumers, and deliveries that do not reach a client.
 
 use std::vec;
 
@@ -159,7 +159,7 @@ impl Consumers {
     }
 }
 
-/// What clients are told of a subject without responders, so that they do not wait.
+/// The no-responders reply for a subject, which keeps clients from waiting.
 pub fn nobody_listens(subject: &[u8], reply: Bytes) -> Outgoing {
     let headers = Builder::with_status(503, "").add("Nats-Subject", subject);
     Outgoing {

@@ -21,7 +21,7 @@ use crate::replica::Replica;
 /// Pause before a message that could not be read is tried again, in nanoseconds.
 const READ_RETRY_NS: i64 = 100_000_000;
 const JOBS_MAX: usize = 16;
-/// So many ready consumers always stay on the leader's task.
+/// Up to this many ready consumers always stay on the leader's task.
 const FEW_CONSUMERS: usize = 4;
 /// The work that is worth waking another worker for, in small messages.
 const JOB_COST: usize = 512;

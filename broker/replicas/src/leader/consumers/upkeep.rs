@@ -1,4 +1,4 @@
-//! What time does to the deliveries: deadlines and changes of interest.
+//! Periodic work for deliveries: deadlines and changes of interest.
 
 use jetstream::consumer::ConsumerConfig;
 

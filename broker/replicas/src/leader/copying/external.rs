@@ -1,4 +1,4 @@
-//! What origins in another domain or account need besides: a watch on the link to them, and the removal of the
+//! Extra handling for origins in another domain or account: a watch on the link to them, and the removal of the
 //! consumers that they keep.
 
 use std::sync::Arc;
@@ -16,7 +16,7 @@ const MAX_RETIRED: usize = 1024;
 /// Time between two attempts to delete them, nanoseconds.
 const RELEASE_AGAIN_NS: i64 = 1_000_000_000;
 
-/// Whether anybody serves the API of an origin. The watch ends when this is dropped.
+/// Watches whether an origin's API has a responder. The watch ends when this is dropped.
 pub(super) struct Reachability {
     bus: Arc<dyn Bus>,
     id: Option<WatchId>,
@@ -112,7 +112,7 @@ impl Retired {
             {
                 return false;
             }
-            // It holds the messages until its successors do.
+            // The old consumer retains the messages until its successors do.
             if successors.any(|copier| copier.deliver_subject().is_none()) {
                 return true;
             }

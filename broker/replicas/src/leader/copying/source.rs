@@ -22,8 +22,7 @@ use crate::turns::{BYTES_PER_MESSAGE, TURN_TIME, Turns};
 
 /// Batches of one source that the log has not applied.
 const MAX_IN_FLIGHT: usize = 16;
-/// Bytes of one source that arrived and are not handled. What is too much is dropped and asked for
-/// again.
+/// The maximum of unhandled bytes from one source. The excess is dropped and requested again.
 const MAX_ARRIVED_BYTES: usize = 64 * 1024 * 1024;
 /// The origin's consumer is asked to wait while a source has more than this that the log has not applied.
 const WINDOW_BYTES: u64 = 8 * 1024 * 1024;
@@ -50,11 +49,11 @@ pub(super) struct Source {
     limit: Option<Reason>,
     /// Present for an external origin.
     reachability: Option<Reachability>,
-    /// The reason of a stall that was logged last.
+    /// The reason for the stall that was logged most recently.
     logged: Option<ApiError>,
 }
 
-/// What has come from the origin.
+/// The messages received from the origin.
 #[derive(Default)]
 struct Arrived(Mutex<Received>);
 
@@ -238,7 +237,7 @@ impl Source {
                     headers,
                     payload,
                 } => {
-                    // What still comes for an earlier request must not be taken for an answer.
+                    // A late message for an earlier request must not be mistaken for the response.
                     self.arrived = Arc::default();
                     (self.deliveries, self.probes) = (None, Vec::new());
                     self.answers = Some(self.listen(replica, waker, &reply, Expected::Answer));
@@ -340,7 +339,7 @@ impl Source {
 
     /// False if it has to wait for its next turn.
     fn propose(&mut self, replica: &Replica) -> bool {
-        // What the log adds to the messages must have room as well.
+        // The log's overhead for the messages must fit into the command too.
         let mut max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
         let (share, now) = (replica.memory_share(), Instant::now());
         let takes_turns = replica.env.contention.affects(share.account(), now);
@@ -366,7 +365,7 @@ impl Source {
         true
     }
 
-    /// Records it when a limit begins to stop the copying.
+    /// Whether the limits allow storing. Records the moment when a limit begins to stop the copying.
     fn may_store(&mut self, replica: &Replica) -> bool {
         let limit = replica.check_copying().err();
         if let Some(reason) = limit.filter(|_| self.limit != limit) {

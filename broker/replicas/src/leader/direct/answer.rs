@@ -22,12 +22,12 @@ const PIECE_BYTES: usize = 64 * 1024;
 
 const CONGESTION_PAUSE: Duration = Duration::from_millis(2);
 
-/// What follows a piece of an answer.
+/// The continuation after one piece of a response.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rest {
     Nothing,
     Readable,
-    /// It begins with this archived message.
+    /// The next piece begins with this archived message.
     Archived(u64),
     /// The store has failed to read it, or found this message corrupt.
     Unreadable(Option<u64>),
@@ -48,7 +48,7 @@ impl Answer {
     /// The error is the status for the client.
     pub(super) fn parse(message: &Incoming<'_>) -> Result<Answer, &'static str> {
         const MALFORMED: &str = "408 Malformed Request";
-        // It follows `$JS.API.DIRECT.GET.<stream>`.
+        // The key is the part of the subject after `$JS.API.DIRECT.GET.<stream>`.
         let key = message.subject.splitn(6, |byte| *byte == b'.').nth(5);
         let key = std::str::from_utf8(key.unwrap_or_default()).map_err(|_| MALFORMED)?;
         if jetstream::api::demands_higher_level(message.headers) {
@@ -93,7 +93,7 @@ impl Answer {
     pub(super) async fn read_piece(&mut self, local: &LocalStream) -> Rest {
         let replica = &*local.replica;
         let mut attempt = || {
-            // Its files may be gone, which is no corruption.
+            // The files of a replica that has ended may be gone, which is not corruption.
             if replica.has_ended() {
                 return Ok(Rest::Offline);
             }

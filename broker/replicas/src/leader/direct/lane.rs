@@ -148,7 +148,7 @@ pub(super) fn enqueue(
         lane
     });
     lane.send(get).map_err(|_| {
-        // Its task has panicked. The next get starts another.
+        // The lane's task has panicked. The next get starts another.
         open.remove(&message.connection);
         Reason::RequestQueue
     })

@@ -26,7 +26,7 @@ const DELETES_PER_PASS: usize = 1024;
 /// How far a replica has got with the objects that were retired up to a version.
 pub(super) struct Settling {
     version: u64,
-    /// Those that are still to be checked, the next one last.
+    /// The objects that remain to be checked, the next one last.
     unchecked: Vec<Object>,
 }
 

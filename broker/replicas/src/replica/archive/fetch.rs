@@ -19,7 +19,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const READS_MAX: usize = 8;
 
 impl Replica {
-    /// Takes everything back before the replica goes on, if it needs it.
+    /// Downloads all archived segments before the replica continues, if it needs them.
     pub async fn come_home(&self) -> Result<(), ArchiveError> {
         let group = self.assignment.read().group;
         if let Some(archive) = self
@@ -47,7 +47,7 @@ impl Replica {
         let (account, stream) = self.key();
         tracing::error!(account, stream, seq, %error, "archived segment is missing or corrupt; recovering it from other replicas");
         let lost = self.read(|machine| machine.store().object_lost(seq));
-        // It may have been removed or repaired meanwhile.
+        // The message may have been removed or repaired meanwhile.
         self.repair(message).ok();
         if let Some(replica) = self.this() {
             task_cpu::spawn("jetstream", async move {

@@ -43,7 +43,7 @@ impl Pass<'_> {
         let object = work.object();
         let uploaded = async {
             let stored = self.archive.put(folder, &object, work.content()).await?;
-            // Its index has to be written before its file can go.
+            // The segment's index has to be written before its file can be deleted.
             if replica.env.free_bytes() < stored.len() as u64 / INDEX_PARTS {
                 replica.release_log_spare().await;
             }

@@ -13,7 +13,7 @@ pub(in crate::replica) enum Sharing {
 }
 
 impl Sharing {
-    /// What is known so far. If that is nothing, it begins to look for one of the objects with these paths.
+    /// The probe's result so far. If there is none, starts a search for one of the objects with these paths.
     pub(in crate::replica) fn probe(replica: &Replica, paths: Vec<String>) -> Sharing {
         let (Some(archive), Some(this)) = (replica.env.archive.clone(), replica.this()) else {
             return Sharing::Separate;

@@ -77,7 +77,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Writes those objects again that are outdated, or belong to a cluster that this one was recovered from.
+    /// Rewrites the objects that are outdated, or belong to a cluster that this one was recovered from.
     async fn replace_outdated(&mut self) -> Result<(), ArchiveError> {
         if !self.replica.is_leader() || !self.table(ObjectTable::is_open) {
             return Ok(());

@@ -24,7 +24,7 @@ impl Owner {
             return Err(MachineError::passing("a snapshot is being installed"));
         }
         if let Some(reason) = &state.failed {
-            // What was not applied must not count as done.
+            // A command that was not applied must not count as done.
             return Err(MachineError::new(reason.as_str()));
         }
         let blob = encode(&state.machine);

@@ -38,13 +38,13 @@ const NEEDS_EVERYTHING: &str = "replica cannot catch up incrementally; asking fo
 /// How long a broken transfer can be resumed.
 const STAGING_TTL: Duration = Duration::from_secs(600);
 
-/// What transfers to this replica have left for the next.
+/// The state that earlier transfers to this replica have left for the next.
 #[derive(Default)]
 pub(in crate::replica) struct Staging {
     /// Numbers the writers; only the latest may write.
     writer: u64,
     staged: Option<Staged>,
-    /// What this replica has is not a prefix of its leader's messages.
+    /// This replica's messages are not a prefix of its leader's.
     needs_everything: bool,
 }
 
@@ -62,7 +62,7 @@ struct Staged {
 impl Staged {
     fn bound_and_charge_memory(&mut self) {
         let index_bytes = self.store.pending_indexes().finished_bytes;
-        // It only frees memory. What makes it fail also fails the last checkpoint.
+        // This checkpoint only frees memory. Any cause of failure also fails the last checkpoint.
         if index_bytes >= STAGED_INDEX_BYTES_MAX && self.store.checkpoint(b"").is_ok() {
             self.indexed_bytes += index_bytes;
         }
@@ -408,7 +408,7 @@ impl Complete {
             if let Some(reason) = replica.failure() {
                 return Err(MachineError::new(reason));
             }
-            // Its subjects move to the replica's store, whose checkpoint charges them.
+            // The staged subjects move to the replica's store, whose checkpoint charges them.
             self.staged.memory.set(0);
             for gap in gaps {
                 while replica.owner.merge(|own| remove_some(own, gap, erase))? {}
@@ -430,7 +430,7 @@ impl Complete {
         let staged = &mut self.staged.store;
         let next_seq = replica.read(|machine| machine.store().last_seq()) + 1;
         staged.compact(next_seq).map_err(store_error)?;
-        // It only frees space, so a failure does not matter.
+        // This only frees space, so a failure does not matter.
         if staged.reclaimable_bytes() >= MERGED_BYTES_MAX {
             staged.checkpoint(b"").ok();
         }
@@ -548,7 +548,7 @@ impl SnapshotWriter for Writer {
         if let Some(staged) = &mut staging.staged {
             staged.used = Instant::now();
             staged.bound_and_charge_memory();
-            // What cannot be written would pile up in memory.
+            // Messages that cannot be written would pile up in memory.
             if staged.store.is_full() {
                 staging.discard(&replica);
                 return Err(store_error(messages::Error::Full));

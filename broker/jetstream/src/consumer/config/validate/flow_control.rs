@@ -5,7 +5,7 @@ use crate::error::ApiError;
 use super::super::ConsumerConfig;
 use super::super::defaults::Correct;
 
-/// How often such a consumer says that it is there: 1 s.
+/// The heartbeat interval of such a consumer: 1 s.
 const HEARTBEAT_NS: i64 = 1_000_000_000;
 
 /// Turns on what such a consumer needs, and refuses what it cannot have.

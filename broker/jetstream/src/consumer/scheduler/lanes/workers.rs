@@ -10,7 +10,8 @@ use crate::consumer::redelivery::deadline_ns;
 use crate::consumer::scheduler::Context;
 use crate::consumer::state::{Pending, State};
 
-/// As far as the replicated state tells. During a long backoff a message gives up its slot before its ack wait ends.
+/// Whether a worker may hold the message, according to the replicated state. During a long backoff a message gives up its
+/// slot before its ack wait ends.
 pub(super) fn may_have_worker(stream_seq: u64, cx: &Context<'_>) -> bool {
     let has_long_wait =
         |it: &Pending| cx.config.ack_wait_of_ns(it.deliveries) > cx.config.ack_wait_of_ns(1);
