@@ -41,14 +41,24 @@ impl Default for BackupWriter {
 }
 
 impl BackupWriter {
+    /// A writer that spends no time on compression, with space for so many bytes.
+    pub fn uncompressed(capacity: usize) -> BackupWriter {
+        let mut writer = BackupWriter::default();
+        writer.out.disable_compression();
+        writer.out.reserve(capacity);
+        writer
+    }
+
     pub fn add(&mut self, entry: &Entry) {
-        let mut head = Vec::with_capacity(5 * varint::BYTES_MAX);
-        varint::put(&mut head, entry.name.len() as u64);
-        varint::put(&mut head, zigzag(entry.time_ns));
-        varint::put(&mut head, entry.seq);
-        varint::put(&mut head, entry.headers.len() as u64);
-        varint::put(&mut head, entry.payload.len() as u64);
-        for part in [&head[..], &entry.name, &entry.headers, &entry.payload] {
+        let mut head = [0; 5 * varint::BYTES_MAX];
+        let mut free = &mut head[..];
+        varint::put(&mut free, entry.name.len() as u64);
+        varint::put(&mut free, zigzag(entry.time_ns));
+        varint::put(&mut free, entry.seq);
+        varint::put(&mut free, entry.headers.len() as u64);
+        varint::put(&mut free, entry.payload.len() as u64);
+        let length = 5 * varint::BYTES_MAX - free.len();
+        for part in [&head[..length], &entry.name, &entry.headers, &entry.payload] {
             self.out.write(part);
         }
     }

@@ -3,6 +3,8 @@
 //! The archive holds `meta.inf`, the message blocks in order, `msgs/index.db` and the consumers. Blocks still contain
 //! deleted messages, and what tells of a deletion comes later: a tombstone in any later block, or the index. So
 //! messages are handed out as they are read, and [`Part::Removed`] withdraws them afterwards.
+//!
+//! The parsers of single files are public, because a store of nats-server consists of the same files.
 
 mod block;
 mod consumer;
@@ -20,16 +22,18 @@ use sha2::{Digest, Sha256};
 
 use crate::entry::Entry;
 use crate::error::Error;
-use block::{Block, Record};
+pub use block::{Block, Record, TRUNCATED};
 pub use consumer::{ConsumerState, Delivery, Sequences};
-use index::{Index, IndexReader};
+pub use consumer::{config as consumer_config, state as consumer_state};
+pub use index::Index;
+use index::IndexReader;
 use tar::{Piece, Tar};
 
 /// Most ranges in one [`Part::Removed`].
 pub const REMOVED_RANGES_MAX: usize = 1024;
 /// Most bytes of a file that is held in memory: a full block followed by the largest message.
-const FILE_BYTES_MAX: usize = 80 * 1024 * 1024;
-const CHECKSUM_BYTES: usize = 8;
+pub const FILE_BYTES_MAX: usize = 80 * 1024 * 1024;
+pub const CHECKSUM_BYTES: usize = 8;
 
 /// What a backup tells, in the order in which it must be applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,10 +64,10 @@ pub(crate) fn is_legacy(bytes: &[u8]) -> Option<bool> {
 
 /// The checksum of one file, whose key is derived from a name.
 #[derive(Clone)]
-struct Checksum(HighwayHasher);
+pub struct Checksum(HighwayHasher);
 
 impl Checksum {
-    fn new(name: &str) -> Checksum {
+    pub fn new(name: &str) -> Checksum {
         let digest = Sha256::digest(name);
         let (words, _) = digest.as_chunks::<8>();
         let key = std::array::from_fn(|index| u64::from_le_bytes(words[index]));
@@ -76,6 +80,11 @@ impl Checksum {
 
     fn matches(self, stored: &[u8]) -> bool {
         self.0.finalize64().to_le_bytes() == stored
+    }
+
+    pub fn of(mut self, bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
+        self.add(bytes);
+        self.0.finalize64().to_le_bytes()
     }
 }
 
@@ -324,13 +333,24 @@ impl LegacyReader {
 }
 
 /// A variable-length number of a file that is all here.
-fn number(input: &mut &[u8]) -> Result<u64, &'static str> {
+pub fn number(input: &mut &[u8]) -> Result<u64, &'static str> {
     let (number, length) = varint::read_wrapping(input).map_err(|error| match error {
         varint::Error::Truncated => "file is truncated",
         varint::Error::Overflow => "invalid number",
     })?;
     *input = &input[length..];
     Ok(number)
+}
+
+/// The next `length` bytes of a file that is all here.
+pub fn take<'a>(input: &mut &'a [u8], length: u64) -> Result<&'a [u8], &'static str> {
+    let length = usize::try_from(length).unwrap_or(usize::MAX);
+    input.split_off(..length).ok_or("file is truncated")
+}
+
+/// A signed variable-length number.
+pub fn signed_number(input: &mut &[u8]) -> Result<i64, &'static str> {
+    number(input).map(crate::zigzag::unzigzag)
 }
 
 #[cfg(test)]

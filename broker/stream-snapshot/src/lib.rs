@@ -19,5 +19,5 @@ mod zigzag;
 pub use archive::{BackupReader, BackupWriter, Item};
 pub use entry::Entry;
 pub use error::Error;
-pub use s2::{compress, decompress};
+pub use s2::{PADDING, compress, decompress, decompress_block};
 pub use sequences::{RETAINED_ENTRY, SequenceSet};

@@ -10,6 +10,8 @@ use wire::route::s2::{IDENTIFIER, checksum};
 
 use crate::error::Error;
 
+/// An empty chunk that readers pass over. Between other chunks, it keeps a slow transfer from timing out.
+pub const PADDING: &[u8] = b"\xfe\x00\x00\x00";
 const SNAPPY_IDENTIFIER: &[u8] = b"\xff\x06\x00\x00sNaPpY";
 const COMPRESSED: u8 = 0x00;
 const UNCOMPRESSED: u8 = 0x01;
@@ -28,7 +30,8 @@ const CHECKSUM_BYTES: usize = 4;
 
 /// Compresses what it is given.
 pub(crate) struct Compressor {
-    encoder: snap::raw::Encoder,
+    /// Without one, the chunks are stored uncompressed.
+    encoder: Option<snap::raw::Encoder>,
     waiting: BytesMut,
     out: BytesMut,
 }
@@ -36,10 +39,18 @@ pub(crate) struct Compressor {
 impl Compressor {
     pub(crate) fn new() -> Self {
         Compressor {
-            encoder: snap::raw::Encoder::new(),
+            encoder: Some(snap::raw::Encoder::new()),
             waiting: BytesMut::new(),
             out: BytesMut::from(IDENTIFIER),
         }
+    }
+
+    pub(crate) fn disable_compression(&mut self) {
+        self.encoder = None;
+    }
+
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.out.reserve(bytes);
     }
 
     pub(crate) fn write(&mut self, mut bytes: &[u8]) {
@@ -58,7 +69,8 @@ impl Compressor {
             return;
         }
         let block = self.waiting.split();
-        let packed = self.encoder.compress_vec(&block).ok();
+        let encoder = self.encoder.as_mut();
+        let packed = encoder.and_then(|encoder| encoder.compress_vec(&block).ok());
         let packed = packed.filter(|packed| packed.len() < block.len());
         let (kind, content) = match &packed {
             Some(packed) => (COMPRESSED, &packed[..]),
@@ -183,6 +195,11 @@ pub fn decompress(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, Error> {
         true => Ok(content),
         false => Err(Error::Damaged("end")),
     }
+}
+
+/// Reads one block without the framing of a stream, if it has no more than so many bytes.
+pub fn decompress_block(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, Error> {
+    block::decode(bytes, bytes_max)
 }
 
 fn data(kind: u8, chunk: &[u8]) -> Result<Vec<u8>, Error> {

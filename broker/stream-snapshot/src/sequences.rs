@@ -40,6 +40,11 @@ impl SequenceSet {
         true
     }
 
+    /// The lowest sequence.
+    pub fn first(&self) -> Option<u64> {
+        self.runs().next().map(|run| *run.start())
+    }
+
     /// The highest sequence, or 0.
     pub fn last(&self) -> u64 {
         self.open.map_or(0, |(_, last)| last)

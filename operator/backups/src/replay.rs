@@ -9,7 +9,7 @@ use client::snapshot::Upload;
 use futures::TryStreamExt as _;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use stream_snapshot::{BackupWriter, Entry, SequenceSet};
+use stream_snapshot::{BackupWriter, Entry, PADDING, SequenceSet};
 
 use crate::format::{CONSUMER_ENTRIES, Index, LINEAGE_FIELD, POSITIONS_FIELD, STATE_ENTRY, Stream};
 use crate::segment::Messages;
@@ -20,7 +20,6 @@ pub(crate) const CHUNK_BYTES_MAX: usize = 2 * CHUNK_BYTES;
 /// Servers give a restore up after about 4 s of silence, so an empty S2 padding chunk bridges slow downloads and
 /// segments whose messages were deleted.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
-const KEEPALIVE: &[u8] = b"\xfe\x00\x00\x00";
 
 pub(crate) fn count_through(set: &SequenceSet, last_seq: u64) -> u64 {
     let runs = set.runs().take_while(|run| *run.start() <= last_seq);
@@ -108,7 +107,7 @@ pub(crate) async fn send(
     loop {
         // Only whole S2 chunks are sent after this, so padding may follow.
         sender.send_while(1).await?;
-        sender.upload.send(Bytes::from_static(KEEPALIVE)).await?;
+        sender.upload.send(Bytes::from_static(PADDING)).await?;
         let mut segment = match tokio::time::timeout(KEEPALIVE_EVERY, segments.try_next()).await {
             Ok(next) => match next? {
                 Some(bytes) => Messages::of(&bytes),

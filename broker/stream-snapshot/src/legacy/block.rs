@@ -15,7 +15,10 @@ const TOMBSTONE: u64 = 1 << 62;
 /// What a block that is compressed with S2 begins with.
 const COMPRESSED: &[u8] = b"cmp\x01";
 
-pub(super) enum Record {
+/// The error for a record that extends beyond the block, as the last one does after an interrupted write.
+pub const TRUNCATED: &str = "record is truncated";
+
+pub enum Record {
     Message(Entry),
     /// A sequence that is used, but has no message.
     Erased(u64),
@@ -23,30 +26,37 @@ pub(super) enum Record {
     Tombstone(u64),
 }
 
-pub(super) struct Block {
+pub struct Block {
     rest: Bytes,
     checksum: Checksum,
 }
 
 impl Block {
-    pub(super) fn new(content: Bytes, checksum: Checksum) -> Block {
+    pub fn new(content: Bytes, checksum: Checksum) -> Block {
         // The length of a large first record can look like the mark of compression.
         let rest = decompressed(&content).unwrap_or(content);
         Block { rest, checksum }
     }
 
-    pub(super) fn next_record(&mut self) -> Result<Option<Record>, &'static str> {
+    /// The bytes that are not read yet.
+    pub fn rest(&self) -> &[u8] {
+        &self.rest
+    }
+
+    pub fn next_record(&mut self) -> Result<Option<Record>, &'static str> {
         if self.rest.is_empty() {
             return Ok(None);
         }
-        let mut head = self.rest.get(..HEAD_BYTES).ok_or("record is truncated")?;
+        let mut head = self.rest.get(..HEAD_BYTES).ok_or(TRUNCATED)?;
         let mut checksum = self.checksum.clone();
         checksum.add(&head[4..20]);
         let (marked_length, seq) = (head.get_u32_le(), head.get_u64_le());
         let (time_ns, subject_length) = (head.get_i64_le(), usize::from(head.get_u16_le()));
         let length = (marked_length & !HAS_HEADERS) as usize;
-        if length > self.rest.len() || length < HEAD_BYTES + subject_length + CHECKSUM_BYTES {
+        if length < HEAD_BYTES + subject_length + CHECKSUM_BYTES || length > FILE_BYTES_MAX {
             return Err("invalid record length");
+        } else if length > self.rest.len() {
+            return Err(TRUNCATED);
         }
         let mut body = self.rest.split_to(length);
         let stored = body.split_off(length - CHECKSUM_BYTES);

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::number;
-use crate::zigzag::unzigzag;
+use super::{number, signed_number};
 
 const STATE_MARK: &[u8] = &[22, 2];
 
-/// What a consumer has delivered.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+/// What a consumer has delivered. Its JSON is that of a backup of nats-server 2.15.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsumerState {
     pub ack_floor: Sequences,
     pub delivered: Sequences,
@@ -20,19 +20,21 @@ pub struct ConsumerState {
     pub redelivered: BTreeMap<u64, u64>,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sequences {
     pub consumer_seq: u64,
     pub stream_seq: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
+    #[serde(rename = "Sequence")]
     pub consumer_seq: u64,
+    #[serde(rename = "Timestamp")]
     pub time_ns: i64,
 }
 
-pub(super) fn config(content: &[u8]) -> Result<Value, &'static str> {
+pub fn config(content: &[u8]) -> Result<Value, &'static str> {
     let mut fields: Map<String, Value> =
         serde_json::from_slice(content).map_err(|_| "invalid consumer configuration")?;
     fields.remove("Created");
@@ -41,7 +43,7 @@ pub(super) fn config(content: &[u8]) -> Result<Value, &'static str> {
 }
 
 /// Sequences are stored relative to the ack floor, and wrap around if they are below it. Times are seconds before a base.
-pub(super) fn state(content: &[u8]) -> Result<ConsumerState, &'static str> {
+pub fn state(content: &[u8]) -> Result<ConsumerState, &'static str> {
     let input = &mut content
         .strip_prefix(STATE_MARK)
         .ok_or("unsupported version")?;
@@ -60,14 +62,14 @@ pub(super) fn state(content: &[u8]) -> Result<ConsumerState, &'static str> {
     let pending = number(input)?;
     let base_s = match pending {
         0 => 0,
-        _ => unzigzag(number(input)?),
+        _ => signed_number(input)?,
     };
     for _ in 0..pending {
         let seq = number(input)?.wrapping_add(floor.stream_seq);
         let delivery = Delivery {
             consumer_seq: number(input)?.wrapping_add(floor.consumer_seq),
             time_ns: base_s
-                .saturating_sub(unzigzag(number(input)?))
+                .saturating_sub(signed_number(input)?)
                 .saturating_mul(1_000_000_000),
         };
         state.pending.insert(seq, delivery);

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 
 use bytes::{Buf, BytesMut};
 
-use super::{CHECKSUM_BYTES, Checksum, FILE_BYTES_MAX, number};
+use super::{CHECKSUM_BYTES, Checksum, FILE_BYTES_MAX, number, take};
 
 const MAGIC: u8 = 11;
 const VERSIONS: RangeInclusive<u8> = 1..=4;
@@ -21,7 +21,7 @@ const NODE_BYTES: usize = 8 + NODE_WORDS * 8 + 2;
 /// Sequences use 62 bits.
 const SEQ_MAX: u64 = (1 << 62) - 1;
 
-pub(super) type Removals = Box<dyn Iterator<Item = RangeInclusive<u64>> + Send + Sync>;
+pub type Removals = Box<dyn Iterator<Item = RangeInclusive<u64>> + Send + Sync>;
 
 pub(super) struct IndexReader {
     checksum: Checksum,
@@ -31,6 +31,7 @@ pub(super) struct IndexReader {
 
 struct Head {
     version: u8,
+    bytes: u64,
     last_seq: u64,
     subjects_left: u64,
 }
@@ -72,31 +73,38 @@ impl IndexReader {
 
     pub(super) fn finish(mut self) -> Result<Index, &'static str> {
         let split = self.waiting.split_last_chunk::<CHECKSUM_BYTES>();
-        let (mut rest, stored) = split.ok_or("file is truncated")?;
+        let (rest, stored) = split.ok_or("file is truncated")?;
         self.checksum.add(rest);
         if !self.checksum.matches(stored) {
             return Err("checksum mismatch");
         }
-        let head = self.head.ok_or("unsupported version")?;
-        if head.subjects_left > 0 || head.last_seq > SEQ_MAX {
-            return Err("invalid content");
-        }
-        let mut blocks: Vec<Span> = Vec::new();
-        for _ in 0..number(&mut rest)? {
-            let Some(block) = read_block(&mut rest, head.version)? else {
-                continue;
-            };
-            let previous_seq = blocks.last().map_or(0, |previous| previous.last_seq);
-            if block.first_seq <= previous_seq || block.last_seq > head.last_seq {
-                return Err("blocks are out of order");
-            }
-            blocks.push(block);
-        }
-        Ok(Index {
-            last_seq: head.last_seq,
-            blocks,
-        })
+        read_blocks(&self.head.ok_or("unsupported version")?, rest)
     }
+}
+
+/// Reads what follows the subjects.
+fn read_blocks(head: &Head, mut rest: &[u8]) -> Result<Index, &'static str> {
+    if head.subjects_left > 0 || head.last_seq > SEQ_MAX {
+        return Err("invalid content");
+    }
+    let mut blocks: Vec<Span> = Vec::new();
+    for _ in 0..number(&mut rest)? {
+        let Some(block) = read_block(&mut rest, head.version)? else {
+            continue;
+        };
+        let previous_seq = blocks.last().map_or(0, |previous| previous.last_seq);
+        if block.first_seq <= previous_seq || block.last_seq > head.last_seq {
+            return Err("blocks are out of order");
+        }
+        blocks.push(block);
+    }
+    let last_block = number(&mut rest).ok();
+    Ok(Index {
+        bytes: head.bytes,
+        last_seq: head.last_seq,
+        blocks,
+        end: last_block.zip(rest.first_chunk().copied()),
+    })
 }
 
 fn numbers<const N: usize>(input: &mut &[u8]) -> Result<[u64; N], &'static str> {
@@ -107,20 +115,16 @@ fn numbers<const N: usize>(input: &mut &[u8]) -> Result<[u64; N], &'static str> 
     Ok(numbers)
 }
 
-fn take<'a>(input: &mut &'a [u8], length: u64) -> Result<&'a [u8], &'static str> {
-    let length = usize::try_from(length).unwrap_or(usize::MAX);
-    input.split_off(..length).ok_or("file is truncated")
-}
-
 fn read_head(input: &mut &[u8]) -> Result<Head, &'static str> {
     let version = match take(input, 2)? {
         [MAGIC, version] if VERSIONS.contains(version) => *version,
         _ => return Err("unsupported version"),
     };
-    let [_messages, _bytes, _first_seq, _first_time] = numbers(input)?;
+    let [_messages, bytes, _first_seq, _first_time] = numbers(input)?;
     let [last_seq, _last_time, subjects_left] = numbers(input)?;
     Ok(Head {
         version,
+        bytes,
         last_seq,
         subjects_left,
     })
@@ -186,13 +190,41 @@ impl Node {
     }
 }
 
-pub(super) struct Index {
+pub struct Index {
+    bytes: u64,
     last_seq: u64,
     blocks: Vec<Span>,
+    /// The number of the last block, and the checksum of its last record.
+    end: Option<(u64, [u8; CHECKSUM_BYTES])>,
 }
 
 impl Index {
-    pub(super) fn last_seq(&self) -> u64 {
+    /// Reads a whole file, without its checksum.
+    pub fn parse(mut content: &[u8]) -> Result<Index, &'static str> {
+        let mut head = read_head(&mut content)?;
+        for _ in 0..std::mem::take(&mut head.subjects_left) {
+            skip_subject(&mut content, head.version)?;
+        }
+        read_blocks(&head, content)
+    }
+
+    /// The size of the messages.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The number and the last sequence of each block that has messages.
+    pub fn blocks(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.blocks.iter().map(|it| (it.number, it.last_seq))
+    }
+
+    /// Whether nothing was appended to the stream since the index was written, given its last block.
+    pub fn is_current(&self, last_block: u32, content: &[u8]) -> bool {
+        let checksum = content.last_chunk().copied().unwrap_or_default();
+        self.end == Some((u64::from(last_block), checksum))
+    }
+
+    pub fn last_seq(&self) -> u64 {
         self.last_seq
     }
 
@@ -217,7 +249,7 @@ impl Index {
     }
 
     /// All sequences up to the last one that have no message, ascending.
-    pub(super) fn removals(self) -> Removals {
+    pub fn removals(self) -> Removals {
         let tail = self.blocks.last().map_or(0, |block| block.last_seq) + 1..=self.last_seq;
         let mut next_seq = 1;
         let ranges = self.blocks.into_iter().flat_map(move |block| {
