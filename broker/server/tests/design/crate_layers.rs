@@ -13,7 +13,11 @@ const LAYERS: [(&str, &str, &str); 9] = [
         "primitives diagnostics budget subject wire websocket stream-snapshot allocator task-cpu",
     ),
     ("support", "base", "storage objects settings identity pki"),
-    ("state", "base support", "mqtt messages jetstream"),
+    (
+        "state",
+        "base support",
+        "mqtt messages jetstream nats-store",
+    ),
     ("core", "base support state", "routing hub"),
     (
         "runtime",

@@ -1,0 +1,91 @@
+//! What one server's store holds, without the messages. The servers of a cluster exchange it as JSON.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use stream_snapshot::legacy::ConsumerState;
+
+use crate::catalog::Catalog;
+use crate::messages::Messages;
+use crate::raft::Position;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Inventory {
+    /// The server or the directory, for messages.
+    pub name: String,
+    /// `None` for a standalone server.
+    pub(crate) catalog: Option<Catalog>,
+    /// By account and name: a replica, or why it cannot be read.
+    pub(crate) streams: BTreeMap<String, BTreeMap<String, Result<StreamReplica, String>>>,
+}
+
+impl Inventory {
+    /// Whether nats-server has stored nothing here, as on a new volume.
+    pub fn is_empty(&self) -> bool {
+        self.catalog.is_none() && self.streams.is_empty()
+    }
+
+    /// Records that a replica has turned out to be unreadable, so that the next plan chooses another.
+    pub fn reject(&mut self, account: &str, stream: &str, reason: impl ToString) {
+        let streams = self.streams.entry(account.to_owned()).or_default();
+        streams.insert(stream.to_owned(), Err(reason.to_string()));
+    }
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct StreamReplica {
+    pub(crate) created: String,
+    pub(crate) config: Value,
+    pub(crate) state: StreamState,
+    pub(crate) source_positions: BTreeMap<String, u64>,
+    /// Of the Raft log's last entry.
+    pub(crate) term: u64,
+    /// How many messages were found only in the Raft log.
+    pub(crate) logged_messages: u64,
+    /// The size of an incomplete write at the end of the last block.
+    pub(crate) torn_bytes: u64,
+    pub(crate) consumers: BTreeMap<String, Result<ConsumerReplica, String>>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamState {
+    pub messages: u64,
+    /// As a server counts them.
+    pub bytes: u64,
+    pub first_seq: u64,
+    pub last_seq: u64,
+    /// The size of the blocks that hold the messages.
+    pub file_bytes: u64,
+    /// A checksum of the messages' sequences.
+    pub(crate) digest: u32,
+}
+
+impl StreamState {
+    pub(crate) fn of(messages: &Messages, bytes: u64, last_seq: u64) -> StreamState {
+        let live = messages.live();
+        let after_last = if last_seq == 0 {
+            0
+        } else {
+            last_seq.saturating_add(1)
+        };
+        StreamState {
+            messages: live.count(),
+            bytes,
+            first_seq: live.first().unwrap_or(after_last),
+            last_seq,
+            file_bytes: (0..messages.batch_count())
+                .map(|it| messages.file_bytes(it))
+                .sum(),
+            digest: crc32fast::hash(&live.to_bytes()),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ConsumerReplica {
+    pub(crate) config: Value,
+    /// `None` if none was ever written.
+    pub(crate) state: Option<ConsumerState>,
+    pub(crate) position: Position,
+}

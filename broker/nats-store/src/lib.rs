@@ -1,0 +1,30 @@
+//! Reads the store directory of a stopped nats-server, 2.10 to 2.15. It opens no file for writing.
+//!
+//! 1. [`Store::open`] surveys one server's directory. The result is an [`Inventory`], which servers can exchange.
+//! 2. [`Plan::new`] merges the inventories of a cluster: it chooses a replica of each stream and consumer, and names
+//!    what cannot be imported.
+//! 3. [`Messages`] reads the chosen replica, as the entries of a backup.
+//!
+//! `docs/internals/import.md` describes the files and the rules.
+
+pub mod catalog;
+pub mod consumer;
+mod encryption;
+mod error;
+mod folder;
+mod inventory;
+mod live;
+mod messages;
+mod plan;
+pub mod raft;
+pub mod sources;
+mod store;
+mod stream;
+pub mod stream_log;
+
+pub use encryption::Keys;
+pub use error::Error;
+pub use inventory::{Inventory, StreamState};
+pub use messages::Messages;
+pub use plan::{Note, Plan, PlannedStream};
+pub use store::{Fingerprints, Store, fingerprints};

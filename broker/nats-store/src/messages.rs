@@ -1,0 +1,130 @@
+//! Reads the messages of one replica, in batches that can be read in parallel.
+
+use std::ops::RangeInclusive;
+
+use stream_snapshot::legacy::Record;
+use stream_snapshot::{Entry, SequenceSet};
+
+use crate::error::{AtPath as _, Error};
+use crate::folder::Folder;
+use crate::live::stored_size;
+
+/// A batch ends at either limit.
+const BATCH_BYTES: u64 = 4 << 20;
+const BATCH_BLOCKS: usize = 16;
+
+/// A block that has live messages.
+struct Block {
+    number: u32,
+    live: SequenceSet,
+}
+
+#[derive(Default)]
+struct Batch {
+    blocks: Vec<Block>,
+    file_bytes: u64,
+}
+
+pub struct Messages {
+    folder: Folder,
+    live: SequenceSet,
+    batches: Vec<Batch>,
+    /// The block that ends with an incomplete write.
+    torn_block: Option<u32>,
+    /// The messages that only the Raft log has. They are the last batch.
+    logged: Vec<Entry>,
+}
+
+impl Messages {
+    /// `blocks` are the number and the last sequence of each block, in order.
+    pub(crate) fn new(
+        folder: Folder,
+        live: SequenceSet,
+        blocks: impl Iterator<Item = (u32, u64)>,
+        torn_block: Option<u32>,
+        mut logged: Vec<Entry>,
+    ) -> Result<Messages, Error> {
+        let mut batches: Vec<Batch> = Vec::new();
+        let mut runs = live.runs().peekable();
+        for (number, last_seq) in blocks {
+            let mut own = SequenceSet::default();
+            while let Some(run) = runs.peek_mut().filter(|run| *run.start() <= last_seq) {
+                own.push(*run.start()..=last_seq.min(*run.end()));
+                match *run.end() > last_seq {
+                    true => *run = last_seq + 1..=*run.end(),
+                    false => drop(runs.next()),
+                }
+            }
+            if own.count() == 0 {
+                continue;
+            }
+            let is_full =
+                |it: &Batch| it.file_bytes >= BATCH_BYTES || it.blocks.len() >= BATCH_BLOCKS;
+            let mut batch = batches.pop_if(|it| !is_full(it)).unwrap_or_default();
+            let path = folder.block_path(number);
+            batch.file_bytes += path.metadata().at(&path)?.len();
+            batch.blocks.push(Block { number, live: own });
+            batches.push(batch);
+        }
+        drop(runs);
+        {
+            let mut is_live = live.cursor();
+            logged.retain(|message| is_live(message.seq..=message.seq));
+        }
+        Ok(Messages {
+            folder,
+            live,
+            batches,
+            torn_block,
+            logged,
+        })
+    }
+
+    /// The sequences of the messages.
+    pub fn live(&self) -> &SequenceSet {
+        &self.live
+    }
+
+    pub fn batch_count(&self) -> usize {
+        self.batches.len() + usize::from(!self.logged.is_empty())
+    }
+
+    /// The size of a batch's files.
+    pub fn file_bytes(&self, batch: usize) -> u64 {
+        self.batches.get(batch).map_or(0, |it| it.file_bytes)
+    }
+
+    /// Visits the messages of a batch in order, after verifying each.
+    pub fn read(&self, batch: usize, mut visit: impl FnMut(&Entry)) -> Result<(), Error> {
+        let Some(batch) = self.batches.get(batch) else {
+            self.logged.iter().for_each(visit);
+            return Ok(());
+        };
+        for Block { number, live } in &batch.blocks {
+            let mut expected = live.runs().flat_map(RangeInclusive::into_iter).peekable();
+            let may_be_torn = self.torn_block == Some(*number);
+            self.folder.read_block(*number, may_be_torn, |record| {
+                if let Record::Message(message) = record
+                    && expected.next_if_eq(&message.seq).is_some()
+                {
+                    visit(&message);
+                }
+                Ok(())
+            })?;
+            if let Some(seq) = expected.next() {
+                let problem = format!("file is corrupt: message {seq} is missing");
+                return Err(Error::new(&self.folder.block_path(*number), problem));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads every message, and returns their size as a server counts it.
+    pub fn verify(&self) -> Result<u64, Error> {
+        let mut bytes = 0;
+        for batch in 0..self.batch_count() {
+            self.read(batch, |message| bytes += stored_size(message))?;
+        }
+        Ok(bytes)
+    }
+}

@@ -1,0 +1,154 @@
+//! Chooses a replica of each consumer, which may be on another server than that of its stream.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use stream_snapshot::legacy::ConsumerState;
+
+use super::{Found, Note, Planner};
+use crate::inventory::{ConsumerReplica, StreamState};
+
+impl Planner<'_> {
+    /// The names of a stream's consumers, and their files in a backup.
+    pub(super) fn consumers(
+        &mut self,
+        found: &Found<'_>,
+        account: &str,
+        stream: &str,
+        state: &StreamState,
+    ) -> Vec<(String, Value)> {
+        let names: BTreeSet<&String> = match found.assigned {
+            Some(assigned) => assigned.consumers.keys().collect(),
+            None => found
+                .replicas
+                .iter()
+                .flat_map(|(_, it)| it.consumers.keys())
+                .collect(),
+        };
+        let mut files = Vec::new();
+        for name in names {
+            let label = format!("{}/{name}", found.label);
+            if self.is_skipped(&label) {
+                self.plan.left_out.push(Note::new(&label, "skipped"));
+                continue;
+            }
+            let assigned = found.assigned.and_then(|it| it.consumers.get(name));
+            let replicas = found.replicas.iter().filter_map(|(store, replica)| {
+                let catalog = self.inventories[*store].catalog.as_ref();
+                let own = catalog.and_then(|it| it.stream(account, stream)?.consumers.get(name));
+                let is_same = own.map(|it| &it.created) == assigned.map(|it| &it.created);
+                // The log of a group that was replaced says nothing about which replica is newer.
+                let has_log = own.map(|it| &it.group.name) == assigned.map(|it| &it.group.name);
+                Some((
+                    *store,
+                    replica.consumers.get(name).filter(|_| is_same)?,
+                    has_log,
+                ))
+            });
+            let best = match self.choose_consumer(&label, replicas.collect()) {
+                Ok(best) => best,
+                Err(reason) => {
+                    self.plan.blockers.push(Note::new(&label, reason));
+                    continue;
+                }
+            };
+            let Some(config) = assigned.map(|it| &it.config).or(best.map(|it| &it.config)) else {
+                continue;
+            };
+            let is_in_memory = config["mem_storage"] == true || found.replicas.is_empty();
+            let delivered = match best.and_then(|it| it.state.clone()) {
+                Some(delivered) => Some(delivered),
+                None => self.initial_state(&label, config, state, best.is_some() || is_in_memory),
+            };
+            if let Some(delivered) = delivered {
+                let delivered = limited_to(delivered, state.last_seq);
+                files.push((name.clone(), json!({"config": config, "state": delivered})));
+            }
+        }
+        files
+    }
+
+    /// `replicas` have the index of their inventory, and whether their Raft log is that of the current group.
+    fn choose_consumer<'r>(
+        &mut self,
+        label: &str,
+        replicas: Vec<(usize, &'r Result<ConsumerReplica, String>, bool)>,
+    ) -> Result<Option<&'r ConsumerReplica>, String> {
+        let progress = |replica: &ConsumerReplica| {
+            let state = replica.state.as_ref()?;
+            let delivered = (state.delivered.consumer_seq, state.delivered.stream_seq);
+            Some((delivered, Reverse(state.pending.len())))
+        };
+        let readable = replicas
+            .iter()
+            .filter_map(|(store, it, has_log)| Some((*store, it.as_ref().ok()?, *has_log)));
+        let best = readable
+            .clone()
+            .max_by_key(|(_, it, has_log)| (has_log.then_some(it.position), progress(it)));
+        let mut unreadable = replicas.iter().filter_map(|(_, it, _)| it.as_ref().err());
+        let Some((store, best, _)) = best else {
+            return unreadable.next().cloned().map_or(Ok(None), Err);
+        };
+        let describe = |store: usize, replica: &ConsumerReplica| {
+            let ((_, seq), Reverse(pending)) = progress(replica).unwrap_or_default();
+            let name = &self.inventories[store].name;
+            format!("{name} has delivered up to {seq}, with {pending} unacknowledged")
+        };
+        let deliveries = |it: &ConsumerReplica| {
+            progress(it)
+                .map(|((count, _), pending)| (count, pending))
+                .unwrap_or_default()
+        };
+        let others = readable.filter(|(_, it, _)| deliveries(it) != deliveries(best));
+        let mut texts = Vec::from_iter(others.map(|(other, replica, _)| {
+            let (other, chosen) = (describe(other, replica), describe(store, best));
+            format!("the replicas disagree: {other}; {chosen}, and is used")
+        }));
+        texts.extend(
+            unreadable
+                .map(|reason| format!("a replica is unreadable, and another is used: {reason}")),
+        );
+        self.plan
+            .warnings
+            .extend(texts.into_iter().map(|text| Note::new(label, text)));
+        Ok(Some(best))
+    }
+
+    /// For a consumer without a stored state, which `is_expected` if it kept it in memory or never wrote it.
+    fn initial_state(
+        &mut self,
+        label: &str,
+        config: &Value,
+        stream: &StreamState,
+        is_expected: bool,
+    ) -> Option<ConsumerState> {
+        let starts_at_first = config["deliver_policy"] == "all" || stream.last_seq == 0;
+        if config["durable_name"].is_null() {
+            // Clients create their ephemeral consumers again, as after any restart.
+        } else if !is_expected {
+            self.plan
+                .blockers
+                .push(Note::new(label, "none of the stores has a replica of it"));
+        } else if starts_at_first {
+            if stream.last_seq > 0 {
+                self.plan.warnings.push(Note::new(
+                    label,
+                    "no position was stored; it starts at the first message",
+                ));
+            }
+            return Some(ConsumerState::default());
+        } else {
+            self.plan
+                .left_out
+                .push(Note::new(label, "no position was stored; create it again"));
+        }
+        None
+    }
+}
+
+/// After a kill, a consumer can have delivered messages that its stream has lost. Their sequences will be used again.
+fn limited_to(mut state: ConsumerState, last_seq: u64) -> ConsumerState {
+    state.delivered.stream_seq = state.delivered.stream_seq.min(last_seq);
+    state
+}

@@ -1,0 +1,55 @@
+//! How far a stream has copied its sources.
+
+use std::collections::BTreeMap;
+
+use stream_snapshot::Entry;
+use stream_snapshot::legacy::{number, take};
+
+use crate::raft::little_endian;
+
+const VERSION: u8 = 1;
+
+/// The last sequence that was copied from each source, by the source's key.
+#[derive(Default)]
+pub struct Positions {
+    pub(crate) by_source: BTreeMap<String, u64>,
+    /// The stream's first sequence that the positions do not reflect.
+    next_seq: u64,
+}
+
+impl Positions {
+    /// Reads `sources.db`, which nats-server 2.15 writes.
+    pub fn parse(mut input: &[u8]) -> Result<Positions, &'static str> {
+        fn text(input: &mut &[u8]) -> Result<String, &'static str> {
+            let length = number(input)?;
+            Ok(String::from_utf8_lossy(take(input, length)?).into_owned())
+        }
+        if take(&mut input, 1)? != [VERSION] {
+            return Err("unsupported version");
+        }
+        let (count, next_seq) = (little_endian(&mut input, 8)?, little_endian(&mut input, 8)?);
+        let mut by_source = BTreeMap::new();
+        for _ in 0..count {
+            by_source.insert(text(&mut input)?, number(&mut input)?);
+            let _identity = text(&mut input)?;
+        }
+        Ok(Positions {
+            by_source,
+            next_seq,
+        })
+    }
+
+    /// Takes the position from a copied message, which counts even if the stream has removed it since.
+    pub(crate) fn observe(&mut self, message: &Entry) {
+        let header = wire::headers::get(&message.headers, "Nats-Stream-Source");
+        let header = header.and_then(|header| std::str::from_utf8(header).ok());
+        if let Some(header) = header.filter(|_| message.seq >= self.next_seq)
+            && let [origin, seq, filters, destinations, ..] =
+                header.split(' ').collect::<Vec<_>>()[..]
+            && let Ok(seq) = seq.parse()
+        {
+            self.by_source
+                .insert(format!("{origin} {filters} {destinations}"), seq);
+        }
+    }
+}
