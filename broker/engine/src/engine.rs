@@ -3,6 +3,7 @@
 mod accounts;
 mod federation;
 mod formation;
+mod import;
 mod inspect;
 mod leaving;
 mod mqtt;
@@ -20,6 +21,7 @@ use cluster::{Cluster, exclusion};
 use consensus::formation::{ClusterId, Identity};
 use consensus::{NodeId, Role};
 pub use formation::Founding;
+pub use import::ImportReadError;
 pub use inspect::{ConsumerNumbers, Queue, RaftGroup};
 pub use leaving::ShutdownGuard;
 use mqtt_runtime::Capture;
@@ -58,7 +60,7 @@ pub struct Engine {
     pub(crate) quotas: Arc<usage::Quotas>,
     uplinks: Arc<uplinks::Uplinks>,
     mqtt_capture: Arc<Capture>,
-
+    import: Arc<import::ImportDocuments>,
     /// Streams were updated or removed.
     streams_changed: Arc<Notify>,
 }
@@ -79,7 +81,7 @@ impl Engine {
             cluster,
             api,
             uplinks: Arc::default(),
-
+            import: Arc::default(),
             streams_changed: Arc::default(),
         };
         Ok((engine, Start { changes }))

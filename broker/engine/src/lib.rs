@@ -24,7 +24,8 @@ pub use cluster::info::MetaCluster;
 pub use cluster::meta_group::MetaGroup;
 pub use cluster::offline::OfflineReplica;
 pub use engine::{
-    ConsumerNumbers, Engine, Founding, Queue, RaftGroup, Running, ShutdownGuard, Start, check_store,
+    ConsumerNumbers, Engine, Founding, ImportReadError, Queue, RaftGroup, Running, ShutdownGuard,
+    Start, check_store,
 };
 pub use federation::Membership;
 pub use health::quorum::QuorumReport;
@@ -39,5 +40,6 @@ pub use replicas::meta::allowance::{Allowance, QuotaUse};
 pub use replicas::replica::Replica;
 pub use replicas::replica::archive::{inherited_objects, request as fetch_archived};
 pub use replicas::{
-    archive, batches, bus, clock, disk, env, foreign, level, memory, meta, peer, random, turns,
+    archive, batches, bus, clock, disk, env, foreign, level, listening, memory, meta, peer, random,
+    turns,
 };

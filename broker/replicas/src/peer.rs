@@ -12,6 +12,7 @@ pub use forwarded::{
 };
 pub use hello::{Hello, Lineage};
 pub use replies::{
-    AccountReport, DeadLetterReceipt, Exclusion, GroupReports, LogEnd, MessageCopy, Space,
+    AccountReport, DeadLetterReceipt, Exclusion, GroupReports, ImportPage, ImportTopic, LogEnd,
+    MessageCopy, Space,
 };
 pub use rpc::{Request, Rpc, UnsupportedRpc};

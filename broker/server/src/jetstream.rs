@@ -35,7 +35,6 @@ use crate::{memory, routes, system_account};
 
 mod default_store;
 mod federation;
-mod foreign;
 mod incomplete;
 mod recovery;
 mod stuck_worker;
@@ -199,7 +198,6 @@ fn open_store(
     DiskFs
         .create_dir_all(store_dir)
         .with_context(|| format!("could not create storage directory {}", store_dir.display()))?;
-    foreign::refuse(&DiskFs, store_dir)?;
     incomplete::refuse(&DiskFs, store_dir)?;
     let fs = disk(&options.jetstream, store_dir)?;
     engine::check_store(&*fs, store_dir)?;

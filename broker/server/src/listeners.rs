@@ -56,6 +56,30 @@ impl Listeners<Reserved> {
         })
     }
 
+    /// The URLs of the listeners, for the ports file.
+    pub fn ports(&self, options: &Options) -> Ports {
+        let of_some = |scheme: &str, listener: &Option<Reserved>| {
+            listener
+                .as_ref()
+                .map_or(Vec::new(), |it| files::urls(scheme, it.address))
+        };
+        Ports {
+            nats: files::urls(scheme(&options.tls), self.clients.address),
+            cluster: of_some(scheme(&options.cluster.tls), &self.routes),
+            websocket: of_some(websocket::scheme(options), &self.websockets),
+            leafnodes: of_some(scheme(&options.leafnodes.tls), &self.leafnodes),
+            gateway: of_some(scheme(&options.gateway.tls), &self.gateways),
+            mqtt: of_some(mqtt::scheme(options), &self.mqtt),
+            ..Ports::default()
+        }
+    }
+
+    /// Opens the port for routes ahead of the others, and dials the other servers.
+    pub fn serve_routes(&mut self, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
+        let listener = self.routes.take().map(Reserved::listen).transpose()?;
+        listener.map_or(Ok(()), |listener| serve_routes(listener, options, hub))
+    }
+
     /// Opens the ports. Launchers and TCP probes take an open port for a ready server.
     pub fn listen(self) -> anyhow::Result<Listeners<TcpListener>> {
         Ok(Listeners {
@@ -70,26 +94,6 @@ impl Listeners<Reserved> {
 }
 
 impl Listeners<TcpListener> {
-    /// The URLs of the listeners, for the ports file.
-    pub fn ports(&self, options: &Options) -> anyhow::Result<Ports> {
-        let urls = |scheme: &str, listener: &TcpListener| {
-            anyhow::Ok(files::urls(scheme, listener.local_addr()?))
-        };
-        let of_some = |scheme: &str, listener: &Option<TcpListener>| match listener {
-            Some(listener) => urls(scheme, listener),
-            None => Ok(Vec::new()),
-        };
-        Ok(Ports {
-            nats: urls(scheme(&options.tls), &self.clients)?,
-            cluster: of_some(scheme(&options.cluster.tls), &self.routes)?,
-            websocket: of_some(websocket::scheme(options), &self.websockets)?,
-            leafnodes: of_some(scheme(&options.leafnodes.tls), &self.leafnodes)?,
-            gateway: of_some(scheme(&options.gateway.tls), &self.gateways)?,
-            mqtt: of_some(mqtt::scheme(options), &self.mqtt)?,
-            ..Ports::default()
-        })
-    }
-
     /// Accepts connections until the hub stops, and dials the other servers.
     pub fn serve(self, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
         if let Some(listener) = self.gateways {
@@ -99,17 +103,7 @@ impl Listeners<TcpListener> {
             leafnodes::serve(listener, options, hub)?;
         }
         if let Some(listener) = self.routes {
-            tracing::info!("Cluster name is {}", routes::cluster_name(options));
-            tracing::info!(
-                "Listening for route connections on {}",
-                host_and_port(routes::host(options), port_of(&listener)?)
-            );
-            let serving = hub.clone();
-            task_cpu::spawn(
-                "listener",
-                async move { serving.routes.serve(listener).await },
-            );
-            hub.routes.set_routes(&routes::urls(options)?);
+            serve_routes(listener, options, hub)?;
         }
         if let Some(listener) = self.websockets {
             websocket::serve(listener, options, hub);
@@ -129,6 +123,21 @@ impl Listeners<TcpListener> {
         task_cpu::spawn("listener", async move { hub.clients.serve(clients).await });
         Ok(())
     }
+}
+
+fn serve_routes(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
+    tracing::info!("Cluster name is {}", routes::cluster_name(options));
+    tracing::info!(
+        "Listening for route connections on {}",
+        host_and_port(routes::host(options), port_of(&listener)?)
+    );
+    let serving = hub.clone();
+    task_cpu::spawn(
+        "listener",
+        async move { serving.routes.serve(listener).await },
+    );
+    hub.routes.set_routes(&routes::urls(options)?);
+    Ok(())
 }
 
 fn log_client_tls(options: &Options) {

@@ -76,7 +76,11 @@ pub fn sources(
         Phase::Running if jetstream.has_failed() => {
             Err(Unready::JetStream(ApiError::NOT_ENABLED.to_string()))
         }
-        Phase::Running => Ok(()),
+        Phase::Running => jetstream.import_status().map_or(Ok(()), |status| {
+            Err(Unready::Server(format!(
+                "importing nats-server's store: {status}"
+            )))
+        }),
         Phase::LameDuck => Err(Unready::Server("server is in lame duck mode".to_owned())),
         Phase::Stopped => Err(Unready::Server("server is shutting down".to_owned())),
     };

@@ -50,6 +50,19 @@ impl Signals {
         tracing::info!("Trapped {name:?} signal");
         action
     }
+
+    /// Runs a step of the start; `None` if a signal to stop comes first. Other signals stay pending.
+    pub async fn unless_stopped<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            outcome = work => return Some(outcome),
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+            _ = self.user2.recv() => {}
+        }
+        tracing::info!("Initiating Shutdown...");
+        None
+    }
 }
 
 /// Sends a signal to a running server, by process id, pid file or process name.

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use crate::claims::Claims;
 use crate::files::{self, Files, Ports};
+use crate::import::Import;
 use crate::listeners::Listeners;
 use crate::logging::Log;
 use crate::monitoring::Endpoint;
@@ -44,24 +45,24 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     let mut options = configured.clone();
     let trust = Trust::open(&mut options, server_key).await?;
     refuse_missing_system_account(&options, |account| trust.resolver.may_resolve(account))?;
-    let listeners = Listeners::reserve(&mut options).await?;
+    let mut listeners = Listeners::reserve(&mut options).await?;
+    let preparing = options.clone();
+    let preparing = tokio::task::spawn_blocking(move || Import::prepare(&preparing));
+    let Some(import) = signals.unless_stopped(preparing).await else {
+        return Ok(());
+    };
+    let import = import?.context("JetStream")?;
     let hub = trust.open_hub(&options, server_id)?;
     accounts::create(&options, &hub)?;
     let jetstream = Arc::new(Switch::new(&hub, trust.jetstream.clone()));
-    if options.jetstream.enabled {
-        jetstream.turn_on(&options).await.context("JetStream")?;
-    } else {
-        jetstream.disable().await;
-    }
-    jetstream.announce_domain(&options);
+    let import = start_jetstream(&jetstream, &options, import).await?;
     let claims = Claims::watch(&options, &hub, jetstream.running(), &trust.resolver);
 
     let endpoint = monitoring::bind(&options).await?;
     let sources = monitoring::sources(&options, &hub, &jetstream, endpoint.as_ref());
     trust.expose_to(&sources);
     let profiles = monitoring::profile(&options, &sources, &hub).await?;
-    let listeners = listeners.listen()?;
-    let ports = ports(listeners.ports(&options)?, endpoint.as_ref(), profiles)?;
+    let ports = ports(listeners.ports(&options), endpoint.as_ref(), profiles)?;
     let parts = Parts {
         hub: hub.clone(),
         trust,
@@ -75,10 +76,30 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     let reloader = Reloader::new(flags, configured, Bound::of(&options), parts);
     let system = OnceLock::new();
     start_services(&system, &options, &reloader);
-    if let Some(endpoint) = endpoint {
-        monitoring::serve(endpoint, sources, &options, &hub)?;
-    }
-    reloader.parts().files.write(&options)?;
+    let announce = || {
+        if let Some(endpoint) = endpoint {
+            monitoring::serve(endpoint, sources, &options, &hub)?;
+        }
+        reloader.parts().files.write(&options)
+    };
+    let listeners = if let Some(import) = import {
+        announce()?;
+        listeners.serve_routes(&options, &hub)?;
+        let outcome = signals
+            .unless_stopped(run_import(import, reloader.parts()))
+            .await;
+        if !matches!(outcome, Some(Ok(()))) {
+            shut_down(&system, reloader.parts()).await;
+            return outcome.unwrap_or(Ok(())).context("import");
+        }
+        let listeners = listeners.listen()?;
+        jetstream.set_import_status(None);
+        listeners
+    } else {
+        let listeners = listeners.listen()?;
+        announce()?;
+        listeners
+    };
     reloader.parts().trust.token_issuers.load().start();
     listeners.serve(&options, &hub)?;
     hub.leaves.set_options(leafnodes::hub_options(
@@ -95,6 +116,42 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
         reloader: &reloader,
     };
     handler.run(&mut signals).await;
+    shut_down(&system, reloader.parts()).await;
+    Ok(())
+}
+
+/// Returns the import if it still has to run.
+async fn start_jetstream(
+    jetstream: &Switch,
+    options: &Options,
+    import: Option<Import>,
+) -> anyhow::Result<Option<Import>> {
+    let is_importing = import.as_ref().is_some_and(|import| !import.is_done());
+    jetstream.set_import_status(is_importing.then_some("starting"));
+    if options.jetstream.enabled {
+        jetstream.turn_on(options).await.context("JetStream")?;
+    } else {
+        jetstream.disable().await;
+    }
+    jetstream.announce_domain(options);
+    if let (Some(import), Some(engine)) = (&import, jetstream.running().get()) {
+        import.publish(&engine)?;
+    }
+    Ok(import.filter(|_| is_importing))
+}
+
+async fn run_import(import: Import, parts: &Parts) -> anyhow::Result<()> {
+    let engine = parts
+        .jetstream
+        .running()
+        .get()
+        .context("JetStream is off")?;
+    let on_status = |status: &str| parts.jetstream.set_import_status(Some(status));
+    import.run(&engine, &parts.trust.resolver, &on_status).await
+}
+
+async fn shut_down(system: &OnceLock<SystemServices>, parts: &Parts) {
+    let Parts { hub, jetstream, .. } = parts;
     if let Some(system) = system.get() {
         system.announce_shutdown();
     }
@@ -109,10 +166,9 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     if timeout(DRAIN_TIMEOUT, hub.drained()).await.is_err() {
         tracing::debug!("timed out waiting for connections to close");
     }
-    reloader.parts().trust.ocsp_registry.save();
-    reloader.parts().files.remove();
+    parts.trust.ocsp_registry.save();
+    parts.files.remove();
     tracing::info!("Server Exiting..");
-    Ok(())
 }
 
 pub(crate) fn refuse_unsupported(options: &Options) -> anyhow::Result<()> {

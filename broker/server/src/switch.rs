@@ -14,6 +14,7 @@ use tokio::sync::Mutex;
 
 use crate::fencing::Superseded;
 use crate::jetstream::{DefaultStore, JetStream, federate};
+use crate::store_location::StoreLocation;
 use crate::{accounts, bootstrap};
 
 /// How long tasks and readers of a JetStream that was turned off may keep its files open.
@@ -26,6 +27,8 @@ pub struct Switch {
     running: Running,
     /// Whether the last attempt to turn it on failed.
     has_failed: AtomicBool,
+    /// What an import of nats-server's store is doing, until it is done.
+    import_status: parking_lot::Mutex<Option<String>>,
     superseded: Superseded,
     /// Locked while it is being turned on or off.
     state: Mutex<State>,
@@ -43,8 +46,11 @@ struct State {
 }
 
 impl State {
-    fn store_dir(&mut self, options: &Options) -> anyhow::Result<PathBuf> {
+    fn store_dir(&mut self, options: &Options, is_importing: bool) -> anyhow::Result<PathBuf> {
         let dir = options.jetstream.data_dir(&std::env::temp_dir());
+        if let Some(imported) = StoreLocation::of(&dir).resolve(is_importing)? {
+            return Ok(imported);
+        }
         if options.jetstream.store_dir.is_some() {
             return Ok(dir);
         }
@@ -63,6 +69,7 @@ impl Switch {
             hub: hub.clone(),
             running,
             has_failed: AtomicBool::new(false),
+            import_status: Default::default(),
             superseded: Superseded::default(),
             state: Mutex::default(),
         }
@@ -70,6 +77,15 @@ impl Switch {
 
     pub fn running(&self) -> &Running {
         &self.running
+    }
+
+    pub fn import_status(&self) -> Option<String> {
+        self.import_status.lock().clone()
+    }
+
+    /// While there is a status, an unfinished import may be opened, and the server is not healthy.
+    pub fn set_import_status(&self, status: Option<&str>) {
+        *self.import_status.lock() = status.map(str::to_owned);
     }
 
     /// Whether JetStream should be on and is not.
@@ -92,7 +108,7 @@ impl Switch {
             bail!("store files are still in use from before JetStream was disabled");
         }
         tracing::info!("Starting JetStream");
-        let store_dir = state.store_dir(options)?;
+        let store_dir = state.store_dir(options, self.import_status().is_some())?;
         let jetstream = JetStream::start(options, &self.hub, store_dir, &self.superseded).await?;
         log_settings(options, &jetstream);
         accounts::admit(options, &jetstream.engine);

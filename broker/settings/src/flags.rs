@@ -67,6 +67,7 @@ pub struct Flags {
     pub max_traced_msg_len: Option<i64>,
     pub jetstream: Option<bool>,
     pub store_dir: Option<PathBuf>,
+    pub import: Option<bool>,
     pub user: Option<String>,
     pub pass: Option<String>,
     pub auth: Option<String>,

@@ -187,6 +187,9 @@ impl Options {
             max_feature_level: self.jetstream.max_feature_level,
             limits: self.jetstream.limits.clone(),
             recovery: self.jetstream.recovery.clone(),
+            // They only matter at a start, and are removed once the import is done.
+            import: self.jetstream.import,
+            import_skip: self.jetstream.import_skip.clone(),
             ..jetstream
         };
         self.default_jetstream_domain = default_jetstream_domain;

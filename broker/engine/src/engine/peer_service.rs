@@ -44,6 +44,7 @@ impl Engine {
             Request::ReportGroups(rpc) => {
                 rpc.reply(stop_safety::report_groups(cluster, rpc.node).await)
             }
+            Request::ReadImport(rpc) => rpc.reply(self.import.page(rpc)),
 
             Request::StreamInfos(rpc) => {
                 rpc.reply(api.infos.local_stream_infos(&rpc.account, &rpc.names))

@@ -100,3 +100,17 @@ pub enum Exclusion {
     )]
     Replaced,
 }
+
+/// The documents that a server publishes while it imports nats-server's store. The engine only carries them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ImportTopic {
+    Stage,
+    Survey,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ImportPage {
+    pub text: String,
+    /// Of the whole document, in bytes.
+    pub length: usize,
+}

@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use super::{
     AccountReport, BatchId, DeadLetterReceipt, Exclusion, Forwarded, ForwardedRequest,
-    GroupReports, LogEnd, MessageCopy, RequestKey, Space, WaitingPulls,
+    GroupReports, ImportPage, ImportTopic, LogEnd, MessageCopy, RequestKey, Space, WaitingPulls,
 };
 use crate::env::PeerCalls;
 use crate::level::Level;
@@ -133,6 +133,8 @@ rpcs! {
     "excluded": IsExcluded { cluster: ClusterId, name: String } -> Option<Exclusion>;
     /// The state of the groups that `node` belongs to, for the safe-to-stop check.
     "reliance": ReportGroups { node: NodeId } -> GroupReports;
+    /// A part of what the callee has published about its import of nats-server's store; `None` if it has no import.
+    "import": ReadImport { topic: ImportTopic, offset: usize } -> Option<ImportPage>;
 
     /// The infos of the account's streams that the callee leads; all of them if `names` is empty.
     "stream_infos": StreamInfos { account: String, names: Vec<String> } -> Vec<Value>;

@@ -74,6 +74,7 @@ fn apply_server(flags: &Flags, options: &mut Options, problems: &mut Vec<Problem
     if let Some(enabled) = flags.jetstream {
         options.jetstream.enabled = enabled;
     }
+    options.jetstream.import = flags.import.unwrap_or(options.jetstream.import);
     set_text(&mut options.server_name, &flags.server_name);
     set_text(&mut options.client_advertise, &flags.client_advertise);
     set_path(&mut options.pid_file, &flags.pid_file);

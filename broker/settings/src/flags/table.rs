@@ -297,6 +297,14 @@ pub const TABLE: &[Definition] = &[
             p.flags.store_dir = path(v).filter(|path| !path.as_os_str().is_empty());
         },
     ),
+    switch(
+        JetStream,
+        &["import"],
+        "import the streams that nats-server has left in the storage directory",
+        |p, v| {
+            p.flags.import = Some(v);
+        },
+    ),
     text(
         Authorization,
         &["user"],

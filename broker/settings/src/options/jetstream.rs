@@ -25,6 +25,10 @@ pub struct JetStream {
     /// Where old segments of streams go, if anywhere.
     pub archive: Option<Archive>,
     pub recovery: Recovery,
+    /// Imports the streams that nats-server has left in the store directory. Weir only.
+    pub import: bool,
+    /// The accounts, streams and consumers that the import leaves out. Weir only.
+    pub import_skip: Vec<String>,
     /// The feature level is not raised above this, so that a rollback stays possible. Weir only.
     pub max_feature_level: Option<u32>,
     /// Longest round trip between servers; stretches leases and failure detection.
@@ -71,6 +75,8 @@ impl Default for JetStream {
             extension_hint: None,
             archive: None,
             recovery: Recovery::default(),
+            import: false,
+            import_skip: Vec::new(),
             max_feature_level: None,
             max_rtt: None,
             limits: JetStreamLimits::default(),

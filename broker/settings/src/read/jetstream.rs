@@ -70,6 +70,8 @@ impl Reader<'_> {
             }
             "archive" => set(&mut jetstream.archive, self.archive(entry).map(Some)),
             "recovery" => set(&mut jetstream.recovery, self.recovery(entry)),
+            "import" => set(&mut jetstream.import, self.boolean(entry)),
+            "import_skip" => set(&mut jetstream.import_skip, self.strings(entry)),
             "max_rtt" => set(
                 &mut jetstream.max_rtt,
                 self.duration_string(entry).map(Some),

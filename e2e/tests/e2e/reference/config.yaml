@@ -110,6 +110,8 @@
     cipher: [string, "`chacha`", "Cipher for encryption at rest: `chacha` (or `chachapoly`) or `aes`."]
     archive: ["{Archive}", "", Tiered storage of old messages. Weir only.]
     recovery: ["{Recovery}", "", Forced recovery after a permanent loss of quorum. Weir only.]
+    import: [boolean, "`false`", "[Imports](../migrate/import.md) the streams that nats-server has left in `store_dir`. Weir only."]
+    import_skip: [strings, "", "What the import leaves out: `ACCOUNT`, `ACCOUNT/STREAM` or `ACCOUNT/STREAM/CONSUMER`. Weir only."]
     max_rtt: [duration, '`"375ms"`', Longest round-trip time between servers. A higher value slows failover. Weir only.]
     max_feature_level: [integer, the newest, "Highest feature level to activate, so that a rollback stays possible. Weir only."]
     limits: ["{JetStream limits}", "", Limits on streams and consumers.]

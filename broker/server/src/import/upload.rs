@@ -1,0 +1,217 @@
+//! Sends one stream to the restore API, as a client with a backup does. The restore makes it complete or removes it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use bytes::Bytes;
+use engine::Engine;
+use engine::bus::{Bus, Handler, Incoming, Outgoing};
+use engine::listening::Listening;
+use jetstream::ApiError;
+use nats_store::{Messages, PlannedStream};
+use serde_json::{Value, json};
+use stream_snapshot::{BackupWriter, Entry, PADDING};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::LOG_INTERVAL;
+
+const CHUNK_BYTES_MAX: usize = 1024 * 1024;
+/// Chunks that are sent before the first is confirmed.
+const WINDOW_CHUNKS: usize = 4;
+/// A restore gives up after 4 s of silence.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// For the confirmation of a chunk. That of the last waits until the stream's limits are applied.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(120);
+/// Elections and restarts of other servers interrupt a restore. The delay doubles after each failure.
+const ATTEMPTS_MAX: u32 = 12;
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+
+/// Does nothing if an earlier start has imported the stream.
+pub(super) async fn upload(
+    engine: &Engine,
+    stream: &PlannedStream,
+    messages: Option<Arc<Messages>>,
+) -> anyhow::Result<()> {
+    let (mut attempts, mut delay) = (1..ATTEMPTS_MAX, RETRY_DELAY_MIN);
+    while let Err(error) = attempt(engine, stream, messages.clone()).await {
+        if attempts.next().is_none() {
+            return Err(error.context(format!("cannot import {}", stream.label())));
+        }
+        tracing::warn!("import: {} will be tried again: {error:#}", stream.label());
+        tokio::time::sleep(delay).await;
+        delay = (delay * 2).min(RETRY_DELAY_MAX);
+    }
+    tracing::info!(
+        "import: {} is complete, with {} messages",
+        stream.label(),
+        stream.state.messages
+    );
+    Ok(())
+}
+
+async fn attempt(
+    engine: &Engine,
+    stream: &PlannedStream,
+    messages: Option<Arc<Messages>>,
+) -> anyhow::Result<()> {
+    let mut api = Requester::new(engine.env().bus.clone(), &stream.account);
+    // A stream whose restore was interrupted refuses this request until it is removed.
+    api.send(
+        &format!("$JS.API.CONSUMER.NAMES.{}", stream.name),
+        Bytes::new(),
+    );
+    match api.response(REQUEST_TIMEOUT).await? {
+        Err(error) if error["err_code"] == ApiError::STREAM_NOT_FOUND.err_code => {}
+        Err(error) => return Err(refusal(error)),
+        Ok(_) => {
+            let assignment = engine
+                .meta()
+                .assignment(&(stream.account.clone(), stream.name.clone()));
+            ensure!(
+                assignment.is_some_and(|it| it.is_restored),
+                "another stream of this name exists"
+            );
+            return Ok(());
+        }
+    }
+    let size = json!({"messages": stream.state.messages, "bytes": stream.state.bytes});
+    let request = json!({"config": stream.config, "state": size}).to_string();
+    api.send(
+        &format!("$JS.API.STREAM.RESTORE.{}", stream.name),
+        request.into(),
+    );
+    let response = api.response(REQUEST_TIMEOUT).await?.map_err(refusal)?;
+    let subject = response["deliver_subject"]
+        .as_str()
+        .context("the response has no subject")?;
+
+    let (sender, mut pieces) = mpsc::channel(1);
+    let (label, files, total) = (stream.label(), stream.files(), stream.state.messages);
+    let reader = tokio::task::spawn_blocking(move || encode(&files, messages.as_deref(), &sender));
+    let chunk_bytes = (api.bus.max_payload(&stream.account) as usize).clamp(1, CHUNK_BYTES_MAX);
+    let mut logged = Instant::now();
+    loop {
+        let (mut piece, count) = match timeout(KEEPALIVE_INTERVAL, pieces.recv()).await {
+            Ok(Some(piece)) => piece,
+            Ok(None) => break,
+            Err(_) => (Bytes::from_static(PADDING), 0),
+        };
+        while !piece.is_empty() {
+            api.confirm(WINDOW_CHUNKS - 1).await?;
+            api.send(subject, piece.split_to(chunk_bytes.min(piece.len())));
+        }
+        if count > 0 && logged.elapsed() >= LOG_INTERVAL {
+            logged = Instant::now();
+            tracing::info!("import: {label}: {count} of {total} messages");
+        }
+    }
+    reader.await??;
+    api.confirm(0).await?;
+    api.send(subject, Bytes::new());
+    api.confirm(0).await
+}
+
+/// Sends the backup in pieces of whole S2 chunks, each with the number of messages so far.
+fn encode(
+    files: &[Entry],
+    messages: Option<&Messages>,
+    to: &mpsc::Sender<(Bytes, u64)>,
+) -> anyhow::Result<()> {
+    let (mut writer, mut count) = (BackupWriter::uncompressed(0), 0);
+    files.iter().for_each(|file| writer.add(file));
+    for (messages, batch) in messages
+        .iter()
+        .flat_map(|it| (0..it.batch_count()).map(move |batch| (it, batch)))
+    {
+        ensure!(!to.is_closed(), "the restore has ended");
+        messages.read(batch, |message| {
+            writer.add(message);
+            count += 1;
+            if writer.ready_bytes() >= CHUNK_BYTES_MAX * WINDOW_CHUNKS {
+                to.blocking_send((writer.take(usize::MAX), count)).ok();
+            }
+        })?;
+    }
+    writer.finish();
+    Ok(to.blocking_send((writer.take(usize::MAX), count))?)
+}
+
+fn refusal(error: Value) -> anyhow::Error {
+    anyhow!("{}", error["description"].as_str().unwrap_or("refused"))
+}
+
+/// Makes requests in an account, whose responses come in order.
+struct Requester {
+    bus: Arc<dyn Bus>,
+    account: String,
+    inbox: String,
+    responses: mpsc::Receiver<Bytes>,
+    outstanding: usize,
+    _listening: Listening,
+}
+
+struct Responses(mpsc::Sender<Bytes>);
+
+impl Handler for Responses {
+    fn deliver(&self, message: &Incoming<'_>) {
+        self.0
+            .try_send(Bytes::copy_from_slice(message.payload))
+            .ok();
+    }
+}
+
+impl Requester {
+    fn new(bus: Arc<dyn Bus>, account: &str) -> Requester {
+        let inbox = format!("_INBOX.import.{:016x}", rand::random::<u64>());
+        let (sender, responses) = mpsc::channel(WINDOW_CHUNKS);
+        Requester {
+            _listening: Listening::open(
+                &bus,
+                account,
+                &format!("{inbox}.*"),
+                Arc::new(Responses(sender)),
+            ),
+            bus,
+            account: account.to_owned(),
+            inbox,
+            responses,
+            outstanding: 0,
+        }
+    }
+
+    fn send(&mut self, subject: &str, payload: Bytes) {
+        // A leader takes two requests with one reply subject for copies of each other.
+        let reply = format!("{}.{:x}", self.inbox, rand::random::<u64>());
+        let request = Outgoing {
+            reply: Some(reply.into()),
+            ..Outgoing::new(subject.to_owned(), payload)
+        };
+        self.bus.publish(&self.account, &[request]);
+        self.outstanding += 1;
+    }
+
+    /// The next response, or the error in it.
+    async fn response(&mut self, limit: Duration) -> anyhow::Result<Result<Value, Value>> {
+        let Ok(Some(payload)) = timeout(limit, self.responses.recv()).await else {
+            bail!("no response within {} s", limit.as_secs());
+        };
+        self.outstanding -= 1;
+        let mut response: Value = serde_json::from_slice(&payload).unwrap_or_default();
+        Ok(match response.get_mut("error") {
+            Some(error) => Err(error.take()),
+            None => Ok(response),
+        })
+    }
+
+    /// Waits until no more than this many chunks are unconfirmed.
+    async fn confirm(&mut self, outstanding_max: usize) -> anyhow::Result<()> {
+        while self.outstanding > outstanding_max {
+            self.response(CHUNK_TIMEOUT).await?.map_err(refusal)?;
+        }
+        Ok(())
+    }
+}
