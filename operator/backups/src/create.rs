@@ -120,7 +120,7 @@ async fn create_locked(
     };
     uploads.wait_until(0).await?;
     streams.sort_by_cached_key(Stream::label);
-    let mut manifest = Manifest {
+    let manifest = Manifest {
         id,
         series: request.series,
         source: request.source,
@@ -133,6 +133,11 @@ async fn create_locked(
         keys,
         streams,
     };
+    commit(repository, manifest).await
+}
+
+/// Links a backup whose objects are written to the earlier ones, and makes it exist.
+pub(crate) async fn commit(repository: &Repository, mut manifest: Manifest) -> Result<Manifest> {
     incarnation::assign(repository, &mut manifest).await?;
     manifest.history = Some(history::identify(repository, &manifest).await?);
     let sizes = repository.sizes().await?;

@@ -3,6 +3,7 @@
 //! - [`format`]: what is stored. [`Repository`]: reading and writing it, with checksums.
 //! - [`create`]: one backup; `rounds` reads its streams in the `order` in which messages move, and `capture` copies one.
 //!   `history` links it to earlier ones.
+//! - [`Import`] writes a backup from the files of a stopped nats-server.
 //! - `catalog` chooses a backup. [`verify`], then [`Restore`]; `safety` saves what it replaces, and `replay` sends one stream.
 //!   `interruption` lets it put a deleted stream back before a signal ends the process.
 //! - [`prove`] restores a backup into a `scratch` broker and compares.
@@ -17,6 +18,7 @@ mod catalog;
 mod create;
 pub mod format;
 mod history;
+mod import;
 mod incarnation;
 mod interruption;
 pub mod keys;
@@ -38,6 +40,7 @@ pub use account::Account;
 pub use catalog::{Chosen, Selector, Summary};
 pub use client::Login;
 pub use create::{Request, create};
+pub use import::{Import, ImportFailure};
 pub use proof::prove;
 pub use prune::{Expiry, Pruned, Retention, prune};
 pub use repository::{Repository, verify};

@@ -1,5 +1,6 @@
 //! `weir backup`: the command line of the `backups` crate.
 
+pub mod import;
 mod key_files;
 mod places;
 pub mod restore;

@@ -83,6 +83,8 @@ enum Command {
     Convert(convert::Options),
     /// Move streams, buckets and consumers from a running nats-server: plan, copy, verify, and cut over on request.
     Migrate(Box<Reporting<migrate::Options>>),
+    /// Read the store directories of a stopped nats-server or cluster into a backup, for `weir restore` or a Restore.
+    Import(Box<Reporting<backup::import::Options>>),
     /// Back up streams, consumer positions and keys to object storage or a directory, and manage the backups.
     Backup {
         #[command(flatten)]
@@ -153,6 +155,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Export(options) => export::run(&options).await,
         Command::Convert(options) => convert::run(options),
         Command::Migrate(options) => migrate::run(options.select()).await,
+        Command::Import(options) => backup::import::run(options.select()).await,
         Command::Backup { output, command } => {
             output.select();
             backup::run(*command).await

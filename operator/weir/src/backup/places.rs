@@ -56,6 +56,15 @@ impl Location {
         self.open_or_create()
     }
 
+    /// `None` for object storage.
+    pub fn directory(&self) -> Option<&Path> {
+        let place = self
+            .repository
+            .strip_prefix("file://")
+            .unwrap_or(&self.repository);
+        (!place.contains("://")).then(|| Path::new(place))
+    }
+
     pub fn open_or_create(&self) -> Result<Repository> {
         let url = match self.repository.contains("://") {
             true => self.repository.clone(),
