@@ -1,13 +1,12 @@
-//! Consumers: what a reader of a stream has seen, and what it is sent next.
+//! Consumers: their replicated state, and the delivery of their messages.
 //!
-//! A consumer has two halves. [`State`] is replicated: it changes only by [`Progress`] that was
-//! committed to the stream's log, on every server alike. [`Delivery`] is live: it exists on the
-//! leader only, works on its own copy of the state, decides what to send, and produces the progress
-//! that the engine proposes. After a change of leader the new one starts from the replicated state,
-//! so whatever was not committed is delivered again.
+//! A consumer has two halves. [`State`] is replicated: every server changes it only by applying [`Progress`] that was
+//! committed to the stream's log. [`Delivery`] exists only on the leader. It works on its own copy of the state,
+//! decides what to send, and produces the progress that the engine proposes. A new leader starts from the replicated
+//! state, so it repeats the deliveries that were not committed.
 //!
-//! Start with [`ConsumerConfig`] for the rules, [`State::apply`] for the facts, and
-//! [`Delivery::run`] for the work. The `scheduler` module chooses the next message.
+//! Start with [`ConsumerConfig`] for the settings, [`State::apply`] for state changes, and [`Delivery::run`] for
+//! sending. The `scheduler` module chooses the next message.
 
 pub mod ack;
 pub mod action;

@@ -1,4 +1,4 @@
-//! Acknowledgements: the subjects they go to and the verbs they carry.
+//! Parses and writes ack subjects, and parses ack payloads.
 
 use bytes::Bytes;
 use wire::encode::number as push_number;
@@ -66,7 +66,7 @@ fn digits(number: u64) -> usize {
     number.checked_ilog10().unwrap_or(0) as usize + 1
 }
 
-/// Names the consumer an ack subject belongs to.
+/// A parsed ack subject: the consumer that it belongs to, and the delivery that it identifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AckSubject<'a> {
     /// The JetStream domain of the 11 token form; empty for none.
@@ -98,7 +98,7 @@ impl<'a> AckSubject<'a> {
         matches!(rest, [] | [b'.', ..]).then_some(AckSubject { domain, ..ack })
     }
 
-    /// Also returns what follows the last number.
+    /// Parses the tokens from the stream name to the pending count. Also returns the rest of the text.
     fn parse_from_stream(text: &'a [u8]) -> Option<(AckSubject<'a>, &'a [u8])> {
         let (stream, rest) = split_token(text)?;
         let (consumer, mut rest) = split_token(rest.get(1..)?)?;
@@ -147,17 +147,17 @@ fn take_number(rest: &mut &[u8]) -> Option<u64> {
 /// A client's response to a delivered message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AckVerb<'a> {
-    /// Done.
+    /// The message was processed.
     Ack,
-    /// Done, and send more: the payload is that of a pull request.
+    /// Acknowledges the message and requests more. The payload is a pull request.
     Next(&'a [u8]),
-    /// Not done: deliver again, at once or after a delay.
+    /// Redeliver the message, at once or after a delay.
     Nak { delay_ns: Option<i64> },
-    /// Working on it: start the ack wait again.
+    /// The client is still processing the message, so its ack wait restarts.
     InProgress,
-    /// Never deliver it again.
+    /// Never deliver the message again.
     Terminate { reason: &'a [u8] },
-    /// Not a verb; ignored.
+    /// An unrecognized payload, which is ignored.
     Unknown,
 }
 

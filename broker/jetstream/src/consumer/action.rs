@@ -6,7 +6,7 @@ use messages::StoredMessage;
 
 use super::ack::AckToken;
 
-/// One thing for the engine to do. Actions are to be carried out in order.
+/// An action for the engine to carry out. The engine must keep the order of the actions.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     /// Send a message. The reply subject is the consumer's
@@ -33,7 +33,8 @@ pub enum Action {
     },
     /// Send an empty message to `reply` once the progress that is pending now has been committed.
     ConfirmAck { reply: Bytes },
-    /// Count a pull request that was refused because too many wait: `max_waiting`, or fewer for lack of memory.
+    /// Count a pull request that was refused because the queue is full. The limit is `max_waiting`, or lower if
+    /// `lacks_memory`.
     PullRefused { lacks_memory: bool },
     /// Publish an advisory or metric.
     Advisory(Advisory),
@@ -44,22 +45,22 @@ pub enum Action {
 pub enum Advisory {
     /// `max_deliver` was reached: the message will not be delivered again.
     MaxDeliveries { stream_seq: u64, deliveries: u64 },
-    /// A client refused the message for now.
+    /// A client sent a NAK for the message.
     Nak {
         stream_seq: u64,
         consumer_seq: u64,
         deliveries: u64,
     },
-    /// A client, or the removal of the message, ended its delivery.
+    /// A client terminated the message, or the stream removed it before its ack.
     Terminated {
         stream_seq: u64,
         consumer_seq: u64,
         deliveries: u64,
         reason: String,
     },
-    /// A client of the group alone is served from now on.
+    /// A client was pinned: it is now the only one in its priority group that receives messages.
     Pinned { group: String, id: String },
-    /// The group's client is pinned no more: `admin` or `timeout`.
+    /// The group's client was unpinned. The reason is `admin` or `timeout`.
     Unpinned { group: String, reason: &'static str },
     /// A sampled acknowledgement (`sample_freq`).
     Acked {

@@ -47,14 +47,14 @@ pub enum DeliverPolicy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AckPolicy {
-    /// Nothing is acknowledged: delivered is done.
+    /// Messages need no ack, and count as acknowledged once they are delivered.
     #[default]
     None,
     /// An acknowledgement covers every earlier message too.
     All,
     /// Each message is acknowledged on its own.
     Explicit,
-    /// Replies to flow control acknowledge.
+    /// Flow control replies serve as acks.
     FlowControl,
 }
 
@@ -68,7 +68,7 @@ pub enum ReplayPolicy {
     Original,
 }
 
-/// How pull requests compete.
+/// How a consumer chooses among waiting pull requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PriorityPolicy {
@@ -79,7 +79,7 @@ pub enum PriorityPolicy {
     Prioritized,
 }
 
-/// Everything a person can configure about a consumer.
+/// A consumer's configuration.
 ///
 /// Serialised with the API's field names. Durations are nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,7 +145,7 @@ pub struct ConsumerConfig {
     /// After this time without use the consumer is deleted; 0 for never (durables only).
     #[serde(rename = "inactive_threshold", skip_serializing_if = "is_default")]
     pub inactive_threshold_ns: i64,
-    /// 0 inherits the stream's.
+    /// The number of replicas; 0 inherits the stream's number.
     pub num_replicas: i64,
     #[serde(skip_serializing_if = "is_default")]
     pub mem_storage: bool,
@@ -190,8 +190,8 @@ impl ConsumerConfig {
         u64::try_from(replicas).unwrap_or(1)
     }
 
-    /// The configuration as clients and backups see it. A stream's update does not rewrite its consumers, so the stored
-    /// `num_replicas` can be one that the stream no longer admits.
+    /// The configuration as clients and backups see it, with `num_replicas` adjusted to the stream. Updating a stream
+    /// does not rewrite its consumers, so the stored value may no longer be valid.
     pub fn with_replicas_of(mut self, stream: &StreamConfig) -> ConsumerConfig {
         let of_stream = stream.num_replicas.max(1);
         let must_match = stream.retention != Retention::Limits;
@@ -201,7 +201,7 @@ impl ConsumerConfig {
         self
     }
 
-    /// Whether it may match any number of subjects.
+    /// Whether the consumer has a wildcard filter or no filter at all.
     pub fn has_wildcards(&self) -> bool {
         self.filters().next().is_none()
             || self
@@ -235,7 +235,7 @@ impl ConsumerConfig {
         self.pause_until.is_some_and(|until| now_ns < until.0)
     }
 
-    /// How long the consumer may be unused before it is deleted; `None` for ever.
+    /// How long the consumer may be unused before it is deleted; `None` if it never expires.
     pub fn expires_after_ns(&self) -> Option<i64> {
         match self.inactive_threshold_ns {
             0 if self.is_durable() => None,

@@ -1,9 +1,8 @@
-//! The live half of a consumer: decides on the leader what is sent to whom and when.
+//! The leader-only half of a consumer, which decides what to send, to which receiver, and when.
 //!
-//! A [`Delivery`] owns a working copy of the replicated [`State`]. Inputs (pull requests,
-//! acknowledgements, interest, new messages, time) change it; outputs are [`Action`]s, carried out
-//! at once, and [`Progress`], which the engine proposes to the stream's log. What the log does not
-//! accept is not lost but delivered again by the next leader.
+//! A [`Delivery`] owns a working copy of the replicated [`State`]. Its inputs are pull requests, acks, interest, new
+//! messages and time. Its outputs are [`Action`]s, which are carried out at once, and [`Progress`], which the engine
+//! proposes to the stream's log. If that progress is not committed, the next leader delivers the messages again.
 //!
 //! Call [`Delivery::run`] after inputs and whenever [`Delivery::next_deadline`] has passed.
 
@@ -68,14 +67,14 @@ pub struct Setup<'a> {
     pub config: Arc<ConsumerConfig>,
     /// The replicated state, with everything committed applied.
     pub state: State,
-    /// Largest message of the stream, which a rate limit has to let through at once.
+    /// The stream's maximum message size. The burst of a rate limit must be at least this large.
     pub max_message_bytes: u64,
 }
 
 /// Whether [`Delivery::run`] has more to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Call it again soon: its share of work was used up.
+    /// The call used up its work budget. Call it again soon.
     More,
     /// Nothing to do before the next input or deadline.
     Idle,
@@ -91,7 +90,7 @@ pub enum End {
     ServerShutdown,
 }
 
-/// The receivers.
+/// The consumer's receivers: its waiting pull requests, or its push subscription.
 enum Mode {
     Pull(Pulls),
     Push(Push),
@@ -111,9 +110,9 @@ pub struct Delivery {
     replicates_leases: bool,
     mode: Mode,
     pace: Pace,
-    /// Only with a delivery rate.
+    /// `None` unless the consumer has a delivery rate.
     throttle: Option<Box<Throttle>>,
-    /// Counts towards the next sampled acknowledgement.
+    /// Grows by the sampling percentage with each ack. An ack is sampled when the credit reaches 100.
     sample_credit: u32,
     last_delivered_ns: Option<i64>,
     last_acked_ns: Option<i64>,
@@ -121,9 +120,9 @@ pub struct Delivery {
     opened_ns: i64,
     /// When a client last used the consumer.
     last_used_ns: i64,
-    /// The clock minus stream time. All other times here are stream times.
+    /// Wall-clock time minus stream time. All other times in this struct are stream times.
     clock_offset_ns: i64,
-    /// Reused by `record`.
+    /// A scratch buffer for `record`.
     done: Vec<u64>,
 }
 
@@ -194,7 +193,7 @@ impl Delivery {
         (!self.progress.is_empty()).then(|| self.progress.take(MAX_FACTS))
     }
 
-    /// Whether it should run even if no receiver waits.
+    /// Whether the delivery should run even if no receiver is waiting.
     pub fn has_work(&self) -> bool {
         !self.progress.is_empty() || (self.scheduler.lanes()).is_some_and(|it| it.has_upkeep())
     }
@@ -206,7 +205,7 @@ impl Delivery {
         }
     }
 
-    /// Whether it has scheduling settings, and sends nothing until [`Delivery::allow_scheduling`] is called.
+    /// Whether the consumer has scheduling settings and sends nothing until [`Delivery::allow_scheduling`] is called.
     pub fn awaits_feature_level(&self) -> bool {
         self.scheduler.is_suspended()
     }
@@ -221,7 +220,7 @@ impl Delivery {
 
     /// An estimate of the memory that grows with the undelivered and unacknowledged messages.
     pub fn memory_bytes(&self) -> u64 {
-        // Twice: the replicated state has them too.
+        // Dead letters count twice, because the replicated state also holds them.
         let dead = self
             .state
             .dead_letters()
@@ -247,7 +246,7 @@ impl Delivery {
         self.memory = pressure;
     }
 
-    /// How far its filters have skipped messages. The log has only long stretches.
+    /// The last sequence that the consumer's filters have skipped. The log records only long skips.
     pub fn skipped_seq(&self) -> u64 {
         self.scheduler.skipped_seq()
     }
@@ -257,12 +256,12 @@ impl Delivery {
         self.clock_offset_ns = offset_ns;
     }
 
-    /// A stream time by the clock, nanoseconds since 1970.
+    /// Converts a stream time to wall-clock time, in nanoseconds since 1970.
     pub fn wall_ns(&self, time_ns: i64) -> i64 {
         time_ns.saturating_add(self.clock_offset_ns)
     }
 
-    /// Tells a push consumer whether somebody listens on its deliver subject.
+    /// Sets whether a push consumer's deliver subject has a subscriber.
     pub fn set_push_interest(&mut self, now_ns: i64, interest: bool) {
         if let Mode::Push(push) = &mut self.mode
             && push.set_active(now_ns, interest)
@@ -271,14 +270,14 @@ impl Delivery {
         }
     }
 
-    /// Tells that nobody listens on the reply subject of a pull request any more.
+    /// Drops the pull requests with this reply subject, which no longer has a subscriber.
     pub fn interest_lost(&mut self, reply: &[u8]) {
         if let Mode::Pull(pulls) = &mut self.mode {
             pulls.remove(reply);
         }
     }
 
-    /// Tells that a message of [`Action::Deliver`] reached nobody. It will be sent again.
+    /// Records that the message of an [`Action::Deliver`] reached no subscriber, and queues it for redelivery.
     pub fn undelivered(&mut self, now_ns: i64, to: &[u8], stream_seq: u64) {
         self.set_push_interest(now_ns, false);
         self.interest_lost(to);
@@ -309,7 +308,7 @@ impl Delivery {
         }
     }
 
-    /// A pull request, its payload as the client sent it.
+    /// Handles a pull request. `payload` is the request as the client sent it.
     pub fn pull(
         &mut self,
         now_ns: i64,
@@ -341,9 +340,9 @@ impl Delivery {
         }
     }
 
-    /// Sends what can be sent now, at most [`MAX_RUN_MESSAGES`], and does all that is due.
+    /// Sends up to [`MAX_RUN_MESSAGES`] messages, and handles the timers that are due.
     ///
-    /// On an error nothing is lost; call it again once the store can be read.
+    /// An error loses no message. Call it again once the store can be read.
     pub fn run(
         &mut self,
         now_ns: i64,
@@ -390,7 +389,8 @@ impl Delivery {
         Ok(Step::More)
     }
 
-    /// Ends the `no_wait` pulls, since nothing can be sent. One that has got nothing waits for a commit that frees a key.
+    /// Ends the `no_wait` pulls, because nothing can be sent. A pull that has received no message keeps waiting if a
+    /// pending commit is about to free a key.
     fn end_impatient_pulls(&mut self, now_ns: i64, out: &mut Vec<Action>) {
         let Mode::Pull(pulls) = &mut self.mode else {
             return;
@@ -433,7 +433,8 @@ impl Delivery {
         }
     }
 
-    /// The reply subjects of pull requests that wait, with when they end: nanoseconds since 1970, or never.
+    /// The reply subjects of the waiting pull requests, each with its expiry time in nanoseconds since 1970, if it has
+    /// one.
     pub fn waiting(&self) -> impl Iterator<Item = (&Bytes, Option<i64>)> {
         let pulls = match &self.mode {
             Mode::Pull(pulls) => Some(pulls),
@@ -442,7 +443,7 @@ impl Delivery {
         pulls.into_iter().flat_map(Pulls::replies)
     }
 
-    /// What `CONSUMER.INFO` shows besides the state.
+    /// The fields of `CONSUMER.INFO` that do not come from the replicated state.
     pub fn live_info(&self) -> LiveInfo {
         LiveInfo {
             num_waiting: match &self.mode {
@@ -458,7 +459,7 @@ impl Delivery {
         }
     }
 
-    /// Lets another client of the priority group be served; false if there is no such group.
+    /// Unpins the group's client, so that another client can be pinned. Returns false if there is no such group.
     pub fn unpin(&mut self, group: &str, out: &mut Vec<Action>) -> bool {
         if !self.config.priority_groups.iter().any(|ours| ours == group) {
             return false;
@@ -486,7 +487,7 @@ impl Delivery {
         }
     }
 
-    /// Expiries and heartbeats of receivers.
+    /// Expires pull requests and pins, and sends the heartbeats that are due.
     fn keep_time(&mut self, now_ns: i64, source: &dyn MessageSource, out: &mut Vec<Action>) {
         self.pace.see(now_ns);
         let last = (
@@ -600,7 +601,7 @@ impl Delivery {
         self.scheduler.num_pending() > 0 || self.redelivery.queued() > 0
     }
 
-    /// Whether the receiver that is next has too much unread. Pull requests of others go first then.
+    /// Whether the next receiver has too much unread data. Congested pull requests are moved behind the others first.
     fn is_congested(&mut self, source: &dyn MessageSource) -> bool {
         match &mut self.mode {
             Mode::Push(_) => source.is_congested(self.config.deliver_subject.as_bytes()),
@@ -634,11 +635,11 @@ impl Delivery {
         self.record(fact);
         self.take_token(now_ns, subject, deliveries > 1);
         self.note_delivery(now_ns);
-        // A reader that acknowledges by flow control gets no redeliveries; it resets the consumer.
+        // With the flow control ack policy nothing is redelivered. The reader resets the consumer instead.
         let is_repeated = matches!(self.config.ack_policy, AckPolicy::Explicit | AckPolicy::All);
         if is_repeated {
             self.start_ack_wait(now_ns, stream_seq, deliveries);
-            // A first delivery outdates no deadline.
+            // Only a redelivery can leave a stale deadline behind.
             if deliveries > 1 {
                 self.redelivery.tidy(&self.config, &self.state);
             }

@@ -1,7 +1,7 @@
 //! Routes the changes of a stream to the deliveries whose filters match them.
 //!
-//! Deliveries with equal filters share a topic, which counts each change once. Only those that wait for it are woken; the
-//! others read what they missed when they are next used, so an idle consumer costs nothing per message.
+//! Deliveries with equal filters share a topic, which counts each change once. Only the deliveries that are waiting for
+//! a change are woken. The others catch up when they are next used, so an idle consumer costs nothing per message.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -13,17 +13,17 @@ use subject::FilterIndex;
 use super::source::Gaps;
 use crate::registry::Registry;
 
-/// Removals that a topic keeps for idle members at most, before all are made to read them.
+/// The most removals that a topic buffers for idle members. At this limit, all members must read them.
 const REMOVALS_MAX: usize = 4096;
 
-/// What happened to the messages that match a consumer's filters.
+/// The additions and removals of messages that match a consumer's filters.
 pub struct News<'a> {
-    /// How many were stored, including those that are gone again.
+    /// The number of messages that were stored, including those that were removed again.
     pub added: u64,
     pub removed: &'a [u64],
-    /// Their subjects, for a subscription that asked for them.
+    /// The subjects of the removed messages. Empty unless the subscription requested them.
     pub removed_subjects: &'a [Bytes],
-    /// Contains all of `removed`.
+    /// A range that contains every sequence in `removed`.
     pub removed_within: RangeInclusive<u64>,
 }
 
@@ -38,7 +38,7 @@ impl News<'_> {
 
 #[derive(Default)]
 pub struct Feed {
-    /// By filters, and by whether they keep the subjects of removals.
+    /// The topics, keyed by their filters and by whether they keep the subjects of removed messages.
     topics: Registry<(Vec<Bytes>, bool), Topic>,
     by_filter: FilterIndex,
     /// Changes recorded so far.
@@ -53,20 +53,22 @@ struct Topic {
     unfinished: BTreeSet<u32>,
     /// Matching messages stored so far.
     added: u64,
-    /// The latest removals, after `trimmed` earlier ones, with their lowest and highest sequence.
+    /// The buffered removals. `trimmed` counts the earlier ones that were dropped, and `bounds` holds the lowest and
+    /// the highest buffered sequence.
     removed: Vec<u64>,
     removed_subjects: Vec<Bytes>,
     trimmed: usize,
     bounds: (u64, u64),
     gaps: Gaps,
-    /// The number of the last change that was counted, of each kind. Several filters may match the same.
+    /// The numbers of the last addition and the last removal that were counted. They prevent double counting when
+    /// several of the topic's filters match one change.
     last_addition: u64,
     last_removal: u64,
 }
 
 const NO_BOUNDS: (u64, u64) = (u64::MAX, 0);
 
-/// How far one delivery has read.
+/// One delivery's read position in its topic.
 pub struct Subscription {
     topic: u32,
     member: u32,
@@ -81,13 +83,14 @@ pub struct Subscription {
 pub struct Wakeups {
     /// Members that may have something to send.
     pub run: Vec<u32>,
-    /// Members that must read their news before [`Feed::trim`].
+    /// Members that must call [`Feed::read`] before [`Feed::trim`] is called.
     pub read: Vec<u32>,
     full_topics: Vec<u32>,
 }
 
 impl Feed {
-    /// `last_seq` is the end of the stream, whose changes have all been recorded.
+    /// Subscribes a delivery to the changes that match `filters`. `last_seq` is the stream's last sequence, and all
+    /// changes up to it must have been recorded.
     pub fn subscribe(
         &mut self,
         member: u32,
@@ -233,7 +236,8 @@ impl Feed {
         )
     }
 
-    /// Forgets the gaps and the unread news of a member, after changes that were not recorded.
+    /// Discards a member's unread changes and its topic's known gaps. Call it after stream changes that were not
+    /// recorded.
     pub fn skip(&mut self, subscription: &mut Subscription, last_seq: u64) {
         self.read(subscription);
         self.topic_mut(subscription.topic).gaps = Gaps {

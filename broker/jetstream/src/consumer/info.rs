@@ -36,20 +36,21 @@ pub struct ConsumerInfo<Cluster = serde_json::Value> {
     pub push_bound: bool,
     #[serde(default, skip_serializing_if = "is_false")]
     pub paused: bool,
-    /// Nanoseconds.
+    /// The remaining duration of the pause, in nanoseconds.
     #[serde(rename = "pause_remaining", default, skip_serializing_if = "is_zero")]
     pub pause_remaining_ns: i64,
-    /// When this was written.
+    /// When this info was collected.
     pub ts: Timestamp,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub priority_groups: Vec<PriorityGroupState>,
-    /// Only Weir has this, and only for a consumer with a dead-letter stream.
+    /// A Weir extension, present only for a consumer with a dead-letter stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetterInfo>,
-    /// Likewise, for a consumer that orders by key or has tenants or priorities. Only the leader reports it.
+    /// A Weir extension, present only for a consumer that orders by key or has tenants or priorities. Only the leader
+    /// reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<SchedulingInfo>,
-    /// Likewise, for a consumer with a delivery rate.
+    /// A Weir extension, present only for a consumer with a delivery rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delivery_rate: Option<DeliveryRateInfo>,
 }
@@ -69,7 +70,7 @@ pub struct DeliveryRateInfo {
     /// How long a rate has held messages back under this leader.
     #[serde(rename = "throttled")]
     pub throttled_ns: i64,
-    /// Tenants with a message that waits for their rate.
+    /// The number of tenants whose messages are held back by the per-tenant rate.
     pub throttled_tenants: u64,
 }
 
@@ -89,7 +90,7 @@ pub struct SchedulingInfo {
     pub max_delayed: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority_mode: Option<String>,
-    /// The last one, with an empty filter, has all other subjects.
+    /// The priority classes. The last class has an empty filter, and covers all remaining subjects.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub priorities: Vec<PriorityInfo>,
     /// Keys that have an unacknowledged message and are not blocked.
@@ -111,7 +112,7 @@ pub struct PriorityInfo {
     pub filter: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<u32>,
-    /// How long other classes have been served while this one had a message.
+    /// How long this class has had a message ready while other classes were served.
     #[serde(rename = "passed_over")]
     pub passed_over_ns: i64,
 }
@@ -128,16 +129,16 @@ pub struct BlockedKey {
     pub age_ns: i64,
 }
 
-/// What became of a consumer's dead letters.
+/// The counts of a consumer's dead letters, by outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetterInfo {
     pub stream: String,
-    /// Waiting to be copied.
+    /// Dead letters that are waiting to be copied.
     pub pending: u64,
     pub copied: u64,
-    /// Removed from the consumer's stream before they were copied.
+    /// Dead letters that were removed from the consumer's stream before they were copied.
     pub dropped: u64,
-    /// Why the target takes none now.
+    /// Why the dead-letter stream currently refuses dead letters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
@@ -162,7 +163,7 @@ pub struct PriorityGroupState {
     pub group: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub pinned_client_id: String,
-    /// Since when it is pinned.
+    /// When the client was pinned.
     #[serde(default)]
     pub pinned_ts: Timestamp,
 }
@@ -200,7 +201,7 @@ impl<Cluster> ConsumerInfo<Cluster> {
             delivered: sequence_info(state.delivered(), live.last_delivered_ns),
             ack_floor: sequence_info(state.ack_floor(), live.last_acked_ns),
             num_ack_pending: state.pending().len() as u64,
-            // Without redelivery, the messages that were never acknowledged are no redeliveries.
+            // With `max_deliver` 1, exhausted messages were never redelivered, so they are not counted.
             num_redelivered: if config.max_deliver == 1 {
                 0
             } else {

@@ -1,4 +1,4 @@
-//! What happened to a consumer, as facts in the order in which they happened.
+//! Changes to a consumer's state, as an ordered list of facts for the stream's log.
 
 use std::sync::Arc;
 
@@ -7,17 +7,17 @@ use bytes::Bytes;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::consumer::config::dead_letter::MAX_DETAIL_BYTES;
 
-/// Most messages one fact may cover, so that no input makes a reader work without end.
+/// Most messages that one fact may cover. This bounds the work of applying a fact.
 pub const MAX_RUN: u64 = 4096;
 /// Most facts in one progress.
 pub const MAX_FACTS: usize = 16_384;
 
 /// Longest key of a lane: a stored subject, and a byte for its priority class.
 const MAX_LANE_KEY_BYTES: usize = u16::MAX as usize + 1;
-/// This many bytes of a lane's key count as one fact in the weight.
+/// In [`Fact::weight`], this many bytes of a lane's key count as one more fact.
 const KEY_BYTES_PER_FACT: usize = 32;
 
-/// Names a [lane](super::Scheduling::lane_of).
+/// Identifies a [lane](super::Scheduling::lane_of).
 pub type LaneKey = Arc<[u8]>;
 
 /// Why a pending message is not in flight, and so takes no slot of `max_ack_pending`.
@@ -47,13 +47,13 @@ impl Hold {
     }
 }
 
-/// Reserves a key for a worker whose message was settled or removed while it had the message.
+/// Reserves a key for a worker that is still processing a message which was settled or removed in the meantime.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
     pub lane: LaneKey,
-    /// Which delivery of the message the worker has.
+    /// The delivery count of the delivery that the worker is processing.
     pub deliveries: u32,
-    /// When its ack wait ends, in stream time.
+    /// When the worker's ack wait ends, in stream time.
     pub until_ns: i64,
 }
 
@@ -73,7 +73,7 @@ impl Lease {
     }
 }
 
-/// One thing that happened.
+/// One change to a consumer's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
     /// `count` messages were delivered for the first time, with consecutive sequences.
@@ -92,22 +92,22 @@ pub enum Fact {
     },
     /// `count` consecutive messages are done: acknowledged, terminated, or gone from the stream.
     Acked { stream_seq: u64, count: u64 },
-    /// Every message up to this one is done. `consumer_seq` is the new ack floor, or 0 for the delivery before
-    /// the first that stays pending.
+    /// Acknowledges every message up to `stream_seq`. `consumer_seq` is the new ack floor. If it is 0, the floor moves
+    /// to just below the first message that stays pending.
     AckedThrough { stream_seq: u64, consumer_seq: u64 },
-    /// The ack wait of a pending message counts from `time_ns` (in progress, or refused for now).
+    /// Restarts the ack wait of a pending message at `time_ns`, such as after a progress report or a NAK.
     Rescheduled { stream_seq: u64, time_ns: i64 },
-    /// A delivery reached nobody and does not count.
+    /// A delivery reached no subscriber, so it does not count towards `max_deliver`.
     Undelivered { stream_seq: u64 },
-    /// A pending message was delivered as often as allowed and waits no longer.
+    /// A pending message reached `max_deliver`, and is no longer pending.
     Exhausted { stream_seq: u64 },
-    /// A pending message becomes a [`DeadLetter`](super::DeadLetter). Needs feature level 2, like the next.
+    /// A pending message becomes a [`DeadLetter`](super::DeadLetter). Needs feature level 2.
     Died {
         stream_seq: u64,
         number: u64,
         termination: Option<Arc<str>>,
     },
-    /// The dead-letter stream has the message, so it is done.
+    /// The dead-letter stream has stored the message, which counts as its ack. Needs feature level 2.
     DeadLetterStored { stream_seq: u64 },
     /// There is nothing for this consumer up to `stream_seq`.
     Skipped { stream_seq: u64 },
@@ -117,7 +117,8 @@ pub enum Fact {
     Reset { stream_seq: u64 },
     /// After a reset: up to `stream_seq`, only the newest message of each subject is delivered. Needs feature level 3.
     LastPerSubject { stream_seq: u64 },
-    /// The cursor passed this message, which is now the head of a new lane. Needs feature level 3, like all below.
+    /// The cursor passed this message, which is now the head of a new lane. This and all later variants need at least
+    /// feature level 3.
     Deferred { stream_seq: u64, lane: LaneKey },
     /// The head of a lane was delivered. `next_seq` is the new head; without one the lane closes.
     HeadDelivered {
@@ -126,7 +127,7 @@ pub enum Fact {
         time_ns: i64,
         next_seq: Option<u64>,
     },
-    /// The head of a lane left the stream or the consumer's filters.
+    /// The head of a lane was removed from the stream, or no longer matches the consumer's filters.
     HeadSkipped {
         stream_seq: u64,
         next_seq: Option<u64>,
@@ -167,7 +168,7 @@ impl Progress {
         self.facts.is_empty()
     }
 
-    /// Number of facts, after neighbours were joined.
+    /// The number of facts, after adjacent ones were merged.
     pub fn len(&self) -> usize {
         self.facts.len()
     }
@@ -176,7 +177,7 @@ impl Progress {
         &self.facts
     }
 
-    /// The number of facts, in which those with long keys count several times.
+    /// The sum of the facts' weights. A fact with a long key weighs more than 1.
     pub fn weight(&self) -> usize {
         self.facts.iter().map(Fact::weight).sum()
     }
@@ -214,7 +215,7 @@ impl Progress {
         out.finish()
     }
 
-    /// Reads what [`encode`](Progress::encode) wrote. Costs at most [`MAX_FACTS`] facts.
+    /// Reads what [`encode`](Progress::encode) wrote. Refuses more than [`MAX_FACTS`] facts.
     pub fn decode(input: Bytes) -> Result<Progress, Damaged> {
         let mut input = Reader::new(input);
         let mut facts = Vec::new();
@@ -441,8 +442,8 @@ fn decode_fact(input: &mut Reader) -> Result<Fact, Damaged> {
     })
 }
 
-/// Sequences stay far below `u64::MAX`, so that adding a run to one cannot overflow. No stream gets so
-/// far: a higher one, which only clients name, means the same.
+/// Decoded sequences are clamped to this value, so that adding a count to them cannot overflow. No stream gets this
+/// far, so clamping a higher sequence from a client does not change its meaning.
 pub(crate) const MAX_SEQ: u64 = u64::MAX / 2;
 
 pub(super) fn sequence(input: &mut Reader) -> Result<u64, Damaged> {

@@ -41,7 +41,7 @@ pub struct DeliveryRates {
     pub per_tenant: Option<Rate>,
 }
 
-/// As in the metadata, without the burst.
+/// Formats the rate as in the metadata, such as `100/1m`. The burst is omitted.
 impl fmt::Display for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fitting = UNITS.into_iter().find(|(_, ns)| self.period_ns % ns == 0);

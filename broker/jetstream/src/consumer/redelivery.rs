@@ -1,4 +1,4 @@
-//! Which pending messages are to be sent again, and when.
+//! Tracks which pending messages must be redelivered, and when.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
@@ -6,27 +6,27 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use crate::consumer::config::{AckPolicy, ConsumerConfig};
 use crate::consumer::state::{Pending, State};
 
-/// Most deadlines looked at in one go.
+/// Most deadlines that one call of `expired` examines.
 const MAX_EXPIRED: usize = 4096;
-/// Outdated entries that are always tolerated.
+/// The number of stale entries that is tolerated without a cleanup.
 const SLACK: usize = 64;
 
-/// Deadlines of pending messages, and the queue of those that are due.
+/// The deadlines of pending messages, and the queue of messages that are due for redelivery.
 ///
-/// Neither the deadlines nor the queue is searched when a message is acknowledged: entries that do
-/// not agree with the state are outdated, and are dropped when met or when they are too many.
+/// An ack does not remove the message's entries, because that would need a search. Entries that disagree with the state
+/// are stale. They are dropped when they reach the front, or when there are too many.
 #[derive(Debug, Default)]
 pub(super) struct Redelivery {
     deadlines: BinaryHeap<Reverse<(i64, u64)>>,
     /// Tickets and stream sequences in the order of redelivery.
     queue: VecDeque<(u64, u64)>,
-    /// The ticket with which each stream sequence is queued.
+    /// The current ticket of each queued stream sequence. A queue entry with any other ticket is stale.
     tickets: BTreeMap<u64, u64>,
     last_ticket: u64,
 }
 
-/// How long a message keeps its slot after a delivery. With lanes, this is at most the first ack wait; for the rest of a longer
-/// backoff, the message waits without a slot.
+/// How long a message keeps its `max_ack_pending` slot after a delivery. With lanes, this is at most the first ack
+/// wait; for the rest of a longer backoff, the message waits without a slot.
 pub(super) fn slot_wait_ns(
     config: &ConsumerConfig,
     state: &State,
@@ -70,7 +70,7 @@ impl Redelivery {
         self.tickets
             .retain(|stream_seq, _| state.pending().contains_key(stream_seq));
         if config.ack_policy == AckPolicy::FlowControl {
-            // There is no time after which a message is sent again.
+            // This ack policy has no ack wait.
             return self.deadlines.clear();
         }
         let unqueued = state
@@ -82,12 +82,12 @@ impl Redelivery {
         self.deadlines = entries.collect();
     }
 
-    /// Notes that a delivery is to be acknowledged until `deadline_ns`.
+    /// Adds a deadline by which the message must be acknowledged.
     pub(super) fn schedule(&mut self, stream_seq: u64, deadline_ns: i64) {
         self.deadlines.push(Reverse((deadline_ns, stream_seq)));
     }
 
-    /// Drops outdated deadlines: those that come first, and all if they outnumber the others.
+    /// Drops the stale deadlines at the front of the heap, and then calls [`Redelivery::limit`].
     pub(super) fn tidy(&mut self, config: &ConsumerConfig, state: &State) {
         while let Some(&Reverse(entry)) = self.deadlines.peek() {
             if self.is_current(entry, config, state) {
@@ -98,7 +98,7 @@ impl Redelivery {
         self.limit(config, state);
     }
 
-    /// Drops outdated entries only if they outnumber the others, which is cheaper for a run of acknowledgements.
+    /// Drops stale entries only once they outnumber the valid ones. For a series of acks, this is cheaper than `tidy`.
     pub(super) fn limit(&mut self, config: &ConsumerConfig, state: &State) {
         if self.deadlines.len() > 2 * state.pending().len() + SLACK {
             self.reschedule(config, state);
@@ -138,15 +138,15 @@ impl Redelivery {
         None
     }
 
-    /// For a caller that orders redeliveries itself: the next queued message that has not been announced to it. The message
-    /// stays queued until it is [taken](Redelivery::take).
+    /// Returns the next queued message that this method has not returned before. It is for a caller that orders
+    /// redeliveries itself. The message counts as queued until it is [taken](Redelivery::take).
     pub(super) fn next_announced(&mut self) -> Option<u64> {
         let stream_seq = self.front()?;
         self.queue.pop_front();
         Some(stream_seq)
     }
 
-    /// Has [`Redelivery::next_announced`] return every queued message again.
+    /// Makes [`Redelivery::next_announced`] return every queued message again.
     pub(super) fn announce_all(&mut self) {
         self.queue = (self.tickets.iter().map(|(seq, ticket)| (*ticket, *seq))).collect();
         self.queue.make_contiguous().sort_unstable();

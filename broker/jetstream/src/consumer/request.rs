@@ -7,18 +7,18 @@ use crate::json;
 /// The parameters of a pull request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PullRequest {
-    /// How many messages, at least 1.
+    /// The number of messages requested, at least 1.
     pub batch: u64,
-    /// How many bytes at most; 0 for no limit.
+    /// The most bytes to deliver; 0 for no limit.
     pub max_bytes: u64,
     /// Answer at once, even if there is nothing to deliver.
     pub no_wait: bool,
-    /// How long to wait for messages, nanoseconds; 0 for as long as the client listens, less for not at
-    /// all.
+    /// How long to wait for messages, in nanoseconds. With 0 the request never expires, and a negative value expires it
+    /// at once.
     pub expires_ns: i64,
     /// Time without a message after which a heartbeat is sent, nanoseconds; 0 for none.
     pub idle_heartbeat_ns: i64,
-    /// The priority group it belongs to. `None` without JSON, which cannot name one.
+    /// The request's priority group. `None` if the payload is not JSON, and so cannot name a group.
     pub group: Option<String>,
     /// Serve the request only if at least this many messages wait; 0 for any number.
     pub min_pending: u64,
@@ -51,7 +51,7 @@ struct Body {
 }
 
 impl PullRequest {
-    /// Asks for a number of messages and waits without end.
+    /// A request for `batch` messages that never expires.
     pub fn of(batch: u64) -> PullRequest {
         PullRequest {
             batch,
@@ -59,7 +59,7 @@ impl PullRequest {
         }
     }
 
-    /// Reads an empty payload, a number, or JSON. Text that is neither asks for one message.
+    /// Parses an empty payload, a number, or JSON. Any other text requests one message.
     pub fn parse(payload: &[u8]) -> Result<PullRequest, BadRequest> {
         let text = payload.trim_ascii();
         if !text.starts_with(b"{") {

@@ -1,7 +1,8 @@
 //! Chooses the message that a consumer sends next. It does no I/O, and knows nothing of receivers.
 //!
-//! Every consumer has a [`Cursor`] over its matching messages. An ordinary one sends redeliveries, and then the message
-//! at the cursor. One with [`Scheduling`] settings may move the cursor past messages, which then wait in lanes.
+//! Every consumer has a [`Cursor`] over its matching messages. An ordinary consumer sends its redeliveries, and then
+//! the message at the cursor. A consumer with [`Scheduling`] settings may move the cursor past messages, which then
+//! wait in lanes.
 
 mod cursor;
 mod lanes;
@@ -22,15 +23,15 @@ use super::state::State;
 use cursor::Cursor;
 pub(super) use lanes::LaneScheduler;
 
-/// Work of one turn, in messages that the cursor passes.
+/// The work budget of one turn, which is one call of `Delivery::run`. Moving the cursor past a message costs 1.
 const TURN_BUDGET: usize = 16 * 1024;
-/// The work of a step that records a fact or searches the index.
+/// The budget cost of a step that records a fact or searches the index.
 const FACT_COST: usize = 16;
 
-/// What a scheduler works on.
+/// The parts of a delivery that a scheduler reads and changes.
 pub(super) struct Context<'a> {
     pub config: &'a ConsumerConfig,
-    /// The working copy.
+    /// The leader's working copy of the consumer's state.
     pub state: &'a mut State,
     pub progress: &'a mut Progress,
     pub redelivery: &'a mut Redelivery,
@@ -49,7 +50,7 @@ impl Context<'_> {
     }
 }
 
-/// The work that is left in a turn besides sending. It bounds how long the stream stays locked.
+/// The remaining budget of a turn for work other than sending. It bounds how long the stream stays locked.
 pub(super) struct Budget(usize);
 
 impl Budget {
@@ -57,7 +58,7 @@ impl Budget {
         Budget(TURN_BUDGET)
     }
 
-    /// Pays for a step that records a fact. False if the turn is over.
+    /// Charges a step that records a fact. Returns false if the budget is used up.
     pub(super) fn spend_on_fact(&mut self) -> bool {
         self.spend(FACT_COST)
     }
@@ -68,14 +69,15 @@ impl Budget {
     }
 }
 
-/// What the limits on unacknowledged messages allow now.
+/// The kinds of delivery that the limits on unacknowledged messages currently allow.
 #[derive(Clone, Copy)]
 pub(super) struct Admission {
     /// One more message may be in flight.
     pub has_slot: bool,
-    /// A message that is not pending yet may be sent too.
+    /// A first delivery is allowed, not only a redelivery.
     pub takes_new: bool,
-    /// Under a delivery rate, redeliveries alternate with new messages. Otherwise a few failing ones would take every token.
+    /// Send a new message before the next redelivery. Under a delivery rate the two alternate, because otherwise a few
+    /// failing messages would take every token.
     pub prefers_new: bool,
 }
 
@@ -84,7 +86,7 @@ pub(super) enum Pick {
     Redelivery(u64),
     /// The message at the cursor.
     Next(u64),
-    /// The first message of a lane, and the one that follows it there.
+    /// The first message of a lane. `next_seq` is the lane's next message, if any.
     Head {
         stream_seq: u64,
         lane: LaneKey,
@@ -104,21 +106,21 @@ impl Pick {
 /// Why nothing can be sent now.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// For messages, or for a receiver.
+    /// There is no message to send, or no receiver.
     Input,
-    /// For acknowledgements, because too many messages lack one.
+    /// Too many messages are unacknowledged.
     Acks,
-    /// For a deadline.
+    /// The next delivery is delayed until a deadline.
     Time,
-    /// For the next turn, because this one has used its budget.
+    /// This turn has used up its work budget.
     Turn,
-    /// For memory for more lanes.
+    /// Another lane is needed, but the memory limit for lanes is reached.
     Memory,
 }
 
 enum Policy {
     StreamOrder,
-    /// The consumer has scheduling settings, but the feature level does not allow their facts yet. Nothing is sent.
+    /// The consumer has scheduling settings, but the feature level does not allow lanes in the log yet. Nothing is sent.
     Suspended,
     Lanes(Box<LaneScheduler>),
 }
@@ -137,7 +139,7 @@ impl Scheduler {
         }
     }
 
-    /// Follows the configuration, and counts the undelivered messages.
+    /// Selects the policy for the current configuration, and counts the undelivered messages.
     pub(super) fn configure(&mut self, cx: &mut Context<'_>, now_ns: i64) {
         self.cursor.list_newest(cx.state, cx.source);
         match cx.config.scheduling() {
@@ -148,7 +150,7 @@ impl Scheduler {
                 self.policy = Policy::StreamOrder;
             }
             Some(settings) if self.lanes().is_some_and(|it| it.is_for(&settings, cx)) => {}
-            // Only feature level 3 writes lanes.
+            // Lanes in the state prove that feature level 3 is active. Without them, wait for `activate`.
             Some(_) if cx.state.lanes().is_none() => self.policy = Policy::Suspended,
             Some(settings) => self.start_lanes(settings, cx, now_ns),
         }
@@ -158,7 +160,7 @@ impl Scheduler {
         matches!(self.policy, Policy::Suspended)
     }
 
-    /// Ends a suspension.
+    /// Starts lane scheduling for a consumer that was suspended.
     pub(super) fn activate(&mut self, cx: &mut Context<'_>, now_ns: i64) {
         if let Some(settings) = cx.config.scheduling() {
             self.start_lanes(settings, cx, now_ns);
@@ -194,7 +196,7 @@ impl Scheduler {
         self.cursor.next_seq()
     }
 
-    /// The end of the last stretch of messages that the filters skipped.
+    /// The last sequence that the cursor skipped because no message matched the filters.
     pub(super) fn skipped_seq(&self) -> u64 {
         self.cursor.skipped_seq()
     }
@@ -214,7 +216,7 @@ impl Scheduler {
         self.cursor.memory_bytes() + self.lanes().map_or(0, LaneScheduler::memory_bytes)
     }
 
-    /// Starts again at the position of the state, after a reset.
+    /// Moves the cursor to the state's position after a consumer reset.
     pub(super) fn restart(&mut self, cx: &mut Context<'_>, now_ns: i64) {
         self.cursor = Cursor::at(cx.state.next_seq());
         if let Policy::Lanes(lanes) = &mut self.policy {
@@ -223,7 +225,7 @@ impl Scheduler {
         self.configure(cx, now_ns);
     }
 
-    /// Counts again, after changes of the stream that are not known one by one.
+    /// Recounts the undelivered messages after stream changes that were not reported individually.
     pub(super) fn resync(&mut self, cx: &mut Context<'_>) {
         self.cursor.recount(cx.state, cx.source);
         if let Policy::Lanes(lanes) = &mut self.policy {
@@ -231,7 +233,7 @@ impl Scheduler {
         }
     }
 
-    /// Counts the stream's changes. `has_unfinished` tells whether removals behind the cursor can matter.
+    /// Updates the counts with the stream's changes. `has_unfinished` is true if removals behind the cursor can matter.
     pub(super) fn count(&mut self, news: &News<'_>, has_unfinished: bool, cx: &Context<'_>) {
         if let Policy::Lanes(lanes) = &mut self.policy
             && has_unfinished
@@ -241,7 +243,7 @@ impl Scheduler {
         self.cursor.count(news, cx.state, cx.source);
     }
 
-    /// Starts a turn with the upkeep that needs no receiver. False if that has used up the turn.
+    /// Starts a turn, and does the maintenance that needs no receiver. Returns false if that used up the turn's budget.
     pub(super) fn begin_turn(&mut self, cx: &mut Context<'_>) -> Result<bool, Error> {
         *cx.budget = Budget::new();
         self.cursor.follow(cx.state);
@@ -274,7 +276,7 @@ impl Scheduler {
         }
     }
 
-    /// Passes a picked message that turned out to be gone or exhausted.
+    /// Skips a picked message that cannot be sent, because it was removed from the stream or has reached `max_deliver`.
     pub(super) fn skip(&mut self, pick: Pick, cx: &mut Context<'_>) {
         match (pick, &mut self.policy) {
             (Pick::Redelivery(stream_seq), _) => cx.redelivery.take(stream_seq),
@@ -323,7 +325,7 @@ impl Scheduler {
     }
 }
 
-/// A delivery.
+/// The details of a message that is being delivered.
 pub(super) struct Sent<'a> {
     pub subject: &'a [u8],
     pub consumer_seq: u64,

@@ -24,11 +24,11 @@ pub struct Scheduling {
     /// The index of the token that names the tenant, from 0.
     pub fair_by: Option<usize>,
     pub max_in_flight_per_tenant: Option<u64>,
-    /// Subjects that match none of them form one more class.
+    /// The priority classes. Subjects that match none of them form an additional, last class.
     pub priorities: Vec<Priority>,
     pub is_strict: bool,
-    /// How many messages may wait for a retry without being in flight; further ones keep their slots. Without it, none
-    /// keeps its slot.
+    /// How many messages may wait for a retry without a `max_ack_pending` slot. Further messages keep their slots. If
+    /// unset, every such message frees its slot.
     pub max_delayed: Option<u64>,
 }
 
@@ -49,15 +49,17 @@ pub struct Priority {
 /// Finds the messages of one lane in the subject index.
 #[derive(Debug)]
 pub struct LaneSearch {
-    /// Matches all of the lane's messages; `None` if it can have none.
+    /// Filters that match all of the lane's messages; `None` if no subject can belong to the lane.
     pub filters: Option<Filters>,
-    /// Whether each match belongs to the lane.
+    /// True if `filters` match only this lane's messages. If false, the caller must check the subject of each match.
     pub is_exact: bool,
 }
 
 impl Scheduling {
-    /// Messages of one lane have their first deliveries in stream order. With `order_by` a lane is a key. Otherwise it
-    /// is a tenant, after a byte for the priority class if there are classes.
+    /// The key of the lane that a subject belongs to. Within a lane, first deliveries are in stream order.
+    ///
+    /// With `order_by`, the lane key is the ordering key. Otherwise it is the tenant, prefixed with one byte for the
+    /// priority class if there are classes.
     pub fn lane_of<'a>(&self, subject: &'a [u8]) -> Cow<'a, [u8]> {
         match &self.order_by {
             Some(OrderBy::Subject) => subject.into(),
@@ -77,20 +79,22 @@ impl Scheduling {
         }
     }
 
-    /// Empty without `fair_by`, and for a subject that lacks the token.
+    /// The tenant that a subject belongs to. Empty without `fair_by`, or if the subject lacks that token.
     pub fn tenant_of<'a>(&self, subject: &'a [u8]) -> &'a [u8] {
         let token = self.fair_by.and_then(|index| tokens(subject).nth(index));
         token.unwrap_or_default()
     }
 
-    /// The index of the priority that matches, or the number of priorities.
+    /// The index of the priority class that matches the subject. If none matches, the index of the additional, last
+    /// class.
     pub fn class_of(&self, subject: &[u8]) -> u8 {
         let matches = |priority: &Priority| subject::matches(priority.filter.as_bytes(), subject);
         let class = self.priorities.iter().position(matches);
         class.unwrap_or(self.priorities.len()) as u8
     }
 
-    /// Whether a later message can take precedence, so that the choice needs all of the stream's lanes.
+    /// Whether a later message can take precedence, so that the scheduler must scan to the end of the stream before
+    /// choosing.
     pub fn looks_ahead(&self) -> bool {
         self.fair_by.is_some() || !self.priorities.is_empty()
     }
@@ -101,7 +105,7 @@ impl Scheduling {
             (Some(class), tenant) => {
                 let priority = self.priorities.get(usize::from(class));
                 let mut search = self.search_within(config, tenant, priority);
-                // No filter describes the last class.
+                // The last class holds all remaining subjects, which no filter can express.
                 search.is_exact &= priority.is_some();
                 search
             }
@@ -109,7 +113,8 @@ impl Scheduling {
         }
     }
 
-    /// For a lane of the last class: exact searches for all of its tenant's messages, and for those of each other class.
+    /// For a lane of the last class, returns an exact search for all of its tenant's messages, and one for the tenant's
+    /// messages in each other class. The lane's count is the difference between them.
     pub fn complement(
         &self,
         config: &ConsumerConfig,
@@ -176,7 +181,7 @@ fn token_patterns(indexes: &[usize], key: &[u8]) -> (Vec<Vec<u8>>, bool) {
     (vec![prefix, longer], is_exact)
 }
 
-/// A stored subject can have tokens that no filter can name.
+/// Replaces a token with `*` if a filter cannot match it literally. Stored subjects can contain such tokens.
 fn literal_or_any(token: &[u8]) -> &[u8] {
     match subject::is_valid_publish(token) {
         true => token,

@@ -1,4 +1,4 @@
-//! How delivery reads the stream.
+//! The interface through which a delivery reads its stream.
 
 use messages::{Error, Filters, MessageStore, StoredMessage};
 
@@ -15,10 +15,10 @@ pub trait MessageSource {
     /// The first sequence at or after `from_seq` that matches the filters.
     fn next_matching(&self, from_seq: u64) -> Result<Option<u64>, Error>;
 
-    /// The next matching sequence for other filters, which must be within the consumer's.
+    /// Like `next_matching`, but for `filters`, which must be a subset of the consumer's filters.
     fn next_in(&self, filters: &Filters, from_seq: u64) -> Option<u64>;
 
-    /// How many messages at or after `from_seq` match such filters.
+    /// Like `count_matching`, but for `filters`, which must be a subset of the consumer's filters.
     fn count_in(&self, filters: &Filters, from_seq: u64) -> u64;
 
     /// The subject of a message, from the index. `None` if the message is gone or its subject was lost.
@@ -45,10 +45,10 @@ pub trait MessageSource {
     /// Sequence of the first message of the stream stored at or after `time_ns`; last + 1 if none.
     fn seq_at_time(&self, time_ns: i64) -> Result<u64, Error>;
 
-    /// Whether somebody listens on the reply subject of a pull request.
+    /// Whether the reply subject of a pull request has a subscriber.
     fn has_interest(&self, reply: &[u8]) -> bool;
 
-    /// Whether the receivers of this subject have too much unread to be sent more.
+    /// Whether the subscribers of this subject have too much unread data to be sent more.
     fn is_congested(&self, subject: &[u8]) -> bool;
 }
 

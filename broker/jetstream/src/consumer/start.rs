@@ -16,7 +16,7 @@ impl State {
         let next_seq = match config.deliver_policy {
             DeliverPolicy::All => first_seq,
             DeliverPolicy::New => last_seq + 1,
-            // Without a filter, the last message that there was.
+            // Without a filter, start at the stream's last sequence, even if that message was removed.
             DeliverPolicy::Last if config.filters().next().is_none() => last_seq,
             DeliverPolicy::Last => source.last_matching().unwrap_or(first_seq),
             DeliverPolicy::ByStartSequence => {
@@ -40,8 +40,8 @@ impl State {
     }
 }
 
-/// Judges a request to start again at `seq`, or after the ack floor if it is 0. Returns where the
-/// consumer starts, for [`Delivery::reset`](super::Delivery::reset).
+/// Validates a request to reset the consumer to `seq`, or to just after its ack floor if `seq` is 0. Returns the new
+/// start sequence for [`Delivery::reset`](super::Delivery::reset).
 pub fn validate_reset(
     config: &ConsumerConfig,
     state: &State,

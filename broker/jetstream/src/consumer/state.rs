@@ -21,7 +21,7 @@ pub use leases::Leases;
 /// Most exhausted messages a consumer remembers; beyond it the oldest are forgotten.
 pub const MAX_EXHAUSTED: usize = 65_536;
 
-/// A position: how many deliveries, and which message of the stream.
+/// A consumer sequence paired with a stream sequence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SequencePair {
     /// Counts deliveries, redeliveries included.
@@ -51,10 +51,10 @@ pub struct State {
     ack_floor: SequencePair,
     /// There is nothing to deliver at or below this stream sequence.
     passed: u64,
-    /// Up to here only the newest message of each subject is delivered.
+    /// Up to this stream sequence, only the newest message of each subject is delivered.
     last_per_subject_until: u64,
     pending: BTreeMap<u64, Pending>,
-    /// How many of them were delivered more than once.
+    /// The number of pending messages that were delivered more than once.
     repeated: usize,
     /// Messages that reached `max_deliver` without an ack, with their deliveries.
     exhausted: BTreeMap<u64, u32>,
@@ -65,7 +65,7 @@ pub struct State {
 /// A consumer's state as a backup records it.
 #[derive(Clone, Debug, Default)]
 pub struct Restored {
-    /// The last delivery; nothing at or below its message is left to deliver for the first time.
+    /// The last delivery. No message at or below its stream sequence awaits a first delivery.
     pub delivered: SequencePair,
     pub ack_floor: SequencePair,
     /// See [`State::last_per_subject_until`].
@@ -141,8 +141,8 @@ impl State {
         })
     }
 
-    /// A copy with its times moved: between stream time and the clock, for a backup or another stream. It has no
-    /// leases.
+    /// A copy without leases, and with all times shifted by `by_ns`. Backups and moves use it to convert between stream
+    /// time and wall-clock time.
     #[must_use]
     pub fn shifted(&self, by_ns: i64) -> State {
         let mut state = self.clone();
@@ -160,8 +160,8 @@ impl State {
         self.delivered
     }
 
-    /// Everything up to here is acknowledged. With lanes this visits the pending messages, since the first in the
-    /// stream need not be the first that was delivered.
+    /// The position up to which everything is acknowledged. With lanes this scans all pending messages, because
+    /// delivery order then differs from stream order.
     pub fn ack_floor(&self) -> SequencePair {
         if self.lanes.is_none() {
             return self.ack_floor;
@@ -173,7 +173,7 @@ impl State {
         }
     }
 
-    /// The stream sequence of the ack floor, without that cost.
+    /// The stream sequence of the ack floor. Unlike `ack_floor`, it never scans the pending messages.
     pub fn ack_floor_seq(&self) -> u64 {
         let Some(lanes) = &self.lanes else {
             return self.ack_floor.stream_seq;
@@ -183,8 +183,8 @@ impl State {
         below(first, self.delivered.stream_seq)
     }
 
-    /// How many deliveries are over: acknowledged, or followed by another one of the same message. Only a
-    /// reset lowers it.
+    /// The number of finished deliveries: those that were acknowledged or superseded by a redelivery. Only a reset
+    /// lowers it.
     pub fn finished(&self) -> u64 {
         let unfinished = self.pending.len() as u64;
         self.delivered.consumer_seq.saturating_sub(unfinished)
@@ -195,7 +195,7 @@ impl State {
         self.delivered.stream_seq.max(self.passed) + 1
     }
 
-    /// No message before this one waits for its first delivery.
+    /// The lowest sequence that may still await its first delivery.
     pub fn first_undelivered(&self) -> u64 {
         let head = self.lanes().and_then(Lanes::oldest_head);
         head.unwrap_or(self.next_seq())
@@ -226,7 +226,7 @@ impl State {
         self.pending.len() - self.dead_letters_waiting() - held
     }
 
-    /// A lease holds only its key. Like the message that was removed or settled, it takes no slot.
+    /// The number of leases. A lease reserves only a key, and takes no `max_ack_pending` slot.
     pub fn lease_count(&self) -> usize {
         self.leases().map_or(0, |leases| leases.all().len())
     }
@@ -254,7 +254,7 @@ impl State {
         progress
     }
 
-    /// Up to here only the newest message of each subject is delivered; 0 if that never applied.
+    /// Up to this stream sequence, only the newest message of each subject is delivered; 0 if that never applied.
     pub fn last_per_subject_until(&self) -> u64 {
         self.last_per_subject_until
     }
@@ -289,8 +289,8 @@ impl State {
         self.repeated + self.exhausted.len()
     }
 
-    /// Whether the consumer, given that the message matches its filters, is not done with it. Messages that wait in
-    /// a lane are not covered: see [`Consumer::needs`](crate::stream::Consumer::needs).
+    /// Whether the consumer still needs a message that matches its filters. This ignores messages that wait in a lane,
+    /// which [`Consumer::needs`](crate::stream::Consumer::needs) covers.
     pub fn needs(&self, stream_seq: u64) -> bool {
         stream_seq >= self.next_seq()
             || self.pending.contains_key(&stream_seq)
@@ -393,8 +393,8 @@ impl State {
             Fact::Purged { first_seq } => self.purge(first_seq),
             Fact::Reset { stream_seq } => {
                 if policy == AckPolicy::FlowControl {
-                    // A reader that starts there has stored the earlier messages, but may not have acknowledged
-                    // them.
+                    // A mirror or source that resets to this sequence has stored all earlier messages, even if it has
+                    // not acknowledged them.
                     self.ack_through(stream_seq, 0, done);
                 }
                 self.restart_after(stream_seq);
@@ -472,9 +472,10 @@ impl State {
         }
     }
 
-    /// False if no lane starts at `head`.
+    /// Moves the lane that starts at `head` to its next message. Returns false if there is no such lane.
     fn advance_lane(&mut self, head: u64, next_seq: Option<u64>) -> bool {
-        // The log does not report every step of the cursor, but heads are always behind it.
+        // The log does not record every step of the cursor, but a lane's head is always a message that the cursor has
+        // passed.
         self.passed = self.passed.max(next_seq.unwrap_or(0));
         (self.lanes.as_mut()).is_some_and(|lanes| lanes.advance(head, next_seq))
     }
@@ -599,7 +600,7 @@ impl State {
             dead.drop_below(u64::MAX);
         }
         *self = State {
-            // The target remembers their numbers.
+            // Keep the dead letter numbering, because the target stream deduplicates by it.
             dead_letters: self.dead_letters.take(),
             lanes: self.lanes.as_ref().map(|_| Box::default()),
             delivered: start,

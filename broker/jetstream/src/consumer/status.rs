@@ -1,4 +1,4 @@
-//! The header-only messages with which a consumer speaks to its clients.
+//! The header-only status messages that a consumer sends to its clients.
 
 use bytes::Bytes;
 use wire::headers::Builder;
@@ -54,7 +54,7 @@ pub fn stored_through(consumer_seq: u64, stream_seq: u64) -> Bytes {
     ))
 }
 
-/// The stream sequence that such a block names; 0 without one.
+/// The `Nats-Last-Stream` sequence in a flow control reply; 0 if the header is missing.
 pub fn last_stream_seq(headers: &[u8]) -> u64 {
     wire::headers::get(headers, "Nats-Last-Stream")
         .and_then(|text| std::str::from_utf8(text).ok())
@@ -78,7 +78,7 @@ pub fn headers_only_length(headers: &[u8], payload_size: usize) -> usize {
     own + b"Nats-Msg-Size: ".len() + digits + b"\r\n\r\n".len()
 }
 
-/// A message's header block without the closing empty line. Publishers may send any bytes as one.
+/// A message's header block without the closing empty line. A missing or malformed block yields just the version line.
 fn own_lines(headers: &[u8]) -> &[u8] {
     headers.strip_suffix(b"\r\n").unwrap_or(b"NATS/1.0\r\n")
 }

@@ -1,6 +1,7 @@
 //! The token buckets behind a consumer's [`DeliveryRates`].
 //!
-//! They exist only on the leader. A new leader does not know what its predecessor has sent, so it starts with empty ones.
+//! They exist only on the leader. A new leader does not know what its predecessor has sent, so it starts with empty
+//! buckets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,12 +12,12 @@ use hashbrown::HashMap;
 use super::info::DeliveryRateInfo;
 use super::rate::{DeliveryRates, Rate};
 
-/// Timers fire late, which would lower a high rate. Up to this much of the delay is made up for: 2 ms.
+/// Timers fire late, which would lower a high rate. A bucket may therefore catch up on this much delay: 2 ms.
 const LATENESS_NS: i64 = 2_000_000;
 /// Estimated memory of a tenant's bucket and timer, without its name.
 const TENANT_BYTES: u64 = 128;
 
-/// A token bucket, kept as the time from which it has been filling.
+/// A token bucket, represented by the time at which it was empty.
 #[derive(Clone, Copy)]
 struct Bucket {
     empty_at_ns: i64,
@@ -27,7 +28,8 @@ impl Rate {
         LATENESS_NS.min(self.period_ns / 100)
     }
 
-    /// The time for one token. The lateness is added, so that making up for it never exceeds the count in a period.
+    /// The time to refill one token. The period is extended by the tolerated lateness, so that catching up never
+    /// exceeds `count` deliveries in a period.
     fn interval_ns(&self) -> i64 {
         let period_ns = (self.period_ns + self.lateness_ns()).unsigned_abs();
         period_ns.div_ceil(self.count) as i64
@@ -84,20 +86,20 @@ pub(super) struct Throttle {
     rates: DeliveryRates,
     total: Bucket,
     tenants: HashMap<Arc<[u8]>, Tenant, RandomState>,
-    /// The bucket of every tenant that is not listed.
+    /// The bucket that applies to every tenant without an entry in `tenants`.
     other_tenants: Bucket,
     timers: BTreeSet<(i64, Arc<[u8]>)>,
     name_bytes: u64,
-    /// How long a rate has held messages back, without `holding`.
+    /// The total time for which a rate has held messages back, excluding the interval in `holding`.
     throttled_ns: i64,
-    /// From when until when a rate holds messages back now.
+    /// The start and the end of the current interval in which a rate holds messages back.
     holding: Option<(i64, i64)>,
     /// Whether the last token went to a redelivery.
     pub(super) was_redelivery: bool,
 }
 
 impl Throttle {
-    /// Without limits.
+    /// Creates a throttle without any rate limit.
     pub(super) fn new() -> Throttle {
         Throttle {
             rates: DeliveryRates::default(),
@@ -129,7 +131,7 @@ impl Throttle {
         }
     }
 
-    /// For a new leader, before its first delivery.
+    /// Empties the buckets. A new leader calls this before its first delivery.
     pub(super) fn empty(&mut self, now_ns: i64) {
         let empty = Bucket {
             empty_at_ns: now_ns,
@@ -162,7 +164,7 @@ impl Throttle {
         self.put(now_ns, name, bucket.after_delivery(&rate, now_ns))
     }
 
-    /// The next throttled tenant that has a token again. It forgets the buckets that are full.
+    /// Returns the next throttled tenant that has a token again. Also drops the tenants whose buckets are full.
     pub(super) fn next_refilled(&mut self, now_ns: i64) -> Option<Arc<[u8]>> {
         while let Some((_, name)) = self.timers.first().filter(|(at_ns, _)| *at_ns <= now_ns) {
             let (name, tenant) = self.remove(&name.clone())?;
@@ -181,13 +183,13 @@ impl Throttle {
         self.timers.first().map(|(at_ns, _)| *at_ns)
     }
 
-    /// In a repeatable order.
+    /// The throttled tenants, in a deterministic order.
     pub(super) fn throttled_tenants(&self) -> impl Iterator<Item = &[u8]> {
         let names = self.timers.iter().map(|(_, name)| &**name);
         names.filter(|name| self.tenants.get(*name).is_some_and(|it| it.is_throttled))
     }
 
-    /// Notes until when a rate holds messages back from now on, if it does.
+    /// Records that a rate holds messages back from now until `until_ns`, or that none does.
     pub(super) fn set_holding(&mut self, now_ns: i64, until_ns: Option<i64>) {
         self.throttled_ns = self.throttled_ns(now_ns);
         self.holding = until_ns.map(|until_ns| (now_ns, until_ns));
@@ -221,7 +223,7 @@ impl Throttle {
         Some((name, tenant))
     }
 
-    /// Lists a tenant that is not listed. True if it is throttled.
+    /// Inserts a tenant that has no entry yet. Returns true if the tenant is throttled.
     fn put(&mut self, now_ns: i64, name: Arc<[u8]>, bucket: Bucket) -> bool {
         let Some(rate) = &self.rates.per_tenant else {
             return false;

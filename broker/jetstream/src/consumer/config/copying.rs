@@ -5,21 +5,22 @@ use crate::level::LOCAL_READER;
 
 use super::{AckPolicy, ConsumerConfig};
 
-/// Ends a deliver subject to which nobody listens.
+/// A suffix for the deliver subject, so that it has no subscriber and the consumer delivers nothing.
 const AWAITING: &str = ".kept";
 
 impl ConsumerConfig {
-    /// Whether a mirror or source reads with it. Such a consumer counts towards no limit, and shares its
-    /// messages with the workers of a work queue.
+    /// Whether a mirror or source reads through this consumer. Such a consumer counts towards no limit, and on a work
+    /// queue its filters may overlap with those of other consumers.
     pub fn is_copying(&self) -> bool {
         self.direct || self.sourcing
     }
 
-    /// Makes what a mirror or source asks for what this stream needs.
+    /// Adapts the consumer that a mirror or source requests to this stream's retention policy.
     ///
-    /// A stream that removes what was read keeps the consumer, also while nobody reads, and each message
-    /// until it hears that it is stored: so nothing is lost while who copies is away. Another stream needs
-    /// no memory of what was read; `unique` tells the new consumer from the one before, which ends by itself.
+    /// With interest or work queue retention, the consumer becomes durable and holds each message until the reader
+    /// confirms that it is stored. So nothing is lost while the reader is offline. With limits retention, the consumer
+    /// stays ephemeral. `unique` is then appended to its name to distinguish it from the previous consumer, which
+    /// expires.
     pub fn adapt_to_origin(&mut self, retention: Retention, unique: &str) {
         if !self.direct || !self.sourcing || self.name.is_empty() {
             return;
@@ -36,9 +37,9 @@ impl ConsumerConfig {
         self.inactive_threshold_ns = 0;
     }
 
-    /// The configuration that replaces the ephemeral consumer of a mirror or source, once the stream removes messages
-    /// that were read; `None` for all other consumers. The replacement retains messages, and delivers none until the
-    /// mirror or source requests it.
+    /// The durable configuration that replaces the ephemeral consumer of a mirror or source when the stream no longer
+    /// has limits retention. `None` for all other consumers. The replacement retains messages, and delivers none until
+    /// the mirror or source requests it.
     pub fn kept_successor(&self) -> Option<ConsumerConfig> {
         if !self.direct || !self.sourcing {
             return None;
@@ -51,16 +52,16 @@ impl ConsumerConfig {
         Some(kept)
     }
 
-    /// Makes a kept consumer deliver nothing until its mirror or source asks for it again, and so checks the stream's
-    /// identity.
+    /// Stops the deliveries of a mirror's or source's durable consumer until the reader requests it again. That request
+    /// makes the reader check the stream's identity.
     pub fn await_reader(&mut self) {
         if self.is_kept_for_copying() && !self.deliver_subject.ends_with(AWAITING) {
             self.deliver_subject.push_str(AWAITING);
         }
     }
 
-    /// Whether its mirror or source was in this JetStream system when it last asked. Only then does the absence of that
-    /// stream mean that it was deleted.
+    /// Whether the mirror or source was in this JetStream system at its last request. Only then does a missing reader
+    /// stream mean that the reader was deleted.
     pub fn has_local_reader(&self) -> bool {
         self.metadata.contains_key(LOCAL_READER)
     }
@@ -69,7 +70,7 @@ impl ConsumerConfig {
         self.metadata.insert(LOCAL_READER.to_owned(), String::new());
     }
 
-    /// Whether [`adapt_to_origin`](Self::adapt_to_origin) made this a consumer that is kept.
+    /// Whether [`adapt_to_origin`](Self::adapt_to_origin) made this consumer durable.
     pub fn is_kept_for_copying(&self) -> bool {
         self.sourcing && self.is_durable() && self.ack_policy == AckPolicy::FlowControl
     }
@@ -100,6 +101,6 @@ impl ConsumerConfig {
 pub struct CopyingStream<'a> {
     pub account: &'a str,
     pub stream: &'a str,
-    /// Empty if JetStream has no domain there.
+    /// The copying stream's JetStream domain; empty if it has none.
     pub domain: &'a str,
 }

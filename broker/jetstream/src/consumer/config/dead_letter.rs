@@ -13,7 +13,8 @@ pub const MAX_DETAIL_BYTES: usize = 1024;
 const MAX_NAME_BYTES: usize = 255;
 
 impl ConsumerConfig {
-    /// The stream that gets its dead letters. An older release may have stored the key with any ack policy.
+    /// The consumer's dead-letter stream. The key is ignored without explicit acks, because an older release may have
+    /// stored it with any ack policy.
     pub fn dead_letter_stream(&self) -> Option<&str> {
         let target = self.metadata.get(TARGET_KEY)?;
         (self.ack_policy == AckPolicy::Explicit).then_some(target)

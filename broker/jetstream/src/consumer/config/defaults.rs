@@ -39,7 +39,7 @@ impl Correct {
         self.or(ApiError::pedantic(reason))
     }
 
-    /// Brings a value that is below `floor` to `instead`.
+    /// Replaces a value below `floor` with `instead`, or fails with `reason` in pedantic mode.
     fn raise(
         self,
         value: &mut i64,
@@ -55,7 +55,7 @@ impl Correct {
     }
 }
 
-/// Completes a configuration the way clients expect to read it back.
+/// Fills in the defaults that clients expect to read back.
 pub(super) fn complete(
     config: &mut ConsumerConfig,
     stream: &StreamFacts<'_>,

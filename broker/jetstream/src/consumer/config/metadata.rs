@@ -5,13 +5,13 @@ use crate::level;
 use crate::timestamp::Timestamp;
 
 impl ConsumerConfig {
-    /// Pauses the consumer until then, or resumes it.
+    /// Pauses the consumer until `until`, or resumes it if that is unset.
     pub fn set_pause(&mut self, until: Option<Timestamp>) {
         self.pause_until = until.filter(|until| !until.is_unset());
         self.state_required_level();
     }
 
-    /// Replaces the API levels that a client claims with those that the configuration needs.
+    /// Sets the required API level in the metadata from the configuration, replacing any level that the client sent.
     pub(super) fn state_required_level(&mut self) {
         let pauses = self.pause_until.is_some_and(|until| !until.is_unset());
         let needed = match self.ack_policy {

@@ -1,4 +1,4 @@
-//! A change of the limits that a stream sets for its consumers.
+//! Validates an update of a stream's `consumer_limits`.
 
 use super::ConsumerConfig;
 use crate::config::ConsumerLimits;

@@ -1,4 +1,4 @@
-//! Which configurations a consumer may have, and which changes.
+//! Validates consumer configurations and their updates.
 
 use crate::config::{Retention, StreamConfig};
 use crate::error::ApiError;
@@ -25,7 +25,7 @@ const MAX_GROUP_BYTES: usize = 16;
 #[derive(Clone, Copy, Debug)]
 pub struct StreamFacts<'a> {
     pub config: &'a StreamConfig,
-    /// How many consumers the stream has, without those with which other streams copy it.
+    /// The number of the stream's consumers, excluding those of mirrors and sources.
     pub consumer_count: u64,
     /// The stream's other consumers. Read only if the stream is a work queue.
     pub others: &'a [&'a ConsumerConfig],
@@ -37,7 +37,7 @@ pub struct CreateLimits {
     pub server_max_ack_pending: i64,
     pub account_max_ack_pending: i64,
     pub max_request_batch: i64,
-    /// Most consumers of one stream by the account's limits.
+    /// The account's limit on the consumers of one stream.
     pub account_max_consumers: i64,
     /// The stream's consumers that do not count towards `account_max_consumers`.
     pub consumers_in_other_tiers: u64,
@@ -45,11 +45,11 @@ pub struct CreateLimits {
     pub default_max_consumers: i64,
     /// Whether this server belongs to a cluster, so that consumers can have replicas.
     pub clustered: bool,
-    /// Refuse what would be corrected silently otherwise.
+    /// Reject invalid settings instead of correcting them silently.
     pub pedantic: bool,
 }
 
-/// Judges the configuration of a new consumer and completes it with defaults.
+/// Validates the configuration of a new consumer and completes it with defaults.
 ///
 /// The caller has already made sure that no consumer has this name.
 pub fn validate_create(
@@ -65,10 +65,10 @@ pub fn validate_create(
     Ok(config)
 }
 
-/// Validates a consumer from a backup, beside `consumer_count` others that count towards limits.
+/// Validates a consumer from a backup. `consumer_count` is the number of restored consumers that count towards limits.
 ///
-/// Its stream may have changed since it was created, and so may the rules for new consumers. So it is checked against a
-/// stream that restricts nothing. Only the limits of the account and the server apply.
+/// The stream and the rules for new consumers may have changed since the consumer was created. So the stream's own
+/// restrictions are ignored, and only the limits of the account and the server apply.
 pub fn validate_restored(
     config: ConsumerConfig,
     stream: &StreamConfig,
@@ -77,7 +77,7 @@ pub fn validate_restored(
 ) -> Result<ConsumerConfig, ApiError> {
     let unrestricted = StreamConfig {
         num_replicas: stream.num_replicas,
-        // With a limit of its own, the stream was exempt from the server's default.
+        // A stream with its own `max_consumers` stays exempt from the server's default limit.
         max_consumers: i64::MAX * stream.max_consumers.signum(),
         ..StreamConfig::default()
     };
@@ -89,7 +89,7 @@ pub fn validate_restored(
     admitted(config.with_replicas_of(stream), &facts, limits)
 }
 
-/// A completed configuration, if the stream has room for one more consumer.
+/// Validates and completes the configuration, and checks the limit on the number of consumers.
 fn admitted(
     config: ConsumerConfig,
     stream: &StreamFacts<'_>,
@@ -105,10 +105,9 @@ fn admitted(
     Ok(config)
 }
 
-/// Judges a change of configuration and completes the new one with defaults.
+/// Validates an update, and completes the new configuration with defaults.
 ///
-/// `bound` tells whether somebody listens on the old deliver subject. An unchanged configuration
-/// is accepted.
+/// `bound` is true if the old deliver subject has a subscriber. An unchanged configuration is accepted.
 pub fn validate_update(
     old: &ConsumerConfig,
     new: ConsumerConfig,
@@ -175,10 +174,10 @@ fn refuse_if(refused: bool, why: impl std::fmt::Display) -> Result<(), ApiError>
     }
 }
 
-/// Completes the configuration and judges all that does not depend on other consumers.
+/// Completes the configuration, and runs the checks that do not depend on other consumers.
 ///
 /// # Errors
-/// What the client is told that asked for this consumer.
+/// The API error that the client gets.
 pub fn checked(
     mut config: ConsumerConfig,
     stream: &StreamFacts<'_>,
@@ -332,7 +331,7 @@ fn check_filters(config: &ConsumerConfig) -> Result<(), ApiError> {
     }
 }
 
-/// Filters, owned by their positions.
+/// Builds an index in which each filter's ID is its position in the list.
 fn index_of<'a>(filters: impl Iterator<Item = &'a [u8]>) -> subject::FilterIndex {
     let mut index = subject::FilterIndex::default();
     filters
@@ -402,7 +401,7 @@ pub fn check_group(group: &str) -> Result<(), ApiError> {
     }
 }
 
-/// A direct consumer reads for another stream.
+/// A direct consumer serves a mirror or source, and must be an ephemeral push consumer.
 fn check_direct(config: &ConsumerConfig) -> Result<(), ApiError> {
     if config.direct && !config.is_push() {
         return Err(ApiError::CONSUMER_DIRECT_REQUIRES_PUSH);
@@ -441,7 +440,7 @@ fn check_work_queue(config: &ConsumerConfig, stream: &StreamFacts<'_>) -> Result
     check_new_filters(config, stream)
 }
 
-/// Whether a new consumer of a work queue may have these filters beside the others.
+/// Checks that the filters of a new work queue consumer do not conflict with those of the existing consumers.
 pub(crate) fn check_new_filters(
     config: &ConsumerConfig,
     stream: &StreamFacts<'_>,
@@ -452,7 +451,7 @@ pub(crate) fn check_new_filters(
     check_filters_unique(config, stream)
 }
 
-/// Two consumers of a work queue may not want the same message, unless one copies it for a mirror or source.
+/// Checks that no two consumers of a work queue match the same subject. Consumers of mirrors and sources are exempt.
 pub(crate) fn check_filters_unique(
     config: &ConsumerConfig,
     stream: &StreamFacts<'_>,

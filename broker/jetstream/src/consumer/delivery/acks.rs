@@ -10,7 +10,7 @@ use crate::consumer::source::MessageSource;
 
 use super::Delivery;
 
-/// Whether the client that acknowledged is to be answered.
+/// Whether to send a confirmation to the reply subject of an ack.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Answer {
     Confirm,
@@ -18,8 +18,8 @@ enum Answer {
 }
 
 impl Delivery {
-    /// An acknowledgement of any kind: the token of the subject it was sent to, its payload, and
-    /// its reply subject, empty if it has none.
+    /// Handles an ack of any kind. `token` comes from the ack subject, and `reply` is empty if the ack has no reply
+    /// subject.
     pub fn ack(
         &mut self,
         now_ns: i64,
@@ -53,7 +53,8 @@ impl Delivery {
             AckVerb::Nak { .. } | AckVerb::InProgress if self.state.is_parked(token.stream_seq) => {
                 Answer::Confirm
             }
-            // This NAK would take the message, and with it the key or the last attempt, from the current worker.
+            // This NAK is for an earlier delivery. Honouring it would take the message from its current worker, and
+            // could free the key or use up the last attempt.
             AckVerb::Nak { .. } if self.gives_up_at_once() && self.is_superseded(token) => {
                 Answer::Confirm
             }
@@ -103,7 +104,7 @@ impl Delivery {
         }
     }
 
-    /// One message is done.
+    /// Records the ack of one pending or exhausted message.
     fn finish(&mut self, now_ns: i64, stream_seq: u64) {
         let is_pending = self.state.pending().contains_key(&stream_seq);
         if is_pending || self.state.exhausted().contains_key(&stream_seq) {

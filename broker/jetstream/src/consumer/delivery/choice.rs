@@ -10,10 +10,10 @@ use crate::consumer::source::MessageSource;
 
 use super::{Delivery, MAX_BLOCKED_KEYS, MAX_DEAD_LETTERS_WAITING};
 
-/// The default `max_ack_pending`, which also holds for consumers with a higher one while the server is short of memory.
+/// The limit on unacknowledged messages while memory is short. It equals the default `max_ack_pending`.
 pub(super) const ACK_PENDING_WHEN_SHORT: usize = 1000;
-/// The limit on unacknowledged messages once the account's memory is overdrawn. This much is part of the estimate for
-/// an idle consumer.
+/// The limit on unacknowledged messages once the account's memory is overdrawn. The fixed memory estimate of a consumer
+/// already covers this many.
 const ACK_PENDING_WHEN_OVERDRAWN: usize = 16;
 
 /// A message to send.
@@ -43,7 +43,7 @@ impl Delivery {
         (&mut self.scheduler, context)
     }
 
-    /// The message to send next. Picks that are gone or exhausted are passed over.
+    /// The message to send next. Skips picked messages that were removed or have reached `max_deliver`.
     pub(super) fn next_candidate(
         &mut self,
         now_ns: i64,
@@ -102,7 +102,8 @@ impl Delivery {
         limit <= 0 || (self.state.in_flight() as u64) < limit.unsigned_abs()
     }
 
-    /// Dead letters, retries, leases and blocked keys are not in flight, and have limits of their own.
+    /// Applies the limits on unacknowledged messages. Dead letters, retries, leases and blocked keys do not count
+    /// towards `max_ack_pending`, and have separate limits.
     pub(super) fn admission(&self) -> Admission {
         let (has_slot, state) = (self.has_slot(), &self.state);
         let is_full = state.dead_letters_waiting() >= MAX_DEAD_LETTERS_WAITING

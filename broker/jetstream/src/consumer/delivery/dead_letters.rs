@@ -1,4 +1,4 @@
-//! When a message becomes a dead letter, and when it is done. The engine copies it in between.
+//! Turns failed messages into dead letters, and settles them once the engine has copied them to the dead-letter stream.
 
 use crate::consumer::config::dead_letter;
 use crate::consumer::progress::Fact;
@@ -8,12 +8,12 @@ use super::Delivery;
 /// With this many dead letters waiting, no new messages are delivered, and further ones keep no termination reason.
 pub const MAX_DEAD_LETTERS_WAITING: usize = 10_000;
 
-/// The live side of a consumer's dead letters.
+/// The leader's state for a consumer's dead letters.
 #[derive(Debug, Default)]
 pub(super) struct Copying {
     /// The consumer has a dead-letter stream.
     is_configured: bool,
-    /// The feature level allows the facts. Until it does, a message that would become a dead letter stays pending.
+    /// The feature level allows dead letters in the log. Until it does, a message that would become one stays pending.
     is_allowed: bool,
     pub(super) error: Option<String>,
 }
@@ -43,12 +43,13 @@ impl Delivery {
         }
     }
 
-    /// Notes the outcome of an attempt to copy. True if it differs from the last.
+    /// Records the outcome of an attempt to copy dead letters. Returns true if it differs from the previous outcome.
     pub fn set_dead_letter_error(&mut self, error: Option<String>) -> bool {
         std::mem::replace(&mut self.dead_letters.error, error) != self.dead_letters.error
     }
 
-    /// Follows the configuration. Without a target, waiting messages are treated like other exhausted ones.
+    /// Applies a configuration change. If the dead-letter stream was unset, the waiting dead letters are treated like
+    /// other exhausted messages.
     pub(super) fn follow_dead_letter_stream(&mut self, now_ns: i64) {
         self.dead_letters.is_configured = self.config.dead_letter_stream().is_some();
         if let Some(dead) = self.state.dead_letters()
@@ -78,8 +79,8 @@ impl Delivery {
         let keeps_reason = self.state.dead_letters_waiting() < MAX_DEAD_LETTERS_WAITING
             && self.memory < budget::Pressure::Short;
         let reason = reason.map(|reason| if keeps_reason { reason } else { &[] });
-        // Numbers follow the clock. A stream that was recovered from a replica which lagged would otherwise use some
-        // again, and the target would take new dead letters for repetitions.
+        // Dead letter numbers are based on the time. Otherwise a stream that was recovered from a lagging replica would
+        // reuse numbers, and the target would drop the new dead letters as duplicates.
         let last = self
             .state
             .dead_letters()

@@ -1,4 +1,4 @@
-//! What becomes of a message that has reached `max_deliver`, and the release of the keys that such messages block.
+//! Handles messages that have reached `max_deliver`, and releases the keys that such messages block.
 
 use crate::consumer::action::{Action, Advisory};
 use crate::consumer::config::dead_letter::refusal;
@@ -22,13 +22,14 @@ impl Delivery {
             && self.state.hold(stream_seq) != Some(Hold::Released)
     }
 
-    /// Whether a failed last delivery takes effect at once. On nats-server it does only when the message is next to be
-    /// sent, but a dead letter or a key should not wait for a pull request.
+    /// Whether a message is given up as soon as its last delivery fails. nats-server waits until the message is next to
+    /// be sent, but a dead letter or a key should not depend on a pull request.
     pub(super) fn gives_up_at_once(&self) -> bool {
         self.has_dead_letter_stream() || self.scheduler.lanes().is_some()
     }
 
-    /// Makes an exhausted message a dead letter, blocks its key with it, or leaves it behind.
+    /// Gives up on an exhausted message. Depending on the settings, it becomes a dead letter, blocks its key, or is
+    /// skipped.
     pub(super) fn give_up(&mut self, now_ns: i64, stream_seq: u64, out: &mut Vec<Action>) {
         let pending = self.state.pending().get(&stream_seq);
         let deliveries = pending.map_or(1, |pending| pending.deliveries);
@@ -69,7 +70,8 @@ impl Delivery {
         blocked.take(self.state.hold_count(Hold::Blocked))
     }
 
-    /// Follows the configuration: once it no longer blocks keys, their messages become dead letters or are left behind.
+    /// Applies a configuration change. If the consumer no longer blocks keys, the blocking messages become dead letters
+    /// or are skipped.
     pub(super) fn follow_blocking(&mut self, now_ns: i64) {
         if self.state.hold_count(Hold::Blocked) == 0 || self.blocks_keys() {
             return;

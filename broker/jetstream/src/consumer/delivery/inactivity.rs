@@ -3,8 +3,8 @@
 use super::{Delivery, Mode};
 use crate::consumer::source::MessageSource;
 
-/// Added to the threshold of a pull consumer, which has no request waiting between two fetches.
-/// nats-server adds at least as much.
+/// Added to the inactivity threshold of a pull consumer, to cover the time between two fetches. nats-server adds at
+/// least as much.
 const PULL_GRACE_NS: i64 = 100_000_000;
 
 impl Delivery {
@@ -31,14 +31,14 @@ impl Delivery {
         }
     }
 
-    /// Since when nobody uses the consumer, nanoseconds since 1970; `None` while it is in use.
+    /// When the consumer was last in use, in nanoseconds since 1970; `None` while it is in use.
     pub fn inactive_since(&mut self, source: &dyn MessageSource) -> Option<i64> {
         self.drop_abandoned_pulls(source);
         match &self.mode {
             Mode::Push(push) => (!push.is_active()).then_some(self.last_used_ns),
             Mode::Pull(pulls) => {
-                // A client may be busy with a message until its ack wait ends. The message then
-                // waits as long again for the next client.
+                // A client may work on a message until its ack wait ends. Allow a second ack wait for another client to
+                // fetch the message.
                 let waits = self.state.pending().values().map(|pending| {
                     let wait_ns = self.config.ack_wait_of_ns(pending.deliveries);
                     pending.time_ns.saturating_add(wait_ns.saturating_mul(2))

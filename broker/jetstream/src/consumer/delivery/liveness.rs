@@ -1,4 +1,4 @@
-//! Whether a consumer's workers keep up, for monitoring. It counts from the start of the current leadership.
+//! Monitoring data on whether a consumer's workers keep up. The counters start at zero under each new leader.
 
 use super::Delivery;
 use crate::consumer::config::AckPolicy;
@@ -6,14 +6,14 @@ use crate::consumer::progress::Fact;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Liveness {
-    /// Acks, terminations and progress reports; without acks, deliveries.
+    /// The number of acks, terminations and progress reports. If the ack policy needs no acks, deliveries count instead.
     pub acks: u64,
     /// Messages that reached `max_deliver` without a dead-letter stream, and are not delivered again.
     pub abandoned: u64,
-    /// The stream times of the last of each.
+    /// The stream times of the last ack and of the last abandoned message.
     pub last_ack_ns: i64,
     pub last_abandoned_ns: i64,
-    /// When it was last resumed, and until when workers have put a message off.
+    /// When the consumer was last resumed, and when the latest NAK delay ends.
     pub(super) resumed_ns: i64,
     pub(super) delayed_until_ns: i64,
 }
@@ -29,12 +29,12 @@ impl Delivery {
         self.liveness
     }
 
-    /// When this leader began to serve the consumer, by the clock.
+    /// The wall-clock time at which this leader began to serve the consumer.
     pub fn opened_ns(&self) -> i64 {
         self.wall_ns(self.opened_ns)
     }
 
-    /// By the clock: the last ack, or the end of a pause if that is later.
+    /// The wall-clock time of the last ack, or of the end of a pause if that is later.
     pub fn waiting_since_ns(&self) -> i64 {
         let Liveness {
             last_ack_ns,
@@ -55,8 +55,10 @@ impl Delivery {
         Some((*seq, oldest.deliveries.into()))
     }
 
-    /// If messages wait for workers: a sequence at or before the oldest of them. None wait if the broker itself holds them
-    /// back, if the only ones in flight are within their first ack wait or a NAK's delay, or if it is about to expire.
+    /// If messages are waiting for workers, returns a sequence at or before the oldest of them.
+    ///
+    /// Returns `None` if the broker itself holds the messages back, or if the consumer is about to expire. Also returns
+    /// `None` if there is no backlog and all messages in flight are within their first ack wait or a NAK's delay.
     pub fn awaits_workers(&self, now_ns: i64) -> Option<u64> {
         let is_left_behind = !self.config.is_durable() && !self.is_wanted();
         if is_left_behind || self.config.direct || self.config.is_paused(self.wall_ns(now_ns)) {

@@ -1,4 +1,4 @@
-//! Deliberate slowness: rate limits, congested receivers, and replay with the original pauses.
+//! Delays deliveries for rate limits, for congested receivers, and for replay at the original pace.
 
 use messages::StoredMessage;
 
@@ -7,8 +7,8 @@ use crate::consumer::config::{ConsumerConfig, ReplayPolicy};
 const SECOND_NS: u128 = 1_000_000_000;
 /// Pauses up to this long are not replayed: 1 ms.
 const MIN_PAUSE_NS: i64 = 1_000_000;
-/// Timers fire somewhat late. Up to this much delay is made up for, or many small messages would fall behind their
-/// rate: 20 ms.
+/// Timers fire late, so a consumer may catch up on this much delay: 20 ms. Otherwise small messages would be sent below
+/// the configured rate.
 const LATENESS_NS: i64 = 20_000_000;
 
 /// Shortest and longest wait for a congested receiver.
@@ -20,7 +20,7 @@ pub(super) struct Pace {
     congested_since_ns: Option<i64>,
     rate: Option<Box<Rate>>,
     replay: Option<Box<Replay>>,
-    /// The next message may not be sent before.
+    /// The earliest time at which the next message may be sent.
     blocked_until_ns: Option<i64>,
     seen_ns: i64,
 }
@@ -35,7 +35,7 @@ struct Rate {
 
 #[derive(Debug)]
 struct Replay {
-    /// Messages after this one are new and are not held back.
+    /// Messages after this sequence were stored after the replay began, and are sent without delay.
     until_seq: u64,
     /// When the previous message was stored, and when it was sent.
     previous_ns: Option<(i64, i64)>,
@@ -90,20 +90,20 @@ impl Pace {
         self.blocked_until_ns = None;
     }
 
-    /// Waits for a congested receiver, the longer the longer it has been so.
+    /// Backs off from a congested receiver. The wait is half the duration of the congestion so far, within `BACKOFF_NS`.
     pub(super) fn back_off(&mut self, now_ns: i64) {
         let since_ns = *self.congested_since_ns.get_or_insert(now_ns);
         self.blocked_until_ns =
             Some(now_ns + ((now_ns - since_ns) / 2).clamp(BACKOFF_NS.0, BACKOFF_NS.1));
     }
 
-    /// Notes the time.
+    /// Records the current time, and clears a wait that has ended.
     pub(super) fn see(&mut self, now_ns: i64) {
         self.seen_ns = now_ns;
         self.blocked_until_ns = self.blocked_until_ns.filter(|&until_ns| until_ns > now_ns);
     }
 
-    /// The time noted last.
+    /// The time that was last passed to `see`.
     pub(super) fn seen_ns(&self) -> i64 {
         self.seen_ns
     }
@@ -112,7 +112,7 @@ impl Pace {
         self.blocked_until_ns
     }
 
-    /// Whether a message may be sent now. If not, there is a deadline.
+    /// Whether a message may be sent now. If not, `next_deadline` returns when it may.
     pub(super) fn allows(
         &mut self,
         now_ns: i64,

@@ -1,8 +1,8 @@
-//! How pull requests of a priority group compete.
+//! The priority policies, which choose among the pull requests of a priority group.
 //!
-//! Overflow serves a request only when enough messages wait or lack an acknowledgement. A pinned
-//! client alone is served until it is silent for too long or a person unpins it. Prioritized
-//! requests are served by their priority, which the order of the queue sees to.
+//! With `overflow`, a request is served only when enough messages are undelivered or unacknowledged. With
+//! `pinned_client`, only one client is served, until it times out or an administrator unpins it. With `prioritized`,
+//! the queue of requests is sorted by priority.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ use crate::consumer::request::PullRequest;
 
 /// The priority that is served last.
 const MAX_PRIORITY: i64 = 9;
-/// Letters of a pin's id.
+/// The number of characters in a pin ID.
 const PIN_ID_LENGTH: usize = 22;
 
 /// A pull request's options for its priority group.
@@ -35,7 +35,7 @@ impl Terms {
         Terms {
             min_pending: request.min_pending,
             min_ack_pending: request.min_ack_pending,
-            // A longer id matches no pin either.
+            // Truncate to bound memory. The extra character keeps an overlong ID from matching a pin.
             pin_id: request.id.chars().take(PIN_ID_LENGTH + 1).collect(),
             has_group: request.group.is_some(),
             priority: match config.priority_policy {
@@ -45,7 +45,7 @@ impl Terms {
         }
     }
 
-    /// Whether enough waits for a request that takes what others leave.
+    /// Whether the load reaches this overflow request's `min_pending` or `min_ack_pending`.
     pub(super) fn are_met(&self, load: Load) -> bool {
         let (pending, ack_pending) = (self.min_pending, self.min_ack_pending);
         (pending == 0 && ack_pending == 0)
@@ -54,14 +54,14 @@ impl Terms {
     }
 }
 
-/// How busy the consumer is.
+/// The consumer's numbers of undelivered and unacknowledged messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Load {
     pub(super) num_pending: u64,
     pub(super) num_ack_pending: u64,
 }
 
-/// The refusal of a request that does not fit the consumer's groups.
+/// The error status for a request whose priority options are invalid for this consumer; `None` if they are valid.
 pub(super) fn refusal(request: &PullRequest, config: &ConsumerConfig) -> Option<&'static str> {
     let policy = config.priority_policy;
     let overflows = request.min_pending != 0 || request.min_ack_pending != 0;
@@ -87,7 +87,7 @@ pub(super) fn refusal(request: &PullRequest, config: &ConsumerConfig) -> Option<
     None
 }
 
-/// The client that alone is served now.
+/// The pinned client, which is the only one that receives messages.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Pin {
     #[serde(with = "super::text")]
@@ -100,7 +100,7 @@ pub(super) struct Pin {
 #[derive(Debug, Default)]
 pub(super) struct Pinning {
     pin: Option<Pin>,
-    /// Makes the ids of this leadership differ.
+    /// The number of pins under this leader. It makes each pin ID unique.
     count: u64,
 }
 
@@ -122,7 +122,7 @@ impl Pinning {
         self.pin.as_ref().map(|pin| pin.until_ns)
     }
 
-    /// The pinned client showed itself.
+    /// Restarts the pin's timeout, because the pinned client is active.
     pub(super) fn refresh(&mut self, now_ns: i64, config: &ConsumerConfig) {
         if let Some(pin) = &mut self.pin {
             pin.until_ns = now_ns.saturating_add(config.priority_timeout_ns);

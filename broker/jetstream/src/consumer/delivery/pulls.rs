@@ -23,14 +23,14 @@ pub use snapshot::PullSnapshot;
 /// After a sweep of a full queue that freed nothing, the next one waits this long for each queued
 /// request. This bounds the share of time spent on sweeps at any queue length.
 const SWEEP_BACKOFF_NS: i64 = 2_000;
-/// Most requests that wait at one consumer, whatever it is configured to.
+/// The hard limit on a consumer's waiting requests, regardless of `max_waiting`.
 const MAX_WAITING: usize = 100_000;
-/// Deliveries ask for a new snapshot only this often for each pull, and only of a short queue. Beyond that, a crash ends
-/// the pulls.
+/// Each new pull lets deliveries trigger this many [`PullSnapshot`]s, provided the queue is short. If the snapshot is
+/// out of date when the leader crashes, the next leader ends the pulls.
 const SNAPSHOTS_PER_PULL: u8 = 8;
 const SNAPSHOT_QUEUE_MAX: usize = 4;
 
-/// While the account is short of memory, no request joins a queue that takes this much.
+/// While the account is short of memory, a queue that uses this many bytes accepts no more requests.
 const SHORT_OF_MEMORY_BYTES: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -59,25 +59,25 @@ pub(super) struct Arrival<'a> {
     pub(super) is_short_of_memory: bool,
 }
 
-/// Requests in the order in which they are served: one message each, then the next.
+/// The waiting pull requests. They are served round-robin, one message at a time.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
     waiting: VecDeque<Waiting>,
-    /// How many of them do not wait at the end of the stream.
+    /// The number of waiting requests that have `no_wait` set.
     no_wait: usize,
     reply_bytes: usize,
-    /// Nothing is due before this time.
+    /// No request expires or needs a heartbeat before this time.
     deadline_ns: Option<i64>,
     /// A full queue is not swept before this time.
     next_sweep_ns: i64,
     pub(super) pinning: Pinning,
     /// The last [`PullSnapshot`] no longer describes the queue.
     pub(super) has_changed: bool,
-    /// Deliveries that may still ask for a snapshot before the next pull arrives.
+    /// How many more deliveries may trigger a snapshot before the next pull arrives.
     snapshot_credit: u8,
 }
 
-/// Where a message goes.
+/// The destination of a delivery.
 pub(super) struct Receiver {
     pub(super) to: Bytes,
     pub(super) pin_id: Option<Bytes>,
@@ -140,7 +140,7 @@ impl Pulls {
         self.waiting.len()
     }
 
-    /// Whom the requests are from, and when they end.
+    /// The reply subject and the expiry time of each waiting request.
     pub(super) fn replies(&self) -> impl Iterator<Item = (&Bytes, Option<i64>)> {
         let waiting = self.waiting.iter();
         waiting.map(|waiting| (&waiting.reply, waiting.expires_ns))
@@ -192,7 +192,8 @@ impl Pulls {
         if let Some(refusal) = priority::refusal(&request, config) {
             return send(reply, status::line(refusal), out);
         }
-        // While no client is pinned, the formerly pinned client waits until there is a message for another.
+        // While no client is pinned, a request with an old pin ID is queued. It is refused when the next message is
+        // ready.
         if !request.id.is_empty() && self.pinning.pin().is_some() {
             if !self.pinning.is(&request.id) {
                 return send(reply, status::line(status::PIN_ID_MISMATCH), out);
@@ -230,8 +231,8 @@ impl Pulls {
         let lacks_memory = most < capacity(config);
         out.push(Action::PullRefused { lacks_memory });
         if request.idle_heartbeat_ns == 0 {
-            // A client with heartbeats notices that they are missing. Answering it would make it
-            // ask again at once.
+            // A client that requested heartbeats gets no status, and notices their absence instead. A status would make
+            // it retry at once.
             send(reply, status::line(status::EXCEEDED_MAX_WAITING), out);
         }
     }
@@ -264,7 +265,7 @@ impl Pulls {
         self.enqueue(waiting);
     }
 
-    /// Puts a request behind all that come before it by priority.
+    /// Inserts a request behind all requests of the same or a more urgent priority.
     fn enqueue(&mut self, waiting: Waiting) {
         let priority = waiting.terms.priority;
         let index = self
@@ -294,7 +295,7 @@ impl Pulls {
         is_served
     }
 
-    /// The first request of the pinned client or, without a pin, the first candidate for it.
+    /// The index of the pinned client's first request. Without a pin, the index of the first request that has no pin ID.
     fn pinned_request(&mut self, out: &mut Vec<Action>) -> Option<usize> {
         if self.pinning.pin().is_none() {
             // The requests of a formerly pinned client get a response, so that it pulls again.
@@ -310,7 +311,8 @@ impl Pulls {
             .position(|waiting| pinning.is(&waiting.terms.pin_id))
     }
 
-    /// Moves the first requests back while their receivers are congested. False if nobody can be served for that reason.
+    /// Moves requests with congested receivers from the front of the queue to the back. Returns false if congestion
+    /// prevents any delivery.
     pub(super) fn pass_over_congested(
         &mut self,
         config: &ConsumerConfig,
@@ -318,7 +320,7 @@ impl Pulls {
     ) -> bool {
         let is_congested = |waiting: &Waiting| source.is_congested(&waiting.reply);
         match config.priority_policy {
-            // The next request is not simply the first.
+            // These policies may serve any request in the queue, so no request may be congested.
             PriorityPolicy::Overflow | PriorityPolicy::PinnedClient => {
                 !self.waiting.iter().any(is_congested)
             }
@@ -377,7 +379,7 @@ impl Pulls {
         }
     }
 
-    /// A message was sent to the request at the front.
+    /// Records that a message was sent to the request at the front of the queue.
     pub(super) fn delivered(&mut self, now_ns: i64, out: &mut Vec<Action>) {
         let Some(front) = self.waiting.front_mut() else {
             return;
@@ -404,8 +406,8 @@ impl Pulls {
         }
     }
 
-    /// Ends the requests that do not wait, now that there is nothing to deliver. True if there
-    /// were any. While more is coming, only those end that have received a message.
+    /// Ends the `no_wait` requests, because there is nothing to deliver. Returns true if any ended. If more messages
+    /// are about to become available, only the requests that have already received a message end.
     pub(super) fn end_of_stream(
         &mut self,
         is_more_coming: impl FnOnce() -> bool,
@@ -423,8 +425,8 @@ impl Pulls {
         })
     }
 
-    /// Expires requests and sends heartbeats. Returns when a request expired last. While the
-    /// consumer is stalled, requests that do not wait end when they would be sent a heartbeat.
+    /// Expires requests and sends heartbeats. Returns the latest expiry time among the expired requests. While the
+    /// consumer is stalled, `no_wait` requests end instead of getting a heartbeat.
     pub(super) fn keep_time(
         &mut self,
         now_ns: i64,
@@ -520,7 +522,7 @@ impl Pulls {
     }
 }
 
-/// The status of a request that asks for more than the configuration allows.
+/// The error status for a request that exceeds the consumer's limits; `None` if it is within them.
 fn exceeded(request: &PullRequest, config: &ConsumerConfig) -> Option<String> {
     let over = |asked: u64, limit: i64| limit > 0 && asked > limit.unsigned_abs();
     if over(request.batch, config.max_batch) {

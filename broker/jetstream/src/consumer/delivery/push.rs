@@ -8,7 +8,7 @@ use crate::consumer::action::Action;
 use crate::consumer::config::{AckPolicy, ConsumerConfig};
 use crate::consumer::status;
 
-/// Most bytes that may be on their way to a client with flow control: 32 MiB.
+/// The largest flow control window: 32 MiB.
 const MAX_WINDOW_BYTES: u64 = 32 * 1024 * 1024;
 /// The window a client starts with.
 const FIRST_WINDOW_BYTES: u64 = MAX_WINDOW_BYTES / 16;
@@ -17,17 +17,17 @@ const FIRST_WINDOW_BYTES: u64 = MAX_WINDOW_BYTES / 16;
 pub(super) struct Push {
     deliver_subject: Bytes,
     active: bool,
-    /// 0 for none.
+    /// The heartbeat interval; 0 for no heartbeats.
     idle_heartbeat_ns: i64,
     heartbeat_due_ns: i64,
     window: Option<Window>,
-    /// Replies to flow control requests acknowledge, so that each message is followed by one.
+    /// Flow control replies serve as acks, so every message is eventually followed by a flow control request.
     acknowledges: bool,
     /// Nothing is delivered before a flow control reply or a restart.
     is_fenced: bool,
 }
 
-/// How much is on its way to the client, and how much may be.
+/// The flow control window: the unconfirmed bytes that were sent to the client, and their limit.
 #[derive(Debug)]
 struct Window {
     /// `$JS.FC.<stream>.<consumer>.`
@@ -43,18 +43,19 @@ struct Window {
 #[derive(Debug)]
 struct Request {
     subject: Bytes,
-    /// The bytes that its reply confirms.
+    /// The number of sent bytes that the reply to this request confirms.
     bytes: u64,
 }
 
 impl Delivery {
-    /// The consumer comes from an earlier leader. A mirror or source has to learn the new [epoch](crate::lineage) before it
-    /// gets more messages: Weir then asks for its consumer again, and other servers answer the flow control request.
+    /// Takes over a push consumer from an earlier leader. A mirror or source must learn the new [epoch](crate::lineage)
+    /// before it gets more messages, so delivery stalls on a flow control request. A Weir reader then requests its
+    /// consumer again. Other servers just reply to the flow control request.
     pub(super) fn take_over_push(&mut self, now_ns: i64) {
         let Mode::Push(push) = &mut self.mode else {
             return;
         };
-        // The client may have waited for a whole interval already, and gives up after two.
+        // Send a heartbeat soon. The client may have waited a whole interval already, and gives up after two.
         push.heartbeat_due_ns = now_ns.saturating_add(push.idle_heartbeat_ns / 10);
         if self.config.sourcing || push.acknowledges {
             push.fence(now_ns);
@@ -105,7 +106,7 @@ impl Push {
         self.active && !self.is_fenced && self.window.as_ref().is_none_or(has_room)
     }
 
-    /// Notes whether somebody listens; true if that is news.
+    /// Records whether the deliver subject has a subscriber. Returns true if that changed.
     pub(super) fn set_active(&mut self, now_ns: i64, active: bool) -> bool {
         if self.active == active {
             return false;
@@ -120,7 +121,8 @@ impl Push {
         true
     }
 
-    /// Stalls on a flow control request, and notifies the client at once.
+    /// Stops deliveries until the client replies to a flow control request, and makes a heartbeat due at once to notify
+    /// it.
     pub(super) fn fence(&mut self, now_ns: i64) {
         if let Some(window) = &mut self.window {
             window.request();
@@ -174,8 +176,7 @@ impl Push {
         }
     }
 
-    /// A message of `size` bytes was sent; whether it is the last that may be without an
-    /// acknowledgement.
+    /// Records that a message of `size` bytes was sent. `is_last` is true if that message reached `max_ack_pending`.
     pub(super) fn delivered(
         &mut self,
         now_ns: i64,
@@ -203,7 +204,7 @@ impl Push {
         }
     }
 
-    /// Whether this is the reply that was waited for.
+    /// Handles a flow control reply. Returns true if it matches the outstanding request.
     pub(super) fn flow_control_reply(&mut self, subject: &[u8]) -> bool {
         let window = self.window.as_mut();
         let is_expected = window.is_some_and(|window| window.replied(subject));
@@ -228,7 +229,7 @@ impl Window {
         }
     }
 
-    /// The reply subject of a request that is due now; none if another waits for its reply.
+    /// Starts a flow control request and returns its reply subject; `None` if a request is already outstanding.
     fn request(&mut self) -> Option<Bytes> {
         if self.request.is_some() {
             return None;

@@ -1,4 +1,4 @@
-//! What consumer info and the metrics show of a consumer with scheduling settings.
+//! The scheduling details that consumer info and the metrics report.
 
 use messages::MessageStore;
 

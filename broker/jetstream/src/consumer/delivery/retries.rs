@@ -13,14 +13,14 @@ use super::{Delivery, Step};
 pub const MAX_DELAYED: usize = 200_000;
 
 impl Delivery {
-    /// Starts the ack wait of a message that has been delivered this often.
+    /// Starts a message's ack wait. `deliveries` is its delivery count, which selects the backoff step.
     pub(super) fn start_ack_wait(&mut self, now_ns: i64, stream_seq: u64, deliveries: u32) {
         let wait_ns = slot_wait_ns(&self.config, &self.state, stream_seq, deliveries);
         self.redelivery
             .schedule(stream_seq, now_ns.saturating_add(wait_ns));
     }
 
-    /// Makes a pending message due at this time, for the next leader too.
+    /// Schedules a pending message's redelivery for `due_ns`, and records that in the log for the next leader.
     pub(super) fn set_due(&mut self, stream_seq: u64, due_ns: i64) {
         let pending = self.state.pending().get(&stream_seq);
         let wait_ns = (self.config).ack_wait_of_ns(pending.map_or(1, |it| it.deliveries));
@@ -33,8 +33,7 @@ impl Delivery {
         }
     }
 
-    /// Queues the messages whose ack wait is over. With `max_deliver` 1 nothing is ever sent again, so they are given
-    /// up at once.
+    /// Queues the messages whose ack wait is over. If `max_deliver` is 1, they are given up at once instead.
     pub(super) fn expire_acks(&mut self, now_ns: i64, out: &mut Vec<Action>) -> Step {
         let (expired, has_more) = self.redelivery.expired(now_ns, &self.config, &self.state);
         let gives_up =
@@ -58,8 +57,8 @@ impl Delivery {
         if has_more { Step::More } else { Step::Idle }
     }
 
-    /// Frees the slot of a message that waits for a retry, if the consumer's limit on such messages allows. The message
-    /// is then not queued.
+    /// Frees the `max_ack_pending` slot of a message that waits for a retry, and takes the message out of the
+    /// redelivery queue. Does nothing once `max-delayed` is reached.
     pub(super) fn free_slot(&mut self, stream_seq: u64) {
         let Some(lanes) = self.scheduler.lanes() else {
             return;
@@ -73,7 +72,7 @@ impl Delivery {
         }
     }
 
-    /// Whether messages that wait for a retry keep all new ones from being delivered.
+    /// Whether so many messages are waiting for a retry that no new message may be delivered.
     pub(super) fn has_too_many_retries(&self) -> bool {
         let Some(lanes) = self.scheduler.lanes() else {
             return false;

@@ -15,7 +15,7 @@ impl Delivery {
         )
     }
 
-    /// Follows the configuration.
+    /// Applies the delivery rates of the current configuration.
     pub(super) fn follow_rates(&mut self, now_ns: i64) {
         let rates = self.config.delivery_rates();
         if rates == self.throttle.as_ref().map(|throttle| throttle.rates()) {
@@ -67,7 +67,7 @@ impl Delivery {
         }
     }
 
-    /// When a token may let a message be sent, or a tenant's bucket can be forgotten.
+    /// The next time at which a token allows a delivery, or a tenant's full bucket can be dropped.
     pub(super) fn next_token_ns(&self) -> Option<i64> {
         let throttle = self.throttle.as_ref()?;
         let opens_at_ns = self
@@ -91,7 +91,7 @@ impl Delivery {
         }
     }
 
-    /// If there are messages and all of them wait for a token, the end of that wait.
+    /// If there are messages to send but the rates allow none, returns when the next token is available.
     fn held_until_ns(&self, now_ns: i64) -> Option<i64> {
         let opens_at_ns = self.throttle.as_ref()?.opens_at_ns();
         (opens_at_ns > now_ns && self.has_messages()).then_some(opens_at_ns)

@@ -42,7 +42,7 @@ impl Delivery {
         }
     }
 
-    /// Takes account of the source after changes that are not known one by one.
+    /// Resynchronizes with the stream after changes that were not reported individually.
     pub fn resync(&mut self, source: &dyn MessageSource, out: &mut Vec<Action>) {
         self.follow_first_seq(source);
         let unacknowledged = self
@@ -61,7 +61,7 @@ impl Delivery {
         scheduler.resync(&mut cx);
     }
 
-    /// Whether the removal of a message behind the cursor may concern it.
+    /// Whether the consumer has pending, exhausted or waiting messages behind its cursor, whose removal it must handle.
     pub fn has_unfinished(&self) -> bool {
         !self.state.pending().is_empty()
             || !self.state.exhausted().is_empty()
@@ -91,7 +91,7 @@ impl Delivery {
         scheduler.restart(&mut cx, now_ns);
     }
 
-    /// After a reset, has a `last_per_subject` consumer skip superseded messages again. Needs feature level 3.
+    /// After a reset, makes a `last_per_subject` consumer skip superseded messages again. Needs feature level 3.
     pub fn skip_superseded(&mut self, now_ns: i64, source: &dyn MessageSource) {
         if self.config.deliver_policy == DeliverPolicy::LastPerSubject {
             self.record(Fact::LastPerSubject {
@@ -101,8 +101,8 @@ impl Delivery {
         }
     }
 
-    /// Refuses filters that match more subjects while messages wait in lanes: the cursor has then passed the backlog of
-    /// those subjects. The delivery must not run between this check and the update.
+    /// Refuses an update that widens the filters while messages wait in lanes, because the cursor has already passed
+    /// the backlog of the added subjects. The delivery must not run between this check and the update.
     pub fn check_filters(&self, new: &ConsumerConfig) -> Result<(), ApiError> {
         let is_covered = |filter: &str| {
             let mut old = self.config.filters().peekable();
@@ -121,7 +121,7 @@ impl Delivery {
         ))
     }
 
-    /// Takes a new configuration. The source is bound to its filters already.
+    /// Applies a new configuration. `source` must already use the new filters.
     pub fn update_config(
         &mut self,
         now_ns: i64,
@@ -160,7 +160,7 @@ impl Delivery {
         self.follow_blocking(now_ns);
     }
 
-    /// Forgets what the stream has removed at its start.
+    /// Drops the unacknowledged messages that are below the stream's first sequence.
     pub(super) fn follow_first_seq(&mut self, source: &dyn MessageSource) {
         if !self.has_unfinished() {
             return;

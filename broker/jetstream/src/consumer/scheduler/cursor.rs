@@ -8,13 +8,13 @@ use crate::consumer::progress::Fact;
 use crate::consumer::source::MessageSource;
 use crate::consumer::state::State;
 
-/// The log learns that the cursor has moved once it is this far ahead of the last delivery.
+/// The cursor's position is written to the log once it is this many sequences ahead of the recorded position.
 const SKIP_REPORT_DISTANCE: u64 = 1024;
 
 pub(super) struct Cursor {
     /// The search for the next message starts here.
     next_seq: u64,
-    /// For `last_per_subject`: the newest message of each subject. These come first.
+    /// For `last_per_subject`: the newest message of each subject. These are delivered before all other messages.
     newest: SeqList,
     /// Matching messages at or after `next_seq`.
     remaining: u64,
@@ -51,7 +51,7 @@ impl Cursor {
         self.newest.memory_bytes()
     }
 
-    /// Catches up with a purge.
+    /// Moves the cursor forward to the state's position, which a purge may have advanced.
     pub(super) fn follow(&mut self, state: &State) {
         self.next_seq = self.next_seq.max(state.next_seq());
     }
@@ -131,7 +131,7 @@ impl Cursor {
         }
     }
 
-    /// Lists the newest message of each subject, if those come first, and counts.
+    /// Lists the newest message of each subject if the deliver policy needs that, and counts the remaining messages.
     pub(super) fn list_newest(&mut self, state: &State, source: &dyn MessageSource) {
         let until = state.last_per_subject_until();
         let newest = match self.next_seq <= until {
@@ -143,7 +143,7 @@ impl Cursor {
         self.count_remaining(state, source);
     }
 
-    /// Counts again. No older message takes the place of a newest one that is gone.
+    /// Recounts the remaining messages. If a subject's newest message was removed, no older message replaces it.
     pub(super) fn recount(&mut self, state: &State, source: &dyn MessageSource) {
         let is_left = |seq: &u64| *seq >= self.next_seq && source.contains(*seq);
         self.newest = SeqList::from_iter(self.newest.iter().filter(is_left));

@@ -1,8 +1,9 @@
 //! The policy for consumers with [`Scheduling`] settings.
 //!
 //! A message that the cursor passes without sending it waits in its lane. The head of a lane is queued once its key is
-//! free, which it is when the settlement of its previous message is committed. A new leader can therefore never repeat
-//! a message after its successor. Everything here can be rebuilt from the replicated state and the subject index.
+//! free. A key becomes free when its previous message is settled (such as by an ack) and that settlement is committed.
+//! A new leader can therefore never repeat a message after its successor. All state in this module can be rebuilt from
+//! the replicated state and the subject index.
 
 mod search;
 mod workers;
@@ -32,35 +33,36 @@ const LANES_WHEN_TIGHT: usize = 1000;
 /// The number of lanes that are allowed once memory is short. It bounds the use of an account with many consumers.
 const LANES_WHEN_SHORT: usize = 16;
 
-/// Lanes whose messages a rebuild counts at once. The others are counted in the next turns.
+/// The number of lanes whose messages a rebuild counts immediately. The remaining lanes are counted in later turns.
 const LANES_COUNTED_AT_ONCE: usize = 1024;
 
 /// Estimated memory of a lane with its place in a queue, and of a tracked message.
 const LANE_BYTES: u64 = 224;
 const TRACKED_BYTES: u64 = 192;
 
-/// Exists while it has waiting or unsettled messages.
+/// The leader's state of one lane. A lane exists only while it has waiting or unsettled messages.
 #[derive(Default)]
 struct Lane {
     waiting: Option<Waiting>,
-    /// With `order_by`: its messages that are pending or leased, or whose settlement is not committed.
+    /// With `order_by`: the number of the lane's messages that are pending or leased, or whose settlement is not
+    /// committed.
     unsettled: u32,
 }
 
 struct Waiting {
     head: u64,
-    /// No later message waits.
+    /// An upper bound on the sequences of the lane's waiting messages.
     last: u64,
     status: Status,
-    /// Kept between deliveries, with its memory.
+    /// The lane's cached search and its size in bytes, reused between deliveries.
     search: Option<Box<(LaneSearch, u64)>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Status {
-    /// The lane's messages are not in the count of waiting ones yet, and its head may be gone.
+    /// The lane's messages are not yet included in `LaneScheduler::waiting`, and its head may have been removed.
     Uncounted,
-    /// The head may be gone.
+    /// The lane's head may have been removed from the stream.
     Unverified,
     Idle,
     Queued,
@@ -68,14 +70,14 @@ enum Status {
 
 /// A pending message.
 struct Tracked {
-    /// The key that it holds.
+    /// With `order_by`: the key that this message keeps busy.
     lane: Option<LaneKey>,
     class: u8,
     tenant: TenantName,
     is_in_flight: bool,
     /// The message waits for a retry without a slot.
     is_delayed: bool,
-    /// The message's last delivery has neither been answered nor timed out.
+    /// The message's last delivery has neither timed out nor received a response.
     has_worker: bool,
     /// The message's position in the redelivery queue.
     place: Option<Place>,
@@ -93,16 +95,17 @@ pub(in crate::consumer) struct LaneScheduler {
     /// Lanes to verify and queue at the start of the next turn.
     changed: VecDeque<LaneKey>,
     tracked: BTreeMap<u64, Tracked>,
-    /// The keys of the state's leases.
+    /// The key of each lease in the state, by stream sequence.
     leased: BTreeMap<u64, LaneKey>,
     queues: Queues,
     /// Counts the messages that became due for redelivery.
     due_count: u64,
     /// The number of the last [`Fact::Barrier`].
     barrier: u64,
-    /// Keys whose message is settled, each with the barrier that frees it.
+    /// Keys whose message is settled but not yet committed, each with the barrier whose commit frees the key.
     settling: VecDeque<(u64, LaneKey)>,
-    /// A rebuild forgets which keys were settling, so first deliveries wait for this barrier.
+    /// The barrier that the last rebuild recorded. A rebuild clears `settling`, so first deliveries wait until this
+    /// barrier is committed.
     rebuilt_at: Option<u64>,
     /// The end of the stream when the current look-ahead began.
     horizon: Option<u64>,
@@ -113,7 +116,7 @@ pub(in crate::consumer) struct LaneScheduler {
     is_incomplete: bool,
 }
 
-/// Returns the memory of a map that has become much smaller.
+/// Shrinks a large map that is mostly empty.
 pub(super) fn shrink<K: Eq + Hash, V>(map: &mut HashMap<K, V, RandomState>) {
     const CAPACITY_KEPT: usize = 4096;
     if map.capacity() > CAPACITY_KEPT && map.len() < map.capacity() / 8 {
@@ -122,7 +125,7 @@ pub(super) fn shrink<K: Eq + Hash, V>(map: &mut HashMap<K, V, RandomState>) {
 }
 
 impl LaneScheduler {
-    /// Barriers count from the time, so that those of an earlier leader or consumer free nothing.
+    /// Barrier numbers start at the current time, so that a barrier of an earlier leader or consumer frees no key.
     pub(super) fn new(
         settings: Scheduling,
         cursor: &Cursor,
@@ -206,7 +209,8 @@ impl LaneScheduler {
             this.follow_lease(stream_seq, Some(lease));
         }
         cx.redelivery.announce_all();
-        // Otherwise the next leader could deliver a skipped message that new filters match, after its successors.
+        // Record the cursor's position. Otherwise, after a filter change, the next leader could deliver a skipped
+        // message after its successors.
         if end > cx.state.next_seq() {
             cx.record(Fact::Skipped {
                 stream_seq: end - 1,
@@ -243,12 +247,12 @@ impl LaneScheduler {
         &self.queues
     }
 
-    /// A throttled tenant is passed over.
+    /// Sets whether a tenant has used up its delivery rate. A throttled tenant gets no deliveries.
     pub(in crate::consumer) fn set_throttled(&mut self, tenant: &[u8], is_throttled: bool) {
         self.queues.set_throttled(tenant, is_throttled);
     }
 
-    /// Whether the next turn has upkeep to do.
+    /// Whether any lanes must be verified and queued at the start of the next turn.
     pub(in crate::consumer) fn has_upkeep(&self) -> bool {
         !self.changed.is_empty()
     }
@@ -284,7 +288,7 @@ impl LaneScheduler {
         Some(Fact::Barrier { number: *number })
     }
 
-    /// Frees the keys that were settled before a barrier, which is committed.
+    /// Handles the commit of a barrier: frees the keys that were settled before it.
     pub(in crate::consumer) fn barrier_committed(&mut self, number: u64) {
         self.rebuilt_at = self.rebuilt_at.filter(|at| *at > number);
         while let Some((_, key)) = self.settling.pop_front_if(|(at, _)| *at <= number) {
@@ -299,7 +303,7 @@ impl LaneScheduler {
         }
     }
 
-    /// Follows a fact that the delivery has just applied to `state`.
+    /// Updates the scheduler for a fact that the delivery has just applied to `state`.
     pub(in crate::consumer) fn observe(&mut self, fact: &Fact, state: &State) {
         match *fact {
             Fact::Acked { stream_seq, count } => {
@@ -324,13 +328,14 @@ impl LaneScheduler {
         }
     }
 
-    /// Updates a tracked message from the state. It is no longer due for redelivery.
+    /// Updates a tracked message from the state, and removes it from its tenant's queue.
     fn follow(&mut self, stream_seq: u64, state: &State) {
         self.unqueue(stream_seq);
         let Some(tracked) = self.tracked.get_mut(&stream_seq) else {
             return;
         };
-        // First, so that the tenant keeps its turn when its only message gives up its slot.
+        // Count the retry before freeing the slot. Otherwise a tenant with only this message would be dropped and lose
+        // its turn.
         let is_delayed = state.hold(stream_seq) == Some(Hold::Delayed);
         if std::mem::replace(&mut tracked.is_delayed, is_delayed) != is_delayed {
             self.queues
@@ -357,7 +362,7 @@ impl LaneScheduler {
         }
     }
 
-    /// Takes account of waiting messages that left the stream. The cursor is at `end`.
+    /// Updates the lanes for waiting messages that were removed from the stream. `end` is the cursor's position.
     pub(super) fn count_removals(&mut self, news: &News<'_>, end: u64) {
         if self.waiting == 0 {
             return;
@@ -409,7 +414,7 @@ impl LaneScheduler {
         Ok(true)
     }
 
-    /// Counts a lane after a rebuild, and finds its head again if that may be gone.
+    /// Counts a lane's messages after a rebuild, and searches for its head again if the head may have been removed.
     fn verify(&mut self, key: &LaneKey, cx: &mut Context<'_>) {
         let Some(waiting) = self.lanes.get(key).and_then(|lane| lane.waiting.as_ref()) else {
             return;
@@ -433,7 +438,8 @@ impl LaneScheduler {
         }
     }
 
-    /// A lane's first waiting message at or after `from_seq`. A search that is kept remembers the matches ahead.
+    /// Finds a lane's first waiting message at or after `from_seq`. With `keeps_search`, the search is cached, so that
+    /// the next call can reuse the matches that it has found.
     fn find(
         &mut self,
         key: &[u8],
@@ -457,7 +463,7 @@ impl LaneScheduler {
         found
     }
 
-    /// Gives a lane a head that is not queued, or none.
+    /// Sets a lane's new head without queuing it. If `next_seq` is `None`, the lane has no waiting message left.
     fn advance(&mut self, key: &[u8], next_seq: Option<u64>) {
         let Some(lane) = self.lanes.get_mut(key) else {
             return;
@@ -544,15 +550,15 @@ impl LaneScheduler {
         loop {
             let choice = self.queues.choose(admitted)?;
             match choice.entry {
-                // A delayed NAK came after it was due.
+                // A NAK with a delay arrived after the message was queued, so it is no longer due.
                 Entry::Pending(seq) if !cx.redelivery.is_queued(seq) => self.unqueue(seq),
                 _ => return Some(choice),
             }
         }
     }
 
-    /// Moves the cursor to the end of the stream, and returns why it stopped. `None` if it has yet to see a message
-    /// that was stored when it set out; later ones do not hold deliveries back.
+    /// Moves the cursor towards the end of the stream, and returns why it stopped. Returns `None` while messages that
+    /// existed at the start of the look-ahead remain unscanned. Newer messages do not delay deliveries.
     fn look_ahead(&mut self, cursor: &mut Cursor, cx: &mut Context<'_>) -> Option<Wait> {
         if self.looked_ahead.is_none() {
             let horizon = *self.horizon.get_or_insert(cx.source.last_seq());
@@ -564,8 +570,8 @@ impl LaneScheduler {
         self.looked_ahead
     }
 
-    /// Puts the messages at the cursor into their lanes. Unless the consumer looks ahead, it stops at the first one
-    /// whose key is free, and returns it: that one needs no lane.
+    /// Moves the cursor forward, and puts the messages that it passes into their lanes. Unless the consumer looks
+    /// ahead, the scan stops at the first message whose key is free and returns it, because that message needs no lane.
     fn scan(&mut self, cursor: &mut Cursor, cx: &mut Context<'_>) -> Result<u64, Wait> {
         let (source, looks_ahead) = (cx.source, self.settings.looks_ahead());
         let outcome = loop {
@@ -663,7 +669,7 @@ impl LaneScheduler {
         self.tracked.insert(stream_seq, tracked);
     }
 
-    /// A lane with its shared key. It is created if necessary.
+    /// Returns a lane and its shared key, and creates the lane if necessary.
     fn lane(&mut self, key: &[u8]) -> (LaneKey, &mut Lane) {
         let entry = self.lanes.raw_entry_mut().from_key(key);
         let (key, lane) = entry.or_insert_with(|| {

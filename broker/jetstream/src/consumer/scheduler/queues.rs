@@ -15,8 +15,8 @@ const STRIDE: u128 = 1 << 32;
 /// Estimated memory of a tenant with one node of its queue, without its name.
 const TENANT_BYTES: u64 = 768;
 
-/// With this many of a tenant's messages of one class waiting for a retry, its new ones of that class wait. So one
-/// tenant cannot use up what the consumer allows.
+/// Once this many of a tenant's messages in one class wait for a retry, its new messages in that class are held back.
+/// This keeps one tenant from using up the consumer's limit on retries.
 const MAX_RETRIES_PER_TENANT: u64 = 50_000;
 /// The limit on a tenant's waiting retries while the account's memory is tight.
 const RETRIES_PER_TENANT_WHEN_TIGHT: u64 = 500;
@@ -31,7 +31,7 @@ pub(super) enum Kind {
     Redelivery,
     /// Needs a slot, which the message gave up while it was delayed or blocked.
     Return,
-    /// A slot, and room for one more pending message.
+    /// Needs a slot, and must fit within the limits on pending messages.
     First,
 }
 
@@ -52,13 +52,13 @@ pub(super) enum Entry {
     Head(LaneKey),
 }
 
-/// The tenant with the lowest rank is served.
+/// The order in which tenants are served, lowest rank first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
-    /// Messages that workers have.
+    /// The number of the tenant's messages that workers are processing.
     load: u64,
     turn: u64,
-    /// Unique.
+    /// The tenant's arrival number. It is unique, and so breaks ties.
     arrival: u64,
     last_kind: Kind,
 }
@@ -66,13 +66,13 @@ struct Rank {
 struct Tenant {
     name: TenantName,
     in_flight: u64,
-    /// How many of those are queued for redelivery.
+    /// The number of in-flight messages that are queued for redelivery.
     due: u64,
-    /// For each class, how many messages wait for a retry without a slot. No count is 0.
+    /// For each class, how many messages wait for a retry without a slot. Classes without such messages have no entry.
     retries: BTreeMap<u8, u64>,
     /// The tenant has used up its delivery rate.
     is_throttled: bool,
-    /// When it was last served. A new tenant goes just before the one that was served last.
+    /// The turn in which the tenant was last served. A new tenant ranks just ahead of the most recently served one.
     turn: u64,
     arrival: u64,
     last_kind: Kind,
@@ -119,11 +119,11 @@ impl Tenant {
 
 struct Class {
     weight: u32,
-    /// The virtual time at which its last delivery ends.
+    /// The virtual finish time of the class's last delivery.
     finish: u128,
-    /// For each kind, the tenants that have such a message and may be sent it.
+    /// For each [`Kind`], the tenants that have a message of that kind and are allowed a delivery.
     ready: [BTreeMap<Rank, TenantName>; KINDS.len()],
-    /// Since when others have been served while it had a message.
+    /// The time since which this class has had a message ready while other classes were served.
     passed_over_ns: Option<i64>,
 }
 
@@ -137,7 +137,7 @@ impl Class {
 pub(super) struct Choice {
     pub place: Place,
     pub entry: Entry,
-    /// Whether it is the turn of a first delivery, but the tenant has none queued.
+    /// True if the tenant's rotation calls for a first delivery, but it has none queued.
     pub skips_first: bool,
 }
 
@@ -145,7 +145,8 @@ pub(in crate::consumer) struct Queues {
     classes: Vec<Class>,
     is_strict: bool,
     tenant_cap: u64,
-    /// `None` if there are no tenants or classes to protect from each other, or `max-delayed` sets the limit.
+    /// The limit on one tenant's waiting retries in a class. `None` if the consumer has neither tenants nor classes, or
+    /// if `max-delayed` sets the limit.
     retry_cap: Option<u64>,
     tenants_held_by_retries: u64,
     tenants_held_by_rate: u64,
@@ -153,7 +154,7 @@ pub(in crate::consumer) struct Queues {
     name_bytes: u64,
     /// Virtual time for start-time fair queuing among the classes.
     clock: u128,
-    /// Odd for a tenant that was served, even for a new one.
+    /// Advances by 2 with each delivery. A new tenant gets this even value, and a served tenant gets the next odd value.
     turn: u64,
     arrivals: u64,
 }
@@ -188,7 +189,7 @@ impl Queues {
         self.tenants.len() as u64 * TENANT_BYTES + self.name_bytes
     }
 
-    /// For each class, since when it has been passed over.
+    /// For each class, the time since which it has had a message ready without being served.
     pub(in crate::consumer) fn passed_over_ns(&self) -> impl Iterator<Item = Option<i64>> {
         let since = |class: &Class| class.passed_over_ns.filter(|_| class.is_ready());
         self.classes.iter().map(since)
@@ -217,7 +218,7 @@ impl Queues {
         self.update(tenant, |tenant| tenant.in_flight -= 1);
     }
 
-    /// Counts a message that begins or ceases to wait for a retry without a slot.
+    /// Increments or decrements the number of the tenant's messages that wait for a retry without a slot.
     pub(super) fn count_retry(&mut self, tenant: &[u8], class: u8, begins: bool) {
         self.update(tenant, |tenant| {
             let count = tenant.retries.entry(class).or_default();
@@ -226,12 +227,12 @@ impl Queues {
         });
     }
 
-    /// How many tenants have new messages that wait because too many of their others wait for a retry.
+    /// The number of tenants whose new messages are held back because the tenant has too many waiting retries.
     pub(in crate::consumer) fn tenants_held_by_retries(&self) -> u64 {
         self.tenants_held_by_retries
     }
 
-    /// How many tenants have a message that waits for their delivery rate.
+    /// The number of tenants whose messages are held back by the per-tenant rate.
     pub(in crate::consumer) fn tenants_held_by_rate(&self) -> u64 {
         self.tenants_held_by_rate
     }
@@ -240,7 +241,7 @@ impl Queues {
         self.update(tenant, |tenant| tenant.is_throttled = is_throttled);
     }
 
-    /// In the order of their arrival.
+    /// The throttled tenants, in order of arrival.
     pub(super) fn throttled_tenants(&self) -> impl Iterator<Item = &TenantName> {
         let throttled = self.tenants.values().filter(|tenant| tenant.is_throttled);
         BTreeMap::from_iter(throttled.map(|tenant| (tenant.arrival, &tenant.name))).into_values()

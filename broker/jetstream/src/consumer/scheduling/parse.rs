@@ -30,9 +30,9 @@ pub(in crate::consumer) const KEYS: [&str; 7] = [
 const MAX_TOKEN_POSITION: u64 = 16;
 const MAX_PRIORITIES: usize = 16;
 const MAX_WEIGHT: u64 = 1000;
-/// Largest cap of a tenant, and most delayed messages.
+/// The highest value of `max-in-flight-per-tenant` and `max-delayed`.
 const MAX_MESSAGES: u64 = 1_000_000;
-/// Each lane's search is built from the consumer's filters.
+/// Most filters of a consumer with scheduling settings. They are limited because each lane's search is built from them.
 const MAX_FILTERS: usize = 64;
 
 pub const LEVEL_TOO_LOW: &str =
@@ -52,8 +52,8 @@ impl ConsumerConfig {
         self.parse_scheduling().map(drop)
     }
 
-    /// Refuses settings that match none of the subjects which the stream takes for this consumer. All messages would
-    /// have the same key, tenant or priority.
+    /// Refuses a setting that fits none of the subjects that this consumer can receive from the stream. With such a
+    /// setting, all messages would have the same key, tenant or priority.
     pub(crate) fn check_scheduling_fits(&self, stream: &StreamConfig) -> Result<(), ApiError> {
         let stores_other_subjects = stream.mirror.is_some()
             || !stream.sources.is_empty()
@@ -157,7 +157,7 @@ impl ConsumerConfig {
         Err(invalid(key, problem))
     }
 
-    /// Whether a setting is `yes` rather than `no`.
+    /// Parses a setting with two allowed values: true for `yes`, false for `no`, and `None` if it is unset.
     fn choice(&self, key: &str, yes: &str, no: &str) -> Result<Option<bool>, ApiError> {
         match self.setting(key) {
             Some(value) if value != yes && value != no => {
@@ -202,7 +202,7 @@ impl ConsumerConfig {
         }
     }
 
-    /// The index of a token position.
+    /// Parses a token position, which counts from 1, into an index from 0.
     fn token(&self, key: &str, text: &str) -> Result<usize, ApiError> {
         let Some(position) = number(text, MAX_TOKEN_POSITION) else {
             let what = match key {

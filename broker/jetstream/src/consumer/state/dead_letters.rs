@@ -1,7 +1,7 @@
 //! The messages that a consumer has given up on and that are not in its dead-letter stream yet.
 //!
-//! They stay pending, which keeps them in a work queue or interest stream, but are never delivered again. They are copied
-//! in the order of their numbers, so the target recognises a repetition by the last number that it stored.
+//! They stay pending, which keeps them in a work queue or interest stream, but are never delivered again. They are
+//! numbered and copied in order, so the target detects duplicates by the last number that it stored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,19 +20,19 @@ pub struct DeadLetter {
     pub termination: Option<Arc<str>>,
 }
 
-/// Exists from a consumer's first dead letter on.
+/// A consumer's waiting dead letters and their counters. It is created with the first dead letter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeadLetters {
-    /// The first number. It distinguishes this consumer from earlier ones of the same name.
+    /// The number of the first dead letter. It distinguishes this consumer from earlier ones of the same name.
     epoch: u64,
     last_number: u64,
-    /// How many the target has confirmed.
+    /// The number of dead letters that the target stream has confirmed.
     pub copied: u64,
-    /// How many left the stream before that.
+    /// The number of dead letters that were removed from the stream before they were copied.
     pub dropped: u64,
-    /// By stream sequence.
+    /// The waiting dead letters, by stream sequence.
     waiting: BTreeMap<u64, DeadLetter>,
-    /// Their stream sequences by number.
+    /// Maps each waiting dead letter's number to its stream sequence.
     order: BTreeMap<u64, u64>,
     reason_bytes: u64,
 }
@@ -50,7 +50,7 @@ impl DeadLetters {
         &self.waiting
     }
 
-    /// The waiting ones with their stream sequences, in the order in which they are copied.
+    /// The waiting dead letters with their stream sequences, in the order in which they are copied.
     pub fn in_order(&self) -> impl Iterator<Item = (u64, &DeadLetter)> {
         let seqs = self.order.values();
         seqs.filter_map(|seq| Some((*seq, self.waiting.get(seq)?)))
@@ -74,7 +74,7 @@ impl DeadLetters {
         self.waiting.insert(stream_seq, letter);
     }
 
-    /// False if it was not waiting.
+    /// Removes a waiting dead letter. Returns false if there is none with this sequence.
     pub(super) fn remove(&mut self, stream_seq: u64) -> bool {
         let Some(letter) = self.waiting.remove(&stream_seq) else {
             return false;
@@ -104,7 +104,7 @@ impl DeadLetters {
         }
     }
 
-    /// `most` is the number of pending messages.
+    /// `most` is the number of pending messages, which bounds the number of dead letters.
     pub(super) fn decode(input: &mut Reader, most: usize) -> Result<DeadLetters, Damaged> {
         let mut all = DeadLetters::default();
         for _ in 0..input.count(most, "dead letter count")? {

@@ -33,17 +33,17 @@ impl State {
             out.u64(stream_seq);
             out.u64(u64::from(deliveries));
         }
-        // Needs feature level 2, and a stream state version that indicates it.
+        // Dead letters need feature level 2, and a stream state version that indicates them.
         match (&self.dead_letters, &self.lanes) {
             (Some(dead), _) => dead.encode(&mut out),
             (None, Some(_)) => DeadLetters::default().encode(&mut out),
             (None, None) => {}
         }
-        // Likewise with feature level 3.
+        // Lanes need feature level 3.
         if let Some(lanes) = &self.lanes {
             lanes.encode(&mut out);
         }
-        // Needs feature level 4.
+        // Leases need feature level 4.
         if let Some(leases) = self.leases() {
             leases.encode(&mut out);
         }

@@ -3,7 +3,7 @@
 use super::{SequencePair, State};
 use crate::invariant::Violation;
 
-/// The part of a state that the invariants speak of.
+/// The fields of a state that the invariants check.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Positions {
     delivered: SequencePair,
@@ -32,7 +32,8 @@ impl Positions {
         is_at_most(self.ack_floor, self.delivered)
     }
 
-    /// Checks a change from `self` to `after`. A state that was stored out of order is not blamed on the change.
+    /// Checks a change from `self` to `after`. The ordering rules are skipped if the ack floor was already ahead of the
+    /// last delivery.
     pub(super) fn check(self, after: Positions, is_reset: bool) -> Result<(), Violation> {
         let is_exempt = is_reset || !self.is_ordered();
         let rules = [

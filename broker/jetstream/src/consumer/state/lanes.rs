@@ -1,7 +1,8 @@
 //! The replicated state of a consumer that delivers out of stream order. Needs feature level 3.
 //!
 //! Such a consumer moves its cursor past messages that it cannot send yet. They wait in their
-//! [lane](crate::consumer::Scheduling::lane_of). Only the first of each lane is recorded: the subject index has the others.
+//! [lane](crate::consumer::Scheduling::lane_of). Only each lane's first message, its head, is recorded. The others are
+//! found through the subject index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ const ENCODED_LANE_BYTES: u64 = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lanes {
-    /// A lane's messages from its head up to the cursor are undelivered.
+    /// The first waiting message of each lane. All of a lane's messages from its head up to the cursor are undelivered.
     heads: HashMap<LaneKey, u64, RandomState>,
     by_head: BTreeMap<u64, LaneKey>,
     key_bytes: u64,
@@ -29,7 +30,7 @@ pub struct Lanes {
     holds: BTreeMap<u64, Hold>,
     /// How many holds there are of each kind.
     hold_counts: [usize; Hold::ALL.len()],
-    /// Encoded apart, because backups leave them out.
+    /// Encoded separately, because backups omit leases.
     pub(super) leases: Leases,
 }
 
@@ -158,7 +159,7 @@ impl Lanes {
         }
     }
 
-    /// Takes memory in proportion to the input.
+    /// Decodes the lanes. Memory use is proportional to the size of the input.
     pub(crate) fn decode(input: &mut Reader) -> Result<Lanes, Damaged> {
         let mut lanes = Lanes::default();
         for _ in 0..input.count(usize::MAX, "lane count")? {

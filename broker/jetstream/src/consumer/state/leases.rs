@@ -1,4 +1,4 @@
-//! The keys that workers still have although their messages are no longer pending. Needs feature level 4.
+//! Leases: keys that stay reserved for a worker although their message is no longer pending. Needs feature level 4.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use crate::consumer::progress::{Lease, sequence};
 
 /// Estimated memory of a lease, without its key. It takes less when encoded.
 const LEASE_BYTES: u64 = 128;
-/// With this much in leases, no new messages are delivered, so that the state fits into one command.
+/// Once leases use this many bytes, no new messages are delivered, so that the state still fits into one command.
 const MAX_BYTES: u64 = 16 << 20;
 
-/// By the sequence of the worker's message.
+/// A consumer's leases, by the stream sequence of the worker's message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leases {
     by_seq: BTreeMap<u64, Lease>,
@@ -56,7 +56,7 @@ impl Leases {
         }
     }
 
-    /// Takes memory in proportion to the input.
+    /// Decodes the leases. Memory use is proportional to the size of the input.
     pub(super) fn decode(input: &mut Reader) -> Result<Leases, Damaged> {
         let mut leases = Leases::default();
         for _ in 0..input.count(usize::MAX, "lease count")? {

@@ -7,7 +7,7 @@ use crate::consumer::{rate, scheduling};
 use crate::error::ApiError;
 
 const PREFIX: &str = "weir.dev/";
-/// The operator marks the consumers that it manages with these.
+/// The metadata keys with which the operator marks the consumers that it manages.
 const OPERATOR_KEYS: [&str; 2] = ["weir.dev/owner", "weir.dev/applied"];
 
 /// Checks the settings of a new consumer, or of one that replaces `old`.
@@ -35,7 +35,7 @@ fn settings() -> impl Iterator<Item = &'static str> {
         .chain([TARGET_KEY])
 }
 
-/// Refuses a key that is meant for Weir and is none of its settings, because it would have no effect.
+/// Refuses an unknown `weir.dev/` key or a misspelled Weir setting, because it would silently have no effect.
 fn check_key(key: &str) -> Result<(), ApiError> {
     if settings().chain(OPERATOR_KEYS).any(|known| known == key) {
         return Ok(());
@@ -58,7 +58,7 @@ fn check_key(key: &str) -> Result<(), ApiError> {
     Err(refusal(format!("metadata {key} is unknown; {advice}")))
 }
 
-/// A key without its case and punctuation.
+/// Normalizes a key to its lower-case letters and digits.
 fn letters(key: &str) -> String {
     let letters = key.chars().filter(char::is_ascii_alphanumeric);
     letters.map(|letter| letter.to_ascii_lowercase()).collect()

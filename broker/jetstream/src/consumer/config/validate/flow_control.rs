@@ -1,14 +1,14 @@
-//! Rules for consumers whose flow control replies acknowledge.
+//! Rules for consumers with the flow control ack policy, where flow control replies serve as acks.
 
 use crate::error::ApiError;
 
 use super::super::ConsumerConfig;
 use super::super::defaults::Correct;
 
-/// The heartbeat interval of such a consumer: 1 s.
+/// The heartbeat interval that this ack policy requires: 1 s.
 const HEARTBEAT_NS: i64 = 1_000_000_000;
 
-/// Turns on what such a consumer needs, and refuses what it cannot have.
+/// Enables the settings that this ack policy requires, and refuses those that conflict with it.
 pub(super) fn complete(config: &mut ConsumerConfig, correct: Correct) -> Result<(), ApiError> {
     if !config.is_push() {
         return Err(ApiError::CONSUMER_ACK_FC_REQUIRES_PUSH);

@@ -1,4 +1,4 @@
-//! Each deliver policy needs its own start position and no other.
+//! Checks that a consumer sets exactly the start options that its deliver policy needs.
 
 use crate::error::ApiError;
 

@@ -10,7 +10,7 @@ use crate::consumer::request::PullRequest;
 use crate::consumer::status;
 
 impl Delivery {
-    /// Makes the reader pull again, unless its last pull waits here.
+    /// Sends a timeout status so that the client pulls again, unless its latest pull is still in the queue.
     pub fn end_lost_pull(
         &mut self,
         lost: LostPull,
@@ -21,7 +21,8 @@ impl Delivery {
         let (Mode::Pull(pulls), Ok(request)) = (&mut self.mode, PullRequest::parse(payload)) else {
             return;
         };
-        // A pull that was half served before the lost one was sent is an earlier one.
+        // Pulls may share a reply subject. A queued pull that was already half served when the lost pull was sent is an
+        // earlier pull, not the lost one.
         let is_last = |waiting: &Waiting| {
             waiting.reply == reply
                 && (!lost.shares_reply
@@ -31,7 +32,7 @@ impl Delivery {
         if pulls.waiting.iter().any(is_last) {
             return;
         }
-        // Otherwise the reader would keep two pulls from now on.
+        // End the earlier pulls too. Otherwise the client would keep two pulls open from now on.
         pulls.remove_if(
             |waiting| waiting.reply == reply,
             |waiting| waiting.end(End::Interrupted, out),

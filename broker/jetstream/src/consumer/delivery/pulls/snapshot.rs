@@ -25,7 +25,7 @@ impl PullSnapshot {
         self.waiting.is_empty() && self.pin.is_none()
     }
 
-    /// Counts the deliveries since the snapshot. False if their effect on the pulls is unknown.
+    /// Applies the deliveries since the snapshot to its pulls. Returns false if their effect on the pulls is unknown.
     fn advance(&mut self, consumer_seq: u64) -> bool {
         match (
             consumer_seq.checked_sub(self.consumer_seq),
@@ -43,8 +43,9 @@ impl PullSnapshot {
 }
 
 impl Waiting {
-    /// Whether the consumer sequence shows what is left of this pull, if it waits alone. Deliveries then need no new
-    /// snapshot. That ends at half of the batch, where clients send their next pull.
+    /// Whether the rest of this pull can be derived from the consumer sequence, provided no other pull is waiting. If
+    /// so, deliveries need no new snapshot. This holds only for the first half of the batch, because clients then send
+    /// their next pull.
     pub(super) fn is_predictable(&self) -> bool {
         self.bytes.is_none() && self.terms.pin_id.is_empty() && self.batch > self.delivered
     }
@@ -71,8 +72,9 @@ impl Delivery {
         }
     }
 
-    /// Continues the pulls of the previous leader, before the first run. `is_final` if that leader delivered nothing after
-    /// the snapshot. Pulls that may have received messages which the log does not show are ended with `otherwise`.
+    /// Resumes the previous leader's pulls. Call it before the first run. `is_final` is true if that leader delivered
+    /// nothing after the snapshot. If the pulls may have received messages that are not in the log, they are ended with
+    /// `otherwise`.
     pub fn resume_pulls(
         &mut self,
         now_ns: i64,
@@ -99,7 +101,8 @@ impl Delivery {
             if is_exact {
                 pulls.insert(waiting);
             } else {
-                // Too high a count makes a client pull early; too low a count makes it wait.
+                // Report the whole batch as undelivered. Overstating it only makes the client pull early, whereas
+                // understating it would make the client wait.
                 waiting.batch = waiting.batch.saturating_add(waiting.delivered);
                 waiting.end(otherwise, out);
             }

@@ -26,7 +26,7 @@ pub(super) fn matches(
     })
 }
 
-/// How many of a lane's messages are among `seqs`. They are visited only if no filters describe the lane.
+/// Counts a lane's messages among `seqs`. It visits them one by one only if no subject filters describe the lane exactly.
 pub(super) fn count(settings: &Scheduling, lane: &[u8], seqs: Range<u64>, cx: &Context<'_>) -> u64 {
     let count_matches = |search: LaneSearch| {
         search.filters.map_or(0, |filters| {

@@ -1,7 +1,7 @@
-//! Keeps a key from a second worker while the first is within its ack wait.
+//! Prevents a second worker from getting a key while the first worker is within its ack wait.
 //!
-//! A pending message holds its key. If it is settled by an earlier worker, or leaves the stream, while a worker has it, a
-//! [`Lease`] holds the key in its place.
+//! A pending message keeps its key busy. While a worker is processing the message, an earlier worker may settle it or
+//! the stream may remove it. A [`Lease`] then keeps the key busy instead.
 
 use super::LaneScheduler;
 use crate::consumer::config::ConsumerConfig;
@@ -10,8 +10,8 @@ use crate::consumer::redelivery::deadline_ns;
 use crate::consumer::scheduler::Context;
 use crate::consumer::state::{Pending, State};
 
-/// Whether a worker may hold the message, according to the replicated state. During a long backoff a message gives up its
-/// slot before its ack wait ends.
+/// Whether a worker may still be processing the message, according to the replicated state. During a long backoff a
+/// message gives up its slot before its ack wait ends.
 pub(super) fn may_have_worker(stream_seq: u64, cx: &Context<'_>) -> bool {
     let has_long_wait =
         |it: &Pending| cx.config.ack_wait_of_ns(it.deliveries) > cx.config.ack_wait_of_ns(1);
@@ -27,14 +27,15 @@ pub(super) fn may_have_worker(stream_seq: u64, cx: &Context<'_>) -> bool {
 }
 
 impl LaneScheduler {
-    /// Notes that the last delivery of a message was answered, timed out, or reached no worker.
+    /// Records that a message's last delivery got a response, timed out, or reached no worker.
     pub(in crate::consumer) fn end_delivery(&mut self, stream_seq: u64) {
         if let Some(tracked) = self.tracked.get_mut(&stream_seq) {
             tracked.has_worker = false;
         }
     }
 
-    /// The leases to record before a fact, for the messages that it would take from their workers.
+    /// The leases to record before `fact`: one for each message that the fact settles while a worker is still
+    /// processing it.
     pub(in crate::consumer) fn leases_before(
         &self,
         fact: &Fact,
