@@ -1,13 +1,13 @@
-//! How a leader reads the origin of a mirror or source.
+//! Reads the origin of a mirror or source, on the leader of the copying stream.
 //!
-//! A [`Copier`] asks the origin for a push consumer that starts after what has been copied, or has a
-//! durable one that a person made for it start there, follows its messages, and hands out stretches of
-//! them for the stream's log. A message that is missing, an origin that falls silent or refuses, or a
-//! stretch that the stream could not take makes it ask anew. What was copied is decided by the log
-//! alone.
+//! A [`Copier`] requests a push consumer from the origin that starts after the last copied message. If the user
+//! configured a durable consumer, it resets that consumer instead. It receives the messages, and returns them in
+//! contiguous batches ("stretches") for the stream's log. It requests the consumer again if a message is missing, if
+//! the origin times out or refuses, or if the stream rejects a batch. Only the log determines what counts as copied.
 //!
-//! An origin that removes what was read keeps the consumer, and the messages until it hears that they
-//! are stored here: see [`ConsumerConfig::adapt_to_origin`](crate::consumer::ConsumerConfig::adapt_to_origin).
+//! An origin with interest or work queue retention keeps the consumer, and retains each message until the copier
+//! confirms that it is stored. See
+//! [`ConsumerConfig::adapt_to_origin`](crate::consumer::ConsumerConfig::adapt_to_origin).
 
 mod backlog;
 mod doubt;
@@ -55,33 +55,33 @@ use timeouts::Timeouts;
 pub use setup::Setup;
 use stall::Stall;
 
-/// The header of a request for a consumer that stays within one account of one JetStream system.
+/// This header marks a consumer request whose reader and origin are in the same account and JetStream system.
 pub const LOCAL_HEADER: &str = "Weir-Local-Reader";
 /// The origin sends a heartbeat this often, nanoseconds.
 const HEARTBEAT_NS: i64 = 1_000_000_000;
 /// A copy that lacks fewer messages than this counts as caught up.
 const CAUGHT_UP_LAG: u64 = 10;
-/// Shortest and longest pause before the origin is asked again, nanoseconds.
+/// The shortest and the longest backoff before the next request to the origin, in nanoseconds.
 const RETRY_NS: (i64, i64) = (250_000_000, 10_000_000_000);
-/// The origin drops a consumer nobody listens to after this time, nanoseconds.
+/// The origin deletes a consumer that has had no subscriber for this many nanoseconds.
 const INACTIVE_NS: i64 = 10_000_000_000;
-/// The maximum of bytes that wait to be handed out. Beyond it, flow control replies are withheld from the origin.
+/// The most bytes to buffer for the log. Beyond this limit, flow control replies are withheld from the origin.
 const MAX_WAITING_BYTES: usize = 64 * 1024 * 1024;
 
-/// Something to send.
+/// A message that the caller must send to the origin.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Send {
-    /// A request. Its answer is for [`Copier::answer`], and the messages that come to `deliver`
-    /// are for [`Copier::message`] from then on.
+    /// An API request. Pass its response to [`Copier::answer`], and later messages on the deliver subject to
+    /// [`Copier::message`].
     Request {
         subject: String,
         reply: String,
         headers: Bytes,
         payload: Bytes,
     },
-    /// An empty request that leaves the subscriptions as they are. Its answer is for [`Copier::probed`].
+    /// A stream info request that does not change the subscriptions. Pass its response to [`Copier::probed`].
     Probe { subject: String, reply: String },
-    /// Like a probe, but any answer is for [`Copier::ping_returned`].
+    /// A request that tests the link to a silent origin. Report any response with [`Copier::ping_returned`].
     Ping {
         subject: String,
         reply: String,
@@ -103,9 +103,9 @@ pub struct Delivered {
 
 #[derive(Debug)]
 enum Phase {
-    /// The origin is asked at this time.
+    /// The next request to the origin is sent at `until_ns`.
     Waiting { until_ns: i64 },
-    /// The origin was asked to deliver there or, without a subject, for its stream info.
+    /// A request is outstanding: for a consumer that delivers to `deliver`, or for stream info if that is `None`.
     Asking {
         deliver: Option<String>,
         since_ns: i64,
@@ -113,7 +113,7 @@ enum Phase {
     },
     Following {
         deliver: String,
-        /// Consumer sequence of the last message that came.
+        /// The consumer sequence of the last message received.
         consumer_seq: u64,
         silent_at_ns: i64,
     },
@@ -123,7 +123,7 @@ enum Phase {
 #[derive(Debug)]
 struct FlowControl {
     subject: Bytes,
-    /// The last message before it.
+    /// The sequences of the last message that arrived before the request.
     consumer_seq: u64,
     stream_seq: u64,
 }
@@ -133,7 +133,7 @@ struct FlowControl {
 struct Flow {
     /// The origin removes the messages that are confirmed as stored.
     is_acknowledging: bool,
-    /// The origin waits for a reply to this.
+    /// The flow control request that has not been replied to yet.
     request: Option<FlowControl>,
     stall: Stall,
 }
@@ -145,7 +145,7 @@ struct Backoff {
     refused: Option<(u64, i64)>,
 }
 
-/// The search for sequences that the origin removed before they were copied.
+/// The state of gap detection, which finds sequences that the origin removed before they were copied.
 #[derive(Default)]
 struct Gaps {
     watch: Watch,
@@ -153,7 +153,7 @@ struct Gaps {
     is_logged: bool,
 }
 
-/// Reads one origin.
+/// Copies messages from one origin of a mirror or source.
 pub struct Copier {
     setup: Setup,
     key: String,
@@ -197,14 +197,16 @@ impl Copier {
         }
     }
 
-    /// Takes over [`StreamMachine::is_watching`](crate::stream::StreamMachine::is_watching).
+    /// Initializes the copier with the value of
+    /// [`StreamMachine::is_watching`](crate::stream::StreamMachine::is_watching).
     #[must_use]
     pub fn watching(mut self, is_watching: bool) -> Copier {
         self.gaps.is_logged = is_watching;
         self
     }
 
-    /// Takes over [`StreamMachine::origin_mark`](crate::stream::StreamMachine::origin_mark).
+    /// Initializes the copier with the value of
+    /// [`StreamMachine::origin_mark`](crate::stream::StreamMachine::origin_mark).
     #[must_use]
     pub fn marked(mut self, mark: Option<Mark>) -> Copier {
         if let Some(mark) = mark {
@@ -214,21 +216,21 @@ impl Copier {
         self
     }
 
-    /// Takes over [`StreamMachine::origin_lineage`].
+    /// Initializes the copier with the value of [`StreamMachine::origin_lineage`].
     #[must_use]
     pub fn with_lineage(mut self, lineage: Option<Lineage>) -> Copier {
         self.history.load_lineage(lineage);
         self
     }
 
-    /// The log can store lineages from now on.
+    /// Enables lineage tracking once the log can store lineages. An existing consumer is requested again.
     pub fn enable_lineage(&mut self, now_ns: i64) {
         if self.history.enable_lineage() && !matches!(self.phase, Phase::Waiting { .. }) {
             self.retry(now_ns);
         }
     }
 
-    /// The position that the log has, in the history that is read now.
+    /// The position that the log has recorded, translated into the origin's current history.
     pub fn logged_position(&mut self, machine: &StreamMachine) -> Position {
         let mut position = machine.position(&self.key);
         let logged = || machine.origin_lineage(&self.key);
@@ -260,13 +262,14 @@ impl Copier {
             .or(self.blocked.as_ref().map(|it| &it.error))
     }
 
-    /// Whether the source began again with a recreated origin since this was last asked.
+    /// Whether the source has restarted on a recreated or rewound origin since the last call.
     pub fn take_restarted(&mut self) -> bool {
         self.history.take_restarted()
     }
 
-    /// Gives a mirror, if it needs them, the sequence of the last message that it holds and the time of the last one that it
-    /// stored. Neither takes a read, which could fail. Call it before [`Copier::run`].
+    /// Passes a mirror's last message to the history check, if it is needed. `last` returns the sequence of the last
+    /// message that the mirror holds, and the time of the last one that it stored. Neither needs a disk read, which
+    /// could fail. Call this before [`Copier::run`].
     pub fn note_last_message(&mut self, last: impl FnOnce() -> (Option<u64>, i64)) {
         if self.setup.is_mirror && matches!(self.phase, Phase::Waiting { .. }) {
             let (held, stored_ns) = last();
@@ -274,7 +277,8 @@ impl Copier {
         }
     }
 
-    /// How much of the stream that is read now the log has, if its position is `logged`.
+    /// The last sequence of the current origin that the log has, given the logged position. For a source it is 0 if
+    /// that position belongs to a replaced origin.
     pub fn copied_seq(&self, logged: &Position) -> u64 {
         let is_same =
             logged.identity.is_empty() || logged.identity == self.history.cursor.handed.identity;
@@ -317,7 +321,7 @@ impl Copier {
             .due_probe(now_ns, self.timeouts.answer_ns, token);
         out.extend(due.map(|token| request::probe(&self.setup, &token)));
         let is_acknowledging = self.flow.is_acknowledging;
-        // On a slow link, more messages would delay the probe's answer.
+        // On a slow link, more messages would delay the probe's response.
         let has_room = self.backlog.bytes() < MAX_WAITING_BYTES && !self.gaps.watch.is_probing();
         let stored_seq = match self.is_skipping() {
             true => self.history.cursor.seen_seq,
@@ -338,7 +342,7 @@ impl Copier {
         }
     }
 
-    /// When [`run`](Copier::run) has something to do, nanoseconds since 1970.
+    /// The next time at which [`run`](Copier::run) must be called, in nanoseconds since 1970.
     pub fn next_deadline(&self) -> i64 {
         match self.phase {
             Phase::Waiting { until_ns } | Phase::Asking { until_ns, .. } => until_ns,
@@ -348,7 +352,7 @@ impl Copier {
         }
     }
 
-    /// A message that came to the deliver subject.
+    /// Handles a message that arrived on the deliver subject.
     pub fn message(&mut self, now_ns: i64, delivered: Delivered) {
         if self.is_pausing() {
             return self.discard(now_ns, &delivered);
@@ -365,7 +369,7 @@ impl Copier {
         let gap_ns = now_ns - self.last_heard_ns.replace(now_ns).unwrap_or(now_ns);
         self.timeouts.heard(gap_ns);
         *silent_at_ns = now_ns.saturating_add(self.timeouts.silence_ns);
-        // The origin has sent all that it has up to this sequence.
+        // The origin has sent all of its messages up to this sequence.
         let mut reached = 0;
         let (is_next, copy) = match message::kind(&delivered) {
             Kind::FlowControl => {
@@ -440,7 +444,8 @@ impl Copier {
         self.advance(now_ns, reached, copy);
     }
 
-    /// The origin has sent all that it has up to `reached`. `copy` is a message with its sequence and time.
+    /// Records that the origin has sent all of its messages up to `reached`. `copy` is the received message, if any,
+    /// with its sequence and time.
     fn advance(&mut self, now_ns: i64, reached: u64, copy: Option<(u64, i64, Delivered)>) {
         if self.blocked.is_some()
             && (reached > self.history.cursor.handed.seq || self.history.cursor.lag == 0)
@@ -468,11 +473,12 @@ impl Copier {
             Comparison::Confirmed => (self.error, self.backoff.next_ns) = (None, RETRY_NS.0),
             Comparison::Rejected => self.error = Some(self.diverged()),
         }
-        // Only a start by sequence is sure to skip nothing.
+        // The comparison's consumer started by time. Request a new one, because only a start by sequence is sure to
+        // skip nothing.
         self.retry(now_ns);
     }
 
-    /// The origin has a new leader, which waits for a request.
+    /// Requests the consumer again at once, because the origin's new leader delivers nothing until then.
     fn ask_new_leader(&mut self, now_ns: i64) {
         self.retry(now_ns);
         (self.phase, self.backoff.next_ns) = (Phase::Waiting { until_ns: now_ns }, RETRY_NS.0);
@@ -488,23 +494,23 @@ impl Copier {
             .take_if(|error| *error == ApiError::SOURCE_CONSUMER_FLOW_CONTROL_STALLED);
     }
 
-    /// The bytes of the messages that have arrived and have not been handed out.
+    /// The size of the received messages that have not been passed to the log yet.
     pub fn waiting_bytes(&self) -> usize {
         self.backlog.bytes()
     }
 
-    /// Whether there is something to hand out.
+    /// Whether messages or a gap are ready for the log.
     pub fn has_stretch(&self) -> bool {
         !self.is_skipping()
             && (self.ready_seq() > self.history.cursor.handed.seq || self.next_gap().is_some())
     }
 
-    /// How far messages can be handed out.
+    /// The origin's sequence up to which messages can be passed to the log.
     fn ready_seq(&self) -> u64 {
         self.history.cursor.seen_seq.min(self.gaps.watch.limit())
     }
 
-    /// The gap at the position, or the empty one with which the watch begins.
+    /// The gap at the current position, or the empty gap that records the start of gap detection.
     fn next_gap(&self) -> Option<Span> {
         let seq = self.history.cursor.handed.seq;
         let begins = !self.gaps.is_logged
@@ -523,7 +529,7 @@ impl Copier {
         self.backlog.messages().is_empty() && self.history.is_repeating()
     }
 
-    /// The next stretch for the stream's log, of at most `max_bytes` unless one message alone has more.
+    /// Takes the next batch for the stream's log. It has at most `max_bytes`, unless its only message is larger.
     pub fn take_stretch(&mut self, max_bytes: usize) -> Option<Copied> {
         let has_stretch = self.has_stretch();
         if let Some(note) = self.history.take_lineage_note(has_stretch) {
@@ -564,7 +570,7 @@ impl Copier {
         })
     }
 
-    /// An empty stretch that carries the notes about the origin for the log.
+    /// Takes the next note about the origin for the log, wrapped in an empty batch.
     pub fn take_noted(&mut self) -> Option<Copied> {
         self.history.take_note().map(|note| self.noted(note))
     }
@@ -582,10 +588,11 @@ impl Copier {
         }
     }
 
-    /// Restarts at `position`, because the stream refused a stretch with `error`.
+    /// Restarts at `position`, because the stream refused a batch with `error`.
     pub fn begin_anew(&mut self, now_ns: i64, position: Position, error: Option<ApiError>) {
         if self.setup.is_external() {
-            // Each attempt sends a whole window over the link again.
+            // Back off further with each refusal at the same position, because each attempt resends a whole window over
+            // the link.
             let again = self.backoff.refused.filter(|(seq, _)| *seq == position.seq);
             self.backoff.next_ns = again.map_or(RETRY_NS.0, |(_, ns)| (2 * ns).min(RETRY_NS.1));
             self.backoff.refused = Some((position.seq, self.backoff.next_ns));
@@ -595,7 +602,7 @@ impl Copier {
         self.retry(now_ns);
     }
 
-    /// Whether nearly all that the origin has is here.
+    /// Whether the copy lags the origin by fewer than `CAUGHT_UP_LAG` messages.
     pub fn has_caught_up(&self) -> bool {
         let lag = self.history.cursor.lag + self.backlog.messages().len() as u64;
         matches!(self.phase, Phase::Following { .. })
@@ -620,7 +627,7 @@ impl Copier {
         }
     }
 
-    /// Asks the origin again after a pause that grows while it fails.
+    /// Drops the buffered messages, and schedules a new request to the origin with exponential backoff.
     fn retry(&mut self, now_ns: i64) {
         self.history.cursor.lag += self.backlog.messages().len() as u64;
         self.backlog = Backlog::default();

@@ -1,26 +1,28 @@
-//! Which history a stream's sequences belong to.
+//! Identifies the history that a stream's sequences belong to.
 //!
-//! A stream that goes back, by a restore, a volume snapshot or a forced recovery, gives used sequences to new messages. So
-//! each leadership writes in an epoch with a random ID, and backups carry the epochs. Two streams have the same messages
-//! up to the end of the last epoch that both know.
+//! A restore, a volume snapshot or a forced recovery can rewind a stream, which then reuses sequences for new messages.
+//! To detect that, each leader starts an epoch with a random ID, and backups include the epochs. Two streams have the
+//! same messages up to the end of their last common epoch.
 
 use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 
-/// The header with the lineage that a mirror or source has copied, and with that of the origin in its answer.
+/// The header for a lineage. In a request it holds the lineage that a mirror or source has copied, and in the response
+/// that of the origin.
 pub const LINEAGE_HEADER: &str = "Weir-Lineage";
-/// The header with the last sequence that a mirror or source has copied. It asks for the origin's lineage.
+/// The header with the last sequence that a mirror or source has copied. If it is present, the origin responds with its
+/// lineage.
 pub const POSITION_HEADER: &str = "Weir-Position";
-/// Epochs that a stream remembers. Those without messages do not count.
+/// Most epochs that a stream remembers. Epochs without messages are dropped and do not count.
 const EPOCHS_MAX: usize = 64;
-/// Of a lineage as text.
+/// The maximum length of a lineage in text form.
 pub(crate) const TEXT_BYTES_MAX: usize = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Epoch {
     id: u64,
-    /// The stream's last sequence when it began.
+    /// The stream's last sequence when the epoch began.
     after: u64,
 }
 
@@ -34,7 +36,7 @@ pub struct Lineage {
 }
 
 impl Lineage {
-    /// Of a stream in which no leader has begun an epoch.
+    /// The initial lineage of a stream, before any leader has begun an epoch.
     pub fn new(identity: String) -> Lineage {
         let hash = Sha256::digest(identity.as_bytes());
         let id = hash.iter().fold(0, |id, byte| id << 8 | u64::from(*byte));
@@ -70,7 +72,8 @@ impl Lineage {
         self.epochs.last().is_some_and(|epoch| epoch.id == id)
     }
 
-    /// The sequences after `last_seq` belong to the epoch `id`. Repeating this changes nothing.
+    /// Starts the epoch `id` for the sequences after `last_seq`. It does nothing if that epoch is already the current
+    /// one.
     pub fn begin_epoch(&mut self, id: u64, last_seq: u64) {
         if self.is_in_epoch(id) {
             return;
@@ -91,7 +94,8 @@ impl Lineage {
     pub fn shared_with(&self, origin: &Lineage) -> Option<u64> {
         let mut newest_first = self.epochs.iter().rev();
         let shared = newest_first.find_map(|it| Some(self.end(it.id)?.min(origin.end(it.id)?)));
-        // An origin that has only forgotten these epochs begins after them.
+        // There may be no common epoch just because the origin has dropped old ones. In that case its first epoch
+        // begins after this lineage's last. Otherwise it was rewound.
         let has_gone_back = self.identity == origin.identity
             && self.epochs.last()?.after > origin.epochs.first()?.after;
         shared.or(has_gone_back.then_some(0))

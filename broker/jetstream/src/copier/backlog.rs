@@ -22,7 +22,7 @@ impl Backlog {
         self.messages.push(copy);
     }
 
-    /// One batch of the messages up to a sequence, of at most `max_bytes` unless one message alone has more.
+    /// Takes one batch of the messages up to `up_to`. It has at most `max_bytes`, unless its only message is larger.
     pub fn take(&mut self, up_to: u64, max_bytes: usize) -> Vec<CopiedMessage> {
         let (mut count, mut bytes) = (0, 0);
         let ready = self.messages.iter().take_while(|copy| copy.seq <= up_to);

@@ -1,15 +1,16 @@
-//! Whether a mirror's origin has the history that the mirror copied. That is in doubt when either was restored.
+//! Checks whether a mirror's origin still has the history that the mirror copied, after either of them was restored.
 //!
-//! The origin is then read from the time of the mirror's last message up to the mirror's position. A newer message under a
-//! copied sequence disproves the history. The lack of one proves nothing, because the origin may have removed it.
+//! The origin is read from the time of the mirror's last message up to the mirror's position. A newer message at an
+//! already copied sequence shows that the histories differ. Finding no such message proves nothing, because the origin
+//! may have removed it.
 
-/// What a mirror has copied.
+/// The mirror's position and last message, with which the origin's messages are compared.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Trace {
     pub position: u64,
-    /// The sequence of the last message that it holds.
+    /// The sequence of the last message that the mirror still holds.
     pub held: Option<u64>,
-    /// The time of the last message that it ever stored; 0 if there was none.
+    /// The time of the last message that the mirror ever stored; 0 if there was none.
     pub stored_ns: i64,
 }
 
@@ -26,13 +27,14 @@ pub(super) struct Doubt {
 
 impl Doubt {
     pub(super) fn is_contradicted_by(&self, trace: Trace, seq: u64, time_ns: i64) -> bool {
-        // A restored mirror knows nothing of the messages that it had lost before its backup.
+        // A restored mirror has no record of the messages that were removed from it before its backup.
         let is_held = trace.held.is_some_and(|held| seq <= held);
         let is_new = self.replaced_ns.is_some_and(|ns| time_ns > ns);
         time_ns > trace.stored_ns && (is_held || seq <= trace.position && is_new)
     }
 
-    /// Whether this is the mirror's last message, or an inherited one from its position on.
+    /// Whether a message confirms the mirror's history. It does if it is the mirror's last message, or if it is at or
+    /// after the mirror's position and comes from the stream that the mirror copied.
     pub(super) fn is_answered_by(&self, trace: Trace, seq: u64, time_ns: i64) -> bool {
         let is_last = time_ns == trace.stored_ns && seq >= trace.held.unwrap_or(0);
         let is_inherited = (trace.stored_ns..self.inherited_before_ns).contains(&time_ns);

@@ -1,15 +1,15 @@
 //! Finds the sequences that an origin removed before they were copied.
 //!
-//! A consumer passes over them silently, as it does over deleted, replaced and unwanted messages. So a jump in the
-//! sequences is only a suspicion, which the origin's stream info settles. The position waits in front of it meanwhile,
-//! so that a new leader finds the same jump.
+//! A consumer skips such sequences silently, just as it skips deleted, replaced and filtered messages. So a jump in the
+//! sequences is only a suspected gap, until the origin's stream info confirms or refutes it. Meanwhile the copy's
+//! position stays before the jump, so that a new leader would detect it too.
 
 use std::collections::VecDeque;
 
 use super::origin::Info;
 use super::request::Agreement;
 
-/// Requests for the stream info before the origin counts as not answering them.
+/// The number of stream info requests without a response after which gap detection gives up.
 const PROBE_ATTEMPTS: u32 = 3;
 
 /// The sequences in `after + 1..=up_to`.
@@ -23,21 +23,22 @@ pub(super) struct Span {
 #[derive(Debug)]
 struct Probe {
     token: String,
-    /// How many suspects are older than the request.
+    /// The number of suspected gaps that existed when the request was first sent. Its response resolves only those.
     covers: usize,
     attempts: u32,
     until_ns: i64,
 }
 
-/// Watches the messages of one consumer.
+/// Detects gaps in the messages of one consumer.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
-    /// Nothing up to here is expected. `None` until the consumer shows where it starts.
+    /// Missing sequences up to this one are not gaps. `None` until the consumer's start is known.
     floor: Option<u64>,
     is_filtered: bool,
     /// The consumer started after this sequence, because the origin had nothing earlier.
     start: u64,
-    /// The origin's stream info is unavailable, or cannot tell a loss from a replacement.
+    /// Gap detection is off, because the origin's stream info is unavailable or cannot distinguish lost from replaced
+    /// messages.
     is_blind: bool,
     suspects: VecDeque<Span>,
     gaps: VecDeque<Span>,
@@ -45,9 +46,10 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// `expected_after` is `None` if the copy takes whatever the origin begins with.
+    /// `expected_after` is the sequence after which a missing message is a gap. It is `None` if the copy starts at the
+    /// origin's first message, whichever that is.
     pub(super) fn new(expected_after: Option<u64>, agreement: &Agreement) -> Watch {
-        // A kept consumer's position depends on its past, not only on the origin's first message.
+        // A durable consumer's position depends on its earlier acks, so it does not show where the origin begins.
         let start = (!agreement.is_acknowledging).then_some(agreement.delivered_seq);
         Watch {
             floor: expected_after.or(start),
@@ -57,7 +59,8 @@ impl Watch {
         }
     }
 
-    /// The consumer skipped `span`, which may be empty. `has_lost_pending` means that messages it had counted are gone.
+    /// Records that the consumer skipped `span`, which may be empty. `has_lost_pending` is true if messages that the
+    /// consumer had counted as pending were removed.
     pub(super) fn passed(&mut self, span: Span, has_lost_pending: bool) {
         let after = span.after.max(*self.floor.get_or_insert(span.up_to));
         let up_to = match self.is_filtered && !has_lost_pending {
@@ -69,12 +72,12 @@ impl Watch {
         }
     }
 
-    /// Whether everything after this position is expected.
+    /// Whether every missing sequence after `seq` would count as a suspected gap.
     pub(super) fn expects_all_after(&self, seq: u64) -> bool {
         self.floor.is_some_and(|floor| floor <= seq)
     }
 
-    /// How far the position may go before the next gap or suspect.
+    /// The highest sequence before the next confirmed or suspected gap. The copy's position must not pass it.
     pub(super) fn limit(&self) -> u64 {
         let next = self.gaps.front().or(self.suspects.front());
         next.map_or(u64::MAX, |span| span.after)
@@ -97,7 +100,8 @@ impl Watch {
         self.probe.as_ref().map_or(i64::MAX, |probe| probe.until_ns)
     }
 
-    /// The token of a request that is due. A repeated one has the same token, so that a late answer counts.
+    /// The reply token for a stream info request, if one is due. A retry reuses the token, so that a late response
+    /// still counts.
     pub(super) fn due_probe(
         &mut self,
         now_ns: i64,
@@ -137,7 +141,7 @@ impl Watch {
             .extend(settled.filter_map(|span| info.removed_of(span, replaced_seq)));
     }
 
-    /// Suspects nothing more of this consumer.
+    /// Turns gap detection off for this consumer.
     pub(super) fn give_up(&mut self) {
         (self.is_blind, self.probe) = (true, None);
         self.suspects.clear();

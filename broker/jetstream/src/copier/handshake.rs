@@ -1,4 +1,4 @@
-//! From asking the origin to following it, and the reasons for which that fails.
+//! Requests a consumer from the origin, and handles the responses and failures.
 
 use super::gaps::Watch;
 use super::history::Divergence;
@@ -34,7 +34,7 @@ impl Copier {
                 is_exact: self.setup.is_mirror || self.gaps.is_logged,
                 deliver: &deliver,
                 is_legacy: self.origin.is_legacy,
-                // The consumer has to outlast its answer's way here.
+                // The consumer must not expire while the response is still in transit.
                 inactive_ns: INACTIVE_NS.max(2 * self.timeouts.answer_ns),
             };
             out.push(request::request(&self.setup, &terms, &token()));
@@ -47,7 +47,7 @@ impl Copier {
         };
     }
 
-    /// The origin's answer to the request.
+    /// Handles the origin's response to a consumer or stream info request.
     pub fn answer(&mut self, now_ns: i64, headers: &[u8], payload: &[u8]) {
         let Phase::Asking {
             deliver, since_ns, ..
@@ -73,11 +73,11 @@ impl Copier {
         }
     }
 
-    /// The request reached nobody.
+    /// Handles a request that had no responders.
     pub fn undelivered(&mut self, now_ns: i64) {
         match self.phase {
             Phase::Asking { deliver: None, .. } => {
-                // An account may import the consumer API alone.
+                // Continue without stream info, because an account may import only the consumer API.
                 self.origin.has_info = true;
                 self.phase = Phase::Waiting { until_ns: now_ns };
             }
@@ -88,7 +88,7 @@ impl Copier {
         }
     }
 
-    /// The way to an external origin's API was lost, or there is a new one.
+    /// Handles the loss or replacement of the link to an external origin's API.
     pub fn link_changed(&mut self, now_ns: i64, is_reachable: bool) {
         self.timeouts.link_changed();
         let until_ns = match self.phase {
@@ -98,7 +98,7 @@ impl Copier {
             }
             Phase::Following { .. } => return,
             Phase::Waiting { .. } => now_ns,
-            // The request may have gone to a link that was dead. Its answer counts until the next one is sent.
+            // The request may have been sent over a dead link, so retry soon. Its response is accepted until then.
             Phase::Asking {
                 ref mut until_ns, ..
             } => {
@@ -122,7 +122,8 @@ impl Copier {
         );
     }
 
-    /// Asks again later. Within one JetStream system this is a failover, which is no error.
+    /// Schedules a retry after losing contact with the origin. Only an external origin reports an error, because within
+    /// one JetStream system the cause is a failover.
     pub(super) fn lose(&mut self, now_ns: i64, reason: &str) {
         if self.setup.is_external() {
             self.error = Some(self.failure(reason));
@@ -179,7 +180,7 @@ impl Copier {
         };
         let identity = request::identity(headers);
         if may_be_legacy && agreement.is_legacy {
-            // Nobody listens to this consumer, so it delivers nothing and expires.
+            // The consumer that was just created has no subscriber, so it delivers nothing and expires.
             self.origin.is_legacy = true;
             return self.ask_for_info(now_ns, ApiError::REQUIRED_API_LEVEL);
         }
@@ -211,7 +212,7 @@ impl Copier {
             silent_at_ns: now_ns.saturating_add(self.timeouts.silence_ns),
         };
         self.history.cursor.lag = agreement.num_pending;
-        // Only its messages show whether the origin still diverges.
+        // Keep the error until the origin's messages show that its history no longer diverges.
         let is_refused = self.history.has_forked() || self.error == Some(self.diverged());
         self.error = (is_refused && self.history.is_in_doubt()).then(|| self.diverged());
         if self.history.cursor.lag == 0 {
@@ -227,13 +228,14 @@ impl Copier {
         let seq = self.history.cursor.handed.seq;
         let is_known = match seq.max(self.history.replaced_seq()) {
             0 => self.gaps.is_logged && source.opt_start_time.is_none(),
-            // A backup or an earlier release gives a filtered source the position of its last message.
+            // A backup or an earlier release may have set a filtered source's position to its last stored message,
+            // which is too low for gap detection.
             _ => self.gaps.is_logged || self.setup.is_mirror || !is_filtered,
         };
         is_known.then(|| seq.max(source.opt_start_seq.saturating_sub(1)))
     }
 
-    /// The origin's answer to a [`Send::Probe`].
+    /// Handles the origin's response to a [`Send::Probe`].
     pub fn probed(&mut self, headers: &[u8], payload: &[u8]) {
         if has_no_responders(headers) {
             self.probe_undelivered();
@@ -242,12 +244,12 @@ impl Copier {
         }
     }
 
-    /// A [`Send::Probe`] reached nobody. An account may import the consumer API alone.
+    /// Handles a [`Send::Probe`] that had no responders, which happens if an account imports only the consumer API.
     pub fn probe_undelivered(&mut self) {
         self.gaps.watch.give_up();
     }
 
-    /// Goes on with the origin's stream info, or fails with `error` if this attempt has had it.
+    /// Requests the origin's stream info next, or fails with `error` if this attempt has already fetched it.
     fn ask_for_info(&mut self, now_ns: i64, error: ApiError) -> Result<(), ApiError> {
         self.origin.needs_info = true;
         if self.origin.has_info {
@@ -257,7 +259,7 @@ impl Copier {
         Ok(())
     }
 
-    /// Another stream has the origin's name now.
+    /// Handles an origin that was replaced by another stream of the same name.
     fn replaced(&mut self, now_ns: i64, error: ApiError) -> Result<(), ApiError> {
         let can_compare_times = !self.setup.is_external() && !self.origin.has_info;
         match (

@@ -1,11 +1,11 @@
-//! Whether the origin of a mirror or source still has the history that was copied, and how far that was. Pure.
+//! Tracks the copy's position, and whether the origin still has the history that was copied. It does no I/O.
 //!
-//! An origin can be restored, rewound or recreated. [`OriginHistory`] is given all evidence of that, and keeps one
-//! [`Standing`]. Two kinds of evidence lead to it:
+//! An origin can be restored, rewound or recreated. [`OriginHistory`] collects the evidence and keeps the conclusion as
+//! a [`Standing`]. There are two kinds of evidence:
 //!
-//! - `epochs`: the origin's [`Lineage`](crate::lineage::Lineage). It is exact, and decides whenever both sides know a
-//!   common epoch.
-//! - `times`: its identity, its creation time and the times of its messages. They decide for all other origins, such as
+//! - `epochs`: the origin's [`Lineage`](crate::lineage::Lineage). It is exact, and is used whenever both sides share an
+//!   epoch.
+//! - `times`: the origin's identity, creation time and message times. They are used for all other origins, such as
 //!   those on nats-server.
 
 mod epochs;
@@ -23,7 +23,7 @@ use crate::stream::Position;
 use epochs::Epochs;
 pub(super) use times::Comparison;
 
-/// How the stream that has the origin's name relates to what was copied.
+/// How the current origin relates to the history that was copied.
 #[derive(Clone, Copy, Debug)]
 enum Standing {
     /// The origin continues the copied history.
@@ -34,8 +34,8 @@ enum Standing {
     /// For a mirror: either the origin or the mirror was restored. Nothing is copied until their messages have been
     /// compared.
     InDoubt(Doubt),
-    /// For a mirror: the origin has had another history since the mark. Only proof of the mirror's own history ends
-    /// this state.
+    /// For a mirror: the origin's history diverged at the mark. This state ends only when the origin proves to have the
+    /// mirror's history again.
     Forked(Doubt, Mark),
 }
 
@@ -65,13 +65,13 @@ pub(super) enum Divergence {
 /// How far the origin has been read.
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
-    /// The end of the stretches that were handed to the log.
+    /// The end of the last batch that was passed to the log.
     pub handed: Position,
-    /// The end of the messages that have arrived.
+    /// The origin's sequence up to which messages have been received.
     pub seen_seq: u64,
-    /// When the origin stored the last of them; 0 before the first.
+    /// When the origin stored the last received message; 0 before the first.
     pub seen_time_ns: i64,
-    /// How many more the origin has.
+    /// The number of messages that the origin has yet to send.
     pub lag: u64,
 }
 
@@ -80,7 +80,7 @@ pub(super) struct Cursor {
 struct Unreported {
     mark: bool,
     loss: Option<OriginNote>,
-    /// A source has begun again, because its origin was recreated or went back.
+    /// A source has restarted, because its origin was recreated or rewound.
     restart: bool,
 }
 
@@ -93,11 +93,12 @@ pub(super) struct OriginHistory {
     /// The origin has reported another identity, and its stream info has not been read since.
     has_new_identity: bool,
     epochs: Epochs,
-    /// For a mirror: what it had when it last sent a request.
+    /// For a mirror: its position and last message at the time of the last request.
     trace: Trace,
-    /// For a source: the first message that it copied from this origin.
+    /// For a source: the first message that it copied from the current origin.
     first_copied: Option<Mark>,
-    /// For a source: how far it had copied a replaced origin, until it is further with the new one.
+    /// For a source: the last sequence copied from a replaced origin. It is reset to 0 once the new origin is copied
+    /// that far.
     replaced_seq: u64,
     owed: Option<Owed>,
     unreported: Unreported,
@@ -135,7 +136,7 @@ impl OriginHistory {
         }
     }
 
-    /// Takes over the mark that the log has.
+    /// Loads the mark that is stored in the log.
     pub fn load_mark(&mut self, mark: Mark) {
         match self.is_mirror {
             true => self.standing = Standing::Forked(Doubt::default(), mark),
@@ -156,7 +157,7 @@ impl OriginHistory {
         self.replaced_seq
     }
 
-    /// Notes that the stretches up to this sequence were handed to the log.
+    /// Records that the messages up to `seq` were passed to the log.
     pub fn hand_out(&mut self, seq: u64) {
         self.cursor.handed.seq = seq;
         if seq >= self.replaced_seq {
@@ -164,14 +165,14 @@ impl OriginHistory {
         }
     }
 
-    /// Returns to the position that the log has.
+    /// Moves the cursor back to the position that the log has recorded.
     pub fn rewind(&mut self, position: Position) {
         self.cursor.lag += self.cursor.handed.seq.saturating_sub(position.seq);
         (self.cursor.seen_seq, self.cursor.handed) = (position.seq, position);
         self.epochs.revert();
     }
 
-    /// No more restored messages will come: what is still owed is lost.
+    /// Reports the replaced origin's uncopied messages as lost. Call it once no more restored messages can arrive.
     pub fn settle_owed(&mut self) {
         if let Some(owed) = self.owed.take() {
             self.report_loss(owed);
@@ -188,7 +189,8 @@ impl OriginHistory {
             Standing::Forked(_, mark) => Some(mark),
             _ => self.first_copied,
         };
-        // A new leader must not apply a source's mark to the position in the predecessor.
+        // Log a source's mark only after its message. Otherwise a new leader would apply the mark to its position in
+        // the replaced origin.
         let is_behind = mark.is_some_and(|mark| mark.seq > self.cursor.handed.seq);
         if self.unreported.mark && !is_behind {
             self.unreported.mark = false;
@@ -204,7 +206,7 @@ impl OriginHistory {
         }
     }
 
-    /// A fork stays one.
+    /// Updates the evidence. A mirror that is `Forked` stays `Forked`.
     fn set_doubt(&mut self, doubt: Doubt) {
         self.standing = match self.standing {
             Standing::Forked(_, mark) => Standing::Forked(doubt, mark),
@@ -212,7 +214,7 @@ impl OriginHistory {
         };
     }
 
-    /// The origin of a mirror has had another history since `time_ns`, or since an earlier fork.
+    /// Records that a mirror's origin diverged at `time_ns`. If it had diverged before, the earlier mark is kept.
     fn fork(&mut self, time_ns: i64) {
         let doubt = Doubt {
             is_credible: false,
@@ -226,7 +228,7 @@ impl OriginHistory {
         self.unreported.mark = true;
     }
 
-    /// Copies the origin from its beginning, except for `earlier`.
+    /// Restarts the copy at the origin's first message. The messages that `earlier` describes are not copied again.
     fn restart(&mut self, earlier: Option<Earlier>) {
         self.settle_owed();
         let Cursor { handed, lag, .. } = std::mem::take(&mut self.cursor);
@@ -241,7 +243,8 @@ impl OriginHistory {
         if earlier.is_none() {
             self.settle_owed();
         }
-        // A migrated source starts after all that it has.
+        // Report a restart only if something was copied. A migrated source is configured to start after the messages
+        // that it already has.
         self.unreported.restart |= handed.seq >= self.start_seq.max(1);
         self.replaced_seq = self.replaced_seq.max(handed.seq);
         self.epochs.leave(&handed);

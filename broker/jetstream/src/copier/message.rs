@@ -18,11 +18,11 @@ pub(super) enum Kind<'a> {
         /// The consumer waits for a reply to this subject.
         stalled_on: Option<Bytes>,
     },
-    /// The origin has another leader than the one that was asked.
+    /// The origin's leader has changed since the consumer was requested.
     NewLeader,
     /// A link could not carry the next message.
     Oversized(Oversized<'a>),
-    /// Nothing that a consumer sends.
+    /// A message that did not come from a consumer.
     Other,
 }
 
@@ -51,8 +51,8 @@ pub(super) fn kind(delivered: &Delivered) -> Kind<'_> {
     }
 }
 
-/// Whether a flow control reply may go to this subject. The origin names it and may belong to another account, but the
-/// reply is published in this one.
+/// Whether a flow control reply may go to this subject. The origin chooses the subject and may belong to another
+/// account, but the reply is published in the copying stream's account.
 fn is_flow_control(subject: &[u8]) -> bool {
     subject.starts_with(b"$JS.FC.") || subject.starts_with(SERVICE_REPLY.as_bytes())
 }
@@ -69,7 +69,7 @@ fn is_for_origin(name: &[u8]) -> bool {
     name.starts_with(b"Nats-Expected-") || name.starts_with(b"Nats-Batch-")
 }
 
-/// The headers of a message in a mirror.
+/// The headers that a mirror stores: all except those that apply only to the origin.
 pub(super) fn mirrored_headers(headers: &Bytes) -> Bytes {
     match wire::headers::iter(headers).any(|(name, _)| is_for_origin(name)) {
         true => wire::headers::without(headers, is_for_origin).into(),

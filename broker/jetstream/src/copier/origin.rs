@@ -1,8 +1,8 @@
-//! What an origin's stream info says about whether it can be copied.
+//! Evaluates an origin's stream info to decide whether and how the origin can be copied.
 //!
-//! It is asked for only where the answer to a consumer request does not say enough: nats-server before 2.15 names no
-//! stream identity, before 2.14 it cannot keep messages for a copy, a copy has to tell a restored origin from a
-//! recreated one, and a gap from other missing sequences.
+//! Stream info is requested only if the response to the consumer request is not enough. nats-server reports no stream
+//! identity before 2.15, and cannot retain messages for a copy before 2.14. Stream info also distinguishes a restored
+//! origin from a recreated one, and a gap from other missing sequences.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +19,14 @@ use crate::timestamp::Timestamp;
 /// The API level that introduced sourcing consumers (nats-server 2.14).
 pub(super) const SOURCING_LEVEL: u32 = 4;
 
-/// What is known about the server of the origin.
+/// The copier's knowledge of the origin's server.
 #[derive(Debug, Default)]
 pub(super) struct Knowledge {
     /// The origin's server does not support sourcing consumers.
     pub is_legacy: bool,
-    /// Each attempt begins with its stream info.
+    /// Each attempt must first request the origin's stream info.
     pub needs_info: bool,
-    /// This attempt is past that step.
+    /// The current attempt has already requested the stream info.
     pub has_info: bool,
 }
 
@@ -111,8 +111,8 @@ impl Info {
         self.state.last_seq
     }
 
-    /// Whether its first sequence can have moved on without a loss: newer messages of a subject replace older ones, as in
-    /// a bucket, or it is a mirror that leaves sequences out.
+    /// Whether the origin's first sequence can have advanced without data loss. That happens if newer messages of a
+    /// subject replace older ones, as in a key-value bucket, or if the origin is a filtered mirror.
     pub(super) fn may_have_replaced_its_first_messages(&self) -> bool {
         let (config, messages) = (&self.config, self.state.messages);
         let has_reached = |limit: i64| limit > 0 && messages >= limit.unsigned_abs();
@@ -124,14 +124,14 @@ impl Info {
         replaces && !has_reached(config.max_msgs) || config.mirror.as_ref().is_some_and(is_partial)
     }
 
-    /// The part of `span` that it once had, and that now lies before its first message. Its predecessor was copied up to
-    /// `replaced_seq`, which counts only if it continues that one.
+    /// The part of `span` that the origin once held and that now lies before its first message. If the origin may be a
+    /// restore of a replaced stream, the sequences up to `replaced_seq` were already copied and are excluded.
     pub(super) fn removed_of(&self, span: Span, replaced_seq: u64) -> Option<Span> {
-        // A mirror begins wherever its own origin does.
+        // An origin that is itself a mirror can begin at any sequence, so missing leading sequences are no gap.
         if self.config.mirror.is_some() && span.after == 0 {
             return None;
         }
-        // A restored work queue has nothing left of what was copied.
+        // A restored work queue no longer holds the copied messages, so its timestamps cannot show that it was restored.
         let may_be_restored =
             self.removes_what_is_read() || self.state.last_ts < self.created || self.inherits(0);
         let copied = if may_be_restored { replaced_seq } else { 0 };
@@ -143,32 +143,35 @@ impl Info {
         (after < up_to).then_some(Span { after, up_to })
     }
 
-    /// Whether it holds a message from before it was created, or from `time_ns` or earlier: it was restored or migrated.
+    /// Whether the origin's first message predates the origin's creation, or is no newer than `time_ns`. Either shows
+    /// that the origin was restored or migrated.
     fn inherits(&self, time_ns: i64) -> bool {
         let first = self.state.first_ts;
         first.0 > 0 && (first < self.created || first.0 <= time_ns)
     }
 
-    /// Whether a stream with a new identity continues the one that was copied up to `seq`, whose last known message is
-    /// from `time_ns`. It does if it reuses no sequence, or if it holds messages from before.
+    /// Whether a stream with a new identity continues the stream that was copied up to `seq`. `time_ns` is the time of
+    /// the last copied message. It does if it has reached `seq`, and either reuses no copied sequence or holds messages
+    /// of the old stream.
     pub(super) fn continues(&self, seq: u64, time_ns: i64) -> bool {
         self.state.last_seq >= seq && (self.config.first_seq > seq || self.inherits(time_ns))
     }
 
-    /// Whether a stream with a new identity lacks sequences that the mirror has, or begins with a new message among them.
+    /// Whether a stream with a new identity conflicts with the mirror: it ends before the mirror's position, or its
+    /// first message is a new one at an already copied sequence.
     pub(super) fn contradicts(&self, trace: Trace) -> bool {
         self.state.last_seq < trace.position
             || self.state.first_seq <= trace.position && !self.inherits(trace.stored_ns)
     }
 
-    /// The evidence of the origin's history, for a mirror that copied its predecessor. `forked_ns` is the time since
-    /// which another history is known to exist.
+    /// Collects the evidence on whether this origin continues the replaced stream that a mirror copied. `forked_ns` is
+    /// the time of a known divergence, if any.
     pub(super) fn doubt(&self, setup: &Setup, trace: Trace, forked_ns: Option<i64>) -> Doubt {
         let (state, created_ns) = (&self.state, self.created.0);
         let mut doubt = Doubt {
             replaced_ns: Some(created_ns),
             inherited_before_ns: match self.config.mirror {
-                // A mirror's messages can be older than itself, whatever their history.
+                // If the origin is itself a mirror, its messages can predate its creation without any restore.
                 Some(_) => 0,
                 None => created_ns.min(forked_ns.unwrap_or(i64::MAX)),
             },
@@ -178,7 +181,7 @@ impl Info {
         let has_never_stored = state.last_ts.0 <= 0 && state.first_ts.0 <= 0;
         let is_shown = doubt.is_answered_by(trace, state.first_seq, state.first_ts.0)
             || doubt.is_answered_by(trace, state.last_seq, state.last_ts.0);
-        // These cannot be expected to show the mirror's last message.
+        // In the following cases the origin cannot be expected to hold the mirror's last message.
         let is_drained = self.removes_what_is_read()
             && (state.first_seq <= trace.position + 1 || !setup.source.filters().is_empty());
         let was_migrated = created_ns < trace.stored_ns;

@@ -6,14 +6,16 @@ use super::{Copier, Delivered, HEARTBEAT_NS, RETRY_NS};
 use crate::consumer::ack::AckSubject;
 use crate::error::ApiError;
 
-/// The longest pause, in nanoseconds, after an attempt that wasted the link on later messages.
+/// The longest pause, in nanoseconds, after an attempt that wasted bandwidth on the messages after the oversized one.
 const PAUSE_MAX_NS: i64 = 300 * HEARTBEAT_NS;
 
-/// Lasts across attempts, until the copy gets past the message.
+/// The state of a copy that is blocked by an oversized message. It persists across attempts until the copy passes that
+/// message.
 #[derive(Debug)]
 pub(super) struct Blocked {
     pub error: ApiError,
-    /// The present consumer has reached the message. It is kept for a pause, in which earlier messages are stored.
+    /// The current consumer has reached the oversized message. The copier pauses before it retries, so that the earlier
+    /// messages can be stored.
     pub is_pausing: bool,
     pause_ns: i64,
 }
@@ -46,7 +48,8 @@ impl Copier {
         self.blocked.as_ref().is_some_and(|it| it.is_pausing)
     }
 
-    /// Drops what follows the message. Flow control goes unanswered, since a reply would fetch more.
+    /// Drops a message that follows the oversized one. Flow control requests get no reply, because a reply would fetch
+    /// more.
     pub(super) fn discard(&mut self, now_ns: i64, delivered: &Delivered) {
         self.last_heard_ns = Some(now_ns);
         if let (Some(blocked), Some(_)) = (&self.blocked, AckSubject::parse(&delivered.reply)) {

@@ -1,4 +1,4 @@
-//! What a source knows about the stream that had its origin's name before.
+//! A source's knowledge of its origin's predecessor, which is the replaced stream of the same name.
 
 use super::gaps::Span;
 use crate::command::{Mark, OriginNote};
@@ -7,9 +7,9 @@ use crate::command::{Mark, OriginNote};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Earlier {
     pub last_seq: u64,
-    /// Only restored messages are older than their stream.
+    /// The new origin's creation time. Only restored messages are older than that.
     pub created_ns: i64,
-    /// One of them. An older message after it is from another stream of that name.
+    /// One of the copied messages. A message with this or a higher sequence but an older time is from yet another stream.
     pub mark: Option<Mark>,
 }
 

@@ -1,4 +1,4 @@
-//! The request for a consumer at the origin, and its answer.
+//! The request for a consumer at the origin, and its response.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::lineage::{LINEAGE_HEADER, Lineage, POSITION_HEADER};
 use crate::stream::Position;
 use crate::timestamp::Timestamp;
 
-/// An origin never acknowledges, so this only has to be long. Nanoseconds.
+/// The consumer's ack wait, in nanoseconds. The consumer uses no acks, so any long duration works.
 const ACK_WAIT_NS: i64 = 22 * 3600 * 1_000_000_000;
 const IDENTITY: &str = "Nats-Stream-Identity";
 const MAX_IDENTITY_BYTES: usize = 1024;
@@ -63,7 +63,7 @@ impl Agreed {
     }
 }
 
-/// Where the origin is to deliver.
+/// The subject to which the origin is to deliver.
 pub(super) fn deliver_subject(setup: &Setup, token: &str) -> String {
     let kind = if setup.is_mirror { 'M' } else { 'S' };
     let external = setup.source.external.as_ref();
@@ -75,31 +75,31 @@ pub(super) fn deliver_subject(setup: &Setup, token: &str) -> String {
 
 /// The relevant properties of the consumer that the origin created.
 pub(super) struct Agreement {
-    /// How many messages the origin has for it.
+    /// The number of messages that the consumer has yet to deliver.
     pub num_pending: u64,
     /// The origin keeps messages until they are confirmed as stored.
     pub is_acknowledging: bool,
     /// The origin dropped the `sourcing` field, which it does not know.
     pub is_legacy: bool,
     pub is_filtered: bool,
-    /// The origin's sequence after which it starts.
+    /// The consumer starts after this sequence of the origin.
     pub delivered_seq: u64,
 }
 
 /// The inputs of a consumer request besides the source's configuration.
 pub(super) struct Terms<'a> {
     pub position: &'a Position,
-    /// See [`Copier::claim`](super::Copier::claim).
+    /// The copied sequence and lineage that the origin must share. See `OriginHistory::claim`.
     pub claim: Option<(u64, Option<&'a Lineage>)>,
-    /// Replaces the position's sequence as the start.
+    /// If set, the consumer starts at this time instead of after `position`.
     pub start_ns: Option<i64>,
-    /// False if the position may come from a backup, which has only that of the last message left. A later start
-    /// sequence then replaces it.
+    /// False if the position may come from a backup, where it is only that of the last remaining message. A higher
+    /// configured start sequence then takes precedence.
     pub is_exact: bool,
     pub deliver: &'a str,
     /// The origin does not know sourcing consumers.
     pub is_legacy: bool,
-    /// The origin drops the consumer if nobody listens for so long, nanoseconds.
+    /// The origin deletes the consumer after this many nanoseconds without a subscriber.
     pub inactive_ns: i64,
 }
 
@@ -115,7 +115,7 @@ pub(super) fn subject(setup: &Setup, name: &str) -> String {
     )
 }
 
-/// Asks for the origin's stream info.
+/// Builds a request for the origin's stream info.
 pub(super) fn info(setup: &Setup, token: &str) -> Send {
     Send::Request {
         subject: info_subject(setup),
@@ -125,7 +125,7 @@ pub(super) fn info(setup: &Setup, token: &str) -> Send {
     }
 }
 
-/// The same, while its messages keep coming.
+/// Builds a stream info request that leaves the current consumer running.
 pub(super) fn probe(setup: &Setup, token: &str) -> Send {
     Send::Probe {
         subject: info_subject(setup),
@@ -133,8 +133,8 @@ pub(super) fn probe(setup: &Setup, token: &str) -> Send {
     }
 }
 
-/// Asks for the stream info. Permissions may drop that silently, so a repetition is a malformed request for the consumer,
-/// which the origin refuses.
+/// Builds a request that tests the link. The first one is for stream info. Permissions may drop that silently, so a
+/// retry is instead a malformed consumer request, to which the origin responds with an error.
 pub(super) fn ping(setup: &Setup, token: &str, is_repeated: bool) -> Send {
     let (subject, payload) = match is_repeated {
         false => (info_subject(setup), ""),
@@ -151,13 +151,13 @@ fn info_subject(setup: &Setup) -> String {
     setup.api_subject(&format!("STREAM.INFO.{}", setup.source.name))
 }
 
-/// Asks for the origin's messages after the position: for a consumer, or for the one that there is to
-/// start there.
+/// Builds the request for the origin's messages after the position. It creates a consumer, or resets the configured
+/// durable one.
 pub(super) fn request(setup: &Setup, terms: &Terms<'_>, token: &str) -> Send {
     let position = terms.position;
     let mut name = setup.consumer_name();
     if terms.is_legacy {
-        // Such an origin would take the request for an update of the last consumer.
+        // Use a new name, because a legacy origin would treat the request as an update of the previous consumer.
         name = format!("{name}_{token}");
     }
     let payload = match &setup.source.consumer {
@@ -259,7 +259,7 @@ pub(super) fn read_answer(setup: &Setup, payload: &[u8]) -> Result<Agreement, Ap
     };
     if let Some(durable) = &setup.source.consumer {
         let delivers = agreed.is_some_and(|agreed| {
-            // A consumer of another account delivers under that account's name for the subject.
+            // The other account may know the deliver subject under a different name, so it cannot be compared.
             setup.source.external.is_some() || agreed.deliver_subject == durable.deliver_subject
         });
         return match (setup.is_mirror, acknowledges, delivers) {

@@ -1,4 +1,4 @@
-//! Which stream copies which origin, and the names that follow from that.
+//! Describes a copying stream and one of its origins, and derives the subjects and the consumer name from them.
 
 use std::collections::BTreeSet;
 
@@ -6,11 +6,11 @@ use super::request;
 use crate::config::source::short_hash;
 use crate::config::{StreamConfig, StreamSource};
 
-/// Describes the stream that copies.
+/// A copying stream and one of its origins.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Setup {
     pub account: String,
-    /// JetStream's domain here; empty if it has none.
+    /// The local JetStream domain; empty if there is none.
     pub domain: String,
     pub stream: String,
     pub source: StreamSource,
@@ -21,7 +21,7 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// One for each origin of a stream, in the order of its configuration.
+    /// Returns one setup for each of a stream's origins, in the order of its configuration.
     pub fn all(account: &str, domain: &str, config: &StreamConfig) -> Vec<Setup> {
         let mut names = BTreeSet::new();
         let sources = config.sources.iter().map(|source| &source.name);
@@ -54,13 +54,13 @@ impl Setup {
         }
     }
 
-    /// The subject on which the origin is asked to deliver.
+    /// The API subject for requesting the consumer from the origin.
     pub fn request_subject(&self) -> String {
         request::subject(self, &self.consumer_name())
     }
 
-    /// The name of the consumer that the origin is asked for. It never changes, so that an origin that
-    /// keeps the consumer knows it again.
+    /// The name of the consumer at the origin. It is stable, so that an origin with a durable consumer can recognize
+    /// the reader.
     pub fn consumer_name(&self) -> String {
         let mut id = format!("{} {}", self.stream, self.account);
         if !self.domain.is_empty() {

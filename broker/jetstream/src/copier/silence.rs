@@ -1,15 +1,15 @@
 //! Distinguishes a lost consumer from a slow link.
 //!
-//! Asking for a new consumer discards all that is in flight, which can be minutes of a slow link's capacity. So a silent
-//! external origin is first sent a request that changes nothing. Links keep their order: if the answer arrives and no
-//! message has come before it, none is on its way.
+//! Requesting a new consumer discards everything in flight, which can be minutes of data on a slow link. So the copier
+//! first pings a silent external origin with a request that changes nothing. Links preserve order: if the response
+//! arrives before any message, no message is in flight and the consumer is lost.
 
 use super::timeouts::{ANSWER_NS, SILENCE_NS};
 use super::{Copier, Phase, Send, request};
 
 const SILENT: &str = "no message or heartbeat arrives from the origin";
 
-/// An unanswered [`Send::Ping`]. Repetitions have the same reply subject.
+/// An outstanding [`Send::Ping`]. Retries use the same reply subject.
 #[derive(Debug)]
 pub(super) struct Ping {
     token: String,
@@ -39,14 +39,14 @@ impl Copier {
         self.wake_at(now_ns.saturating_add(waited_ns.clamp(ANSWER_NS.0, ANSWER_NS.1)));
     }
 
-    /// The last [`Send::Ping`] was answered, or reached nobody.
+    /// Handles a ping that got a response or had no responders. If no message arrived before that, the consumer is lost.
     pub fn ping_returned(&mut self, now_ns: i64) {
         if self.ping.is_some() {
             self.lose_consumer(now_ns);
         }
     }
 
-    /// Something came from the consumer.
+    /// Cancels the ping and clears its error, because a message arrived from the consumer.
     pub(super) fn end_silence(&mut self) {
         if self.ping.take().is_some() && self.error == Some(self.failure(SILENT)) {
             self.error = None;
@@ -58,7 +58,7 @@ impl Copier {
         self.lose(now_ns, SILENT);
     }
 
-    /// Moves the deadline of a copier that follows a consumer.
+    /// Sets the silence deadline, if the copier is receiving from a consumer.
     pub(super) fn wake_at(&mut self, at_ns: i64) {
         if let Phase::Following { silent_at_ns, .. } = &mut self.phase {
             *silent_at_ns = at_ns;

@@ -1,4 +1,4 @@
-//! Notices when an origin waits for a reply that it was sent again and again.
+//! Detects that flow control replies do not reach the origin, because it keeps waiting for one that was already sent.
 
 use bytes::Bytes;
 
@@ -11,14 +11,14 @@ const COMPLAINTS: u32 = 3;
 pub(super) struct Stall(Option<(Bytes, u32)>);
 
 impl Stall {
-    /// A reply was sent.
+    /// Records that a flow control reply was sent to `subject`.
     pub(super) fn answered(&mut self, subject: &Bytes) {
         if self.0.as_ref().is_none_or(|(last, _)| last != subject) {
             self.0 = Some((subject.clone(), 0));
         }
     }
 
-    /// The origin waits for a reply; whether replies do not reach it.
+    /// Records that the origin still waits for a reply to `subject`. Returns true once the replies count as lost.
     pub(super) fn complained(&mut self, subject: &Bytes) -> bool {
         match &mut self.0 {
             Some((last, complaints)) if last == subject => {

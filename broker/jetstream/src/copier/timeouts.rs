@@ -1,10 +1,10 @@
-//! How long an origin may take. Behind a thin link one message can take longer than many heartbeats, and asking again
-//! only adds to what the link has to carry, so the timeouts of an external origin adapt.
+//! The timeouts for an origin. Those of an external origin adapt, because on a slow link one message can take longer
+//! than many heartbeat intervals, and a retry only adds to the load.
 
 const SECOND: i64 = 1_000_000_000;
 /// Shortest and longest wait for the next message or heartbeat, nanoseconds.
 pub(super) const SILENCE_NS: (i64, i64) = (5 * SECOND, 600 * SECOND);
-/// Shortest and longest wait for an answer, nanoseconds.
+/// Shortest and longest wait for a response, nanoseconds.
 pub(super) const ANSWER_NS: (i64, i64) = (3 * SECOND, 60 * SECOND);
 /// The silence timeout shrinks by a second for this many seconds of steady traffic.
 const RECOVERY: i64 = 4;
@@ -35,7 +35,7 @@ impl Timeouts {
         self.set_silence(2 * self.silence_ns);
     }
 
-    /// A request was answered after this time.
+    /// Adapts the timeouts to a response that arrived after `delay_ns`.
     pub(super) fn answered(&mut self, delay_ns: i64) {
         self.set_answer(delay_ns.saturating_mul(2));
         self.set_silence(self.silence_ns.max(delay_ns.saturating_mul(2)));
@@ -45,7 +45,7 @@ impl Timeouts {
         self.set_answer(2 * self.answer_ns);
     }
 
-    /// A new link has no backlog.
+    /// Resets the response timeout, because a new link has no backlog.
     pub(super) fn link_changed(&mut self) {
         self.answer_ns = ANSWER_NS.0;
     }

@@ -1,7 +1,7 @@
 //! Follows an origin by its [`Lineage`], through leader changes, restores and rewinds.
 //!
-//! Messages carry no epoch. A new leader of the origin delivers nothing until the copier has sent another request, and so
-//! has learned its epoch.
+//! Messages carry no epoch. Instead, a new leader of the origin delivers nothing until the copier has sent another
+//! request, and so has learned its epoch.
 
 use super::{Divergence, OriginHistory, Standing};
 use crate::command::OriginNote;
@@ -11,22 +11,22 @@ use crate::copier::predecessor::Owed;
 use crate::lineage::Lineage;
 use crate::stream::Position;
 
-/// What is known of the origin's lineage.
+/// The copier's knowledge of the origin's lineage.
 #[derive(Debug, Default)]
 pub(super) struct Epochs {
     /// The log can store lineages.
     is_enabled: bool,
-    /// The lineage of the messages that are handed out.
+    /// The lineage of the messages that are passed to the log.
     lineage: Option<Lineage>,
     logging: Logging,
-    /// Where a source was in the origin's predecessor, until it copies from the new origin. An empty stream is often
-    /// created in the place of a lost one before that is restored.
+    /// A source's position and lineage in the replaced origin, kept until it copies from the new origin. A lost stream
+    /// is often recreated empty before it is restored, and the source can then resume from here.
     predecessor: Option<(Position, Lineage)>,
-    /// The origin has had at least this sequence.
+    /// The highest sequence that the origin is known to have reached.
     known_seq: u64,
 }
 
-/// How far the lineage is on its way into the log.
+/// The progress of writing the lineage to the log.
 #[derive(Debug, Default, PartialEq)]
 enum Logging {
     Due,
@@ -40,7 +40,7 @@ enum Logging {
 pub(in crate::copier) struct Continuation {
     /// The origin has an epoch in common with the copy, so no other evidence is needed.
     pub is_related: bool,
-    /// The request to which it responded named another position than the copier has now.
+    /// The copier's position has changed since it sent the request, so it must send a new one.
     pub has_moved: bool,
 }
 
@@ -51,7 +51,7 @@ impl Epochs {
         }
     }
 
-    /// A source begins again with an unrelated origin.
+    /// Saves a source's position and clears its lineage, because it restarts on an unrelated origin.
     pub(super) fn leave(&mut self, position: &Position) {
         if let Some(lineage) = self.lineage.clone().filter(|it| position.is_in(it))
             && position.seq > 0
@@ -62,7 +62,7 @@ impl Epochs {
         self.known_seq = 0;
     }
 
-    /// The copier returns to the position that the log has.
+    /// Restores the replaced origin's lineage when the copier returns to the logged position.
     pub(super) fn revert(&mut self) {
         if let Some((_, lineage)) = self.predecessor.take() {
             self.set(Some(lineage));
@@ -71,7 +71,7 @@ impl Epochs {
 }
 
 impl OriginHistory {
-    /// Takes over the lineage that the log has.
+    /// Loads the lineage that is stored in the log.
     pub fn load_lineage(&mut self, lineage: Option<Lineage>) {
         let identity = &mut self.cursor.handed.identity;
         if let Some(lineage) = lineage.as_ref().filter(|_| identity.is_empty()) {
@@ -80,17 +80,17 @@ impl OriginHistory {
         self.epochs.lineage = lineage;
     }
 
-    /// The log can store lineages from now on. False if it could before.
+    /// Enables lineage tracking once the log can store lineages. Returns false if it was already enabled.
     pub fn enable_lineage(&mut self) -> bool {
         !std::mem::replace(&mut self.epochs.is_enabled, true)
     }
 
-    /// Notes that the origin has had at least this sequence.
+    /// Records that the origin has reached at least this sequence.
     pub fn set_known_seq(&mut self, seq: u64) {
         self.epochs.known_seq = seq;
     }
 
-    /// The note that has to precede the next stretch.
+    /// Takes the lineage note that must be logged before the next batch, if one is due.
     pub fn take_lineage_note(&mut self, has_stretch: bool) -> Option<OriginNote> {
         let epochs = &mut self.epochs;
         epochs.predecessor.take_if(|_| has_stretch);
@@ -121,11 +121,13 @@ impl OriginHistory {
         }
     }
 
-    /// The sequence up to which the origin must have the history that was copied, and the lineage of that.
+    /// The sequence up to which the origin must share the copied history, and the lineage of that history. `None` while
+    /// lineage tracking is disabled.
     pub fn claim(&self) -> Option<(u64, Option<&Lineage>)> {
         let (handed, lineage) = (&self.cursor.handed, self.epochs.lineage.as_ref());
         let lineage = lineage.filter(|it| self.is_mirror || handed.is_in(it));
-        // Heartbeats move the position up to the start, which the origin may not have reached.
+        // Heartbeats can advance the position to just below the configured start, which the origin may not have reached
+        // yet.
         let seq = if handed.seq >= self.start_seq {
             handed.seq
         } else {
@@ -134,7 +136,8 @@ impl OriginHistory {
         self.epochs.is_enabled.then_some((seq, lineage))
     }
 
-    /// Continues in the history of an origin that is related to the one that was copied.
+    /// Compares the origin's lineage with the copied one. If they are related, the copy continues in the origin's
+    /// history.
     pub fn follow_lineage(
         &mut self,
         source: &StreamSource,
@@ -182,20 +185,20 @@ impl OriginHistory {
         })
     }
 
-    /// The origin has agreed to deliver. Its lineage counts once its history is not in doubt.
+    /// Adopts the lineage of an origin that has accepted the consumer request, unless its history is in doubt.
     pub fn accept_lineage(&mut self, origin: Option<Lineage>) {
         if !self.is_in_doubt() {
             self.epochs.set(origin);
         }
     }
 
-    /// After a failed attempt with a replaced origin: the next stream of its name may show by its lineage that it
-    /// continues the copy. True if the copier is to try that first.
+    /// Call this after a failed attempt with a replaced origin. Returns true if the next attempt should compare
+    /// lineages first, because the origin may be replaced again by a stream that continues the copy.
     pub fn prefers_lineage_again(&mut self) -> bool {
         matches!(self.claim(), Some((_, Some(_)))) && std::mem::take(&mut self.has_new_identity)
     }
 
-    /// Reports what the origin was known to have after the position, and has no more.
+    /// Reports as lost the uncopied sequences that the origin had before it was rewound to `shared_seq`.
     fn report_lost_tail(&mut self, shared_seq: u64) {
         let handed = &self.cursor.handed;
         let after = shared_seq

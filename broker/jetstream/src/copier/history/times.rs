@@ -16,7 +16,7 @@ pub(in crate::copier) enum Comparison {
 }
 
 impl OriginHistory {
-    /// Gives a mirror the sequence of the last message that it holds, and the time of the last one that it stored.
+    /// Records the sequence of the last message that a mirror holds, and the time of the last one that it stored.
     pub fn note_last_message(&mut self, held: Option<u64>, stored_ns: i64) {
         let position = self.cursor.handed.seq;
         self.trace = Trace {
@@ -24,19 +24,19 @@ impl OriginHistory {
             held,
             stored_ns,
         };
-        // There is nothing to compare.
+        // A restored mirror without messages has nothing to compare, so it trusts the origin.
         if matches!(self.standing, Standing::InDoubt(doubt) if held.is_none() && doubt.is_credible && doubt.replaced_ns.is_none())
         {
             self.standing = Standing::Continuous;
         }
     }
 
-    /// The time from which an origin in doubt is read.
+    /// The start time for reading an origin whose history is in doubt; `None` if it is not in doubt.
     pub fn comparison_start_ns(&self) -> Option<i64> {
         self.is_in_doubt().then(|| self.trace.stored_ns.max(1))
     }
 
-    /// Takes the identity in the origin's response. False if the copy has another.
+    /// Adopts the identity in the origin's response. Returns false if the copy came from a stream with another identity.
     pub fn accept_identity(&mut self, identity: &str) -> bool {
         let known = &mut self.cursor.handed.identity;
         let is_same = known.is_empty() || known == identity;
@@ -47,9 +47,11 @@ impl OriginHistory {
         is_same
     }
 
-    /// Another stream has the origin's name now. True if its stream info is needed; otherwise the copy starts again.
+    /// Handles an origin that was replaced by another stream of the same name. Returns true if its stream info is
+    /// needed. Otherwise the copy restarts.
     ///
-    /// `can_compare_times` is false for another system, whose clocks cannot tell restored messages from new ones.
+    /// `can_compare_times` is false for an origin in another system, whose timestamps cannot distinguish restored
+    /// messages from new ones.
     pub fn note_new_identity(&mut self, can_compare_times: bool) -> bool {
         let has_copied = self.cursor.handed.seq > 0;
         let needs_info = match self.is_mirror {
@@ -63,7 +65,7 @@ impl OriginHistory {
         needs_info
     }
 
-    /// Takes the origin's stream info. True if that has put a mirror in doubt.
+    /// Evaluates the origin's stream info. Returns true if a mirror must now compare the origin's messages with its own.
     pub fn follow_info(&mut self, setup: &Setup, info: &Info) -> Result<bool, Divergence> {
         let (identity, known) = (info.identity(), &self.cursor.handed.identity);
         let is_replaced = self.has_new_identity || !known.is_empty() && *known != identity;
@@ -100,17 +102,17 @@ impl OriginHistory {
         }
         let known = &mut self.cursor.handed.identity;
         if std::mem::take(&mut self.has_new_identity) {
-            // The next response names it.
+            // The next consumer response supplies the new identity.
             known.clear();
         } else if self.is_mirror || known.is_empty() {
-            // A source keeps the identity it has: the log takes another one for a new beginning.
+            // A source keeps its known identity, because a different one in the log would reset its position to 0.
             *known = identity;
         }
         Ok(is_replaced && is_mirroring)
     }
 
-    /// Takes the sequence and time of a message of an origin in doubt, and how far it has been read. `None` if it is
-    /// not in doubt.
+    /// Compares a message of an origin in doubt with the mirror. `message` is its sequence and time, and `reached` is
+    /// how far the origin has been read. Returns `None` if the origin is not in doubt.
     pub fn compare(&mut self, message: Option<(u64, i64)>, reached: u64) -> Option<Comparison> {
         let mut doubt = self.doubt()?;
         if let Some((seq, time_ns)) = message {
@@ -124,7 +126,7 @@ impl OriginHistory {
         Some(if reached < self.cursor.handed.seq {
             Comparison::Unfinished
         } else if doubt.is_credible {
-            // The note also stores the origin's identity, while the proof is still there.
+            // Log a note, which also stores the origin's identity, before the origin removes the message that proved it.
             (self.standing, self.unreported.mark) = (Standing::Continuous, true);
             Comparison::Confirmed
         } else {
